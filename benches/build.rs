@@ -1,4 +1,4 @@
-//! Benchmarks run cores as the broker does: see `store::ring`.
+//! Adds the linker flags that benchmarks need to run cores as the broker does. See `store::ring`.
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");

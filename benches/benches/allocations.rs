@@ -1,6 +1,5 @@
-//! What does the whole broker take from the heap for one produce and one fetch, once warm, and whose
-//! code takes it: ours, or the runtime's for its I/O operations? Counted with a profile of every
-//! allocation in this process, by the first crate in its stack that is one or the other.
+//! Counts a warmed-up broker's heap allocations per produce and per fetch. Every allocation in the process is
+//! profiled, and attributed to Ringlog or to the runtime's I/O by the first stack frame that belongs to either.
 
 #[path = "../../server/tests/harness/mod.rs"]
 mod harness;
@@ -18,7 +17,7 @@ const FETCH_BYTES: i32 = 64 * 1024;
 const WANT: Want =
     Want { max_wait_ms: 100, min_bytes: 1, max_bytes: FETCH_BYTES, partition_max_bytes: FETCH_BYTES };
 
-/// Sites printed of each kind.
+/// Number of allocation sites to print per category.
 const SITES: usize = 12;
 
 fn print(what: &str, sites: &AllocationSites) {

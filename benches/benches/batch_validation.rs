@@ -1,6 +1,6 @@
-//! How much dearer is validating a record batch, every record walked, than its CRC-32C alone? For
-//! 16 KiB of large records, where the checksum is nearly all of it, and of small ones. `walk` is the
-//! walk by itself; `headers` shows the records that the short way does not take.
+//! Compares full validation of a record batch with computing only its CRC-32C. It uses 16 KiB batches of large
+//! records, where the checksum dominates, and of small records. `walk` only iterates over the records, and `headers`
+//! uses records that cannot take the fast path.
 
 use std::hint::black_box;
 
@@ -8,10 +8,10 @@ use base::record::{BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Records, vali
 use benches::{NOW_MS, batch, compare, limits};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 
-/// Where the checksum's bytes begin: with the attributes.
+/// Position of the attributes field, where the checksummed bytes begin.
 const CRC_FROM: usize = 21;
 
-/// Small records, each with a key and two headers.
+/// Returns a batch of small records, each with a key and two headers.
 fn with_headers() -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     let headers: [(&[u8], Option<&[u8]>); 2] = [(b"trace", Some(b"0123456789abcdef")), (b"kind", None)];
@@ -19,7 +19,7 @@ fn with_headers() -> Vec<u8> {
     builder.finish()
 }
 
-/// Walks every record; the sum of what it says, so that nothing is left out.
+/// Iterates over all records, and sums their fields so that the compiler cannot optimize the work away.
 fn walk(batch: &[u8]) -> i64 {
     let header = BatchHeader::peek(batch).expect("our own batch");
     let records = Records::of(header, &batch[HEADER_BYTES..]);

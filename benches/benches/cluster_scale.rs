@@ -1,6 +1,6 @@
-//! What does a cluster of 100 brokers with 32 cores each and 1,000,000 partitions of three replicas ask of one machine? First of
-//! the metadata and the decisions on them alone, then of a whole broker that is the controller too, in the simulator. The
-//! partitions are those of a few large topics, and then of many small ones.
+//! Measures the load on one machine in a cluster of 100 brokers with 32 cores each, and 1,000,000 partitions with
+//! three replicas. It first measures the metadata and controller logic alone, and then a complete simulated broker
+//! that is also the controller. The partitions belong first to a few large topics, and then to many small ones.
 
 use std::alloc::System;
 use std::hint::black_box;
@@ -26,13 +26,13 @@ const CORES: u16 = 32;
 const PARTITIONS: i32 = 1_000_000;
 const TOPICS: [i32; 2] = [1000, 100_000];
 
-/// The real broker follows some partitions of this one, and takes them over.
+/// The broker that fails. The real broker follows some of its partitions and takes them over.
 const GONE: NodeId = NodeId(BROKERS);
 
-/// Times are the median of so many.
+/// Each reported time is the median of this many runs.
 const RUNS: usize = 7;
 
-/// For so long the cluster is watched at rest, in simulated seconds.
+/// How long the idle cluster is observed, in simulated seconds.
 const REST_SECONDS: u32 = 4;
 
 fn main() {
@@ -91,7 +91,8 @@ fn metadata_alone(shape: ClusterShape) {
     });
 }
 
-/// Work is that of all its cores together, and of the simulator and the stand-ins with them: one thread does all of it.
+/// Measures a complete simulated broker. One thread runs all its cores, the simulator and the stub brokers, so the
+/// times include all of them.
 fn whole_broker(shape: ClusterShape) {
     let mut crowd = LargeCluster::gather(1, shape);
     let before = crowd.traffic();
@@ -123,14 +124,14 @@ fn whole_broker(shape: ClusterShape) {
     simulated("its heap then, without a record", &format!("{} MiB", (heap_bytes() - before) >> 20));
 }
 
-/// The next change of the first partition.
+/// Returns a metadata record that bumps the first partition's epoch.
 fn one_change(image: &Image) -> MetadataRecord {
     let (key, state) = image.topics().next().and_then(|topic| topic.keyed().next()).expect("there is one");
     let state = PartitionState { partition_epoch: state.partition_epoch + 1, ..state.clone() };
     MetadataRecord::PartitionChanged { key, state }
 }
 
-/// How long something took on this machine, and what it gave.
+/// Runs `work` and returns its wall-clock duration and its result.
 fn worked<T>(work: impl FnOnce() -> T) -> (Duration, T) {
     let began = Instant::now();
     let made = black_box(work());

@@ -1,6 +1,5 @@
-//! How much dearer is reading a Produce request than copying its bytes? And writing a Fetch response,
-//! whose records are spliced in and never copied, than copying its bytes? And next to the oracle,
-//! the public codec crate?
+//! Compares decoding a Produce request and encoding a Fetch response with copying their bytes, and with the public
+//! codec crate that serves as the test oracle. A Fetch response's records are spliced in rather than copied.
 
 use std::hint::black_box;
 
@@ -15,7 +14,7 @@ const VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 12;
 const PARTITIONS: i32 = 8;
 
-/// A request with a batch of 16 KiB for each partition.
+/// Returns a Produce request with one 16 KiB batch per partition.
 fn request() -> Vec<u8> {
     let batch = batch(15, 1024, 1_000);
     let partitions: Vec<_> = (0..PARTITIONS)

@@ -1,6 +1,7 @@
-//! How many bytes of log a second does one core compact: both passes, the keys noted and the survivors
-//! written, without a disk? Batches of 16 KiB over 10,000 keys, three records in four superseded; then over a
-//! million keys, whose map no cache of a processor holds. Values are half names of fields and half of chance.
+//! Measures one core's compaction throughput without disk I/O, including both passes: building the key map and
+//! writing the retained records. It uses 16 KiB batches in which three of four records are superseded, first with
+//! 10,000 keys and then with a million, whose map exceeds the CPU caches. Values are half field names and half random
+//! data.
 
 use std::hint::black_box;
 
@@ -11,18 +12,18 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use storage::log::ProducerTable;
 use storage::log::cleaner::{OffsetMap, OffsetMapBuilder, RecordFilter, Round};
 
-/// As in the product.
+/// Use the same allocator as the broker.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const BATCH_BYTES: usize = 16 * 1024;
 const FEW_KEYS: u64 = 10_000;
 const MANY_KEYS: u64 = 1_000_000;
-/// Each key is written this often.
+/// Average number of writes per key.
 const TIMES: u64 = 4;
 const DAY_MS: u64 = 86_400_000;
 
-/// A log in which the keys come in an order of chance, `TIMES` times each on average.
+/// Returns a log with keys in random order, each written `TIMES` times on average.
 fn log(codec: Codec, value_bytes: usize, keys: u64) -> Vec<Vec<u8>> {
     let mut chance = SeededRng::new(0x9e37_79b9_7f4a_7c15);
     let (mut batches, mut offset, mut value) = (Vec::new(), 0, vec![0; value_bytes]);
@@ -67,7 +68,7 @@ fn compaction(c: &mut Criterion) {
     let few = codecs.into_iter().flat_map(|codec| [(codec, 100, FEW_KEYS), (codec, 1_000, FEW_KEYS)]);
     for (codec, value_bytes, keys) in few.chain([(Codec::None, 100, MANY_KEYS)]) {
         let batches = log(codec, value_bytes, keys);
-        // What counts is what the records hold: compressed ones lie in fewer bytes.
+        // Report throughput in uncompressed bytes, so that codecs are comparable.
         let plain: usize = log(Codec::None, value_bytes, keys).iter().map(Vec::len).sum();
         group.throughput(Throughput::Bytes(plain as u64));
         let name = format!("{codec:?}, {keys} keys");

@@ -1,7 +1,6 @@
-//! How many bytes of log a second does one core compact on a real disk, through the store: read twice, the
-//! survivors written, every file swapped? Records of 1 KiB that come to 1 GiB before they are compressed, over
-//! 100,000 keys, in each codec that is fast; then with as many keys as records, of which nothing goes. MB are
-//! those of the records before they are compressed.
+//! Measures one core's compaction throughput on a real disk through the store, including both read passes, writing
+//! the retained records and swapping the files. It uses 1 GiB of 1 KiB records with each fast codec, first over
+//! 100,000 keys and then with unique keys, so that nothing is removed. All sizes are before compression.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -18,7 +17,7 @@ use sim_machine::recover;
 use storage::partition::HostedPartition;
 use storage::shard::{AppendError, Shard, ShardSettings};
 
-/// As in the product.
+/// Use the same allocator as the broker.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -102,7 +101,7 @@ async fn measure(
     let (took, busy) = (began.elapsed().as_secs_f64(), cpu() - busy);
     let stats = shard.stats();
     let mb = |bytes: u64| bytes as f64 / 1e6;
-    // It has read all but the active segment twice.
+    // Compaction reads every segment twice, except the active one.
     let share = stats.compaction_bytes_read as f64 / 2.0 / before as f64;
     let compacted = mb(plain) * share;
     println!(
@@ -120,7 +119,7 @@ async fn measure(
     shard.close(now()).await.expect("closed");
 }
 
-/// CPU time of this thread, seconds.
+/// Returns this thread's CPU time in seconds.
 fn cpu() -> f64 {
     let spent = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     spent.tv_sec as f64 + spent.tv_nsec as f64 / 1e9

@@ -1,5 +1,5 @@
-//! How much dearer is a compressed batch than the same one plain: looked into, and compressed anew for its topic?
-//! For 16 KiB and 1 MiB of records of text, per codec; the baseline is the check of the plain batch.
+//! Measures the cost of validating a compressed batch and of recompressing it for its topic, relative to validating
+//! the uncompressed batch. It covers 16 KiB and 1 MiB of text records for each codec.
 
 use std::hint::black_box;
 
@@ -9,7 +9,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 
 const PACKED: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
-/// Records of some 250 bytes as services log them: words that repeat, numbers that do not.
+/// Returns a batch of log-like records of about 250 bytes, with repeating words and random numbers.
 fn batch(codec: Codec, bytes: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(codec);
     let mut chance = SeededRng::new(1);

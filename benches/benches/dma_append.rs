@@ -1,6 +1,5 @@
-//! How much faster or slower are a write and a flush of a journal group through the store on io_uring
-//! than a blocking `pwrite` and `fdatasync`? Groups of 16, 64 and 256 KiB, over a file that was written
-//! before, on the disk of the build directory.
+//! Compares writing and flushing a journal frame through the io_uring store with blocking `pwrite` and `fdatasync`.
+//! It overwrites a file in the build directory with frames of 16, 64 and 256 KiB.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
@@ -19,10 +18,10 @@ use rustix::fs::OFlags;
 const GROUPS: [usize; 3] = [16 * 1024, 64 * 1024, 256 * 1024];
 const FILE_BYTES: u64 = 32 << 20;
 
-/// Do this many groups of that many bytes.
+/// A request to commit a number of frames, and the size of each in bytes.
 type Order = (u64, usize);
 
-/// The store on an executor of its own, which works off orders.
+/// The store, running on its own executor and processing requests.
 struct Store {
     orders: Option<Sender<Order>>,
     done: Receiver<Duration>,
@@ -55,7 +54,7 @@ async fn work_off(dir: PathBuf, orders: Receiver<Order>, done: Sender<Duration>)
     let disk = RingDisk::open(dir, DiskSettings::default()).await.expect("the directory");
     let file = written(&disk, "ring", FILE_BYTES).await;
     let mut at = 0;
-    // Nothing else runs on this executor: it may block until the next order.
+    // Blocking is fine here, because nothing else runs on this executor.
     while let Ok((groups, bytes)) = orders.recv() {
         let began = Instant::now();
         for _ in 0..groups {
@@ -66,7 +65,7 @@ async fn work_off(dir: PathBuf, orders: Receiver<Order>, done: Sender<Duration>)
     }
 }
 
-/// The same by system calls that block.
+/// The baseline, which uses blocking system calls.
 struct Blocking {
     file: File,
     memory: Vec<u8>,

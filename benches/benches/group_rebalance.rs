@@ -1,6 +1,6 @@
-//! How much time of a core does a group of 100 members over 1,000 partitions take to rebalance when one
-//! more joins: until everybody has its new part, in the classic protocol and in the new one? Requests,
-//! decisions and records; no network, no disk, and the client's part (the classic assignment) is given.
+//! Measures the CPU time to rebalance a group of 100 members over 1,000 partitions when one more member joins, in the
+//! classic and KIP-848 protocols. It covers request handling, assignment and record creation until every member has
+//! its new assignment. Network, disk and the classic protocol's client-side assignment are excluded.
 
 use std::collections::BTreeSet;
 use std::hint::black_box;
@@ -21,7 +21,7 @@ const MEMBERS: usize = 100;
 const PARTITIONS: i32 = 1000;
 const NOW: Now = Now { mono: Instant(1_000_000_000), wall: WallMs(1_700_000_000_000) };
 
-/// A coordinator whose disk is at once.
+/// A coordinator whose writes complete immediately.
 struct World {
     coordinator: Coordinator,
     answers: Vec<(Token, GroupResponse)>,
@@ -74,7 +74,7 @@ struct Member {
     owned: BTreeSet<PartitionKey>,
 }
 
-/// A heartbeat of a member of the new protocol; whether it was told anything new.
+/// Sends a KIP-848 heartbeat for a member, and returns whether the response changed anything.
 fn beat(world: &mut World, place: usize, member: &mut Member) -> bool {
     let joins = member.epoch == 0;
     world.ask(
@@ -142,7 +142,7 @@ fn classic_join(world: &mut World, place: usize, member: &str) {
     );
 }
 
-/// Everybody who joined syncs; the leader brings a part of 40 bytes for each.
+/// Sends SyncGroup for every member that joined. The leader supplies a 40-byte assignment for each.
 fn classic_sync(world: &mut World) -> Vec<JoinGroupResponse> {
     let joined: Vec<(Token, JoinGroupResponse)> = std::mem::take(&mut world.answers)
         .into_iter()
@@ -172,11 +172,11 @@ fn classic_sync(world: &mut World) -> Vec<JoinGroupResponse> {
     joined.into_iter().map(|(_, member)| member).collect()
 }
 
-/// A stable classic group, and the ids of its members.
+/// Returns a stable classic group and its member IDs.
 fn classic_group() -> (World, Vec<String>) {
     let mut world = World::new();
     (0..MEMBERS).for_each(|place| classic_join(&mut world, place, ""));
-    // The first join of an empty group waits for more.
+    // Advance the clock past the initial rebalance delay.
     for second in 1..10 {
         let now = Now { mono: Instant(NOW.mono.0 + second * 1_000_000_000), ..NOW };
         let mut effects = Vec::new();

@@ -1,5 +1,5 @@
-//! How much dearer is finding an offset in the index of a full segment (262,144 entries) than in that of
-//! a young one (512)? In memory, and in blocks as they come from the disk.
+//! Compares offset lookups in the index of a full segment (262,144 entries) and a small one (512 entries), both in
+//! memory and in on-disk blocks.
 
 use std::hint::black_box;
 
@@ -9,7 +9,7 @@ use benches::compare;
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use storage::log::index::{Entry, IndexSearch, IndexTail, Lookup, OffsetEntry, SearchStep};
 
-/// An entry every 4 KiB: the index of a segment of 2 MiB and of 1 GiB.
+/// Entry counts for segments of 2 MiB and 1 GiB, with one entry per 4 KiB.
 const SIZES: [u32; 2] = [512, 262_144];
 const RECORDS_PER_ENTRY: u32 = 4;
 
@@ -45,7 +45,7 @@ fn search(file: &[u8], target: u32) -> Option<OffsetEntry> {
     }
 }
 
-/// Targets all over the index, none where a branch predictor expects it.
+/// Generates lookup targets across the whole index, in an order that defeats branch prediction.
 struct Targets {
     next: u32,
     end: u32,

@@ -1,5 +1,5 @@
-//! How much dearer is filling and sealing a journal frame than copying its batches? A group of 16
-//! batches of 16 KiB, as a busy core commits them.
+//! Compares filling and sealing a journal frame with copying its batches. The frame has 16 batches of 16 KiB, as on a
+//! busy core.
 
 use std::hint::black_box;
 
@@ -10,7 +10,7 @@ use storage::journal::{BatchPlacement, FrameBuilder};
 
 const BATCHES: usize = 16;
 
-/// Buffers that come back, so that the heap has no part in the answer.
+/// Recycles buffers, so that heap allocation does not affect the result.
 #[derive(Default)]
 struct Buffers(Vec<Vec<u8>>);
 

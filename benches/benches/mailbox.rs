@@ -1,5 +1,5 @@
-//! What does the hop to another core cost? One connection fetches a batch from memory, from a partition
-//! of the core that serves it and from one of the other core. Needs two CPUs.
+//! Measures the cost of a cross-core hop. One connection fetches a batch from memory, first from a partition on its
+//! own core and then from one on the other core. Needs two CPUs.
 
 #[path = "../../server/tests/harness/mod.rs"]
 mod harness;
@@ -13,7 +13,7 @@ const FETCH_BYTES: i32 = 64 * 1024;
 const WANT: Want =
     Want { max_wait_ms: 100, min_bytes: 1, max_bytes: FETCH_BYTES, partition_max_bytes: FETCH_BYTES };
 
-/// Exchanges that decide which partition is the near one.
+/// Number of fetches used to determine which partition is on the connection's core.
 const TRIALS: u32 = 2_000;
 
 fn mailbox(c: &mut Criterion) {
@@ -37,7 +37,7 @@ fn mailbox(c: &mut Criterion) {
         (0..TRIALS).for_each(|_| assert!(client.fetch_again(frame) > 0));
         began.elapsed()
     };
-    // Which core took the connection is the kernel's choice.
+    // The kernel chooses which core accepts the connection, so identify the local partition by timing.
     if time(&mut client, &fetches[0]) > time(&mut client, &fetches[1]) {
         fetches.swap(0, 1);
     }

@@ -1,6 +1,6 @@
-//! How much dearer is an append with its group commit, the segment's copy and its share of checkpoints
-//! than copying the batch once? And a read of the tail? Over a disk that keeps nothing: all of it is
-//! the engine's own work.
+//! Compares an append with a single copy of its batch. The append includes its group commit, the copy to the segment
+//! and its share of checkpoints. Also measures a tail read. The disk discards all data, so only the engine's own work
+//! is measured.
 
 use std::future::Future;
 use std::hint::black_box;
@@ -61,7 +61,7 @@ impl Bench {
         assert!(job.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending(), "the job ended");
     }
 
-    /// Appends a batch to each partition and commits them as one group.
+    /// Appends one batch to each partition and commits them together.
     fn append_group(&mut self, batch: &[u8]) {
         for index in 0..PARTITIONS {
             let appended = loop {

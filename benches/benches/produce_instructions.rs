@@ -1,9 +1,9 @@
-//! How many instructions of our own does a produce take on its way through the whole node, and in which functions?
+//! Counts the instructions that Ringlog's own code executes per produce request, by function.
 //!
-//! Counted by callgrind over a node in the simulator: one thread, virtual time and one seed, so that a busy machine changes
-//! nothing. Each figure is the difference between a run of many requests and one of few. Functions of `engine` and `wire`
-//! count, with what was inlined into them: also where the client writes requests and reads answers. The simulator, the
-//! heap and the copying of bytes do not.
+//! Callgrind runs a simulated node on one thread with virtual time and a fixed seed, so machine load does not affect
+//! the result. Each count is the difference between a run with many requests and one with few. It includes the
+//! functions of `engine` and `wire` and any code inlined into them, even where the client encodes requests and
+//! decodes responses. It excludes the simulator, the allocator and memory copies.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -14,21 +14,21 @@ use sim::node::{Connection, setup};
 use sim_machine::World;
 use wire::{ApiKey, ErrorCode, List, Message, Reader, Records, create_topics, produce};
 
-/// Before anything is counted, every list has its size.
+/// Number of warm-up requests, which let all collections grow to their final size before counting.
 const WARM: usize = 400;
 
 const COUNTED: usize = 800;
 
-/// Requests that a client sends at a time.
+/// Number of requests that the client keeps in flight.
 const DEPTH: usize = 16;
 
 const PARTITIONS: i32 = 4;
 const VERSION: i16 = 9;
 
-/// Functions that are printed of each case.
+/// Number of functions to print per case.
 const FUNCTIONS: usize = 15;
 
-/// What is sent: records of a batch, bytes of each, and `acks`.
+/// Each case's name, records per batch, bytes per record and `acks`.
 const CASES: [(&str, usize, usize, i16); 4] = [
     ("one record of 100 bytes, acks=all", 1, 100, -1),
     ("one record of 100 bytes, acks=1", 1, 100, 1),
@@ -36,7 +36,7 @@ const CASES: [(&str, usize, usize, i16); 4] = [
     ("a batch of 16 KiB, acks=1", 15, 1024, 1),
 ];
 
-/// The program that is counted: so many requests of a case.
+/// Sends `requests` requests of the given case. This is the code that runs under callgrind.
 fn send(case: usize, requests: usize) {
     let (_, records, bytes, acks) = CASES[case];
     let world = World::new(1);
@@ -92,7 +92,7 @@ async fn create(client: &mut Connection) {
     assert_eq!(answer.topics[0].error_code, ErrorCode::None);
 }
 
-/// Runs it under callgrind: instructions by function, without those of what it calls.
+/// Runs `send` under callgrind, and returns each function's instruction count, excluding its callees.
 fn count(case: usize, requests: usize) -> BTreeMap<String, i64> {
     let dir = real_dir();
     let out = dir.path().join("callgrind.out");

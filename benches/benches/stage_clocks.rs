@@ -1,5 +1,5 @@
-//! What do the stage clocks add to a request? One look at the clock, one sample, and both for all the
-//! stages of a produce, against the parsing of its smallest request.
+//! Measures the overhead of stage timing per request: one clock read, one sample, and both for all stages of a
+//! produce. The baseline is parsing the smallest Produce request.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn stage_clocks(c: &mut Criterion) {
     let mut nanos = 1_000;
     group.bench_function("sample", |b| {
         b.iter(|| {
-            // Values move as those of a load do: the bucket is not always the same line of cache.
+            // Vary the values as a real load does, so that they do not always hit the same cache line.
             nanos = (nanos * 5 + 77) % 4_000_000;
             clocks.record_many(Stage::ProduceFlush, Duration::from_nanos(nanos), 1);
         });

@@ -1,6 +1,6 @@
-//! How much later than the machine's own are a core's timers, and who had the time? Under each load a task of the core and a
-//! real-time thread on the same CPU wait for the same moments. Where that thread is late too, nothing on this CPU could have
-//! been in time. Needs `chrt`, and the right to use it.
+//! Measures how late a core's timers fire, and why. Under each load, a task on the core and a real-time thread on the
+//! same CPU wait for the same deadlines. If that thread is late too, nothing on the CPU could have been on time.
+//! Needs `chrt` and permission to use it.
 
 use std::os::unix::fs::FileExt;
 use std::process::Command;
@@ -15,7 +15,7 @@ use runtime::{File, RingDisk, fairness};
 const PERIOD: Duration = Duration::from_millis(2);
 const MOMENTS: u32 = 3000;
 
-/// From here on a timer is asked for its reason.
+/// Timers that are at least this late are classified by cause.
 const LATE: Duration = Duration::from_millis(1);
 
 const FILE_BYTES: u64 = 64 << 20;
@@ -23,13 +23,13 @@ const FILE_BYTES: u64 = 64 << 20;
 #[derive(Clone, Copy, Debug)]
 enum Load {
     Idle,
-    /// One small commit after the other.
+    /// Small commits, one at a time.
     DepthOne,
-    /// Eight large ones at a time.
+    /// Large commits, eight at a time.
     Saturated,
-    /// Large writes to the page cache: the core never sleeps.
+    /// Large writes to the page cache, so that the core never sleeps.
     Relaxed,
-    /// A hundred tasks that are always ready for 20 µs of work.
+    /// A hundred always-ready tasks that each do 20 µs of work at a time.
     Crowded,
 }
 
@@ -63,17 +63,17 @@ impl Load {
     }
 }
 
-/// One wait of the core's task.
+/// The measurements for one timer of the core's task.
 struct Wake {
     moment: u32,
     late: Duration,
-    /// Since it began to wait, the core's thread was ready while others had the CPU for so long …
+    /// Time during the wait for which the core's thread was runnable but other threads had the CPU.
     displaced: Duration,
-    /// … and worked for so long.
+    /// CPU time that the core's thread used during the wait.
     worked: Duration,
 }
 
-/// For how long a thread was ready and did not run, by its `schedstat`.
+/// Returns the total time that a thread has spent runnable but not running, from its `schedstat`.
 fn displaced(schedstat: &std::fs::File) -> Duration {
     let mut line = [0; 80];
     let len = schedstat.read_at(&mut line, 0).expect("the scheduler's counts");
@@ -86,7 +86,7 @@ async fn wakes(first: Instant) -> Vec<Wake> {
     let mut wakes = Vec::new();
     for moment in 0..MOMENTS {
         let (due, before) = (first + PERIOD * moment, (displaced(&schedstat), cpu_time()));
-        // A moment that has passed was counted with the wait that passed it.
+        // Skip a deadline that has already passed, because the previous wait's lateness includes it.
         let Some(time) = due.checked_duration_since(Instant::now()) else { continue };
         sleep(time).await;
         let late = due.elapsed();
@@ -100,7 +100,8 @@ async fn wakes(first: Instant) -> Vec<Wake> {
     wakes
 }
 
-/// How late a real-time thread is at each moment, and shortly behind it: the CPU may go while the core's task is on its way.
+/// Returns how late a real-time thread wakes at each deadline and again shortly after it. The second sample catches
+/// the CPU being lost just before the core's task runs.
 fn witness(first: Instant) -> Vec<[Duration; 2]> {
     let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
     let raised = Command::new("chrt").args(["--fifo", "--pid", "1", &thread]).status();
@@ -141,7 +142,7 @@ fn main() {
         for (ring, kind) in [("this kernel's ring", RingKind::Own), ("a plain ring", RingKind::Plain)] {
             let (wakes, witness) = on_core::run(cpu, kind, dir.path(), move |disk| async move {
                 let file = written(&disk, "journal", FILE_BYTES).await;
-                // Time for `chrt`.
+                // Allow time for the reference thread to run `chrt`.
                 let first = Instant::now() + Duration::from_millis(200);
                 let witness = std::thread::spawn(move || witness(first));
                 let tasks: Vec<_> = (0..load.tasks())

@@ -1,32 +1,34 @@
-//! Who takes what from the heap: a profile of every allocation in this process, by the first crate in
-//! its stack that is ours or the runtime's. The program must have [`dhat::Alloc`] as its allocator.
+//! Profiles every heap allocation in this process, and attributes it to the first stack frame that belongs to Ringlog
+//! or the runtime. The program must use [`dhat::Alloc`] as its allocator.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::real_dir;
 
-/// Frames of a stack that are looked at: an allocation is never deeper inside the standard library.
+/// Number of stack frames to record, enough to get past the standard library's frames.
 const FRAMES: usize = 20;
 
-/// Whose code allocates.
+/// The code responsible for an allocation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AllocationOwner {
-    /// A crate of this repository.
+    /// A Ringlog crate.
     Ours,
-    /// The runtime, for its own operations.
+    /// The async runtime, for its own operations.
     Runtime,
-    /// Neither is in the stack: threads of the standard library, the client of the benchmark.
+    /// Neither is on the stack, as for standard library threads and the benchmark's client.
     Neither,
 }
 
-/// Where our crates lie in the repository. A frame names the last three parts of its file's path.
+/// The directories of Ringlog's crates, for resolving frames. A frame gives only the last three components of its
+/// file's path.
 const OURS: [&str; 5] = ["", "engine", "engine/store", "engine/wire", "server"];
 
-/// Folders of the runtime, as frames name them.
+/// The runtime's source directories, as they appear in stack frames.
 const RUNTIME: [&str; 8] = ["sys", "io", "executor", "task", "timer", "channels", "net", "sync"];
 
-/// Whose code a frame is in, and its place: `0xADDRESS: function (path/of/file.rs:line:column)`.
+/// Parses a frame of the form `0xADDRESS: function (path/of/file.rs:line:column)`, and returns its owner and
+/// location.
 fn place(frame: &str) -> Option<(AllocationOwner, String)> {
     let (function, rest) = frame.split_once(": ")?.1.rsplit_once(" (")?;
     let mut parts = rest.split(':');
@@ -45,22 +47,22 @@ fn place(frame: &str) -> Option<(AllocationOwner, String)> {
     Some((owner, format!("{file}:{line} {function}")))
 }
 
-/// One place that allocates: blocks and bytes it took.
+/// The number of allocations and bytes at one code location.
 #[derive(Default, Debug)]
 pub struct AllocationSite {
-    /// Allocations.
+    /// The number of allocations.
     pub blocks: u64,
-    /// Their bytes.
+    /// The total size of the allocations, in bytes.
     pub bytes: u64,
 }
 
-/// What was allocated, by owner and place (`file:line function`).
+/// Allocation totals by owner and location (`file:line function`).
 pub type AllocationSites = BTreeMap<(AllocationOwner, String), AllocationSite>;
 
-/// Runs `work` and gives what was allocated meanwhile, by owner and place.
+/// Runs `work` and returns the allocations made during it, by owner and location.
 ///
 /// # Panics
-/// If the profile cannot be written, or another one is being taken.
+/// If the profile cannot be written, or another profile is in progress.
 pub fn profile(work: impl FnOnce()) -> AllocationSites {
     let dir = real_dir();
     let path = dir.path().join("heap.json");

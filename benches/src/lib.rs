@@ -32,7 +32,7 @@ use base::record::{BatchBuilder, Codec, Limits, TimestampType};
 use base::{PartitionKey, TopicId, WallMs};
 pub use random::SeededRng;
 
-/// A batch of `records` records with values of `value_bytes` bytes, at time `timestamp` (ms).
+/// Returns a batch of `records` records with values of `value_bytes` bytes and the given `timestamp` in milliseconds.
 #[must_use]
 pub fn batch(records: usize, value_bytes: usize, timestamp: i64) -> Vec<u8> {
     let value: Vec<u8> = (0..value_bytes).map(|i| (i * 31) as u8).collect();
@@ -41,10 +41,10 @@ pub fn batch(records: usize, value_bytes: usize, timestamp: i64) -> Vec<u8> {
     builder.finish()
 }
 
-/// When benchmarks take place, ms since the epoch.
+/// The fixed current time in benchmarks, in milliseconds since the Unix epoch.
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
-/// What a broker asks of a batch that comes then.
+/// Returns the validation limits for a batch that arrives at [`NOW_MS`].
 #[must_use]
 pub fn limits() -> Limits {
     Limits {
@@ -62,16 +62,16 @@ pub fn limits() -> Limits {
     }
 }
 
-/// A partition of the one topic that benchmarks have.
+/// Returns the key of partition `index` of the benchmarks' only topic.
 #[must_use]
 pub fn key(index: i32) -> PartitionKey {
     PartitionKey { topic: TopicId(uuid::Uuid::from_u128(7)), index }
 }
 
-/// Polls a future that nothing keeps waiting.
+/// Polls a future once and returns its output.
 ///
 /// # Panics
-/// If it waits all the same.
+/// If the future is not ready.
 pub fn ready<F: Future>(future: F) -> F::Output {
     let mut future = std::pin::pin!(future);
     match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -80,21 +80,21 @@ pub fn ready<F: Future>(future: F) -> F::Output {
     }
 }
 
-/// A fresh directory in the build directory, which is on a disk and not in memory.
+/// Creates a temporary directory in the build directory, which is on a disk rather than in memory.
 ///
 /// # Panics
-/// If it cannot be made.
+/// If the directory cannot be created.
 #[must_use]
 pub fn real_dir() -> tempfile::TempDir {
     let target = std::env::current_exe().ok().and_then(|exe| Some(exe.parent()?.to_owned()));
     tempfile::tempdir_in(target.expect("a program lies in a directory")).expect("a directory")
 }
 
-/// Pairs of runs in one comparison.
+/// Number of pairs of runs per comparison.
 const PAIRS: usize = 15;
 
-/// Prints by how much `this` takes longer than `baseline`: the median over pairs of runs of at least
-/// `rounds` calls each, one after the other, so that a change of the machine's speed hits both.
+/// Prints how much longer `this` takes than `baseline`, as the median over pairs of runs of at least `rounds` calls
+/// each. The runs alternate, so that changes in the machine's speed affect both.
 pub fn compare(name: &str, rounds: u32, mut this: impl FnMut(), mut baseline: impl FnMut()) {
     let run = |work: &mut dyn FnMut()| {
         let began = Instant::now();

@@ -1,4 +1,4 @@
-//! A core as the broker has it, without a broker: its files, its commits, and how long something waited.
+//! Helpers for benchmarking a broker-style core without a broker: files, commits and wait times.
 
 use std::future::Future;
 use std::path::Path;
@@ -9,10 +9,10 @@ use runtime::executor::{Cpu, ExecutorSettings, RingKind, start};
 use runtime::{Chunk, DiskSettings, File, RingDisk};
 use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
 
-/// Holds this thread and all that it starts to the CPU that it is on, as the lab holds a broker. That CPU.
+/// Pins this thread and any that it spawns to its current CPU, as `ringlog bench` pins a broker. Returns that CPU.
 ///
 /// # Panics
-/// If the system refuses.
+/// If the CPU affinity cannot be set.
 pub fn stay_on_one_cpu() -> usize {
     let (cpu, mut only) = (sched_getcpu(), CpuSet::new());
     only.set(cpu);
@@ -20,10 +20,10 @@ pub fn stay_on_one_cpu() -> usize {
     cpu
 }
 
-/// Runs `job` on a core of its own, with `dir` as its disk.
+/// Runs `job` on a new core, with `dir` as its disk.
 ///
 /// # Panics
-/// Without io_uring, and if `job` does.
+/// If io_uring is unavailable or `job` panics.
 pub fn run<F, T>(
     cpu: usize,
     ring: RingKind,
@@ -41,10 +41,10 @@ where
     start(settings, main).expect("io_uring").join().expect("the core ends")
 }
 
-/// So many bytes of the pool, filled.
+/// Returns a filled buffer of `bytes` bytes from the pool.
 ///
 /// # Panics
-/// If the pool has none.
+/// If the pool is exhausted.
 #[must_use]
 pub fn chunk(disk: &RingDisk, bytes: usize) -> Chunk {
     let mut buf = disk.take(bytes).expect("a free pool");
@@ -52,10 +52,10 @@ pub fn chunk(disk: &RingDisk, bytes: usize) -> Chunk {
     disk.seal(buf, bytes)
 }
 
-/// A file of so many bytes, all of them written and flushed.
+/// Creates a file of `bytes` bytes that is fully written and flushed.
 ///
 /// # Panics
-/// If the disk fails.
+/// If a disk operation fails.
 pub async fn written(disk: &RingDisk, name: &str, bytes: u64) -> File {
     let file = disk.open(&FileName::new(name), Open::OrCreate).await.expect("a file");
     disk.allocate(&file, bytes).await.expect("room");
@@ -66,26 +66,26 @@ pub async fn written(disk: &RingDisk, name: &str, bytes: u64) -> File {
     file
 }
 
-/// Writes so many bytes and flushes them.
+/// Writes `bytes` bytes at position `at` and flushes them.
 ///
 /// # Panics
-/// If the disk fails.
+/// If a disk operation fails.
 pub async fn commit(disk: &RingDisk, file: &File, at: u64, bytes: usize) {
     disk.write(file, at, chunk(disk, bytes)).await.expect("written");
     disk.flush(file).await.expect("flushed");
 }
 
-/// CPU time that this thread has had.
+/// Returns this thread's CPU time.
 #[must_use]
 pub fn cpu_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
 }
 
-/// The wait in µs that this share of them (0 to 1) did not exceed.
+/// Returns the quantile `share` (0 to 1) of `waits`, in microseconds.
 ///
 /// # Panics
-/// Of no waits.
+/// If `waits` is empty.
 #[must_use]
 pub fn quantile_us(waits: impl IntoIterator<Item = Duration>, share: f64) -> f64 {
     let mut waits: Vec<_> = waits.into_iter().collect();

@@ -1,25 +1,25 @@
-//! Keys and values of chance, the same in each run.
+//! Deterministic random keys and values.
 
 use sim_machine::Random;
 
-/// A generator of numbers.
+/// A seeded random number generator.
 #[derive(Debug)]
 pub struct SeededRng(Random);
 
 impl SeededRng {
-    /// One that gives the same numbers for the same seed.
+    /// Creates a generator. The same seed always gives the same sequence.
     #[must_use]
     pub fn new(seed: u64) -> SeededRng {
         SeededRng(Random::new(seed))
     }
 
-    /// A number below `end`.
+    /// Returns a random number below `end`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.0.within(0..end)
     }
 
-    /// Fills a value half with the name of a field and half with digits: such as a service would write, so
-    /// that it compresses to less than half, and not to nothing.
+    /// Fills `value` with alternating field names and random digits. Like typical service data, it compresses to less
+    /// than half its size, but not to almost nothing.
     pub fn fill(&mut self, value: &mut [u8]) {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         for part in value.chunks_mut(16) {

@@ -1,7 +1,7 @@
-//! Once warm, a fetch of what is in memory takes nothing of our own from the heap, however many batches
-//! it holds, within a session or without. What the runtime takes for its I/O is its own.
+//! Tests that a warmed-up fetch from memory makes no heap allocations in Ringlog's code, for any number of batches,
+//! with or without a fetch session. The runtime's allocations for I/O are not counted.
 //!
-//! One test alone in this binary: every allocation of the process counts.
+//! This must be the only test in its binary, because every allocation in the process is profiled.
 
 #[path = "../../server/tests/harness/mod.rs"]
 mod harness;
@@ -18,13 +18,15 @@ const BATCHES: usize = 200;
 const ROUNDS_WARM: usize = 100;
 const ROUNDS_COUNTED: usize = 25;
 
-/// What a core does by the clock may fall into one count; what a fetch allocates is in every one.
+/// Maximum number of attempts. A periodic task may allocate during one attempt, but an allocation in the fetch path
+/// would appear in all of them.
 const COUNTS_MAX: usize = 5;
 
-/// An answer of one batch, and one of about a hundred.
+/// Response size limits that fit one batch and about a hundred batches.
 const ANSWERS: [i32; 2] = [2 * 1024, 120 * 1024];
 
-/// A fetch within a session, given as id and epoch: of one partition from an offset on, or of what the session knows.
+/// Builds a fetch request for `session` (ID and epoch). It requests one partition at offset `from`, or no changes to
+/// the session if `from` is `None`.
 fn in_session(client: &mut Client, session: (i32, i32), from: Option<i64>) -> Vec<u8> {
     let partitions = [fetch::Partition {
         fetch_offset: from.unwrap_or_default(),
@@ -44,7 +46,7 @@ fn in_session(client: &mut Client, session: (i32, i32), from: Option<i64>) -> Ve
 }
 
 #[test]
-fn a_warm_fetch_of_the_tail_allocates_nothing_of_ours() {
+fn warm_tail_fetch_makes_no_allocations_in_ringlog_code() {
     let (broker, mut client) = Broker::with_topic(&[], "t", 1);
     let batch = batch(1, 1024, 1_000);
     let offsets: Vec<i64> = (0..BATCHES).map(|_| client.produce("t", 0, -1, &batch).1).collect();
@@ -57,7 +59,8 @@ fn a_warm_fetch_of_the_tail_allocates_nothing_of_ours() {
             Want { max_bytes, partition_max_bytes: max_bytes, ..Want::default() },
         )
     });
-    // A session that asks for nothing new gets the same batch each time, as its client does not move on.
+    // An incremental fetch without changes returns the same batch each time, because its fetch offset does not
+    // advance.
     let opens = in_session(&mut client, (0, 0), Some(from));
     client.send_bytes(&opens);
     let answer = client.try_receive(fetch::Request::KEY, 12).expect("an answer");

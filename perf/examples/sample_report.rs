@@ -12,7 +12,7 @@ use perf::compare::{self, CompareOptions, runs};
 use perf::report::{self, Run, page, sample};
 use perf::versus::sample as sample_versus;
 
-/// From the start of one run to the start of the next.
+/// Milliseconds between the starts of consecutive runs.
 const STEP_MS: u64 = 40_000;
 
 fn main() -> anyhow::Result<()> {
@@ -20,7 +20,7 @@ fn main() -> anyhow::Result<()> {
     let run = sample::run(7);
     run.write(&dir)?;
     report::print_summary(&run);
-    // The page leads to it.
+    // The report page links to this file.
     std::fs::write(dir.join("perf.data"), "")?;
     println!("report  {}", dir.join("index.html").display());
 
@@ -98,7 +98,7 @@ fn write_capacity(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Has enough inputs to use every colour.
+/// Writes an overlay report with enough inputs to use every colour.
 fn write_overlay(dir: &Path) -> anyhow::Result<()> {
     let mut paths = [runs::folders(&dir.join("a"))?, runs::folders(&dir.join("b"))?].concat();
     for (name, text) in

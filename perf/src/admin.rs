@@ -12,13 +12,13 @@ use client::security::SecurityArgs;
 
 use crate::exit::UsageError;
 
-/// How long the endpoint may take.
+/// Timeout for requests to the admin endpoint.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest response that is read.
 const RESPONSE_BYTES_MAX: u64 = 256 << 20;
 
-/// No connection to an admin endpoint.
+/// Error returned when connecting to an admin endpoint fails.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot reach the admin endpoint at {at} ({source}); {advice}")]
 pub struct AdminUnreachable {
@@ -41,15 +41,15 @@ impl AdminStatus {
     }
 }
 
-/// The body at a path of the endpoint at `HOST:PORT`.
+/// Sends a GET request for `path` to the admin endpoint at `at` (`HOST:PORT`), and returns the response body.
 ///
 /// # Errors
-/// The endpoint is unreachable, or the status is not 200.
+/// If the endpoint is unreachable or the status is not 200.
 pub fn get(at: &str, path: &str) -> anyhow::Result<String> {
     ask(at, &SecurityArgs::default(), "GET", path)
 }
 
-/// The samples of a page of metrics: name, labels, value.
+/// Parses a Prometheus metrics page into `(name, labels, value)` samples.
 pub(crate) fn samples(page: &str) -> impl Iterator<Item = (&str, &str, f64)> {
     page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
         let (series, value) = line.rsplit_once(' ')?;
@@ -58,7 +58,7 @@ pub(crate) fn samples(page: &str) -> impl Iterator<Item = (&str, &str, f64)> {
     })
 }
 
-/// The value of a label among those of a sample.
+/// Returns the value of the label `name` in a sample's `labels`.
 pub(crate) fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     labels.split(',').find_map(|label| label.strip_prefix(name)?.strip_prefix("=\"")?.strip_suffix('"'))
 }

@@ -1,4 +1,4 @@
-//! Verdicts in colour, where standard output is a terminal that has it. `NO_COLOR`, `TERM=dumb` and pipes have none.
+//! Colours verdicts when standard output is a colour terminal. `NO_COLOR`, `TERM=dumb` and pipes disable colour.
 
 use std::fmt::Display;
 use std::io;
@@ -6,25 +6,25 @@ use std::io;
 use anstream::{AutoStream, ColorChoice};
 use anstyle::{AnsiColor, Style};
 
-/// What a word says about the thing it stands beside.
+/// The severity of a verdict, which determines its colour.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VerdictStyle {
-    /// As it should be.
+    /// Success, shown in green.
     Good,
-    /// Worth a look.
+    /// A warning, shown in yellow.
     Doubtful,
-    /// Not as it should be.
+    /// A failure, shown in red.
     Bad,
 }
 
-/// The word in its verdict's colour, or as it is.
+/// Returns `word` in the verdict's colour if standard output supports colour, and unchanged otherwise.
 pub fn paint(verdict: VerdictStyle, word: impl Display) -> String {
-    // Tests compare words, and may run in a terminal.
+    // Disable colour in tests, which compare plain text but may run in a terminal.
     let has_colour = !cfg!(test) && AutoStream::choice(&io::stdout()) != ColorChoice::Never;
     if has_colour { in_colour(verdict, word) } else { word.to_string() }
 }
 
-/// The word in its verdict's colour.
+/// Returns `word` in the verdict's colour, regardless of terminal support.
 pub fn in_colour(verdict: VerdictStyle, word: impl Display) -> String {
     let colour = match verdict {
         VerdictStyle::Good => AnsiColor::Green,
@@ -35,7 +35,7 @@ pub fn in_colour(verdict: VerdictStyle, word: impl Display) -> String {
     format!("{style}{word}{style:#}")
 }
 
-/// How many columns a text takes, colours aside.
+/// Returns the display width of `text`, ignoring colour escape sequences.
 #[must_use]
 pub fn columns(text: &str) -> usize {
     anstream::adapter::strip_str(text).map(|part| part.chars().count()).sum()
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn colour_takes_no_room() {
+    fn colour_codes_do_not_count_towards_width() {
         let word = in_colour(VerdictStyle::Bad, "HELD");
         assert!(word.len() > 4 && word.contains("HELD"), "{word:?}");
         assert_eq!((columns(&word), columns("Grüße")), (4, 5));

@@ -1,45 +1,45 @@
-//! Where things go when nobody says.
+//! Default directories for benchmark files.
 //!
-//! | what | in a folder that has a `perf` | anywhere else |
+//! | Files | If the working directory contains `perf` | Otherwise |
 //! |---|---|---|
-//! | reports | `perf/runs` | `ringlog-runs`, or `runs` of the user's data where the folder cannot be written |
-//! | data of a broker that lives for one load | `perf/data` | `data` of the user's data |
-//! | noise floors, kept | `noise` of the user's data | the same |
-//! | noise floors, read | there, and in `perf/noise` | there |
+//! | Reports | `perf/runs` | `ringlog-runs`, or `USER/runs` if the working directory is not writable |
+//! | Temporary broker data | `perf/data` | `USER/data` |
+//! | Noise floors, written to | `USER/noise` | `USER/noise` |
+//! | Noise floors, read from | `USER/noise` and `perf/noise` | `USER/noise` |
 //!
-//! The user's data are `$XDG_DATA_HOME/ringlog`, or `~/.local/share/ringlog`.
+//! `USER` is the user's data directory: `$XDG_DATA_HOME/ringlog` or `~/.local/share/ringlog`.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use rustix::fs::{Access, access};
 
-/// The lab's folder in a checkout, and wherever an earlier run has made one.
+/// The benchmark directory. It exists in a checkout, and wherever an earlier run created one.
 const LAB: &str = "perf";
 
 fn is_lab() -> bool {
     Path::new(LAB).is_dir()
 }
 
-/// What this user's runs have in common.
+/// Returns the user's Ringlog data directory.
 pub fn user() -> PathBuf {
     let set = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let home = || Some(std::env::home_dir().filter(|path| path.is_absolute())?.join(".local/share"));
     set.or_else(home).unwrap_or_default().join("ringlog")
 }
 
-/// The folder of a report that nobody named one for.
+/// Returns the default directory for the report `name`.
 pub fn report(name: &str) -> PathBuf {
     let runs = match access(".", Access::WRITE_OK) {
         _ if is_lab() => Path::new(LAB).join("runs"),
-        // Beside what the user works on, where a browser may look too.
+        // Prefer the working directory, which a browser is also allowed to read.
         Ok(()) => PathBuf::from("ringlog-runs"),
         Err(_) => user().join("runs"),
     };
     runs.join(name)
 }
 
-/// Where a broker of our own keeps its data while a load lasts.
+/// Returns the directory for a local broker's data during a run.
 pub fn data() -> PathBuf {
     if is_lab() { Path::new(LAB).join("data") } else { user().join("data") }
 }
@@ -51,12 +51,12 @@ pub fn split(list: &Path) -> Vec<&Path> {
     if dirs.is_empty() { vec![list] } else { dirs }
 }
 
-/// Where noise floors are kept.
+/// Returns the directory in which noise floors are saved.
 pub fn noise() -> PathBuf {
     user().join("noise")
 }
 
-/// Where noise floors are looked for.
+/// Returns the directories to search for noise floors.
 pub fn all_noise() -> Vec<PathBuf> {
     vec![noise(), Path::new(LAB).join("noise")]
 }

@@ -1,17 +1,17 @@
-//! Exit codes, and which error has which.
+//! Exit codes, and the mapping from errors to them.
 //!
-//! | code | means |
+//! | Code | Meaning |
 //! |---|---|
-//! | 0 | done |
-//! | 1 | failed |
-//! | 2 | wrong usage or settings |
-//! | 3 | a precondition is not met: disk, limits, kernel, port |
-//! | 4 | no connection, no login, or no answer in time |
-//! | 5 | the data check found something |
-//! | 6 | the run is invalid: the generator was late, the rate was not reached; a comparison has too few pairs |
-//! | 10 | a comparison found a regression |
-//! | 99 | a limit that was set does not hold |
-//! | 130 | interrupted |
+//! | 0 | Success |
+//! | 1 | General failure |
+//! | 2 | Invalid usage or settings |
+//! | 3 | A precondition is not met: disk, limits, kernel or port |
+//! | 4 | Connection failure, authentication failure or timeout |
+//! | 5 | The data check failed |
+//! | 6 | The run is invalid (late sends or a missed rate), or a comparison has too few pairs |
+//! | 10 | A comparison found a regression |
+//! | 99 | A service level objective was violated |
+//! | 130 | Interrupted |
 
 use std::fmt::Display;
 
@@ -22,42 +22,42 @@ use crate::bench::{child, disk};
 use crate::compare::CompareError;
 use crate::compare::noise::NoiseError;
 
-/// Failed.
+/// The command failed.
 pub const FAILED: u8 = 1;
-/// Wrong usage or settings; clap's own code too.
+/// Invalid usage or settings. clap uses the same code.
 pub const USAGE: u8 = 2;
 /// A precondition is not met.
 pub const PRECONDITION: u8 = 3;
-/// No connection, or no answer in time.
+/// A connection failed or a request timed out.
 pub const CONNECTION: u8 = 4;
-/// The data check found something.
+/// The data check failed.
 pub const DATA_CHECK: u8 = 5;
-/// The run says nothing about the broker.
+/// The run is invalid, so its results do not reflect the broker's performance.
 pub const INVALID: u8 = 6;
 /// A comparison found a regression.
 pub const REGRESSION: u8 = 10;
-/// A limit that was set does not hold; k6's code.
+/// A service level objective was violated. k6 uses the same code.
 pub const SLO: u8 = 99;
-/// Ctrl-C.
+/// The command was interrupted with Ctrl-C.
 pub const INTERRUPTED: u8 = 130;
 
-/// Wrong usage, found after parsing.
+/// A usage error detected after argument parsing.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UsageError(String);
 
 impl UsageError {
-    /// Says that `reason` is the user's to mend. Causes are part of the sentence.
+    /// Converts `reason` to a usage error whose message includes its causes.
     pub fn because(reason: impl Into<anyhow::Error>) -> UsageError {
         UsageError(sentence(&reason.into()))
     }
 
-    /// The same, in words.
+    /// Creates a usage error from a message.
     pub fn new(reason: impl Display) -> UsageError {
         UsageError(reason.to_string())
     }
 
-    /// A partition was asked for that a topic of so many does not have.
+    /// Creates the error for a partition `asked` that does not exist in a topic with `partitions` partitions.
     #[must_use]
     pub fn no_partition(topic: &str, partitions: usize, asked: i32) -> UsageError {
         let last = partitions.saturating_sub(1);
@@ -65,13 +65,13 @@ impl UsageError {
     }
 }
 
-/// Something that this machine lacks, in words.
+/// Error returned when the machine does not meet a requirement.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct PreconditionError(String);
 
 impl PreconditionError {
-    /// Says what is missing and how to get it.
+    /// Creates the error. `reason` should say what is missing and how to provide it.
     pub fn new(reason: impl Display) -> PreconditionError {
         PreconditionError(reason.to_string())
     }
@@ -85,7 +85,7 @@ pub(crate) struct RunFailed {
     pub(crate) code: u8,
 }
 
-/// An error and its causes in one sentence. A cause that is part of what was said already is not said again.
+/// Formats an error and its causes as one line. Skips any cause whose text is already included.
 #[must_use]
 pub fn sentence(error: &anyhow::Error) -> String {
     let mut said = String::new();
@@ -99,7 +99,7 @@ pub fn sentence(error: &anyhow::Error) -> String {
     said
 }
 
-/// The code of an error that ends the program.
+/// Returns the exit code for a fatal error.
 #[must_use]
 pub fn code(error: &anyhow::Error) -> u8 {
     for cause in error.chain() {
@@ -141,7 +141,7 @@ pub fn code(error: &anyhow::Error) -> u8 {
     FAILED
 }
 
-/// The code of what ended a load.
+/// Returns the exit code for an error that ended a load.
 #[must_use]
 pub fn of_load(error: &LoadError) -> u8 {
     match error {
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_said_twice() {
+    fn error_message_does_not_repeat_causes() {
         let source = io::Error::other("Connection refused");
         let error = anyhow::Error::from(ClientError::Connect { address: "h:1".to_string(), source });
         assert_eq!(sentence(&error), "cannot connect to h:1: Connection refused");
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_failure_has_its_code() {
+    fn each_kind_of_error_maps_to_its_exit_code() {
         let nobody = || ClientError::Connect {
             address: "h:1".to_string(),
             source: io::ErrorKind::ConnectionRefused.into(),

@@ -1,4 +1,4 @@
-//! What every process that the lab starts needs: signals, an end that is waited for and its last log line.
+//! Helpers for the benchmark's child processes: sending signals, waiting for exit and extracting the last log line.
 
 use std::io;
 use std::process::{Child, ExitStatus};
@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How often a process that ends is looked at.
+/// Polling interval while waiting for a process to exit.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Sends it a signal. One that has ended needs none.
+/// Sends a signal to `child`. Errors are ignored, because the process may have exited already.
 pub(crate) fn signal(child: &Child, signal: Signal) {
     let _ = kill_process(Pid::from_child(child), signal);
 }
 
-/// How it ended; `None` if it runs on for longer than that.
+/// Waits up to `time` for `child` to exit. Returns its status, or `None` if it is still running.
 ///
 /// # Errors
-/// The kernel knows no such process.
+/// If the process's status cannot be read.
 pub(crate) fn end_within(child: &mut Child, time: Duration) -> io::Result<Option<ExitStatus>> {
     let deadline = Instant::now() + time;
     loop {
@@ -28,7 +28,7 @@ pub(crate) fn end_within(child: &mut Child, time: Duration) -> io::Result<Option
     }
 }
 
-/// The last line that says something.
+/// Returns the last non-blank line of a process's output.
 pub(crate) fn last_words(said: &str) -> &str {
     said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("(no output)")
 }

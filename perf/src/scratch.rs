@@ -27,7 +27,7 @@ impl ScratchDir {
     /// Creates a directory in `parent`, named after `role` and this process. An existing directory is never reused.
     pub(crate) fn new(parent: &Path, role: &str) -> io::Result<ScratchDir> {
         let path = default_dirs::create_unique_dir(&parent.join(format!("{role}-{}", std::process::id())))?;
-        // Locked before it gets its name, or a concurrent cleanup would take the directory for abandoned.
+        // Lock the marker before it gets its name, or a concurrent cleanup would treat the directory as abandoned.
         let marker = tempfile::NamedTempFile::new_in(&path)?;
         marker.as_file().lock()?;
         Ok(ScratchDir { _marker: marker.persist(path.join(MARKER))?, path })
@@ -63,7 +63,8 @@ fn is_abandoned(dir: &Path) -> bool {
     is_locked(MARKER) == Some(false) && is_locked(BROKER_LOCK) != Some(true)
 }
 
-/// Kills the processes whose working directory is in `dir`. Brokers have no standard input, which tells them from a user's shell.
+/// Kills the broker processes whose working directory is in `dir`. A broker's stdin is `/dev/null`, which
+/// distinguishes it from a user's shell.
 fn kill_brokers_in(dir: &Path) {
     let Ok(dir) = dir.canonicalize() else { return };
     for process in read_dir("/proc").into_iter().flatten().flatten() {

@@ -27,7 +27,8 @@ macro_rules! eprintln {
     ($($argument:tt)*) => { eprint!("{}\n", format_args!($($argument)*)) };
 }
 
-/// Other failures, such as a full disk, end the process: truncated results must not look like success.
+/// Writes to standard output, ignoring a closed terminal or pipe. Other failures, such as a full disk, end the
+/// process, because truncated results must not look like success.
 pub(crate) fn write_output(text: Arguments<'_>) {
     if let Err(error) = io::stdout().write_fmt(text)
         && !is_disconnected(&error)

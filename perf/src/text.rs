@@ -1,7 +1,7 @@
-//! Text as people's programs write it: with a byte-order mark, in UTF-16, or plain. Every command reads text here.
+//! Decodes text input for all commands, with or without a byte-order mark (BOM), in UTF-8 or UTF-16.
 //!
-//! A mark decides, because it is the writer's word. Bytes without one pass as they are where they may be anything
-//! ([`TextDecoder`], the values of records), and must be UTF-8 where they are meant to be read ([`read`]).
+//! A BOM determines the encoding. Without one, [`TextDecoder`] passes bytes through unchanged, because record values
+//! may be binary, while [`read`] requires UTF-8.
 
 use std::fs::File;
 use std::io::Read;
@@ -10,7 +10,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_16BE, UTF_16LE};
 
-/// What a byte-order mark says.
+/// The encoding that a byte-order mark indicates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ByteOrderMark {
     Utf8,
@@ -18,7 +18,7 @@ enum ByteOrderMark {
     Utf32,
 }
 
-/// The longer ones first: UTF-16's is the beginning of UTF-32's.
+/// Longer marks come first, because the UTF-16LE mark is a prefix of the UTF-32LE mark.
 const MARKS: [(&[u8], ByteOrderMark); 5] = [
     (&[0xFF, 0xFE, 0, 0], ByteOrderMark::Utf32),
     (&[0, 0, 0xFE, 0xFF], ByteOrderMark::Utf32),
@@ -27,22 +27,22 @@ const MARKS: [(&[u8], ByteOrderMark); 5] = [
     (&[0xFE, 0xFF], ByteOrderMark::Utf16(UTF_16BE)),
 ];
 
-/// Bytes that are not the text that their mark promises.
+/// An error in decoding text input.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TextEncodingError {
-    /// A form that nobody writes on purpose.
+    /// The input is UTF-32, which is not supported.
     #[error("UTF-32 input is not supported: save it as UTF-8")]
     Utf32,
-    /// Marked, or said, to be in an encoding, and not in it.
+    /// The input is not valid in the encoding that its byte-order mark or the user specified.
     #[error("the input is not valid {0} text")]
     Broken(&'static str),
 }
 
-/// Bytes on their way to UTF-8, piece by piece.
+/// Converts input to UTF-8 incrementally.
 pub struct TextDecoder(State);
 
 enum State {
-    /// Too few bytes yet to tell a mark.
+    /// Too few bytes have arrived to detect a byte-order mark.
     Start(Vec<u8>),
     Plain,
     Coded(Decoder),
@@ -55,23 +55,23 @@ impl Default for TextDecoder {
 }
 
 impl TextDecoder {
-    /// Leaves all bytes as they are, a mark too.
+    /// Creates a decoder that passes all bytes through, including any byte-order mark.
     #[must_use]
     pub fn none() -> TextDecoder {
         TextDecoder(State::Plain)
     }
 
-    /// Text in this encoding; a mark goes.
+    /// Creates a decoder for `encoding` that removes any byte-order mark.
     #[must_use]
     pub fn from(encoding: &'static Encoding) -> TextDecoder {
         TextDecoder(State::Coded(encoding.new_decoder_with_bom_removal()))
     }
 
-    /// Appends what `bytes` are to `out`; `last` says that no more follow. A few bytes at the beginning wait for the
-    /// next call.
+    /// Decodes `bytes` and appends the result to `out`. `last` marks the end of the input. The first few bytes may be
+    /// buffered until the next call.
     ///
     /// # Errors
-    /// [`TextEncodingError`]; what came before it is in `out`.
+    /// Returns a [`TextEncodingError`] for invalid input. `out` then holds the text decoded before the error.
     pub fn feed(&mut self, bytes: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), TextEncodingError> {
         match &mut self.0 {
             State::Plain => {
@@ -121,8 +121,8 @@ fn decode(
     }
 }
 
-/// The encoding of text in UTF-16 that has no mark, told by its first line (without the byte that ends it): every second
-/// byte of most languages' text is zero there.
+/// Detects UTF-16 without a byte-order mark from the first line, excluding its newline byte. In most languages'
+/// UTF-16 text, every second byte is zero. Returns the encoding's name.
 #[must_use]
 pub fn unmarked_utf16(line: &[u8]) -> Option<&'static str> {
     let zeros = |from: usize| line.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
@@ -134,10 +134,10 @@ pub fn unmarked_utf16(line: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// The text of a file of at most `bytes_max` bytes, its lines ending in `\n` whatever they end in there.
+/// Reads a text file of at most `bytes_max` bytes, and normalizes its line endings to `\n`.
 ///
 /// # Errors
-/// Files that cannot be read, are longer, or are no text: with the line and the way out.
+/// If the file cannot be read, is too long or is not valid text. The message gives the line and a suggested fix.
 pub fn read(path: &Path, bytes_max: u64) -> anyhow::Result<String> {
     let named = || path.display().to_string();
     let mut bytes = Vec::new();
@@ -151,7 +151,7 @@ pub fn read(path: &Path, bytes_max: u64) -> anyhow::Result<String> {
     of(&bytes).with_context(named)
 }
 
-/// The text that `bytes` are.
+/// Decodes `bytes` as text and normalizes the line endings.
 fn of(bytes: &[u8]) -> anyhow::Result<String> {
     let mut text = Vec::with_capacity(bytes.len());
     TextDecoder::default().feed(bytes, true, &mut text)?;
@@ -175,7 +175,7 @@ mod tests {
         text.encode_utf16().flat_map(bytes).collect()
     }
 
-    /// What comes out when the bytes come in pieces of this size.
+    /// Decodes `bytes` in chunks of `piece` bytes.
     fn fed(bytes: &[u8], piece: usize) -> Result<String, TextEncodingError> {
         let (mut decoding, mut out) = (TextDecoder::default(), Vec::new());
         for piece in bytes.chunks(piece) {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_decides_however_the_bytes_come() {
+    fn byte_order_mark_is_detected_with_any_chunk_size() {
         let text = "k1:Grüße 🙂\r\nk2:v\n";
         let marked = format!("\u{feff}{text}");
         let forms = [
@@ -205,14 +205,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_the_text_that_it_is_marked_as_is_refused() {
+    fn input_that_does_not_match_its_byte_order_mark_is_rejected() {
         assert_eq!(fed(&[0xFF, 0xFE, 0, 0, b'a', 0, 0, 0], 3), Err(TextEncodingError::Utf32));
         assert_eq!(fed(&[0xFF, 0xFE, b'a'], 2), Err(TextEncodingError::Broken("UTF-16LE")));
         assert_eq!(fed(&[0xFE, 0xFF, 0xD8, 0, 0, b'a'], 9), Err(TextEncodingError::Broken("UTF-16BE")));
     }
 
     #[test]
-    fn utf16_without_a_mark_is_told_from_other_bytes() {
+    fn utf16_without_a_byte_order_mark_is_detected() {
         let line = |bytes: Vec<u8>| bytes.split(|b| *b == b'\n').next().map(<[u8]>::to_vec).expect("one");
         assert_eq!(unmarked_utf16(&line(utf16("k1:v1\n", u16::to_le_bytes))), Some("utf-16le"));
         assert_eq!(unmarked_utf16(&line(utf16("k1:v1\n", u16::to_be_bytes))), Some("utf-16be"));
@@ -222,12 +222,12 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_a_file_end_alike() {
+    fn line_endings_are_normalized() {
         assert_eq!(of(b"a\r\nb\rc\n").expect("text"), "a\nb\nc\n");
     }
 
     #[test]
-    fn a_file_that_is_no_text_is_refused_with_its_line() {
+    fn invalid_text_is_rejected_with_its_line_number() {
         let says = |bytes: &[u8]| of(bytes).expect_err("no text").to_string();
         assert_eq!(says(b"a\nb\nf\xFCr\n"), "line 3 is not UTF-8: save the file as UTF-8");
         assert!(says(b"a\0b\0c\0").contains("utf-16le"), "{}", says(b"a\0b\0c\0"));

@@ -25,14 +25,14 @@ pub(crate) struct CgroupStats {
     /// Quota periods in which the cgroup was runnable.
     pub(crate) periods: u64,
     pub(crate) throttled_periods: u64,
-    /// Summed over CPUs, so it can grow faster than real time.
+    /// The throttled time, summed over CPUs, so it can grow faster than real time.
     pub(crate) throttled_s: f64,
 }
 
 impl CgroupStats {
     /// Reads the current values. Limits and membership can change while the broker runs.
     pub(crate) fn read() -> CgroupStats {
-        // A container host can have thousands of mounts.
+        // Cached, because a container host can have thousands of mounts.
         static MOUNTS: LazyLock<String> = LazyLock::new(|| {
             let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
             mounts.split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect()
@@ -57,7 +57,8 @@ impl CgroupStats {
         stats
     }
 
-    /// Each level counts only the throttling that its own quota caused, while their periods run concurrently.
+    /// Adds the throttling of one cgroup level. Each level counts only the throttling that its own quota caused,
+    /// while the periods of all levels run concurrently.
     fn add_throttling(&mut self, cpu_stat: &str) {
         for (name, value) in cpu_stat.lines().filter_map(|line| line.split_once(' ')) {
             let value: u64 = value.parse().unwrap_or(0);

@@ -16,23 +16,23 @@ use std::num::NonZero;
 use runtime::executor::Cpu;
 use rustix::thread::{CpuSet, sched_getaffinity};
 
-/// No machine has more.
+/// The maximum number of CPUs.
 const CPUS_MAX: usize = 1024;
 
-/// What `server.cores` says.
+/// The parsed value of `server.cores`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum CpuSelection {
-    /// As many as leave a CPU for everything else.
+    /// Chooses the CPUs automatically, leaving one for other work unless the process was given a CPU set.
     #[default]
     Auto,
-    /// Every CPU that the process may use.
+    /// Uses every CPU available to the process.
     All,
-    /// These CPUs.
+    /// An explicit list of CPUs.
     These(Vec<usize>),
 }
 
 impl CpuSelection {
-    /// Reads `auto`, `all`, or a list such as `0,2-3`; `None` if it is none of these.
+    /// Parses `auto`, `all`, or a CPU list such as `0,2-3`. Returns `None` for anything else.
     #[must_use]
     pub fn parse(text: &str) -> Option<CpuSelection> {
         match text {
@@ -57,7 +57,7 @@ impl CpuSelection {
         Some(CpuSelection::These(cpus))
     }
 
-    /// Where the executors of this process run, at least one.
+    /// Returns the CPU placement of each executor. There is always at least one.
     #[must_use]
     pub fn executors(&self) -> Vec<Cpu> {
         let ours = match self {
@@ -72,17 +72,17 @@ impl CpuSelection {
     }
 }
 
-/// What there is beside the CPUs that the process may use.
+/// The machine's CPU count and this process's CPU quota.
 #[derive(Clone, Copy, Debug)]
 struct CpuCapacity {
-    /// CPUs that run.
+    /// The number of online CPUs.
     online: usize,
-    /// How many CPUs' worth of time the process gets.
+    /// The CPU time available to the process, as a number of CPUs.
     time: usize,
 }
 
 impl CpuCapacity {
-    /// What the kernel does not say is as much as the process's own `cpus`.
+    /// Queries the kernel. Any value that is unavailable defaults to `cpus`.
     fn look(cpus: usize) -> CpuCapacity {
         CpuCapacity {
             online: online_cpus().unwrap_or(cpus),
@@ -97,7 +97,7 @@ fn online_cpus() -> Option<usize> {
     Some(cpus.len())
 }
 
-/// The executors of a process that may use the CPUs `ours`.
+/// Chooses the executors for `server.cores=auto`, given the process's CPU set `ours`.
 fn auto(ours: &[usize], machine: CpuCapacity) -> Vec<Cpu> {
     let all_but_one = |count: usize| count.saturating_sub(1).max(1);
     if machine.time < ours.len() || ours.is_empty() {
@@ -108,7 +108,7 @@ fn auto(ours: &[usize], machine: CpuCapacity) -> Vec<Cpu> {
     ours.iter().take(count).copied().map(Cpu::Pinned).collect()
 }
 
-/// The CPUs that this process may use; empty if the kernel does not say.
+/// Returns the CPUs in this process's affinity mask, or an empty list if the mask is unavailable.
 #[must_use]
 pub fn usable_cpus() -> Vec<usize> {
     let Ok(set) = sched_getaffinity(None) else { return Vec::new() };
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cores_are_words_or_a_list_of_numbers_and_ranges() {
+    fn parses_keywords_cpu_numbers_and_ranges() {
         assert_eq!(CpuSelection::parse("0,2-4"), Some(CpuSelection::These(vec![0, 2, 3, 4])));
         assert_eq!(CpuSelection::parse("all"), Some(CpuSelection::All));
         assert_eq!(CpuSelection::parse("auto"), Some(CpuSelection::Auto));
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn one_cpu_is_left_to_others_unless_there_is_only_one() {
+    fn auto_leaves_one_cpu_free_unless_there_is_only_one() {
         let on = |ours: &[usize]| auto(ours, CpuCapacity { online: ours.len(), time: ours.len() });
         assert_eq!(on(&[0]), pinned(&[0]));
         assert_eq!(on(&[0, 1]), pinned(&[0]));
@@ -142,12 +142,12 @@ mod tests {
     }
 
     #[test]
-    fn cpus_that_the_process_was_given_are_all_used() {
+    fn auto_uses_every_cpu_of_a_restricted_cpu_set() {
         assert_eq!(auto(&[2, 3], CpuCapacity { online: 8, time: 2 }), pinned(&[2, 3]));
     }
 
     #[test]
-    fn a_share_of_many_cpus_is_not_taken_for_all_of_them() {
+    fn auto_respects_the_cpu_quota_and_does_not_pin() {
         let many: Vec<usize> = (0..64).collect();
         assert_eq!(auto(&many, CpuCapacity { online: 64, time: 4 }), vec![Cpu::Unbound; 3]);
         assert_eq!(auto(&many, CpuCapacity { online: 64, time: 1 }), vec![Cpu::Unbound]);

@@ -1,5 +1,5 @@
-//! A certificate authority, as small as a first cluster needs it. Keys are ECDSA P-256, which every client knows and which signs
-//! a handshake much faster than RSA.
+//! A minimal certificate authority for setting up a first cluster. It uses ECDSA P-256 keys, which all clients
+//! support and which sign a handshake much faster than RSA.
 
 use std::ops::Range;
 use std::time::SystemTime;
@@ -9,28 +9,28 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 
-/// A key that cannot be read or made, or a host name that no certificate can hold.
+/// An error in parsing or generating a key, or a host name that is invalid in a certificate.
 pub use rcgen::Error;
 
-/// Signs certificates. Its name and its key are all there is to it.
+/// A certificate authority (CA), which consists only of a name and a private key.
 pub struct Authority {
     params: CertificateParams,
     key: KeyPair,
 }
 
 impl Authority {
-    /// One with a new key.
+    /// Creates a CA with a new key.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// If the system's random number generator fails.
     pub fn new(name: &str) -> Result<Authority, Error> {
         Ok(Authority::of(name, KeyPair::generate()?))
     }
 
-    /// The one that had this name and gave this [`Authority::key_pem`].
+    /// Restores a CA from its name and the output of [`Authority::key_pem`].
     ///
     /// # Errors
-    /// The text is no private key.
+    /// If `key_pem` is not a valid private key.
     pub fn with_key(name: &str, key_pem: &str) -> Result<Authority, Error> {
         Ok(Authority::of(name, KeyPair::from_pem(key_pem)?))
     }
@@ -42,25 +42,25 @@ impl Authority {
         Authority { params, key }
     }
 
-    /// Its private key.
+    /// Returns the CA's private key as PEM.
     #[must_use]
     pub fn key_pem(&self) -> String {
         self.key.serialize_pem()
     }
 
-    /// Its own certificate: a trust store.
+    /// Returns the CA's self-signed certificate as PEM, for use as a trust store.
     ///
     /// # Errors
-    /// The key does not sign.
+    /// If signing fails.
     pub fn certificate_pem(&self, valid: &Range<SystemTime>) -> Result<String, Error> {
         Ok(within(self.params.clone(), valid).self_signed(&self.key)?.pem())
     }
 
-    /// A new private key and its certificate for `CN=name`: a key store. It serves a client, and a server that is called by
-    /// one of `hosts` (names or addresses).
+    /// Issues a private key and a certificate for `CN=name` as PEM, for use as a key store. The certificate is valid
+    /// for client authentication, and for a server with one of the DNS names or IP addresses in `hosts`.
     ///
     /// # Errors
-    /// A host that is not ASCII.
+    /// If a host is not ASCII.
     pub fn issue_pem(
         &self,
         name: &str,
@@ -69,7 +69,7 @@ impl Authority {
     ) -> Result<String, Error> {
         let mut params = within(named(CertificateParams::new(hosts)?, name), valid);
         params.is_ca = IsCa::ExplicitNoCa;
-        // Python's `ssl` refuses certificates without it.
+        // Python's `ssl` module rejects certificates without this extension.
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];

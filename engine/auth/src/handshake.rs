@@ -1,4 +1,4 @@
-//! A handshake of TLS, by rustls, up to the keys that both ends have agreed on. [`Records`] goes on from there.
+//! The TLS handshake, performed by rustls. Once the keys are negotiated, [`Records`] takes over the connection.
 
 use std::sync::Arc;
 
@@ -10,14 +10,15 @@ use rustls::{ClientConfig, CommonState, Error, InvalidMessage, ServerConfig};
 
 use crate::records::{KeyUpdater, Records, announced};
 
-/// What may have been heard and not be understood yet, in bytes: rustls takes no message above half of it.
+/// The maximum number of received but unprocessed bytes. rustls rejects messages above half this size.
 const HEARD_BYTES_MAX: usize = 128 * 1024;
 
-/// One end of one.
+/// The client or server side of a TLS handshake.
 pub struct Handshake {
     side: Side,
     heard: Vec<u8>,
-    /// So much of that rustls was shown, in whole records: what follows the last one of the handshake it must not see.
+    /// The number of received bytes that were passed to rustls, in whole records. rustls must not see the data that
+    /// follows the last handshake record.
     shown: usize,
 }
 
@@ -26,21 +27,21 @@ enum Side {
     Client(UnbufferedClientConnection),
 }
 
-/// What has come of it.
+/// The result of a successful handshake.
 pub struct CompletedHandshake {
-    /// Encrypts and decrypts from now on.
+    /// The record layer for the rest of the connection.
     pub records: Records,
-    /// What the other end showed.
+    /// The peer's certificate, if it presented one.
     pub certificate: Option<CertificateDer<'static>>,
-    /// What was heard behind it.
+    /// The bytes that were received after the end of the handshake.
     pub rest: Vec<u8>,
 }
 
 impl Handshake {
-    /// Of a connection that came here.
+    /// Starts the server side of a handshake.
     ///
     /// # Errors
-    /// The configuration's.
+    /// If the configuration is invalid.
     pub fn server(config: Arc<ServerConfig>) -> Result<Handshake, Error> {
         Ok(Handshake {
             side: Side::Server(UnbufferedServerConnection::new(config)?),
@@ -49,31 +50,33 @@ impl Handshake {
         })
     }
 
-    /// Of a connection to a host. It speaks first.
+    /// Starts the client side of a handshake with `host`. The client sends the first message.
     ///
     /// # Errors
-    /// The configuration's.
+    /// If the configuration is invalid.
     pub fn client(config: Arc<ClientConfig>, host: ServerName<'static>) -> Result<Handshake, Error> {
         let side = Side::Client(UnbufferedClientConnection::new(config, host)?);
         Ok(Handshake { side, heard: Vec::new(), shown: 0 })
     }
 
-    /// Bytes of the other end, for [`Handshake::advance`].
+    /// Buffers bytes received from the peer for [`Handshake::advance`].
     pub fn hear(&mut self, bytes: &[u8]) {
         self.heard.extend_from_slice(bytes);
     }
 
-    /// Works on what was heard, up to a millisecond of signing, and appends what is to be sent. True once both ends have agreed.
+    /// Processes the received bytes and appends the bytes to send to `out`. Returns true once the handshake is
+    /// complete. Signing can take up to a millisecond.
     ///
     /// # Errors
-    /// The other end does not fit. What was appended tells it why.
+    /// If the handshake fails. Any alert for the peer is appended to `out`.
     pub fn advance(&mut self, out: &mut Vec<u8>) -> Result<bool, Error> {
         let mut is_partial = false;
         loop {
-            // The beginning of a record too: what is no TLS is refused at once.
+            // Also pass a partial record to rustls, so that non-TLS traffic is rejected immediately.
             let end = if is_partial { self.heard.len() } else { self.shown };
             let (discard, waits) = self.side.step(&mut self.heard[..end], out);
-            // Asked for more than its alert, rustls would look for the bytes that it has failed on.
+            // Take only the pending alert. Any further call would make rustls look for the bytes that caused the
+            // error.
             while waits.is_err() && self.side.state().wants_write() {
                 drop(self.side.step(&mut [], out));
             }
@@ -101,10 +104,10 @@ impl Handshake {
         }
     }
 
-    /// Ends it, once both ends have agreed.
+    /// Extracts the negotiated keys from a completed handshake.
     ///
     /// # Errors
-    /// They have not, or the configuration keeps its keys to itself.
+    /// If the handshake is incomplete, or the configuration does not allow secret extraction.
     pub fn finish(self) -> Result<CompletedHandshake, Error> {
         let first = |chain: Option<&[CertificateDer<'static>]>| chain?.first().cloned();
         let (certificate, secrets, renewal) = match self.side {
@@ -135,7 +138,7 @@ impl Side {
         }
     }
 
-    /// How many of these bytes rustls is done with, and whether it waits for more.
+    /// Runs one rustls step. Returns the number of bytes consumed, and whether rustls needs more input.
     fn step(&mut self, heard: &mut [u8], out: &mut Vec<u8>) -> (usize, Result<bool, Error>) {
         match self {
             Side::Server(tls) => follow(tls.process_tls_records(heard), out),

@@ -1,13 +1,13 @@
-//! Logins as Kafka's settings have them (`sasl.jaas.config`): a Java class, and what it is told.
+//! A parser for Kafka's JAAS configuration (`sasl.jaas.config`), which names a Java login module and its options.
 
 use std::fmt;
 
-/// One entry: `CLASS required name="value" …;`.
+/// One JAAS entry: `CLASS required name="value" …;`.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct LoginModule {
-    /// The class without its package: `PlainLoginModule`.
+    /// The class name without its package, such as `PlainLoginModule`.
     pub class: String,
-    /// Names and values, in their order.
+    /// The option names and values, in their original order.
     pub options: Vec<(String, String)>,
 }
 
@@ -18,10 +18,10 @@ impl fmt::Debug for LoginModule {
 }
 
 impl LoginModule {
-    /// Reads the first entry. Errors never quote it, for it has passwords in it.
+    /// Parses the first entry. Errors never quote the input, because it contains passwords.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// A description of the syntax error.
     pub fn parse(text: &str) -> Result<LoginModule, &'static str> {
         LoginModule::take(&mut Tokens(text))
     }
@@ -94,13 +94,13 @@ impl LoginModule {
         Ok(LoginModule { class, options })
     }
 
-    /// The value of an option.
+    /// Returns the value of an option.
     #[must_use]
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.iter().find(|(of, _)| of == name).map(|(_, value)| value.as_str())
     }
 
-    /// Users and their passwords, as brokers have them (`user_alice="secret"`).
+    /// Iterates over the users and passwords of a broker's entry, which are written as `user_alice="secret"`.
     pub fn users(&self) -> impl Iterator<Item = (&str, &str)> {
         self.options.iter().filter_map(|(name, value)| Some((name.strip_prefix("user_")?, value.as_str())))
     }
@@ -109,7 +109,7 @@ impl LoginModule {
 struct Tokens<'a>(&'a str);
 
 impl Tokens<'_> {
-    /// A word, a quoted text without its quotes, or one of `=;{}`. Comments are passed over.
+    /// Returns the next token: a word, an unquoted string or one of `=;{}`. Skips comments.
     fn next(&mut self) -> Result<Option<String>, &'static str> {
         self.0 = self.0.trim_start();
         while let Some((start @ ("//" | "/*"), comment)) = self.0.split_at_checked(2) {

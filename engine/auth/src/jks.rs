@@ -1,7 +1,7 @@
-//! Java's own format of key stores, which many installations still have.
+//! A reader for Java's JKS key store format, which many installations still use.
 //!
-//! Entries behind a magic number, and a digest over all of it; a private key is covered by a stream that its password
-//! begins. Both go by SHA-1, as that format has it.
+//! A file consists of a magic number, the entries and a digest of all preceding bytes. Private keys are encrypted
+//! with a key stream derived from their password. The format requires SHA-1 for both.
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 use rustls::pki_types::CertificateDer;
@@ -15,20 +15,21 @@ const PRIVATE_KEY: u32 = 1;
 
 const CERTIFICATE: u32 = 2;
 
-/// What a store holds.
+/// The contents of a JKS file.
 #[derive(Default)]
 pub(crate) struct Store {
     pub(crate) identities: Vec<Identity>,
     pub(crate) certificates: Vec<CertificateDer<'static>>,
 }
 
-/// Reads all of it.
+/// Reads all keys and certificates of a store.
 pub(crate) fn read(bytes: &[u8], store_password: &str, key_password: &str) -> Result<Store, KeyError> {
     check(bytes, store_password)?;
     entries(bytes, Some(key_password))
 }
 
-/// Reads its certificates: they are not covered, and where no password is given nobody checks the digest, as in Java.
+/// Reads only the certificates, which are not encrypted. As in Java, the digest is not verified if no password is
+/// given.
 pub(crate) fn read_certificates(
     bytes: &[u8],
     store_password: Option<&str>,
@@ -69,7 +70,7 @@ fn entries(bytes: &[u8], key_password: Option<&str>) -> Result<Store, KeyError> 
     Ok(store)
 }
 
-/// A password as the format has it: UTF-16, big-endian.
+/// Encodes a password as big-endian UTF-16, as JKS requires.
 fn utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
@@ -86,9 +87,10 @@ fn sha1(parts: &[&[u8]]) -> [u8; SHA1_OUTPUT_LEN] {
     context.finish().as_ref().try_into().expect("SHA-1 has its length")
 }
 
-/// A salt, the covered key, and a digest of the key itself, within an envelope that names this way.
+/// Decrypts a private key. Its DER envelope names the algorithm and contains a salt, the encrypted key and a digest
+/// of the plaintext key.
 fn uncover(covered: &[u8], password: &str) -> Result<Vec<u8>, KeyError> {
-    // SEQUENCE { SEQUENCE { way, NULL }, OCTET STRING }
+    // SEQUENCE { SEQUENCE { algorithm, NULL }, OCTET STRING }
     let octets = AnyRef::try_from(covered).map_err(|_| short())?.sequence(|r: &mut SliceReader<'_>| {
         let _way = AnyRef::decode(r)?;
         <&OctetStringRef>::decode(r).map(|octets| octets.as_bytes().to_vec())

@@ -1,6 +1,7 @@
-//! Private keys and certificates, as files have them.
+//! Loads private keys and certificates from PEM, JKS and PKCS12 files.
 //!
-//! What a file is shows in its first bytes, whatever a setting calls it: Java reads PKCS12 where JKS is said, too.
+//! The format is detected from a file's first bytes, regardless of the configured type. Java also accepts PKCS12 when
+//! JKS is configured.
 
 use std::fmt;
 
@@ -17,18 +18,18 @@ use x509_cert::der::{Decode, SliceReader};
 
 use crate::jks;
 
-/// More than any file of keys has, in bytes.
+/// The maximum size of a key store or trust store, in bytes.
 pub const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// More than any one key has, in bytes: one of RSA with 16,384 bits has 9 KiB.
+/// The maximum size of one key, in bytes. A 16,384-bit RSA key takes 9 KiB.
 const KEY_BYTES_MAX: usize = 32 << 10;
 
 const DER_SEQUENCE: u8 = 0x30;
 
-/// What marks a PEM key that OpenSSL has encrypted in its own old way. Kafka does not read those either.
+/// The header of a PEM key in OpenSSL's legacy encryption format, which Kafka does not support either.
 const TRADITIONAL: &[u8] = b"Proc-Type: 4,ENCRYPTED";
 
-/// Why a file of keys is of no use. It never quotes what is in it.
+/// An error in loading keys or certificates. The messages never quote the file's contents.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum KeyError {
@@ -57,16 +58,16 @@ pub enum KeyError {
     OldCipher,
 }
 
-/// A private key and its certificates, its own first.
+/// A private key and its certificate chain.
 pub struct Identity {
-    /// From its own to one that an authority signed.
+    /// The certificate chain, starting with the leaf certificate.
     pub chain: Vec<CertificateDer<'static>>,
-    /// What proves that they are ours.
+    /// The private key of the leaf certificate.
     pub key: PrivateKeyDer<'static>,
 }
 
 impl Identity {
-    /// Of a key as PKCS8 has it.
+    /// Creates an identity from a PKCS8 private key.
     pub(crate) fn new(chain: Vec<CertificateDer<'static>>, key: &[u8]) -> Identity {
         let completed = chain.first().and_then(|own| with_public_half(key, own));
         let key = match completed {
@@ -77,12 +78,12 @@ impl Identity {
     }
 }
 
-/// Java leaves the public half out of the keys of elliptic curves, and what signs with them wants it there. The certificate
-/// has it. `None` for any other key.
+/// Adds the public key from `certificate` to an elliptic curve private key. Java omits the public key, but the
+/// signing library requires it. Returns `None` for other key types.
 fn with_public_half(key: &[u8], certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     const OF_CURVES: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
     let info = PrivateKeyInfoRef::try_from(key).ok().filter(|info| info.algorithm.oid == OF_CURVES)?;
-    // ECPrivateKey ::= SEQUENCE { version, private half, … }
+    // ECPrivateKey ::= SEQUENCE { version, privateKey, … }
     let private = AnyRef::try_from(info.private_key.as_bytes()).ok()?;
     let private = private.sequence(|r: &mut SliceReader<'_>| {
         let _version = u8::decode(r)?;
@@ -99,7 +100,7 @@ fn with_public_half(key: &[u8], certificate: &CertificateDer<'_>) -> Option<Vec<
     Some(element(0x30, &[element(0x02, &[1]), element(0x04, &private.ok()?), public].concat()))
 }
 
-/// One element of DER, of less than 64 KiB.
+/// Encodes one DER element, whose content must be smaller than 64 KiB.
 fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = content.len() as u16;
     let [high, low] = length.to_be_bytes();
@@ -140,11 +141,11 @@ fn format(bytes: &[u8]) -> Result<Format, KeyError> {
     }
 }
 
-/// The identities in a key store: `store_password` opens it, `key_password` the keys in it, where they have one of
-/// their own.
+/// Loads the identities in a key store. `store_password` opens the store, and `key_password` decrypts keys that have
+/// their own password.
 ///
 /// # Errors
-/// Bytes that are no key store, a wrong password, or no private key in it.
+/// If the data is not a key store, a password is wrong or the store has no private key.
 pub fn identities(
     bytes: &[u8],
     store_password: Option<&str>,
@@ -171,10 +172,11 @@ pub fn identities(
     if found.is_empty() { Err(KeyError::NoKey) } else { Ok(found) }
 }
 
-/// The certificates of a trust store. That of a private key in it counts too, but not who signed it, as in Java.
+/// Loads the certificates in a trust store. As in Java, a private key entry contributes its leaf certificate but not
+/// the rest of its chain.
 ///
 /// # Errors
-/// Bytes that are no such store, a wrong password, or no certificate in it.
+/// If the data is not a trust store, the password is wrong or the store has no certificate.
 pub fn certificates(bytes: &[u8], password: Option<&str>) -> Result<Vec<CertificateDer<'static>>, KeyError> {
     let found = match format(bytes)? {
         Format::Pem => pem_certificates(&in_lines(bytes))?,
@@ -197,21 +199,21 @@ pub fn certificates(bytes: &[u8], password: Option<&str>) -> Result<Vec<Certific
 }
 
 fn pkcs12(bytes: &[u8], password: Option<&str>) -> Result<KeyStore, KeyError> {
-    // `Relaxed` also takes certificates that Java has not marked as trusted, such as openssl's.
+    // `Relaxed` also accepts certificates without Java's trust attribute, such as those written by OpenSSL.
     KeyStore::from_pkcs12(bytes, password.unwrap_or_default(), Pkcs12ImportPolicy::Relaxed)
         .map_err(|_| if password.is_none() { KeyError::NoPassword } else { KeyError::PasswordOrDamage })
 }
 
-/// PEM with each marker on a line of its own: text in a properties file has lost its line ends (KIP-651).
+/// Puts each PEM marker on its own line, because PEM text from a properties file has lost its line breaks (KIP-651).
 fn in_lines(pem: &[u8]) -> Vec<u8> {
     let marker = regex::bytes::Regex::new("-----(BEGIN|END) [A-Z0-9 ]+-----").expect("a pattern");
     marker.replace_all(pem, &b"\n$0\n"[..]).into_owned()
 }
 
-/// Lists of revoked certificates: any number in PEM, or one in DER.
+/// Loads certificate revocation lists (CRLs): any number in PEM format, or one in DER format.
 ///
 /// # Errors
-/// There is none: whoever names such a file counts on it.
+/// If the data is malformed or contains no CRL. An operator who configures the file expects revocation checks.
 pub fn revocations(bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, KeyError> {
     if bytes.first() == Some(&DER_SEQUENCE) {
         return Ok(vec![bytes.to_vec().into()]);
@@ -226,7 +228,7 @@ fn pem_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, KeyErr
     certificates.collect::<Result<_, _>>().map_err(|error| KeyError::Malformed(error.to_string()))
 }
 
-/// One PEM text with a key and its certificates: in one file, or two settings one after the other.
+/// Loads a private key and its certificates from PEM text, which is either one file or two concatenated settings.
 fn pem_identity(bytes: &[u8], password: Option<&str>) -> Result<Identity, KeyError> {
     if bytes.windows(TRADITIONAL.len()).any(|part| part == TRADITIONAL) {
         return Err(KeyError::OldCipher);
@@ -248,7 +250,7 @@ fn pem_identity(bytes: &[u8], password: Option<&str>) -> Result<Identity, KeyErr
     })
 }
 
-/// A key of PKCS8 under a cipher of PBES2, or under one of PKCS12's.
+/// Decrypts a PKCS8 key that is encrypted with PBES2 or with a PKCS12 scheme.
 fn decrypted(encrypted: &[u8], password: &str) -> Result<Vec<u8>, KeyError> {
     if let Ok(info) = pkcs8::EncryptedPrivateKeyInfoRef::try_from(encrypted) {
         return match info.decrypt(password) {
@@ -257,7 +259,8 @@ fn decrypted(encrypted: &[u8], password: &str) -> Result<Vec<u8>, KeyError> {
             Err(_) => Err(KeyError::PasswordOrDamage),
         };
     }
-    // The latter (`-v1 PBE-SHA1-3DES`, for years all that Java read) only the reader of key stores knows: the key becomes one.
+    // Only the PKCS12 library supports the PKCS12 schemes, so wrap the key in a key store. For years, Java could read
+    // only such keys (`-v1 PBE-SHA1-3DES`).
     const DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.1");
     const SHROUDED_KEY: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.12.10.1.2");
     if encrypted.len() > KEY_BYTES_MAX {
@@ -276,7 +279,7 @@ fn decrypted(encrypted: &[u8], password: &str) -> Result<Vec<u8>, KeyError> {
     }
 }
 
-/// The body of the part that says that it is an encrypted key.
+/// Returns the decoded `ENCRYPTED PRIVATE KEY` section of PEM text, if there is one.
 fn encrypted_key(bytes: &[u8]) -> Result<Option<Vec<u8>>, KeyError> {
     const BEGIN: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
     const END: &str = "-----END ENCRYPTED PRIVATE KEY-----";

@@ -53,7 +53,7 @@ mod x509_v1;
 
 pub use rustls;
 
-/// Whether two secrets are the same, in a time that tells nothing but their length.
+/// Compares two secrets in constant time. The timing reveals only their lengths.
 #[must_use]
 pub fn is_same_secret(one: &[u8], other: &[u8]) -> bool {
     subtle::ConstantTimeEq::ct_eq(one, other).into()

@@ -1,10 +1,14 @@
-//! The records of TLS behind the handshake (RFC 8446 section 5, RFC 5288, RFC 7905), encrypted from where their bytes lie to where they
-//! go.
+//! The TLS record layer after the handshake (RFC 8446 section 5, RFC 5288, RFC 7905). It encrypts and decrypts
+//! directly from the source buffer to the destination buffer.
 //!
-//! rustls copies what it sends once before it encrypts it, and what it receives three times. So it makes the handshake and derives every
-//! key, and leaves the records to this file as it would to a kernel. The tests hold both directions against rustls's own.
+//! rustls copies outgoing data once before encrypting it, and incoming data three times. It therefore only performs
+//! the handshake and derives the keys, and hands record processing to this module as it would to kernel TLS. The
+//! tests check both directions against rustls.
 //!
-//! Invariants: no number is used twice under one key; nothing is given out that was not authenticated; after an error nothing more is.
+//! Invariants:
+//! - A sequence number is never used twice with the same key.
+//! - Only authenticated plaintext is returned.
+//! - No plaintext that follows an error is returned.
 
 use std::ops::Deref;
 
@@ -19,22 +23,22 @@ use rustls::{
 const HEAD_BYTES: usize = 5;
 const TAG_BYTES: usize = 16;
 
-/// What AES-GCM sends of its nonce under TLS 1.2.
+/// The size of the explicit nonce that AES-GCM sends in TLS 1.2.
 const EXPLICIT_BYTES: usize = 8;
 
-/// What a record holds at most.
+/// The maximum plaintext size of a record.
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
 
-/// No record is longer, in bytes.
+/// The maximum size of a record on the wire, in bytes.
 pub const RECORD_BYTES_MAX: usize = HEAD_BYTES + PLAIN_BYTES_MAX + 256;
 
-/// Shorter pieces are copied together into one record: one of their own costs both ends more.
+/// Smaller pieces are copied into a shared record, because separate records would cost both peers more than the copy.
 const ALONE_BYTES_MIN: usize = 1024;
 
-/// So many records in a row may bring nothing for who reads.
+/// The maximum number of consecutive records without application data.
 const IDLE_RECORDS_MAX: u8 = 32;
 
-/// No message behind the handshake is longer: a ticket.
+/// The maximum size of a post-handshake message. Session tickets are the largest.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
 const ALERT: u8 = 21;
@@ -47,7 +51,7 @@ const KEY_UPDATE: u8 = 24;
 const WARNING: u8 = 1;
 const FATAL: u8 = 2;
 
-/// What is left of rustls: it derives the next keys.
+/// The remaining rustls connection state, which derives new keys for key updates.
 pub(crate) enum KeyUpdater {
     Server(KernelConnection<ServerConnectionData>),
     Client(KernelConnection<ClientConnectionData>),
@@ -62,11 +66,11 @@ macro_rules! either {
     };
 }
 
-/// One direction.
+/// The key and sequence number for one direction.
 struct Key {
     key: LessSafeKey,
     iv: [u8; NONCE_LEN],
-    /// Of the next record.
+    /// The sequence number of the next record.
     number: u64,
 }
 
@@ -83,7 +87,7 @@ impl Key {
         Ok(Key { key: LessSafeKey::new(key), iv, number })
     }
 
-    /// The number and the nonce of the next record.
+    /// Returns the sequence number and nonce for the next record, and advances the sequence number.
     fn next(&mut self) -> Result<(u64, [u8; NONCE_LEN]), Error> {
         let (number, mut nonce) = (self.number, self.iv);
         self.number = number.checked_add(1).ok_or(Error::EncryptError)?;
@@ -92,38 +96,38 @@ impl Key {
     }
 }
 
-/// Both directions of one connection.
+/// The TLS record layer of one connection, for both directions.
 pub struct Records {
     renewal: KeyUpdater,
     is_tls13: bool,
-    /// Bytes of the nonce before each record's.
+    /// The size of the explicit nonce in each record, in bytes.
     explicit: usize,
     sends: Key,
-    /// Records that one key may send, by its cipher.
+    /// The number of records that the cipher allows per key.
     pub(crate) sent_max: u64,
-    /// The other end has asked for another key.
+    /// Whether the peer has requested a key update that is not yet sent.
     owes_update: bool,
     has_said_last: bool,
     receives: Key,
-    /// Decrypted, and who reads had no room: the bytes, and how many of them he has had.
+    /// Plaintext that did not fit into the caller's buffer, and how many of its bytes have been returned.
     kept: (Vec<u8>, usize),
-    /// The beginning of a message of the protocol itself.
+    /// A partially received post-handshake message.
     message: Vec<u8>,
     idle_records: u8,
-    /// Why nothing more comes: the other end's last word, or an error.
+    /// Set once the input has ended: `Ok` after the peer's `close_notify`, or the error.
     end: Option<Result<(), Error>>,
 }
 
-/// What a call has done.
+/// The result of one call to [`Records::open`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DecryptProgress {
-    /// Bytes of whole records that it is done with.
+    /// The number of input bytes consumed, in whole records.
     pub used: usize,
-    /// Bytes that it has given.
+    /// The number of plaintext bytes written.
     pub given: usize,
 }
 
-/// The bytes of the record that begins with these; `None` before its head is there.
+/// Returns the total size of the record at the start of `bytes`, or `None` if its header is incomplete.
 #[must_use]
 pub fn announced(bytes: &[u8]) -> Option<usize> {
     let head: &[u8; HEAD_BYTES] = bytes.first_chunk()?;
@@ -158,7 +162,7 @@ impl Records {
         })
     }
 
-    /// What is authenticated beside a record's bytes, and how much of the array that is.
+    /// Returns a record's additional authenticated data (AAD) as an array and its used length.
     fn beside(&self, number: u64, on_the_wire: &[u8], plain_bytes: usize) -> ([u8; 8 + HEAD_BYTES], usize) {
         let mut beside = [0; 8 + HEAD_BYTES];
         if self.is_tls13 {
@@ -171,11 +175,12 @@ impl Records {
         (beside, 8 + HEAD_BYTES)
     }
 
-    /// Encrypts these parts one after the other and appends their records, until `out` has `out_bytes` or more: by one record at most,
-    /// and one of the protocol's own. Gives how many of their bytes it took.
+    /// Encrypts `parts` in order and appends the records to `out`, until `out` holds at least `out_bytes`. It may
+    /// exceed that size by one data record and one key update. Returns the number of plaintext bytes consumed.
     ///
     /// # Errors
-    /// The last word was said, or a key of TLS 1.2, which cannot be renewed, has sent all that it may: 2^24 records with AES-GCM.
+    /// If the closing alert was already sent, or a TLS 1.2 key has reached its record limit (2^24 with AES-GCM). TLS
+    /// 1.2 has no key updates.
     pub fn seal(
         &mut self,
         parts: &[impl Deref<Target = [u8]>],
@@ -208,7 +213,7 @@ impl Records {
     }
 
     fn renew_if_due(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
-        // One record is left for the word that says so.
+        // Reserve the key's last record for the KeyUpdate message or the closing alert.
         if !std::mem::take(&mut self.owes_update) && self.sends.number < self.sent_max - 1 {
             return Ok(());
         }
@@ -226,7 +231,7 @@ impl Records {
             return Err(Error::EncryptError);
         }
         let (number, nonce) = self.sends.next()?;
-        // TLS 1.3 says inside what a record is.
+        // TLS 1.3 puts the real content type inside the encrypted payload.
         let (outside, inside): (u8, &[u8]) = if self.is_tls13 { (DATA, &[kind]) } else { (kind, &[]) };
         let head = head(outside, self.explicit + plain.len() + inside.len() + TAG_BYTES);
         let (beside, bytes) = self.beside(number, &head, plain.len());
@@ -237,7 +242,8 @@ impl Records {
         sealed.map_err(|_| Error::EncryptError)
     }
 
-    /// Appends the last word, unless it was said: that nothing more will come, or what was wrong with what came.
+    /// Appends the closing alert, unless it was already sent: `close_notify`, or a fatal alert if the input was
+    /// invalid.
     pub fn say_last(&mut self, out: &mut Vec<u8>) {
         let (level, what) = match &self.end {
             None | Some(Ok(()) | Err(Error::AlertReceived(_))) => (WARNING, AlertDescription::CloseNotify),
@@ -249,16 +255,18 @@ impl Records {
         self.has_said_last = true;
     }
 
-    /// Whether no further record counts: the other end has said its last word, or the next call fails.
+    /// Returns whether the input has ended, because the peer sent `close_notify` or an error occurred.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.end.is_some()
     }
 
-    /// Decrypts whole records at the beginning of `raw`, until `into` is full. Both may be overwritten beyond what it says.
+    /// Decrypts complete records from the start of `raw` until `into` is full. Both buffers may be overwritten beyond
+    /// the reported lengths.
     ///
     /// # Errors
-    /// Bytes that were changed on their way or break the protocol, or the other end's alert: once all before them was given.
+    /// If a record fails authentication or violates the protocol, or the peer sent an alert. All earlier plaintext is
+    /// returned before the error.
     pub fn open(&mut self, raw: &mut [u8], into: &mut [u8]) -> Result<DecryptProgress, Error> {
         let (mut used, mut given) = (0, self.give_kept(into));
         while given < into.len() && self.end.is_none() {
@@ -334,7 +342,7 @@ impl Records {
         Ok(now.len())
     }
 
-    /// A record that has nothing for who reads.
+    /// Handles a record that carries no application data.
     fn take_in(&mut self, kind: u8, plain: &[u8]) -> Result<(), Error> {
         self.idle_records += 1;
         if self.idle_records > IDLE_RECORDS_MAX || kind != HANDSHAKE && !self.message.is_empty() {
@@ -348,7 +356,7 @@ impl Records {
                 _ if level == WARNING && !self.is_tls13 => {}
                 what => return Err(Error::AlertReceived(what)),
             },
-            // TLS 1.2 would begin another handshake.
+            // In TLS 1.2, a handshake message would start a renegotiation, which is not supported.
             (HANDSHAKE, [_, ..]) if self.is_tls13 => return self.take_messages(plain),
             _ => return Err(unexpected()),
         }
@@ -363,7 +371,7 @@ impl Records {
             let bytes = u32::from_be_bytes([0, *high, *middle, *low]) as usize;
             let is_ticket = *kind == NEW_SESSION_TICKET && matches!(self.renewal, KeyUpdater::Client(_));
             match behind {
-                // Nothing follows it under the old key.
+                // A KeyUpdate must be the last data under the old key.
                 [asks @ (0 | 1)] if (*kind, bytes) == (KEY_UPDATE, 1) => {
                     self.owes_update |= *asks == 1;
                     self.receives = Key::new(either!(&mut self.renewal, update_rx_secret)?)?;
@@ -371,7 +379,7 @@ impl Records {
                 }
                 [] if (*kind, bytes) == (KEY_UPDATE, 1) => break,
                 _ if !is_ticket || bytes > MESSAGE_BYTES_MAX => return Err(unexpected()),
-                // Brokers resume no session.
+                // Skip session tickets, because brokers do not resume sessions as clients.
                 _ if bytes <= behind.len() => rest = &behind[bytes..],
                 _ => break,
             }
@@ -387,7 +395,7 @@ fn unexpected() -> Error {
 
 #[cfg(test)]
 impl Records {
-    /// A record of any kind with any bytes, as only somebody else would send it.
+    /// Encrypts a record with an arbitrary type and payload, to simulate another implementation.
     pub(crate) fn seal_any(&mut self, kind: u8, plain: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         self.seal_one(kind, plain, &mut out).expect("it has not ended");

@@ -1,22 +1,22 @@
-//! Mechanisms of SASL, and what a client says in each.
+//! SASL mechanisms and their client side.
 
 use std::fmt;
 
 use crate::scram::{self, Hash, ScramError};
 
-/// A way to log in.
+/// A SASL mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Mechanism {
-    /// Name and password as they are (RFC 4616).
+    /// A user name and password in plain text (RFC 4616).
     Plain,
-    /// Proof of a password (RFC 5802).
+    /// A challenge-response proof of a password (RFC 5802).
     Scram(Hash),
-    /// A signed token (RFC 7628).
+    /// A signed OAuth bearer token (RFC 7628).
     OAuthBearer,
 }
 
 impl Mechanism {
-    /// All of them, the strongest of each kind first.
+    /// All mechanisms, with the strongest of each kind first.
     pub const ALL: [Mechanism; 4] = [
         Mechanism::Scram(Hash::Sha512),
         Mechanism::Scram(Hash::Sha256),
@@ -24,7 +24,7 @@ impl Mechanism {
         Mechanism::Plain,
     ];
 
-    /// Its registered name.
+    /// Returns the mechanism's registered name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -35,26 +35,26 @@ impl Mechanism {
         }
     }
 
-    /// The one of that name.
+    /// Looks up a mechanism by its registered name.
     #[must_use]
     pub fn named(name: &str) -> Option<Mechanism> {
         Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 }
 
-/// What a client logs in with.
+/// A client's credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Secret {
-    /// Of a user, or of a delegation token.
+    /// The password of a user or delegation token.
     Password {
-        /// Who.
+        /// The user name or token ID.
         user: String,
         /// The password.
         password: String,
-        /// `user` is the id of a delegation token.
+        /// Whether `user` is the ID of a delegation token.
         is_token: bool,
     },
-    /// A signed token.
+    /// A signed OAuth bearer token.
     Token(String),
 }
 
@@ -69,7 +69,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A login that cannot be.
+/// A client-side authentication failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum LoginError {
@@ -81,23 +81,23 @@ pub enum LoginError {
     Unexpected,
 }
 
-/// A client's side of one login.
+/// The client side of one SASL authentication.
 #[derive(Debug)]
 pub struct Login(Step);
 
 #[derive(Debug)]
 enum Step {
-    /// The broker may say nothing more, but for a reason.
+    /// The client has sent its only message. The broker's response is empty unless it reports an error.
     LastWord,
     Scram(scram::Client),
     Refused,
 }
 
 impl Login {
-    /// Begins: the first message. `nonce` was never used before, and is printable without commas.
+    /// Starts an authentication and returns the first message. `nonce` must be unique and printable, without commas.
     ///
     /// # Errors
-    /// The mechanism needs another kind of secret.
+    /// If the mechanism needs a different kind of secret.
     pub fn begin(
         mechanism: Mechanism,
         secret: &Secret,
@@ -120,14 +120,15 @@ impl Login {
         }
     }
 
-    /// Takes the broker's answer: what to say next, or `None` once all is said.
+    /// Processes the broker's response. Returns the next message to send, or `None` if authentication is complete.
     ///
     /// # Errors
-    /// The broker is not the one that it says to be, or refuses.
+    /// If the broker rejects the credentials or fails to prove its own identity.
     pub fn next(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
         match &mut self.0 {
             Step::LastWord if answer.is_empty() => Ok(None),
-            // A refused token is answered with a reason, which is to be acknowledged (RFC 7628, 3.2.3).
+            // The broker rejected the token with an error message, which the client must acknowledge (RFC 7628,
+            // 3.2.3).
             Step::LastWord => {
                 self.0 = Step::Refused;
                 Ok(Some(vec![1]))

@@ -1,6 +1,7 @@
-//! Proof of a password that is never sent: SCRAM (RFC 5802, RFC 7677), as Kafka speaks it.
+//! SCRAM authentication (RFC 5802, RFC 7677) as Kafka uses it. The password is never sent.
 //!
-//! A broker keeps a [`Credential`], from which nobody can log in. Both ends are here, so that each tests the other.
+//! A broker stores only a [`Credential`], which is not enough to authenticate as the user. This module implements
+//! both sides, so that they can be tested against each other.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -10,16 +11,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
 
-/// Kafka's bounds of iterations.
+/// The minimum iteration count that Kafka accepts.
 pub const ITERATIONS_MIN: u32 = 4096;
 
-/// See [`ITERATIONS_MIN`].
+/// The maximum iteration count that Kafka accepts.
 pub const ITERATIONS_MAX: u32 = 16384;
 
-/// The longest name, nonce or password that is looked at, in bytes.
+/// The maximum length of a name, nonce or password, in bytes.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// The hash function of a mechanism.
+/// The hash function of a SCRAM mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Hash {
     /// SCRAM-SHA-256.
@@ -36,7 +37,7 @@ impl Hash {
         }
     }
 
-    /// Length of its result, in bytes.
+    /// Returns the digest length in bytes.
     #[must_use]
     pub fn bytes(self) -> usize {
         self.digest().output_len()
@@ -53,7 +54,7 @@ impl Hash {
         hmac::sign(&hmac::Key::new(self.hmac(), key), text).as_ref().to_vec()
     }
 
-    /// A password as tools send it to a broker that is to keep it (`SaltedPassword`, KIP-554).
+    /// Computes the `SaltedPassword`, which admin clients send to the broker in place of the password (KIP-554).
     #[must_use]
     pub fn salted(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
         let algorithm = match self {
@@ -67,16 +68,16 @@ impl Hash {
     }
 }
 
-/// What a broker knows of a user's password.
+/// The SCRAM credential that a broker stores for a user.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// Random bytes that make equal passwords look different.
+    /// The random salt.
     pub salt: Vec<u8>,
-    /// How often the password was hashed.
+    /// The PBKDF2 iteration count.
     pub iterations: u32,
-    /// What the user's proof is checked with.
+    /// The `StoredKey`, which verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// What the broker proves with that it knows the user.
+    /// The `ServerKey`, with which the broker proves that it has the user's credential.
     pub server_key: Vec<u8>,
 }
 
@@ -87,14 +88,14 @@ impl fmt::Debug for Credential {
 }
 
 impl Credential {
-    /// Of a password.
+    /// Derives a credential from a password.
     #[must_use]
     pub fn of_password(hash: Hash, password: &str, salt: Vec<u8>, iterations: u32) -> Credential {
         let salted = hash.salted(password, &salt, iterations);
         Credential::of_salted(hash, &salted, salt, iterations)
     }
 
-    /// Of a password that its owner has salted and hashed already, as tools send it (KIP-554).
+    /// Derives a credential from a `SaltedPassword`, as sent by admin clients (KIP-554).
     #[must_use]
     pub fn of_salted(hash: Hash, salted: &[u8], salt: Vec<u8>, iterations: u32) -> Credential {
         let client_key = hash.sign(salted, b"Client Key");
@@ -106,8 +107,8 @@ impl Credential {
         }
     }
 
-    /// One that no password fits, always the same for a name: who asks for a user that does not exist sees the same as
-    /// for one that does. `secret` is known to the broker alone.
+    /// Returns a dummy credential that matches no password. It is stable for each name, so a client cannot tell
+    /// whether a user exists. `secret` must be known only to the broker.
     #[must_use]
     pub fn of_nobody(hash: Hash, secret: &[u8], user: &str) -> Credential {
         let mut salt = hash.sign(secret, user.as_bytes());
@@ -117,7 +118,7 @@ impl Credential {
     }
 }
 
-/// The other end does not do as the mechanism says, or does not know what it must.
+/// A SCRAM failure: the peer violated the protocol or failed authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum ScramError {
@@ -133,7 +134,7 @@ pub enum ScramError {
     Refused(Refusal),
 }
 
-/// A refusal in the last message, as RFC 5802 names them.
+/// An error reported in the server-final message (RFC 5802).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum Refusal {
@@ -143,14 +144,14 @@ pub enum Refusal {
     Other,
 }
 
-/// The first message of a client.
+/// The parsed client-first message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientFirst {
-    /// Who it says to be.
+    /// The user name that the client claims.
     pub user: String,
-    /// Who it wants to act as, if it says so.
+    /// The authorization ID, if the client sent one.
     pub acts_as: Option<String>,
-    /// The name is that of a delegation token (KIP-48).
+    /// Whether `user` is the ID of a delegation token (KIP-48).
     pub is_token: bool,
     nonce: String,
     header: String,
@@ -172,7 +173,7 @@ fn decoded(value: &str) -> Result<Vec<u8>, ScramError> {
     STANDARD.decode(value).map_err(|_| ScramError::Malformed)
 }
 
-/// A name as messages have it: its commas and equals signs would end it.
+/// Escapes the commas and equals signs in a name, which are delimiters in SCRAM messages.
 fn encoded_name(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }
@@ -186,10 +187,10 @@ fn decoded_name(name: &str) -> Result<String, ScramError> {
 }
 
 impl ClientFirst {
-    /// Reads it.
+    /// Parses a client-first message.
     ///
     /// # Errors
-    /// It is none.
+    /// The message is malformed or asks for an unsupported feature, such as channel binding.
     pub fn parse(message: &[u8]) -> Result<ClientFirst, ScramError> {
         let message = text(message)?;
         let mut parts = message.splitn(3, ',');
@@ -220,14 +221,14 @@ impl ClientFirst {
     }
 }
 
-/// A broker's side of one login.
+/// The broker side of one SCRAM exchange.
 #[derive(Clone)]
 pub struct Exchange {
     hash: Hash,
     credential: Credential,
     header: String,
     nonce: String,
-    /// What both messages so far were.
+    /// The first two messages, which form the start of the `AuthMessage`.
     said: String,
 }
 
@@ -238,7 +239,7 @@ impl fmt::Debug for Exchange {
 }
 
 impl Exchange {
-    /// Answers the first message. `nonce` was never used before, and is printable without commas.
+    /// Starts an exchange and returns the server-first message. `nonce` must be unique and printable, without commas.
     #[must_use]
     pub fn begin(
         hash: Hash,
@@ -252,17 +253,18 @@ impl Exchange {
         (Exchange { hash, credential, header: first.header.clone(), nonce, said }, answer.into_bytes())
     }
 
-    /// Checks the proof, and gives the broker's own.
+    /// Verifies the client's proof and returns the server-final message.
     ///
     /// # Errors
-    /// [`ScramError::Proof`] for another password; a message that is none.
+    /// [`ScramError::Proof`] if the password is wrong, or another error if the message is malformed.
     pub fn finish(self, message: &[u8]) -> Result<Vec<u8>, ScramError> {
         let message = text(message)?;
         let (without_proof, proof) = message.rsplit_once(",p=").ok_or(ScramError::Malformed)?;
         let mut attributes = without_proof.split(',');
         let binding = decoded(attribute(attributes.next(), "c")?)?;
         let nonce = attribute(attributes.next(), "r")?;
-        // librdkafka before 2.6.1 says its own part twice. Ours is in it all the same, and signed.
+        // librdkafka before 2.6.1 repeats its own part of the nonce. That is safe to accept, because the broker's
+        // part is still included and signed.
         let is_ours = nonce.strip_suffix(&self.nonce).is_some_and(|before| self.nonce.starts_with(before));
         if binding != self.header.as_bytes() || !is_ours {
             return Err(ScramError::Malformed);
@@ -283,13 +285,13 @@ impl Exchange {
     }
 }
 
-/// A client's side of one login.
+/// The client side of one SCRAM exchange.
 pub struct Client {
     hash: Hash,
     password: String,
     nonce: String,
     bare: String,
-    /// What the broker must prove, once it has been asked.
+    /// The expected server signature, set once the client has sent its proof.
     expected: Option<Vec<u8>>,
 }
 
@@ -300,7 +302,7 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// Begins: the first message. `nonce` was never used before, and is printable without commas.
+    /// Starts an exchange and returns the client-first message. `nonce` must be unique and printable, without commas.
     #[must_use]
     pub fn begin(hash: Hash, user: &str, password: &str, is_token: bool, nonce: String) -> (Client, Vec<u8>) {
         let extension = if is_token { ",tokenauth=true" } else { "" };
@@ -309,10 +311,11 @@ impl Client {
         (Client { hash, password: password.to_owned(), nonce, bare, expected: None }, first)
     }
 
-    /// Takes the broker's next message: what to say, or `None` where it has proved itself and all is said.
+    /// Processes the broker's next message. Returns the message to send, or `None` once the broker's signature is
+    /// verified.
     ///
     /// # Errors
-    /// It is not the one that it says to be, refuses, or asks for a day's work.
+    /// If the broker's signature is wrong, or it rejects the credentials or demands an excessive iteration count.
     pub fn next(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, ScramError> {
         let message = text(message)?;
         if let Some(expected) = &self.expected {
@@ -331,7 +334,7 @@ impl Client {
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
             return Err(ScramError::Malformed);
         }
-        // Kafka takes 16,384 at most; others more. A million take a second.
+        // Kafka allows at most 16,384 iterations, but other servers use more. A million take about a second.
         if !(1..=1_000_000).contains(&iterations) {
             return Err(ScramError::Iterations(iterations));
         }

@@ -1,7 +1,7 @@
-//! The name in a certificate, and the principal that it stands for.
+//! Maps a certificate's subject name to a principal.
 //!
-//! The name is written as Java's `X500Principal` does (RFC 2253), for that is what people's ACLs, `super.users` and
-//! `ssl.principal.mapping.rules` were written for.
+//! Names are formatted like Java's `X500Principal` (RFC 2253), because existing ACLs, `super.users` and
+//! `ssl.principal.mapping.rules` rely on that format.
 
 use std::fmt::Write;
 
@@ -12,7 +12,7 @@ use x509_cert::der::{Any, Decode, Encode, Tag, Tagged};
 use crate::java_regex::JavaRegex;
 use crate::keys::KeyError;
 
-/// The short names that RFC 2253 has. All others are written as numbers.
+/// The attribute keywords of RFC 2253. Other attributes are written as numeric OIDs.
 const KEYWORDS: &[(&str, &str)] = &[
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -25,10 +25,10 @@ const KEYWORDS: &[(&str, &str)] = &[
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// The subject's name, the most specific part first: `CN=alice,OU=sales,O=example`.
+/// Returns the subject's distinguished name, most specific part first: `CN=alice,OU=sales,O=example`.
 ///
 /// # Errors
-/// Bytes that are no certificate.
+/// If the certificate is malformed.
 pub fn distinguished_name(certificate: &CertificateDer<'_>) -> Result<String, KeyError> {
     let malformed = |error: x509_cert::der::Error| KeyError::Malformed(error.to_string());
     let certificate = x509_cert::Certificate::from_der(certificate).map_err(malformed)?;
@@ -97,15 +97,16 @@ fn escape(out: &mut String, text: &str) {
     }
 }
 
-/// `ssl.principal.mapping.rules`: the first rule that fits a name says who it is.
+/// The parsed `ssl.principal.mapping.rules`. The first rule that matches a distinguished name determines the
+/// principal.
 #[derive(Clone, Debug)]
 pub struct MappingRules(Vec<Rule>);
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The whole name.
+    /// Uses the whole distinguished name.
     Default,
-    /// What a pattern makes of it.
+    /// Rewrites a name that matches the pattern.
     Rewrite { pattern: JavaRegex, replacement: String, case: Case },
 }
 
@@ -123,10 +124,10 @@ impl Default for MappingRules {
 }
 
 impl MappingRules {
-    /// Reads `RULE:pattern/replacement/[LU]` and `DEFAULT`, separated by commas.
+    /// Parses a comma-separated list of `RULE:pattern/replacement/[LU]` and `DEFAULT`.
     ///
     /// # Errors
-    /// Why it is none, in words.
+    /// A description of the syntax error.
     pub fn parse(text: &str) -> Result<MappingRules, String> {
         let mut rules = Vec::new();
         let mut rest = text.trim();
@@ -159,7 +160,7 @@ impl MappingRules {
         Ok(if rules.is_empty() { MappingRules::default() } else { MappingRules(rules) })
     }
 
-    /// Who that name is; `None` where no rule fits it.
+    /// Returns the principal name for a distinguished name, or `None` if no rule matches.
     #[must_use]
     pub fn apply(&self, name: &str) -> Option<String> {
         for rule in &self.0 {
@@ -177,7 +178,7 @@ impl MappingRules {
     }
 }
 
-/// Splits at the first slash that no backslash stands before.
+/// Splits `text` at the first unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut escaped = false;
     let slash = text.char_indices().find(|&(_, c)| {
@@ -188,7 +189,8 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     Some((&text[..slash.0], &text[slash.0 + 1..]))
 }
 
-/// Java's `$1abc` is group 1 before "abc"; here a name goes as far as it can.
+/// Converts a Java replacement string to Rust's syntax. Java reads `$1abc` as group 1 followed by "abc", whereas Rust
+/// would read a group named "1abc".
 fn braced(replacement: &str) -> String {
     let mut out = String::new();
     let mut chars = replacement.chars().peekable();
@@ -207,7 +209,7 @@ fn braced(replacement: &str) -> String {
 }
 
 impl PartialEq for MappingRules {
-    /// Patterns cannot be compared, but their texts can.
+    /// Compares the debug output, because compiled patterns do not implement `PartialEq`.
     fn eq(&self, other: &MappingRules) -> bool {
         format!("{self:?}") == format!("{other:?}")
     }

@@ -1,4 +1,4 @@
-//! What a connection is encrypted with, and whom it trusts.
+//! TLS configuration for brokers and clients: ciphers, identities and trusted certificates.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::keys::Identity;
 use crate::trust::{BrokerCertVerifier, ClientVerifier, ExtraTrust};
 use crate::x509_v1::Issuers;
 
-/// Why nothing can be encrypted so.
+/// An invalid TLS configuration.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum TlsError {
@@ -32,12 +32,12 @@ pub enum TlsError {
     Trust(String),
 }
 
-/// Versions and cipher suites; empty is what exists.
+/// The enabled TLS versions and cipher suites. An empty list enables all supported ones.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Ciphers {
-    /// `TLSv1.3`, `TLSv1.2`.
+    /// The protocol versions: `TLSv1.3` or `TLSv1.2`.
     pub versions: Vec<String>,
-    /// By their IANA names.
+    /// The cipher suites, by IANA name.
     pub suites: Vec<String>,
 }
 
@@ -49,10 +49,10 @@ impl Ciphers {
         if found.is_empty() { Err(TlsError::Versions(self.versions.join(", "))) } else { Ok(found) }
     }
 
-    /// The algorithms, with these cipher suites alone.
+    /// Returns a crypto provider that is restricted to the enabled cipher suites.
     ///
     /// # Errors
-    /// None of them exists.
+    /// If none of the suites is supported.
     pub fn provider(&self) -> Result<Arc<CryptoProvider>, TlsError> {
         let mut provider = aws_lc_rs::default_provider();
         if !self.suites.is_empty() {
@@ -69,30 +69,30 @@ impl Ciphers {
     }
 }
 
-/// Whether clients show certificates (`ssl.client.auth`).
+/// Whether clients must present a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ClientAuth {
-    /// They are not asked.
+    /// The broker does not request a client certificate.
     #[default]
     None,
-    /// They may.
+    /// Clients may present a certificate.
     Requested,
-    /// They must.
+    /// Clients must present a certificate.
     Required,
 }
 
-/// What a broker shows, and whom it trusts.
+/// The TLS options of a broker's listener.
 #[derive(Clone, Debug, Default)]
 pub struct ServerTlsOptions {
-    /// Who it is. Of several, the one for the name that a client called.
+    /// The broker's keys and certificates. If there are several, SNI selects one.
     pub identities: Vec<Identity>,
-    /// Whether clients show who they are.
+    /// Whether clients must present a certificate.
     pub client_auth: ClientAuth,
-    /// Authorities whose certificates are trusted, and certificates that are trusted by themselves.
+    /// The trusted CA certificates and individually trusted certificates.
     pub trusted: Vec<CertificateDer<'static>>,
-    /// Certificates that their authorities have taken back.
+    /// The certificate revocation lists.
     pub revoked: Vec<CertificateRevocationListDer<'static>>,
-    /// Versions and cipher suites.
+    /// The enabled TLS versions and cipher suites.
     pub ciphers: Ciphers,
 }
 
@@ -147,8 +147,8 @@ fn known(
     }
 }
 
-/// A key with its certificates, checked to fit. rustls would refuse those of X.509 version 1 here, which `openssl x509 -req` makes
-/// and Kafka's clients take: whether they count is for the other end to say.
+/// Pairs a key with its certificate chain after checking that they match. rustls's own check rejects X.509 v1
+/// certificates, which `openssl x509 -req` creates and Kafka clients accept. Trusting them is left to the peer.
 fn certified(identity: &Identity, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
     let key = provider.key_provider.load_private_key(identity.key.clone_key());
     let key = key.map_err(|error| TlsError::Key(error.to_string()))?;
@@ -178,10 +178,10 @@ impl ServerTlsOptions {
         })
     }
 
-    /// What connections that come are served with.
+    /// Builds the rustls configuration for incoming connections.
     ///
     /// # Errors
-    /// Why it cannot be.
+    /// If the options are invalid.
     pub fn build(&self) -> Result<Arc<ServerConfig>, TlsError> {
         let provider = self.ciphers.provider()?;
         let key = |identity| certified(identity, &provider).map(Arc::new);
@@ -197,10 +197,11 @@ impl ServerTlsOptions {
             _ => builder.with_client_cert_verifier(Arc::new(self.client_verifier(&provider)?)),
         };
         let mut config = builder.with_cert_resolver(Arc::new(SniResolver(keys)));
-        // For `records`.
+        // The `records` module needs the traffic keys.
         config.enable_secret_extraction = true;
         if self.client_auth != ClientAuth::None {
-            // A resumed session shows no certificate, so one that has expired since would still count.
+            // Disable resumption. A resumed session presents no certificate, so one that has since expired would
+            // still be accepted.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
@@ -208,7 +209,7 @@ impl ServerTlsOptions {
     }
 }
 
-/// Of several identities, the one for the name that a client called; else the first.
+/// Selects the identity that matches the client's SNI host name, or otherwise the first.
 #[derive(Debug)]
 struct SniResolver(Vec<Arc<CertifiedKey>>);
 
@@ -225,32 +226,33 @@ impl ResolvesServerCert for SniResolver {
     }
 }
 
-/// What a client shows, and whom it trusts.
+/// The TLS options of a client.
 #[derive(Clone, Debug)]
 pub struct ClientTlsOptions {
-    /// Who it is, if it says so.
+    /// The client's key and certificate, for mutual TLS.
     pub identity: Option<Identity>,
-    /// Authorities whose certificates are trusted, and certificates that are trusted by themselves.
+    /// The trusted CA certificates and individually trusted certificates.
     pub trusted: Vec<CertificateDer<'static>>,
-    /// Whether a certificate must be for the name that was called.
+    /// Whether to verify that the broker's certificate matches its host name.
     pub checks_names: bool,
-    /// Versions and cipher suites.
+    /// The enabled TLS versions and cipher suites.
     pub ciphers: Ciphers,
 }
 
 impl ClientTlsOptions {
-    /// What connections are made with.
+    /// Builds the rustls configuration for outgoing connections.
     ///
     /// # Errors
-    /// Why it cannot be.
+    /// If the options are invalid.
     pub fn build(&self) -> Result<Arc<ClientConfig>, TlsError> {
         self.build_refusing(&[])
     }
 
-    /// As [`ClientTlsOptions::build`], and servers with a certificate in these lists are refused.
+    /// Like [`ClientTlsOptions::build`], but refuses a server whose certificate is in one of the given revocation
+    /// lists.
     ///
     /// # Errors
-    /// As there.
+    /// The errors of [`ClientTlsOptions::build`].
     pub fn build_refusing(
         &self,
         revoked: &[CertificateRevocationListDer<'static>],

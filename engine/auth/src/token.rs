@@ -13,10 +13,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 use serde_json::Value;
 
-/// The longest token that is looked at, in bytes.
+/// The maximum token size, in bytes.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;
 
-/// Why a token is refused. It never quotes the token.
+/// The reason that a token was rejected. The messages never quote the token.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum TokenError {
@@ -40,7 +40,7 @@ pub enum TokenError {
     Audience,
 }
 
-/// The public keys of whoever issues tokens.
+/// The public keys of the token issuer.
 #[derive(Clone, Debug, Default)]
 pub struct KeySet(Vec<Key>);
 
@@ -60,10 +60,11 @@ enum Material {
 }
 
 impl KeySet {
-    /// Reads a JWKS document. Keys of kinds that are not known here are passed over.
+    /// Parses a JWKS document, skipping keys of unsupported types.
     ///
     /// # Errors
-    /// The document is malformed. One without usable keys is valid: the issuer may have withdrawn them all.
+    /// If the document is malformed. A document without usable keys is valid, because the issuer may have withdrawn
+    /// them all.
     pub fn parse(text: &str) -> Result<KeySet, String> {
         let document: Value =
             serde_json::from_str(text).map_err(|error| format!("the JWKS is not valid JSON: {error}"))?;
@@ -79,7 +80,7 @@ impl KeySet {
 
     fn verify(&self, header: &Value, signed: &[u8], signature: &str) -> Result<(), TokenError> {
         let algorithm = header.get("alg").and_then(Value::as_str).ok_or(TokenError::Malformed)?;
-        // It names extensions that must be understood (RFC 7515, 4.1.11), and none is.
+        // `crit` lists extensions that the verifier must understand (RFC 7515, 4.1.11), and none are supported.
         if header.get("crit").is_some() {
             return Err(TokenError::Malformed);
         }
@@ -142,32 +143,33 @@ impl Material {
     }
 }
 
-/// What a token must say.
+/// The requirements on a token's claims.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rules {
-    /// Who issues tokens; `None` is anybody with a known key.
+    /// The required issuer. `None` accepts any token that is signed with a known key.
     pub issuer: Option<String>,
-    /// For whom it may be: for one of these. If empty, the audience is not checked.
+    /// The accepted audiences. A token must name at least one of them. If the list is empty, the audience is not
+    /// checked.
     pub audiences: Vec<String>,
-    /// How much clocks may differ, in seconds.
+    /// The tolerated clock skew, in seconds.
     pub skew_seconds: i64,
-    /// The claim that names the user.
+    /// The claim that contains the user name.
     pub subject_claim: String,
 }
 
-/// Whom a token speaks of, and for how long.
+/// The claims of a verified token.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claims {
-    /// Who.
+    /// The user name.
     pub subject: String,
-    /// Its end, in milliseconds since 1970.
+    /// The expiry time, in Unix milliseconds.
     pub expires_ms: i64,
 }
 
-/// Checks a token at `now_ms`, in milliseconds since 1970.
+/// Verifies a token at the time `now_ms`, in Unix milliseconds.
 ///
 /// # Errors
-/// Why it is refused.
+/// See [`TokenError`].
 pub fn verify(token: &str, keys: &KeySet, rules: &Rules, now_ms: i64) -> Result<Claims, TokenError> {
     if token.len() > TOKEN_BYTES_MAX {
         return Err(TokenError::Malformed);
@@ -215,10 +217,10 @@ pub fn verify(token: &str, keys: &KeySet, rules: &Rules, now_ms: i64) -> Result<
     Ok(Claims { subject: subject.to_owned(), expires_ms: expires.saturating_mul(1000) })
 }
 
-/// The token in the first message of a client (RFC 7628), and who it wants to act as.
+/// Extracts the token and the optional authorization ID from a client's first OAUTHBEARER message (RFC 7628).
 ///
 /// # Errors
-/// It is no such message.
+/// If the message is malformed.
 pub fn of_message(message: &[u8]) -> Result<(&str, Option<&str>), TokenError> {
     let message = std::str::from_utf8(message).map_err(|_| TokenError::Malformed)?;
     let (header, rest) = message.split_once('\u{1}').ok_or(TokenError::Malformed)?;

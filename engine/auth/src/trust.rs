@@ -22,10 +22,10 @@ use crate::certificate::{
 };
 use crate::x509_v1::{Issuers, V1Certificate};
 
-/// What is trusted beside what webpki trusts.
+/// The certificates that are trusted in addition to those that webpki accepts.
 #[derive(Debug)]
 pub(crate) struct ExtraTrust {
-    /// Certificates that count as they are.
+    /// The certificates that are trusted directly, without a chain.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     pub(crate) issuers: Issuers,
     pub(crate) algorithms: WebPkiSupportedAlgorithms,
@@ -73,12 +73,12 @@ impl ExtraTrust {
     }
 }
 
-/// Whom a client trusts.
+/// Verifies a broker's certificate on the client side.
 pub(crate) struct BrokerCertVerifier {
     /// `None` if the trust store holds no CA.
     pub(crate) by_authority: Option<Arc<dyn ServerCertVerifier>>,
     pub(crate) known: ExtraTrust,
-    /// Whether the certificate must be for the name that was called (`ssl.endpoint.identification.algorithm`).
+    /// Whether to verify the broker's host name (`ssl.endpoint.identification.algorithm`).
     pub(crate) checks_names: bool,
 }
 
@@ -147,7 +147,7 @@ impl ServerCertVerifier for BrokerCertVerifier {
     }
 }
 
-/// Whom a broker trusts.
+/// Verifies a client's certificate on the broker side.
 pub(crate) struct ClientVerifier {
     /// `None` if the trust store holds no CA.
     pub(crate) by_authority: Option<Arc<dyn ClientCertVerifier>>,

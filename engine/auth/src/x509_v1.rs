@@ -1,8 +1,9 @@
-//! Certificates of X.509 version 1, which have no extensions. `openssl x509 -req` makes them before OpenSSL 3.2, so most guides to
-//! Kafka do, and Java takes them. webpki, which judges all others, reads none.
+//! Verification of X.509 v1 certificates, which have no extensions. Before OpenSSL 3.2, `openssl x509 -req` creates
+//! them, so most Kafka guides produce them. Java accepts them, but webpki, which verifies all other certificates,
+//! cannot parse them.
 //!
-//! One counts only if a trusted authority has signed it itself: there is no chain to walk, and nothing that it could be allowed
-//! beyond its name and its time.
+//! A v1 certificate is accepted only if a trusted CA signed it directly. There is thus no chain to validate, and only
+//! the name and validity period remain to be checked.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -16,21 +17,21 @@ use x509_cert::{Certificate, Version};
 
 use crate::certificate::{has_name_constraints, is_ca};
 
-/// Such a certificate.
+/// An X.509 v1 certificate.
 pub(crate) struct V1Certificate(Certificate);
 
-/// Who may have signed one, and what they have taken back.
+/// The trusted CAs that may sign v1 certificates, and the revocation lists.
 #[derive(Debug)]
 pub(crate) struct Issuers {
-    /// Without those that are limited to some names: nobody would hold them to that.
+    /// Excludes CAs with name constraints, because this module does not enforce them.
     authorities: Vec<Certificate>,
-    /// `None`: one of them cannot be read, and might name any certificate.
+    /// The revocation lists, or `None` if one is unreadable and might therefore revoke any certificate.
     revoked: Option<Vec<TbsCertList>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl V1Certificate {
-    /// `None` for any other bytes.
+    /// Parses a certificate. Returns `None` unless it is a valid v1 certificate.
     pub(crate) fn read(certificate: &CertificateDer<'_>) -> Option<V1Certificate> {
         let certificate = Certificate::from_der(certificate).ok()?;
         let signed = certificate.tbs_certificate();
@@ -64,7 +65,7 @@ impl Issuers {
         }
     }
 
-    /// Whether an authority has taken it back.
+    /// Checks that the certificate has not been revoked.
     pub(crate) fn check_revoked(&self, certificate: &Certificate) -> Result<(), Error> {
         let signed = certificate.tbs_certificate();
         let lists = self.revoked.as_ref().ok_or(CertificateError::UnknownRevocationStatus)?;
@@ -76,13 +77,13 @@ impl Issuers {
         }
     }
 
-    /// Whether one of the authorities has signed it.
+    /// Checks that one of the trusted CAs signed the certificate.
     pub(crate) fn check_issuer(&self, certificate: &Certificate) -> Result<(), Error> {
         let signed = certificate.tbs_certificate();
-        // As it was read, so that nothing counts but what was signed.
+        // Verify the re-encoded fields, so that only signed data is trusted.
         let message = signed.to_der().map_err(|_| CertificateError::BadEncoding)?;
         let signature = certificate.signature().as_bytes().ok_or(CertificateError::BadEncoding)?;
-        // It is named twice, and only one of the two is signed (RFC 5280, 4.1.1.2).
+        // The signature algorithm appears twice and only one copy is signed, so they must match (RFC 5280, 4.1.1.2).
         let named =
             contents(signed.signature()).filter(|_| signed.signature() == certificate.signature_algorithm());
         let named = named.ok_or(CertificateError::BadEncoding)?;
@@ -100,7 +101,7 @@ impl Issuers {
         }
     }
 
-    /// Whether the other end of a handshake of TLS 1.2 has its key.
+    /// Verifies a TLS 1.2 handshake signature with the certificate's public key.
     pub(crate) fn check_tls12(
         &self,
         certificate: &V1Certificate,
@@ -115,7 +116,7 @@ impl Issuers {
         }
     }
 
-    /// The same of TLS 1.3.
+    /// Verifies a TLS 1.3 handshake signature with the certificate's public key.
     pub(crate) fn check_tls13(
         &self,
         certificate: &V1Certificate,
@@ -127,7 +128,7 @@ impl Issuers {
     }
 }
 
-/// Why such a certificate does not count.
+/// The error for a v1 certificate that no trusted CA signed directly.
 #[derive(thiserror::Error)]
 #[error(
     "this X.509 version 1 certificate is not signed directly by a trusted CA: add its issuer to the \
@@ -135,14 +136,14 @@ impl Issuers {
 )]
 struct UntrustedV1Issuer;
 
-/// rustls shows it this way.
+/// rustls prints this error with `Debug`.
 impl std::fmt::Debug for UntrustedV1Issuer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{self}")
     }
 }
 
-/// Whether one of those algorithms that are for such a key finds the signature right.
+/// Returns whether any of the `algorithms` for this key type verifies the signature.
 fn is_signed<'a>(
     key: &SubjectPublicKeyInfoOwned,
     algorithms: impl Iterator<Item = &'a &'static dyn SignatureVerificationAlgorithm>,
@@ -156,7 +157,7 @@ fn is_signed<'a>(
     fitting.any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
 }
 
-/// An algorithm as rustls names it: its DER without the sequence around it.
+/// Encodes an algorithm identifier as rustls does: as DER without the outer sequence.
 fn contents(algorithm: &AlgorithmIdentifierOwned) -> Option<Vec<u8>> {
     Some(AnyRef::from_der(&algorithm.to_der().ok()?).ok()?.value().to_vec())
 }

@@ -6,76 +6,76 @@
 //! seed ([`decide`]): no chance is drawn here. Without the feature, and in every build without debug assertions,
 //! [`buggify`] is the constant `false`, and a site compiles to nothing. The idea, and the word, are FoundationDB's.
 
-/// Whether this build has such sites. Nobody decides at them but the simulator.
+/// Whether this build includes buggify sites. Only the simulator activates them.
 pub const HAS_SITES: bool = cfg!(all(feature = "buggify", debug_assertions));
 
 macro_rules! sites {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// Where the engine goes the rare way.
+        /// A place at which the engine can be forced onto a rare path.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Site {
             $($(#[$doc])* $name,)*
         }
 
         impl Site {
-            /// All of them, each at the index of its number.
+            /// All sites, indexed by their discriminant.
             pub const ALL: &'static [Site] = &[$(Site::$name,)*];
         }
     };
 }
 
 sites! {
-    /// The open frame takes no second batch.
+    /// A batch starts a new journal frame although the open frame has space.
     FrameAlone,
-    /// A batch that may go straight to its segment goes through the journal.
+    /// A batch that qualifies for a direct write to its segment goes through the journal.
     NoExtent,
-    /// A segment is left before it is full.
+    /// A segment is rolled before it is full.
     SegmentFull,
-    /// A journal file is left before it is full.
+    /// The journal switches to the next file before the current one is full.
     JournalFull,
-    /// Another journal file is prepared before half of what is there is used.
+    /// Another journal file is prepared before the existing ones are half used.
     JournalAhead,
-    /// What relaxed topics wrote is flushed with the next tick.
+    /// The relaxed lane is flushed on the next tick.
     FlushRelaxed,
-    /// What is acknowledged leaves memory as soon as its segment has it.
+    /// Acknowledged batches are evicted from memory as soon as they are written to their segment.
     EvictTails,
-    /// A partition is written for one batch.
+    /// A segment write becomes due after a single batch.
     WriteAtOnce,
-    /// Nothing is allocated ahead in a segment.
+    /// Segment space is not preallocated.
     NothingAhead,
-    /// What was written to segments is flushed before another file is opened.
+    /// Written segments are flushed before another file is opened.
     FlushWritten,
-    /// Segments and their names are flushed one by one, however many they are.
+    /// Segments and directories are flushed individually, however many there are.
     FlushEach,
     /// Idle files are closed before another is opened.
     CloseIdle,
-    /// A checkpoint is due at once.
+    /// A checkpoint is due immediately.
     CheckpointAtOnce,
-    /// A checkpoint pauses behind each partition that it captures.
+    /// A checkpoint yields after each partition that it captures.
     CapturePauses,
-    /// A segment's new file is none of those kept for reuse.
+    /// A new segment does not reuse a recycled file.
     FreePoolEmpty,
-    /// A small file is kept for reuse too.
+    /// Small segment files are also kept for reuse.
     KeepSmallFiles,
-    /// A small file that is deleted goes slowly too.
+    /// Small files are also deleted by gradual truncation.
     CutSmallFiles,
-    /// Somebody is at work on the closed segments of a partition: who comes now comes again.
+    /// A partition's closed segments appear to be locked by another job, so the caller must retry.
     Tended,
-    /// Compaction pauses behind each batch.
+    /// Compaction yields after each batch.
     CleanerPauses,
-    /// No page is in the cache.
+    /// All cached pages are evicted.
     DropPages,
-    /// The disk counts as so slow that a second reader goes by way of the system's memory.
+    /// The disk is treated as slow, so repeated reads go through the OS page cache.
     SlowDisk,
-    /// A read begins with the smallest piece.
+    /// A read starts with the smallest possible size.
     ReadLittle,
-    /// A read asks neither the place where another stopped nor the index.
+    /// A read uses neither the position of an earlier read nor the offset index.
     NoHint,
-    /// A deadline of a group is looked at late.
+    /// A group timer fires late.
     TimerLate,
-    /// A voter of the metadata quorum keeps no applied entry for others: they get a snapshot.
+    /// A quorum voter caches no applied entries, so lagging brokers receive a snapshot.
     ForgetEntries,
-    /// A metadata log is followed by another before it is full.
+    /// A new metadata log file is started before the current one is full.
     MetadataLogFull,
     /// A new transactional ID starts a few producer epochs before they are exhausted.
     HighProducerEpoch,
@@ -87,7 +87,7 @@ sites! {
     DropMaps,
 }
 
-/// Says whether the engine goes the rare way at a site, each time that it comes there.
+/// A callback that decides, each time a site is reached, whether to take the rare path.
 #[cfg(all(feature = "buggify", debug_assertions))]
 pub type BuggifyHook = Box<dyn FnMut(Site) -> bool>;
 
@@ -96,21 +96,20 @@ thread_local! {
     static DECIDE: std::cell::RefCell<Option<BuggifyHook>> = const { std::cell::RefCell::new(None) };
 }
 
-/// Has somebody decide for this thread's engine, or nobody: then it never goes the rare way. Gives who did
-/// before.
+/// Installs the hook for this thread, and returns the previous one. Without a hook, the rare paths are never forced.
 #[cfg(all(feature = "buggify", debug_assertions))]
 pub fn decide(by: Option<BuggifyHook>) -> Option<BuggifyHook> {
     DECIDE.replace(by)
 }
 
-/// Whether to go the rare way here and now.
+/// Returns whether to take the rare path at `site` this time.
 #[cfg(all(feature = "buggify", debug_assertions))]
 #[must_use]
 pub fn buggify(site: Site) -> bool {
     DECIDE.with_borrow_mut(|decide| decide.as_mut().is_some_and(|decide| decide(site)))
 }
 
-/// Whether to go the rare way here and now: never.
+/// Always returns false, because the `buggify` feature is disabled.
 #[cfg(not(all(feature = "buggify", debug_assertions)))]
 #[must_use]
 #[inline(always)]

@@ -1,96 +1,96 @@
-//! Which time is believed where something is deleted for its age.
+//! Protects time-based deletion against forward jumps of the wall clock.
 //!
-//! Anybody may set a wall clock, and a broker that believes a day that never was deletes a day of records. So
-//! the wall clock's way is compared with the monotonic clock's. Where it comes out more than [`JUMP_MS`] ahead
-//! it has *jumped*: what is deleted for its age goes by the time that it would be without the jump, until an
-//! operator accepts it, the clock comes back, or it was steady for [`STEADY`].
+//! A broker that trusted a clock wrongly set a day ahead would delete a day of records. The wall clock is therefore
+//! compared with the monotonic clock. If it gains more than [`JUMP_MS`], it has *jumped*, and the jump is *held*:
+//! retention and expiry use the time as it would be without the jump. The hold ends when an operator accepts the new
+//! time, the clock is corrected, or it stays stable for [`STEADY`].
 //!
-//! | what happens | what is believed |
+//! | Situation | Trusted time |
 //! |---|---|
-//! | the clock goes on, or is set by an hour at most | the clock |
-//! | it is set further ahead | the time of before, which goes on |
-//! | it is set back | the clock: everything is younger, and nothing is deleted for it |
-//! | it was steady for a day, ahead or back | the clock |
-//! | the machine slept | the clock: sleep is time |
-//! | a start, and somebody synchronises the clock | the clock: the broker was down |
-//! | a start, and nobody does | the clock if it went on by an hour at most, else the time that was written down |
-//! | a start with a clock that was never set | the clock; once it is set, the rows above |
-//! | a start that went on from the time that was written down, and somebody synchronises the clock now | the clock |
-//! | a start while a jump was held | as before: a restart accepts nothing |
+//! | The clock runs normally, or is set ahead by at most an hour | The clock |
+//! | It is set further ahead | The previous time, which keeps advancing |
+//! | It is set back | The clock, since that deletes nothing early |
+//! | It has been stable for a day after any change | The clock |
+//! | The machine was suspended | The clock, since that time really passed |
+//! | Startup with a synchronized clock | The clock, since the difference is downtime |
+//! | Startup with an unsynchronized clock | The clock if it advanced by at most an hour, otherwise the persisted time |
+//! | Startup with a clock that was never set | The clock; once it is set, the rows above apply |
+//! | The clock becomes synchronized after a startup that used the persisted time | The clock |
+//! | Startup while a jump was held | The persisted time, since a restart does not accept a jump |
 
 use std::time::Duration;
 
 use super::time::{Instant, Now, WallMs};
 
-/// A wall clock that is further ahead than this has jumped, ms.
+/// The wall clock has jumped if it is more than this many milliseconds ahead of the trusted time.
 pub const JUMP_MS: i64 = 3_600_000;
 
-/// What a wall clock says for as long as this is believed.
+/// How long a changed wall clock must stay stable before it is trusted.
 pub const STEADY: Duration = Duration::from_secs(86_400);
 
-/// A wall clock that moves by at most this against the monotonic one is steady, ms: nobody's drift is as
-/// large in a day.
+/// The most that a stable wall clock may drift against the monotonic clock, in milliseconds. Real clocks drift less
+/// than this in a day.
 const WANDER_MS: i64 = 600_000;
 
-/// What is written down, so that a restart sees a jump too.
+/// The clock state that is persisted, so that jumps are also detected across restarts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PersistedTime {
-    /// The time that was believed.
+    /// The trusted time when the state was saved.
     pub believed: WallMs,
-    /// Whether that was not what the clock said.
+    /// Whether a jump was being ignored, so that the trusted time differed from the wall clock.
     pub held: bool,
 }
 
-/// What changed.
+/// A change in whether the wall clock is trusted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClockEvent {
-    /// The wall clock has jumped, and is not believed.
+    /// The wall clock has jumped ahead and is no longer trusted.
     Held {
-        /// How far ahead it is.
+        /// The size of the jump in milliseconds.
         ahead_ms: i64,
     },
-    /// It came back by itself.
+    /// The wall clock returned to the trusted time.
     Back,
-    /// It was steady for [`STEADY`], and is believed.
+    /// The wall clock has been stable for [`STEADY`], and is trusted again.
     Steady,
 }
 
-/// How the clock is judged now.
+/// The current status of the wall clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ClockReport {
-    /// Whether a jump is held.
+    /// Whether a forward jump is being ignored.
     pub held: bool,
-    /// What the clock says beyond what is known of it, ms; negative if it was set back.
+    /// How far the wall clock is ahead of the expected time, in milliseconds. Negative if it was set back.
     pub ahead_ms: i64,
-    /// What the clock says.
+    /// The wall clock time.
     pub wall: WallMs,
-    /// What is believed.
+    /// The trusted time.
     pub believed: WallMs,
-    /// When a jump will be believed if the clock stays as it is, ms from now; 0 if none is held.
+    /// Milliseconds until the jump is accepted if the clock stays stable, or 0 if there is no jump.
     pub steady_in_ms: u64,
 }
 
-/// The machine. Takes both clocks; says which time to go by.
+/// A state machine that derives the trusted time from the wall clock and the monotonic clock.
 ///
-/// What is believed runs ahead of the monotonic clock by at most [`JUMP_MS`] beyond the last distance
-/// between the clocks that was accepted or steady for [`STEADY`].
+/// The trusted time is never more than [`JUMP_MS`] ahead of the monotonic clock plus the last clock offset that was
+/// accepted or stable for [`STEADY`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClockGuard {
-    /// The believed distance of the wall clock from the monotonic one, ms.
+    /// The trusted offset of the wall clock from the monotonic clock, in milliseconds.
     anchor: i64,
-    /// The distance that it has kept …
+    /// The offset at which the wall clock has been stable.
     distance: i64,
-    /// … since then.
+    /// When the wall clock settled at `distance`.
     since: Instant,
-    /// How long the machine has slept: the monotonic clock does not count it.
+    /// The total time in system suspend, which the monotonic clock excludes.
     asleep: Duration,
     held: bool,
-    /// How long the broker was down is known from the wall clock alone, which nobody vouched for.
+    /// Whether the broker's downtime is known only from an unsynchronized wall clock.
     doubts_downtime: bool,
 }
 
 impl ClockGuard {
-    /// Begins at a start. `synchronised` says whether something outside keeps the wall clock right.
+    /// Creates the guard at startup. `synchronised` is whether an external source keeps the wall clock correct.
     #[must_use]
     pub fn start(now: Now, remembered: Option<PersistedTime>, synchronised: bool) -> ClockGuard {
         let mut guard = ClockGuard {
@@ -113,8 +113,8 @@ impl ClockGuard {
         guard
     }
 
-    /// Looks at both clocks. `asleep` is how long the machine has slept since the start: the monotonic clock
-    /// does not count that, and it is time all the same. Call it every few seconds at least.
+    /// Compares the two clocks, and reports any change in trust. Call this at least every few seconds. `asleep` is
+    /// the total time in system suspend since startup, which the monotonic clock excludes.
     pub fn observe(&mut self, now: Now, asleep: Duration) -> Option<ClockEvent> {
         self.asleep = asleep;
         let distance = self.distance_at(now);
@@ -134,18 +134,20 @@ impl ClockGuard {
         }
     }
 
-    /// Whether a jump is held only for a downtime that nobody vouched for: see [`ClockGuard::synchronised`].
+    /// Returns whether the wall clock is distrusted only because the downtime could not be verified. See
+    /// [`ClockGuard::synchronised`].
     #[must_use]
     pub fn waits_for_synchronisation(&self) -> bool {
         self.held && self.doubts_downtime
     }
 
-    /// Somebody keeps the wall clock right by now. Whether that ended a hold: only one that began with a start.
+    /// Reports that the wall clock is now synchronized. This accepts a jump only if it came from unverified downtime.
+    /// Returns whether a jump was accepted.
     pub fn synchronised(&mut self, now: Now) -> bool {
         self.waits_for_synchronisation() && self.accept(now)
     }
 
-    /// An operator says that the wall clock is right. Whether that ended a hold.
+    /// Trusts the current wall clock, at an operator's request. Returns whether a jump was being ignored.
     pub fn accept(&mut self, now: Now) -> bool {
         let distance = self.distance_at(now);
         (self.anchor, self.distance, self.since) = (distance, distance, now.mono);
@@ -153,7 +155,7 @@ impl ClockGuard {
         std::mem::take(&mut self.held)
     }
 
-    /// The time that age is counted by: never ahead of what `now` says.
+    /// Returns the trusted time for retention and expiry. It is never later than `now.wall`.
     #[must_use]
     pub fn believed(&self, now: Now) -> WallMs {
         if self.is_jump(self.distance_at(now)) {
@@ -163,13 +165,13 @@ impl ClockGuard {
         }
     }
 
-    /// What to write down.
+    /// Returns the state to persist.
     #[must_use]
     pub fn remembered(&self, now: Now) -> PersistedTime {
         PersistedTime { believed: self.believed(now), held: self.is_jump(self.distance_at(now)) }
     }
 
-    /// How it stands.
+    /// Returns the current status of the clock.
     #[must_use]
     pub fn report(&self, now: Now) -> ClockReport {
         let distance = self.distance_at(now);
@@ -192,7 +194,7 @@ impl ClockGuard {
         now.wall.0.saturating_sub(self.steady_ms(now))
     }
 
-    /// The monotonic clock with sleep, ms.
+    /// Returns the monotonic time including system suspend, in milliseconds.
     fn steady_ms(&self, now: Now) -> i64 {
         let passed = Duration::from_nanos(now.mono.0).saturating_add(self.asleep);
         i64::try_from(passed.as_millis()).unwrap_or(i64::MAX)
@@ -210,7 +212,7 @@ mod tests {
     const HOUR: i64 = 60 * MINUTE;
     const DAY: i64 = 24 * HOUR;
 
-    /// `passed` ms after the start, with a wall clock that is `ahead` ms ahead.
+    /// Returns the time `passed` ms after startup, with the wall clock `ahead` ms fast.
     fn at(passed: i64, ahead: i64) -> Now {
         Now { mono: Instant(passed as u64 * 1_000_000), wall: WallMs(T0 + passed + ahead) }
     }
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_by_an_hour_is_believed_and_one_by_more_is_held() {
+    fn jump_of_an_hour_is_trusted_and_a_larger_jump_is_ignored() {
         let mut clock = guard();
         assert_eq!(observe(&mut clock, at(MINUTE, HOUR)), None);
         assert_eq!(clock.believed(at(MINUTE, HOUR)), at(MINUTE, HOUR).wall);
@@ -232,14 +234,14 @@ mod tests {
         assert_eq!(clock.believed(jumped), at(2 * MINUTE, 0).wall, "before anybody looked");
         assert_eq!(observe(&mut clock, jumped), Some(ClockEvent::Held { ahead_ms: HOUR + 1 }));
         assert_eq!(observe(&mut clock, jumped), None, "it is told once");
-        // What is believed goes on.
+        // The trusted time keeps advancing.
         assert_eq!(clock.believed(at(HOUR, DAY)), at(HOUR, 0).wall);
         let report = clock.report(at(HOUR, DAY));
         assert!(report.held && report.ahead_ms == DAY && report.wall == at(HOUR, DAY).wall);
     }
 
     #[test]
-    fn a_jump_ends_with_an_operators_word_with_the_clocks_return_or_after_a_steady_day() {
+    fn ignored_jump_ends_on_operator_accept_clock_correction_or_a_stable_day() {
         let mut held = guard();
         assert!(!held.accept(at(0, 0)), "there was none");
         observe(&mut held, at(MINUTE, 9 * DAY));
@@ -266,13 +268,13 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_is_believed_and_its_return_is_no_jump_within_the_day() {
+    fn backward_jump_is_trusted_and_undoing_it_within_a_day_is_not_a_jump() {
         let mut clock = guard();
         assert_eq!(observe(&mut clock, at(HOUR, -5 * DAY)), None);
         assert_eq!(clock.believed(at(HOUR, -5 * DAY)), at(HOUR, -5 * DAY).wall);
         assert_eq!(observe(&mut clock, at(2 * HOUR, 0)), None);
         assert_eq!(clock.believed(at(2 * HOUR, 0)), at(2 * HOUR, 0).wall);
-        // After a day it is what the clock says, and the return is a jump.
+        // After a stable day, the earlier time is the new baseline, so correcting the clock counts as a jump.
         for hour in 3..=28 {
             observe(&mut clock, at(hour * HOUR, -5 * DAY));
         }
@@ -280,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_slept_has_not_jumped() {
+    fn system_suspend_is_not_a_clock_jump() {
         let mut clock = guard();
         let slept = Duration::from_millis(8 * HOUR as u64);
         assert_eq!(clock.observe(at(HOUR, 8 * HOUR), slept), None);
@@ -289,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_believes_a_synchronised_clock_and_another_for_an_hour() {
+    fn startup_trusts_an_unsynchronized_clock_only_within_an_hour() {
         let before = |held| Some(PersistedTime { believed: WallMs(T0), held });
         let held_at = |remembered, synchronised, ahead| {
             let now = at(0, ahead);
@@ -315,11 +317,11 @@ mod tests {
     }
 
     #[test]
-    fn a_downtime_is_believed_once_somebody_synchronises_the_clock_and_another_jump_is_not() {
+    fn clock_synchronization_accepts_downtime_but_not_other_jumps() {
         let before = |held| Some(PersistedTime { believed: WallMs(T0), held });
         for (remembered, first, ends) in [
             (before(false), 9 * DAY, true),
-            // A board without a battery, whose clock is set a minute later.
+            // A machine without a clock battery, whose clock is set a minute after startup.
             (before(false), -19_000 * DAY, true),
             (before(true), 9 * DAY, false),
         ] {
@@ -335,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_begins_in_the_past_and_is_then_set_right_has_not_jumped() {
+    fn correcting_a_clock_that_started_in_the_past_is_not_a_jump() {
         let before = PersistedTime { believed: WallMs(T0), held: false };
         let mut clock = ClockGuard::start(at(0, -19_000 * DAY), Some(before), false);
         assert_eq!(observe(&mut clock, at(MINUTE, -19_000 * DAY)), None);
@@ -343,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_drifts_as_clocks_do_is_never_held() {
+    fn normal_clock_drift_is_never_a_jump() {
         for ppm in [-500, 500, 5_000] {
             let mut clock = guard();
             for minutes in 0..60 * 24 * 90 {
@@ -375,13 +377,14 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the clock does: age grows with time, an hour more each time that the clock was steady for
-        /// a day (and may then be where it was), and otherwise only where somebody vouches for the clock.
+        /// However the wall clock changes, the trusted time stays within an hour of the last clock offset that was
+        /// accepted, synchronized or stable for a day.
         #[test]
-        fn what_is_believed_runs_ahead_by_an_hour_at_most(events in prop::collection::vec(event(), 1..80)) {
+        fn trusted_time_runs_ahead_by_at_most_an_hour(events in prop::collection::vec(event(), 1..80)) {
             let (mut passed, mut ahead) = (0, 0);
             let mut clock = guard();
-            // The most that may be believed, as a distance from the monotonic clock, and what was steady.
+            // The model: `bound` is the highest trusted clock offset, and the clock has been stable at `kept` since
+            // `since`.
             let mut bound = 0;
             let (mut kept, mut since) = (0, 0);
             for event in events {
@@ -396,7 +399,7 @@ mod tests {
                         let now = at(passed, ahead);
                         let remembered = clock.remembered(now);
                         clock = ClockGuard::start(now, Some(remembered), synchronised);
-                        // It is believed, or what was believed before is.
+                        // After a restart, either the wall clock or the persisted time is trusted.
                         bound = bound.max(remembered.believed.0 - T0 - passed + JUMP_MS);
                         if synchronised && !remembered.held {
                             bound = bound.max(ahead);

@@ -1,16 +1,16 @@
-//! Identifiers, each its own type.
+//! Newtypes for identifiers.
 
 use std::fmt;
 
 use uuid::Uuid;
 
-/// A topic's identity (KIP-516): random, new for each incarnation of a name. Paths on disk use it,
-/// never the name.
+/// A topic ID (KIP-516). It is random, so a recreated topic gets a new one. Paths on disk use the ID, never the topic
+/// name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct TopicId(pub Uuid);
 
 impl TopicId {
-    /// The id that means "none" on the wire.
+    /// The ID that means "none" in the protocol.
     pub const ZERO: TopicId = TopicId(Uuid::nil());
 }
 
@@ -20,12 +20,12 @@ impl fmt::Display for TopicId {
     }
 }
 
-/// One partition of one incarnation of a topic.
+/// Identifies a partition by topic ID and partition index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct PartitionKey {
-    /// The topic.
+    /// The topic ID.
     pub topic: TopicId,
-    /// The partition's index, from 0.
+    /// The zero-based partition index.
     pub index: i32,
 }
 
@@ -35,7 +35,8 @@ impl fmt::Display for PartitionKey {
     }
 }
 
-/// A record's place in its partition: 0, 1, 2 … It never repeats once it left the process.
+/// A record's position in its partition, starting at 0. An offset is never reused once it has been exposed outside
+/// the process.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct Offset(pub i64);
 
@@ -43,7 +44,7 @@ impl Offset {
     /// The first offset of a new partition.
     pub const ZERO: Offset = Offset(0);
 
-    /// The offset `n` records later.
+    /// Returns the offset `n` records later.
     #[must_use]
     pub fn plus(self, n: i64) -> Offset {
         Offset(self.0 + n)
@@ -56,37 +57,37 @@ impl fmt::Display for Offset {
     }
 }
 
-/// Rises with every change of a partition's leader (KIP-101); stamped into each batch.
+/// A partition's leader epoch (KIP-101). It increases with every leader change, and is stored in each batch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct LeaderEpoch(pub i32);
 
-/// A producer's identity (KIP-98); −1 on the wire means none.
+/// A producer ID (KIP-98). In the protocol, −1 means none.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct ProducerId(pub i64);
 
-/// Fences older incarnations of one producer id.
+/// A producer epoch, which fences older incarnations of the same producer ID.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct ProducerEpoch(pub i16);
 
-/// A broker's id in its cluster.
+/// A broker's ID in its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct NodeId(pub i32);
 
-/// A shard: one executor on one core, counted from 0 whatever CPU it is pinned to.
+/// The zero-based number of a core and its shard, independent of the CPU that it is pinned to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct CoreId(pub u16);
 
-/// A voter of the metadata quorum. It belongs to a data directory, for ever: another directory is another voter, so nobody
-/// counts on votes and entries that a directory never had.
+/// Identifies a voter of the metadata quorum. The ID is tied to a data directory, so a broker with a replaced
+/// directory is a new voter, and is not assumed to have the old one's votes and log entries.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct VoterId(pub u64);
 
 impl VoterId {
-    /// The voter of a directory.
+    /// Derives the voter ID from a directory ID.
     #[must_use]
     pub fn of(directory: Uuid) -> VoterId {
         let (high, low) = directory.as_u64_pair();
-        // Both halves of a random id have fixed bits, at different places. 0 means nobody.
+        // Each half of a random UUID has a few fixed bits, so combine both. The value 0 is reserved for "no voter".
         VoterId((high ^ low.rotate_left(32)).max(1))
     }
 }

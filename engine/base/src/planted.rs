@@ -1,185 +1,186 @@
-//! Bugs on purpose: each at one named site, none of them in any build but the simulator's own test.
+//! Deliberate bugs that test whether the simulator detects failures.
 //!
-//! A checker that never fails proves nothing. The feature `planted` lets a test break the engine in one way
-//! at a time and see that the simulator finds it (`engine/sim/tests/planted.rs`). Without the feature, and in
-//! every build without debug assertions, [`planted`] is the constant `false`, and a site compiles to nothing.
+//! A checker that never fails proves nothing. With the `planted` feature, a test enables one bug at a time and
+//! expects the simulator to find it (`engine/sim/tests/planted.rs`). Without that feature or without debug
+//! assertions, [`planted`] is the constant `false` and the bugs compile to nothing.
 //!
-//! A bug that only leaves out an operation of the disk needs no site: the simulator has a disk that says it did it.
+//! Bugs that only omit a disk operation are not listed here, because the simulated disk can skip operations itself.
 
 macro_rules! bugs {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// What can be broken.
+        /// A deliberate bug that a test can enable.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Bug {
             $($(#[$doc])* $name,)*
         }
 
         impl Bug {
-            /// All of them.
+            /// Every variant.
             pub const ALL: &'static [Bug] = &[$(Bug::$name,)*];
         }
     };
 }
 
 bugs! {
-    /// A frame is acknowledged before an earlier one.
+    /// A journal frame is acknowledged before an earlier one.
     AcknowledgeOutOfOrder,
-    /// A frame of relaxed topics is acknowledged before it is written.
+    /// A frame in the relaxed lane is acknowledged before it is written.
     AcknowledgeUnwritten,
-    /// The place of frames in the system's memory is used again once their batches are written to segments, before those are durable.
+    /// Journal space is released once its batches are written to segments, before those are flushed.
     ReuseBeforeSegmentsAreDurable,
-    /// A checkpoint that flushes its files one by one leaves out their names.
+    /// A checkpoint that flushes files individually does not sync their new directory entries.
     ForgetNewNames,
-    /// The one flush for a frame and the batches that lie in their segments does not wait until these are written.
+    /// The shared flush for a frame and its extents does not wait for the extent writes.
     FlushBeforeExtents,
-    /// Blocks that a segment's file only has are taken for blocks that are overwritten in place.
+    /// Newly allocated segment blocks are treated as if they were overwritten in place.
     TrustFreshBlocks,
-    /// The block that two batches of one extent share has other bytes for the end of the first.
+    /// When two batches are joined into one extent, the block that they share gets wrong bytes for the end of the
+    /// first.
     SpoilSeam,
-    /// A partition without records starts again at offset 0 after a restart.
+    /// An empty partition starts again at offset 0 after a restart.
     ReuseOffsets,
-    /// A checkpoint remembers no producer.
+    /// A checkpoint omits the producer state.
     ForgetProducers,
-    /// Replay does not tell the producers what they wrote.
+    /// Replay does not update the producer state.
     ReplayWithoutProducers,
-    /// Producers are forgotten as soon as they are idle.
+    /// Producers expire as soon as they are idle.
     ExpireProducersTooSoon,
-    /// A frame's checksums are not checked.
+    /// The checksums of a frame's payloads are not verified.
     IgnoreFrameChecksum,
-    /// Replay goes on behind a torn frame.
+    /// Replay continues after a torn frame.
     ContinueBehindTear,
-    /// What is torn is taken for damage.
+    /// A torn write is classified as corruption.
     TearIsDamage,
-    /// A frame says that the one before it is flushed when it is only written.
+    /// A frame's flush mark includes the previous frame before it is flushed.
     FlushMarkTooEarly,
-    /// The open block is not in the checkpoint.
+    /// A checkpoint stores zeros instead of the open block.
     ForgetOpenBlock,
-    /// A log start is raised in memory only.
+    /// The log start offset is raised only in memory.
     LogStartInMemory,
-    /// A lower log start replaces a higher one.
+    /// A lower log start offset replaces a higher one.
     LogStartGoesBack,
-    /// Replay assigns no leader epochs.
+    /// Replay does not update the leader epoch cache.
     ReplayWithoutEpochs,
-    /// Age is counted by a wall clock that jumped.
+    /// Retention and expiry trust a wall clock that has jumped.
     BelieveClockJump,
-    /// An offset is committed before its record is durable.
+    /// An offset commit takes effect before its record is durable.
     CommitTooEarly,
-    /// Journal files are free as soon as any checkpoint is written.
+    /// Any checkpoint releases all journal files, including those that it does not cover.
     TrimTooSoon,
-    /// What was durable once and does not verify is cut off as torn.
+    /// A flushed frame that fails verification is discarded as a torn write.
     TruncateDamage,
-    /// What a reader gets is not held against its checksum.
+    /// Batches read from disk are not checked against their CRC.
     ReadUnchecked,
-    /// After a crash the end of a segment is taken for the batches that were on their way to it, unread: what the
-    /// file held in an earlier use comes back as data.
+    /// Recovery accepts in-flight extents without verifying them, so old contents of a reused segment file come back
+    /// as records.
     ResurrectRecycled,
-    /// A checkpoint leaves out a partition.
+    /// A checkpoint omits a partition.
     ForgetSnapshotEntry,
-    /// After a restart the first commit counts, not the last.
+    /// Replay keeps the first offset commit for a partition instead of the last.
     LoseCommits,
-    /// After a restart the end of what was committed is forgotten.
+    /// Replay ignores the tombstones of committed offsets.
     ForgetCommitEnds,
-    /// After a restart a classic group begins again with its first generation.
+    /// Replay resets a classic group's generation to 0.
     ForgetGenerations,
-    /// After a restart a group of the new protocol does not know what its members have.
+    /// Replay drops the current assignments of KIP-848 group members.
     ForgetHoldings,
-    /// Compaction drops the latest record of a key too.
+    /// Compaction also removes the latest record of a key.
     DropLatest,
-    /// It drops a tombstone when it first meets it.
+    /// Compaction removes a tombstone the first time that it sees it.
     DropTombstonesEarly,
-    /// Recovery undoes a swap that counts.
+    /// Recovery rolls back a committed compaction swap.
     UndoSwap,
-    /// Retention goes by a clock that is two hours fast.
+    /// Retention uses a clock that is two hours fast.
     RetainByFastClock,
-    /// Retention by size forgets what must stay.
+    /// Size-based retention keeps only a quarter of `retention.bytes`.
     RetainTooLittle,
-    /// A log is cut under the generation that it had.
+    /// Truncation does not raise the ownership generation.
     CutWithoutGeneration,
-    /// An epoch ends an offset before the next begins.
+    /// The reported end offset of a leader epoch is one too low.
     EpochEndsTooEarly,
-    /// A partition goes to another core under the generation that it had.
+    /// A move to another core does not raise the ownership generation.
     MoveWithoutGeneration,
-    /// A core goes on to answer for a partition that has gone to another.
+    /// A core keeps serving a partition that has moved to another core.
     AnswerForMoved,
-    /// Producers remember batches that were cut.
+    /// The producer state still includes truncated batches.
     ProducersNotCut,
-    /// A voter of the metadata quorum forgets its vote when it stops.
+    /// A voter of the metadata quorum does not persist its vote.
     ForgetVote,
-    /// It answers before that is written which it answers for.
+    /// A voter sends Raft responses before persisting the state that they confirm.
     AnswerBeforeWriting,
-    /// It applies what is written, and not committed yet.
+    /// A voter applies entries that are written but not committed.
     ApplyUncommitted,
-    /// A leader proposes what fits what is committed, and not what its log comes to.
+    /// The active controller bases proposals on the committed metadata, ignoring uncommitted entries in its log.
     ProposeOnCommitted,
-    /// A metadata entry that another leader replaced stays in the log.
+    /// A metadata entry that a new Raft leader overwrote stays in the log.
     KeepReplaced,
-    /// Other voters decide at once, without a majority of those before.
+    /// A voter change takes effect immediately, without a majority of the old voters.
     ChangeVotersAtOnce,
-    /// A new voter counts as if it had all entries.
+    /// A new voter is assumed to have all entries already.
     CountEmptyVoter,
-    /// After a restart the last change of the voters in the log counts, committed or not.
+    /// After a restart, the last voter change in the log is treated as committed.
     BelieveLastVoters,
-    /// A voter that was removed goes on to count for those who were there.
+    /// A removed voter still counts towards the quorum.
     CountRemovedVoter,
-    /// A follower counts as soon as it has appended what its leader sent.
+    /// A follower acknowledges replicated batches before they are durable.
     CountUnflushed,
-    /// A replica that joins counts only once that is committed.
+    /// The high watermark ignores a replica that is joining the ISR until that change is committed.
     CountJoinedLate,
-    /// One that leaves counts no more before that is committed.
+    /// The high watermark ignores a replica that is leaving the ISR before that change is committed.
     ShrinkTooEarly,
-    /// After a restart readers see all that a replica has.
+    /// After a restart, a replica's high watermark starts at its log end offset.
     ShowAllAfterRestart,
-    /// Readers see what other replicas do not have yet.
+    /// Consumers can read above the high watermark.
     ReadUncommitted,
-    /// A partition has another leader under the same epoch.
+    /// A leader change does not increase the leader epoch.
     ShareLeaderEpoch,
-    /// A replica leads that is there, and not in sync.
+    /// A live replica outside the ISR can be elected in a normal election.
     LeadOutOfSync,
-    /// A replica that is not in sync leads though its topic does not allow that.
+    /// An unclean election happens although the topic does not allow it.
     ElectUnasked,
-    /// Nobody knows later that it was not in sync.
+    /// An unclean election is not marked as such in the metadata.
     ForgetUnclean,
-    /// What readers have seen keeps a log from being cut also after an unclean election.
+    /// The old high watermark still prevents truncation after an unclean election.
     KeepShown,
     /// A follower truncates acknowledged records without setting them aside.
     TruncateLastCopy,
     /// A restarted replica leads without a comparison of logs, and followers ignore their stored high watermark.
     TrustRestartedReplica,
-    /// A coordinator loads what a new leader shows already.
+    /// A new coordinator loads its log without waiting for the high watermark to reach the log end.
     LoadUnsettled,
-    /// A segment that came file to file is adopted without what it did to producers.
+    /// A segment copied from the leader is adopted without updating the producer state.
     AdoptWithoutProducers,
-    /// Replicas go to other brokers before those have anything.
+    /// A reassignment completes before the new replicas have caught up.
     EndMoveTooSoon,
-    /// A replica that was removed counts as in sync.
+    /// A removed replica stays in the ISR.
     KeepRemovedInSync,
-    /// One that is added does from the beginning.
+    /// An added replica joins the ISR immediately.
     AddInSync,
-    /// A leader goes on to lead what has moved away from it.
+    /// A broker stays the leader after its replica has been reassigned away.
     LeadRemoved,
-    /// A cluster that grew from one broker has no other voter.
+    /// A cluster that grows from one broker never adds voters.
     KeepOneVoter,
-    /// A leader takes what its follower has for its own, up to where that ends.
+    /// A leader assumes that a follower's log matches its own, without comparing leader epochs.
     TrustFollowersEnd,
-    /// Who waits for all replicas is answered when the leader has it.
+    /// A produce with `acks=all` is acknowledged once only the leader has the batch.
     AcknowledgeAlone,
-    /// A commit is answered when the leader of its partition has it.
+    /// An offset commit is acknowledged once only the leader has its record.
     CommitAlone,
-    /// Records are deleted when the leader has deleted them.
+    /// DeleteRecords completes once only the leader has deleted the records.
     DeleteAlone,
-    /// A follower deletes nothing.
+    /// A follower never advances its log start offset.
     KeepDeleted,
-    /// A follower does not remember which producers wrote what it copies.
+    /// A follower does not update its producer state for replicated batches.
     FollowWithoutProducers,
-    /// A new leader shows all that it has.
+    /// A new leader raises its high watermark to the end of its durable log.
     ShowAllAsLeader,
-    /// It says that what it cannot show yet is gone.
+    /// A fetch between the high watermark and the log end offset fails as out of range.
     DenyUnsettled,
-    /// A follower cuts nothing.
+    /// A follower never truncates its log.
     NeverCut,
-    /// Followers are not asked again for what was on its way when a connection ended.
+    /// Replication requests that were in flight when a connection closed are not sent again.
     ForgetLostCopies,
-    /// Replicas that went to other brokers stay.
+    /// Replicas that were reassigned to other brokers are not removed.
     KeepMoved,
     /// The files of a replica that moves to another log directory are not flushed there.
     MoveUnflushedCopy,
@@ -187,9 +188,9 @@ bugs! {
     MoveWithoutLastPass,
     /// A move between log directories is proposed without a stored intent.
     MoveWithoutIntent,
-    /// Who waits is answered for what a later leader has put in the place of what he sent.
+    /// A waiting produce is acknowledged although a later leader has replaced its batch.
     AnswerForReplaced,
-    /// Nobody takes the place of a broker that is gone.
+    /// A dead broker is never fenced, so its partitions get no new leader.
     KeepDead,
     /// A follower accepts replication requests from a deposed leader.
     FollowOlderLeader,
@@ -207,17 +208,17 @@ bugs! {
     JoinIsrEarly,
     /// The active controller accepts a change that was decided on outdated metadata.
     AcceptStaleProposal,
-    /// Who reads committed records sees what is open.
+    /// `read_committed` consumers can read open transactions.
     ReadOpenTransactions,
-    /// A transaction has ended as soon as its marker is appended.
+    /// The last stable offset passes a transaction as soon as its marker is appended.
     SettleTooEarly,
-    /// Nobody knows what was aborted in a segment that is closed.
+    /// The aborted transactions of a segment are lost when it is closed.
     ForgetAborted,
-    /// A checkpoint says of no transaction that it is open.
+    /// A checkpoint omits the open transactions.
     ForgetOpenTransactions,
-    /// Replay ends no transaction.
+    /// Replay ignores transaction markers.
     ReplayWithoutMarkers,
-    /// Compaction leaves what was aborted, and forgets that it was.
+    /// Compaction keeps aborted records, but drops the information that they were aborted.
     KeepAborted,
     /// An abort outlives its compacted marker, and covers the producer's later transactions.
     RememberCompactedAborts,
@@ -227,15 +228,15 @@ bugs! {
     RefuseOverlappingBatch,
     /// A follower keeps its log although it missed tombstones or markers that the leader has removed.
     KeepStaleReplica,
-    /// Transactions that were open where a log is cut are open no more.
+    /// Truncation discards the transactions that were open at the new log end.
     TransactionsNotCut,
-    /// Who reads committed records is told of what was aborted by markers that he is given, and of nothing else.
+    /// A `read_committed` fetch omits aborted transactions whose markers are beyond the fetched range.
     NameAbortedTooLate,
-    /// Of several partitions of a transaction one gets no marker.
+    /// One partition of a multi-partition transaction gets no marker.
     MarkAllButOne,
-    /// A new coordinator does not end what the one before it had decided on.
+    /// A new transaction coordinator does not finish the commits and aborts that its predecessor decided.
     ForgetDecidedEnds,
-    /// Offsets count though their transaction was aborted.
+    /// Offsets from an aborted transaction are committed.
     CommitAbortedOffsets,
     /// A partition changes lanes before its entries in the relaxed lane are flushed.
     ChangeLaneUnflushed,
@@ -284,20 +285,20 @@ thread_local! {
     static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 
-/// Breaks this thread's engine in one way, or mends it.
+/// Enables one bug on this thread, or disables it with `None`.
 #[cfg(all(feature = "planted", debug_assertions))]
 pub fn plant(bug: Option<Bug>) {
     PLANTED.set(bug);
 }
 
-/// Whether this thread's engine is broken in this way.
+/// Returns whether `bug` is enabled on this thread.
 #[cfg(all(feature = "planted", debug_assertions))]
 #[must_use]
 pub fn planted(bug: Bug) -> bool {
     PLANTED.get() == Some(bug)
 }
 
-/// Whether the engine is broken in this way: it is not.
+/// Always returns false, because this build has no planted bugs.
 #[cfg(not(all(feature = "planted", debug_assertions)))]
 #[must_use]
 #[inline(always)]

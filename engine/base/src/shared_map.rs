@@ -1,7 +1,7 @@
-//! A map whose copies share what did not change.
+//! A copy-on-write map whose clones share their unchanged buckets.
 //!
-//! The metadata and each core's index of it are immutable for whoever holds them, so every change makes a copy. With one plain map
-//! that takes as long as there are topics, for each change of one partition's in-sync replicas.
+//! The metadata image and each core's index of it are immutable, so every change makes a copy. With a plain map, each
+//! ISR change would take time proportional to the number of topics.
 
 use std::borrow::Borrow;
 use std::hash::{BuildHasher, Hash};
@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-/// A copy takes so many steps, and a change of it as many as one of them has entries: about equal at 65,000 entries.
+/// A clone costs one step per bucket, and a change one step per entry of its bucket. The two are about equal at
+/// 65,000 entries.
 const BUCKETS: usize = 256;
 
-/// Entries in no order, but the same one in equal runs.
+/// A hash map that is cheap to clone. Its iteration order is arbitrary but deterministic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SharedMap<K: Hash + Eq, V> {
     buckets: Vec<Arc<FxHashMap<K, V>>>,
@@ -25,13 +26,13 @@ impl<K: Hash + Eq, V> Default for SharedMap<K, V> {
     }
 }
 
-/// By bits of the hash that the map within does not go by.
+/// Selects a bucket from hash bits that the inner map does not use.
 fn bucket_of(key: &(impl Hash + ?Sized)) -> usize {
     (FxBuildHasher.hash_one(key) >> 32) as usize % BUCKETS
 }
 
 impl<K: Hash + Eq + Clone, V: Clone> SharedMap<K, V> {
-    /// The value of a key.
+    /// Returns the value for `key`.
     #[must_use]
     pub fn get<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<&V>
     where
@@ -45,7 +46,8 @@ impl<K: Hash + Eq + Clone, V: Clone> SharedMap<K, V> {
         self.unshared(None)
     }
 
-    /// Every value that `other` lacks or has another one in the place of, and a few more; all of them without `other`.
+    /// Returns the values in all buckets that are not shared with `other`. This includes every added or changed
+    /// value, plus some unchanged ones. Returns all values if `other` is `None`.
     pub fn unshared<'a>(&'a self, other: Option<&'a Self>) -> impl Iterator<Item = &'a V> {
         let is_own = move |(at, bucket): &(usize, &Arc<_>)| {
             other.is_none_or(|other| !Arc::ptr_eq(bucket, &other.buckets[*at]))
@@ -53,17 +55,17 @@ impl<K: Hash + Eq + Clone, V: Clone> SharedMap<K, V> {
         self.buckets.iter().enumerate().filter(is_own).flat_map(|(_, bucket)| bucket.values())
     }
 
-    /// The value of a key, to be changed here alone.
+    /// Returns a mutable reference to the value for `key`, first copying its bucket if it is shared.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         Arc::make_mut(&mut self.buckets[bucket_of(key)]).get_mut(key)
     }
 
-    /// Gives a key this value.
+    /// Inserts or replaces the value for `key`.
     pub fn insert(&mut self, key: K, value: V) {
         Arc::make_mut(&mut self.buckets[bucket_of(&key)]).insert(key, value);
     }
 
-    /// Takes a key out; its value.
+    /// Removes `key`, and returns its value.
     pub fn remove<Q: Hash + Eq + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -77,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_shows_in_its_own_copy_alone_and_is_found_among_few() {
+    fn change_affects_only_its_own_clone_and_unshares_few_entries() {
         let mut before = SharedMap::default();
         (0..10_000).for_each(|n| before.insert(format!("topic-{n}"), n));
         let mut after = before.clone();

@@ -1,7 +1,7 @@
-//! A single-threaded wake-up: many tasks wait, one event wakes them all, who waits longest first. So where there is too
-//! little for all of them, everybody's turn comes.
+//! A single-threaded notification that wakes all waiting tasks in FIFO order, so that no task starves when they
+//! compete for a scarce resource.
 //!
-//! It never allocates once its list of wakers has grown to the number of tasks that wait.
+//! It does not allocate once its waker list has grown to the number of waiting tasks.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -9,8 +9,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-/// An event counter that tasks of one core wait on. Waiters re-check their own condition: a wake
-/// says that something changed, not what.
+/// An event counter that the tasks of one core can wait on. A wake-up only means that something changed, so each
+/// waiter must check its own condition again.
 #[derive(Default, Debug)]
 pub struct Signal {
     count: Cell<u64>,
@@ -18,18 +18,18 @@ pub struct Signal {
 }
 
 impl Signal {
-    /// A signal nobody waits on.
+    /// Creates a signal without waiters.
     #[must_use]
     pub fn new() -> Signal {
         Signal::default()
     }
 
-    /// Wakes every task that waits now.
+    /// Wakes all tasks that are currently waiting.
     pub fn notify(&self) {
         self.count.set(self.count.get() + 1);
         let waiting = self.wakers.borrow().len();
         for _ in 0..waiting {
-            // Wakers may run foreign code: hand them out without holding the borrow.
+            // Wakers can run arbitrary code, so release the borrow before calling them.
             let waker = self.wakers.borrow_mut().pop_front();
             if let Some(waker) = waker {
                 waker.wake();
@@ -37,15 +37,15 @@ impl Signal {
         }
     }
 
-    /// A future that ends at the first `notify` after this call (not after its first poll, so a
-    /// condition checked between the two is never missed).
+    /// Returns a future that completes at the first `notify` after this call. A notification between this call and
+    /// the first poll is not missed.
     #[must_use]
     pub fn wait(&self) -> Wait<'_> {
         Wait { signal: self, seen: self.count.get() }
     }
 }
 
-/// Ends at the next [`Signal::notify`].
+/// A future that completes at the next [`Signal::notify`].
 #[derive(Debug)]
 pub struct Wait<'a> {
     signal: &'a Signal,
@@ -75,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    /// A task that notes its number when it is woken.
+    /// A waker that records its number when it is woken.
     struct Task(u32, Arc<Mutex<Vec<u32>>>);
 
     impl Wake for Task {
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_longest_is_woken_first() {
+    fn waiters_are_woken_in_fifo_order() {
         let (signal, woken) = (Signal::new(), Arc::new(Mutex::new(Vec::new())));
         for number in 0..3 {
             let waker = Waker::from(Arc::new(Task(number, woken.clone())));

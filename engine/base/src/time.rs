@@ -1,31 +1,31 @@
-//! Time is given, never read.
+//! Time types. The engine's state machines receive the time as an argument instead of reading a clock.
 
 use std::time::Duration;
 
-/// Monotonic nanoseconds since the process (or the simulated world) began.
+/// Monotonic nanoseconds since the start of the process or simulation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct Instant(pub u64);
 
 impl Instant {
-    /// Time passed since `earlier`; zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub fn since(self, earlier: Instant) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// The instant `d` later.
+    /// Returns the instant `d` later.
     #[must_use]
     pub fn after(self, d: Duration) -> Instant {
         Instant(self.0.saturating_add(u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)))
     }
 }
 
-/// Wall-clock milliseconds since the Unix epoch: what record timestamps hold.
+/// Wall-clock milliseconds since the Unix epoch, as used in record timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct WallMs(pub i64);
 
-/// Both clocks at one moment, handed to every step. Decisions about waiting use `mono`;
-/// `wall` only stamps records and, as far as it is believed (`ClockGuard`), judges their age.
+/// A reading of both clocks. Timeouts use `mono`. `wall` is used only for record timestamps and, subject to
+/// `ClockGuard`, for retention and expiry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
     /// The monotonic clock.

@@ -1,60 +1,60 @@
-//! What time it is at least, where the wall clock says that it is earlier.
+//! Estimates the current time when the wall clock is behind.
 //!
-//! A board without a battery starts in 1970 until the network tells the time, and a clock may be set back. The store
-//! remembers a later time, so the clock is wrong, and whoever sends records has the right one.
+//! A machine without a clock battery starts in 1970 until it is synchronized, and any clock can be set back. If the
+//! data directory has a later persisted time, the clock is wrong, and producers' timestamps are probably right.
 //!
-//! | the wall clock says | records and commits are stamped with | a record's own time may be |
+//! | Wall clock | Records and commits are stamped with | Producer timestamps are validated against |
 //! |---|---|---|
-//! | what the store knows, or later | the clock | as far ahead of the clock as the topic allows |
-//! | an earlier time | the clock | as far ahead of what the store knows |
-//! | a time before [`FIRST_DAY`]: it was never set | what the store knows, which goes on | up to [`OFF_MAX`] later still: nobody knows how long the machine was off |
+//! | At or after the persisted time | The clock | The clock |
+//! | Before the persisted time | The clock | The persisted time |
+//! | Before [`FIRST_DAY`], so never set | The persisted time, which keeps advancing | The persisted time plus [`OFF_MAX`], since the downtime is unknown |
 
 use std::time::Duration;
 
 use super::clock::PersistedTime;
 use super::time::{Now, WallMs};
 
-/// No data directory of this broker is as old, so no clock that was ever set says less: the first day of 2020, UTC.
+/// 1 January 2020, UTC. No data directory is that old, so a clock that shows an earlier time was never set.
 pub const FIRST_DAY: WallMs = WallMs(1_577_836_800_000);
 
-/// How long a machine whose clock was never set may have been off: ten years.
+/// The longest assumed downtime of a machine whose clock was never set: ten years.
 pub const OFF_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// The present as far as it is known.
+/// The best estimate of the current time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimeEstimate {
-    /// What things are stamped with.
+    /// The time to use for timestamps.
     pub now: Now,
-    /// How much later it may be, ms.
+    /// How much later the real time may be, in milliseconds.
     pub later_max_ms: u64,
 }
 
-/// The latest time that is known to have been: a lower bound of what it is.
+/// A lower bound on the current time, based on the latest time that was ever trusted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KnownTime {
-    /// Its distance from the monotonic clock, ms.
+    /// The bound's offset from the monotonic clock, in milliseconds.
     distance: i64,
 }
 
 impl KnownTime {
-    /// What a start knows from the store.
+    /// Initializes the bound at startup, from the persisted time and the wall clock.
     #[must_use]
     pub fn start(now: Now, remembered: Option<PersistedTime>) -> KnownTime {
         let latest = remembered.map_or(FIRST_DAY, |before| before.believed).max(now.wall).max(FIRST_DAY);
         KnownTime { distance: distance(now, latest) }
     }
 
-    /// This time was believed.
+    /// Raises the bound to the trusted time `believed`.
     pub fn learn(&mut self, now: Now, believed: WallMs) {
         self.distance = self.distance.max(distance(now, believed));
     }
 
-    /// An operator says that the wall clock is right.
+    /// Resets the bound to the wall clock, after an operator has confirmed that it is correct.
     pub fn accept(&mut self, now: Now) {
         self.distance = distance(now, now.wall.max(FIRST_DAY));
     }
 
-    /// The present. Sleep of the machine is left out: the bound is a lower one all the same.
+    /// Returns the current estimate. Time in system suspend is ignored, which still gives a valid lower bound.
     #[must_use]
     pub fn present(&self, now: Now) -> TimeEstimate {
         let known = WallMs(self.distance.saturating_add(monotonic_ms(now)));
@@ -68,7 +68,7 @@ impl KnownTime {
     }
 }
 
-/// Whether a wall clock was never set.
+/// Returns whether the wall clock was never set.
 #[must_use]
 pub fn is_unset(wall: WallMs) -> bool {
     wall < FIRST_DAY
@@ -99,20 +99,20 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_never_set_goes_by_what_the_store_knows() {
+    fn unset_clock_falls_back_to_the_persisted_time() {
         let known = KnownTime::start(at(0, 86_400_000), remembered(T0));
         let present = known.present(at(HOUR, 86_400_000 + HOUR));
         assert_eq!(present.now, at(HOUR, T0 + HOUR));
         assert_eq!(present.later_max_ms, OFF_MAX.as_millis() as u64);
-        // Once it is set it is the clock's word that counts.
+        // Once the clock is set, it is used again.
         let set = at(2 * HOUR, T0 + 9 * HOUR);
         assert_eq!(known.present(set), TimeEstimate { now: set, later_max_ms: 0 });
-        // A new store knows when the first one can have been.
+        // Without a persisted time, the estimate starts at `FIRST_DAY`.
         assert_eq!(KnownTime::start(at(0, 0), None).present(at(0, 0)).now.wall, FIRST_DAY);
     }
 
     #[test]
-    fn a_clock_that_is_set_back_stamps_and_takes_records_of_the_time_before() {
+    fn clock_set_back_is_used_for_stamps_but_later_record_timestamps_are_allowed() {
         let mut known = KnownTime::start(at(0, T0), None);
         known.learn(at(HOUR, T0 + 3 * HOUR), WallMs(T0 + 3 * HOUR));
         let back = at(2 * HOUR, T0);

@@ -1,9 +1,9 @@
-//! What answers and appends of coordinators are known by.
+//! Correlation IDs for a coordinator's requests and log appends.
 
-/// Names a request that waits for its answer; the caller chooses it.
+/// Identifies a request that awaits its response. The caller chooses the value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Token(pub u64);
 
-/// Names an append, in the order of the appends.
+/// Identifies an append. IDs increase in append order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct AppendId(pub u64);

@@ -1,25 +1,26 @@
-//! What shows that a transaction has not ended.
+//! The guard that a partition uses to detect that a verified transaction has since ended.
 
 use super::ids::Offset;
 
-/// How a partition knows, when it is given something of a transaction that is not open there, that this has not ended since its
-/// coordinator was asked about it (KIP-890). Good for this partition, on whichever core it is.
+/// Lets a partition check, on a transaction's first write, that the transaction has not ended since it was verified
+/// with the coordinator (KIP-890). It stays valid if the partition moves to another core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verification {
-    /// Each end gives its producer another epoch, and then this one is refused. A marker that came meanwhile is that of the transaction
-    /// before.
+    /// Every transaction end bumps the producer epoch, so the epoch check rejects late writes. A marker that arrives
+    /// during verification belongs to the previous transaction.
     ByEpoch,
-    /// The producer keeps its epoch.
+    /// The producer keeps its epoch across transactions, so markers must be compared instead.
     After {
-        /// Its last marker before the question: any that comes behind it has ended the transaction.
+        /// The producer's last marker before verification started. Any later marker has ended the transaction.
         marker: Option<Offset>,
-        /// Of the coordinator that was asked: where a later one has ended a transaction of the producer, it did not know that.
+        /// The epoch of the verifying coordinator. A marker from a newer coordinator shows that its response was
+        /// stale.
         coordinator_epoch: i32,
     },
 }
 
 impl Verification {
-    /// The same once a coordinator has confirmed it.
+    /// Returns the verification with the epoch of the coordinator that confirmed it.
     #[must_use]
     pub fn by(self, coordinator_epoch: i32) -> Verification {
         match self {

@@ -1,4 +1,4 @@
-//! Who may do what, who can log in, and how much each may take.
+//! The security metadata: ACLs, SCRAM credentials and client quotas.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,10 @@ macro_rules! coded {
         }
 
         impl $name {
-            /// All of them.
+            /// Every variant.
             pub const ALL: &'static [$name] = &[$($name::$item,)*];
 
-            /// The one with Kafka's number for it.
+            /// Returns the variant with this Kafka protocol code.
             #[must_use]
             pub fn from_code(code: i8) -> Option<$name> {
                 $name::ALL.iter().copied().find(|item| *item as i8 == code)
@@ -29,63 +29,63 @@ macro_rules! coded {
 }
 
 coded! {
-    /// What an operation is done to, with Kafka's numbers.
+    /// The type of resource that an ACL applies to, with Kafka's protocol codes.
     ResourceType {
         /// A topic.
         Topic = 2,
         /// A group.
         Group = 3,
-        /// The cluster, which is called `kafka-cluster`.
+        /// The cluster, whose resource name is `kafka-cluster`.
         Cluster = 4,
-        /// A transactional id.
+        /// A transactional ID.
         TransactionalId = 5,
         /// A delegation token.
         DelegationToken = 6,
-        /// A user, who has tokens made for him.
+        /// A user, on whose behalf delegation tokens can be created.
         User = 7,
     }
 }
 
 coded! {
-    /// How the name of a resource is meant, with Kafka's numbers.
+    /// How an ACL's resource name is matched, with Kafka's protocol codes.
     PatternType {
-        /// That name, or `*` for all.
+        /// Matches exactly that name, or every name if it is `*`.
         Literal = 3,
-        /// All that begin so (KIP-290).
+        /// Matches every name with that prefix (KIP-290).
         Prefixed = 4,
     }
 }
 
 coded! {
-    /// What is done, with Kafka's numbers.
+    /// The operation that an ACL allows or denies, with Kafka's protocol codes.
     Operation {
-        /// Everything.
+        /// Every operation.
         All = 2,
-        /// Consume.
+        /// Reads from the resource, for example by consuming.
         Read = 3,
-        /// Produce.
+        /// Writes to the resource, for example by producing.
         Write = 4,
-        /// Create.
+        /// Creates the resource.
         Create = 5,
-        /// Delete.
+        /// Deletes the resource.
         Delete = 6,
-        /// Alter.
+        /// Alters the resource.
         Alter = 7,
-        /// See.
+        /// Describes the resource.
         Describe = 8,
-        /// What only brokers do.
+        /// Inter-broker operations.
         ClusterAction = 9,
-        /// See settings.
+        /// Read configuration.
         DescribeConfigs = 10,
-        /// Alter settings.
+        /// Change configuration.
         AlterConfigs = 11,
         /// Produce idempotently.
         IdempotentWrite = 12,
-        /// Have tokens made for others.
+        /// Create delegation tokens for other users.
         CreateTokens = 13,
-        /// See tokens of others.
+        /// Describe other users' delegation tokens.
         DescribeTokens = 14,
-        /// Commit in two phases (KIP-939).
+        /// Take part in a two-phase commit (KIP-939).
         TwoPhaseCommit = 15,
     }
 }
@@ -93,25 +93,25 @@ coded! {
 /// The name of the only resource of type [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 
-/// Everybody, everything, everywhere.
+/// The wildcard that matches any principal name, resource name or host.
 pub const WILDCARD: &str = "*";
 
-/// One entry: somebody may do something, or may not.
+/// An ACL binding, which allows or denies a principal an operation on a resource.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Acl {
-    /// The kind of the resource.
+    /// The resource type.
     pub resource_type: ResourceType,
-    /// Its name, or how it begins.
+    /// The resource name or name prefix.
     pub name: String,
-    /// Which of these.
+    /// Whether `name` is a literal or a prefix.
     pub pattern: PatternType,
-    /// Who, as `User:name`; `User:*` is everybody.
+    /// The principal, as `User:name`. `User:*` matches all users.
     pub principal: String,
-    /// From where: an address, a block of them (`10.0.0.0/8`, KIP-1276), or `*`.
+    /// The client host: an IP address, a CIDR block such as `10.0.0.0/8` (KIP-1276), or `*`.
     pub host: String,
-    /// What.
+    /// The operation.
     pub operation: Operation,
-    /// Allowed, or denied.
+    /// Whether the ACL allows the operation, rather than denies it.
     pub is_allowed: bool,
 }
 
@@ -126,57 +126,58 @@ impl std::fmt::Display for Acl {
     }
 }
 
-/// How somebody proves a password.
+/// Identifies a SCRAM credential by user and mechanism.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CredentialKey {
-    /// Who.
+    /// The user name.
     pub user: String,
-    /// By which mechanism.
+    /// The hash function of the SCRAM mechanism.
     pub hash: Hash,
 }
 
-/// What users prove their passwords with.
+/// All SCRAM credentials.
 pub type Credentials = BTreeMap<CredentialKey, Credential>;
 
-/// A part of whom a quota is for.
+/// One component of a quota entity.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum QuotaEntityName {
-    /// Each that has no quota of its own.
+    /// The default, which applies to every name without its own quota.
     Default,
-    /// This one.
+    /// The user, client ID or address with this name.
     Name(String),
 }
 
-/// Whom a quota is for: a user, a client id, both, or an address.
+/// The entity that a quota applies to: a user, a client ID, both, or an IP address.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct QuotaEntity {
     /// The user.
     pub user: Option<QuotaEntityName>,
-    /// The client id.
+    /// The client ID.
     pub client_id: Option<QuotaEntityName>,
-    /// The address, alone.
+    /// The IP address. It cannot be combined with the other components.
     pub ip: Option<QuotaEntityName>,
 }
 
-/// An amount a second, or a share in percent. Held as its bits, so that it can be compared.
+/// A quota's value: a rate per second or a percentage. It is stored as the bits of an `f64`, so that it can implement
+/// `Eq`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaValue(u64);
 
 impl QuotaValue {
-    /// Of a number.
+    /// Creates a quota value from a number.
     #[must_use]
     pub fn new(value: f64) -> QuotaValue {
         QuotaValue(value.to_bits())
     }
 
-    /// The number.
+    /// Returns the value as a number.
     #[must_use]
     pub fn get(self) -> f64 {
         f64::from_bits(self.0)
     }
 }
 
-/// What was set for whom, by Kafka's names.
+/// The quota values of each entity, by Kafka's quota name.
 pub type Quotas = BTreeMap<QuotaEntity, BTreeMap<String, QuotaValue>>;
 
 pub(super) fn put_acl(out: &mut Vec<u8>, acl: &Acl) {
@@ -236,7 +237,7 @@ pub(super) fn take_credential(r: &mut Reader<'_>) -> Result<Credential, Malforme
     Ok(Credential { iterations, salt: bytes()?, stored_key: bytes()?, server_key: bytes()? })
 }
 
-/// For each part: 0 absent, 1 the default, 2 a name.
+/// Encodes an entity. Each component starts with a tag: 0 if absent, 1 for the default, or 2 followed by a name.
 pub(super) fn put_entity(out: &mut Vec<u8>, entity: &QuotaEntity) {
     for part in [&entity.user, &entity.client_id, &entity.ip] {
         match part {

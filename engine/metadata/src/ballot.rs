@@ -1,18 +1,19 @@
-//! What a voter of the metadata quorum must not forget beside its log.
+//! The Raft state that a metadata voter persists outside its log: its term, vote and commit index.
 //!
-//! **File** `meta/quorum`, replaced atomically:
+//! The file `meta/quorum` is replaced atomically:
 //!
-//! | bytes | field |
+//! | Bytes | Field |
 //! |---|---|
 //! | 0–7 | `RLMQUOR1` |
-//! | 8–11 | CRC-32C of all that follows |
-//! | 12–19 | u64 term |
-//! | 20–27 | u64 voter that it voted for in that term, 0 = none |
-//! | 28–35 | u64 index up to which the log was known to be committed |
-//! | … | all voters that this one knows of: u32 count, {i32 node id, uuid directory id}; none where this node has no vote |
+//! | 8–11 | CRC-32C of the rest |
+//! | 12–19 | Term |
+//! | 20–27 | The voter that this node voted for in that term, or 0 |
+//! | 28–35 | The last known commit index |
+//! | … | The known voters: a u32 count, then an i32 node ID and a directory UUID each. Empty on an observer. |
 //!
-//! A voter that is alone has no such file: nobody asks it for a vote, what it has written is committed, and its newest entry
-//! says its term. One that has a vote no more keeps its term and its vote: it may get one again.
+//! A standalone voter has no such file. It is never asked for a vote, all its written entries are committed, and its
+//! last entry gives its term. A voter that becomes an observer keeps its term and vote, because it may become a voter
+//! again.
 
 use base::VoterId;
 
@@ -22,29 +23,29 @@ use super::voters::{ReplicaKey, put_replicas, take_replicas};
 const MAGIC: [u8; 8] = *b"RLMQUOR1";
 const CRC_FROM: usize = 12;
 
-/// The largest file that is read back, bytes.
+/// The maximum size of the `quorum` file, in bytes.
 pub(super) const BALLOT_BYTES_MAX: usize = 4096;
 
-/// A voter's newest term and its vote in it; durable before either is told.
+/// A voter's current Raft term and vote. Both must be durable before they are sent to another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ballot {
-    /// The newest term that it knows of.
+    /// The latest known term.
     pub term: u64,
-    /// Whom it voted for in that term.
+    /// The candidate that this node voted for in that term.
     pub vote: Option<VoterId>,
-    /// Up to here its log was known to be committed, perhaps further.
+    /// A lower bound on the commit index.
     pub committed: u64,
 }
 
 impl Ballot {
-    /// The same in this term or a later one, in which it has voted for nobody yet.
+    /// Advances the ballot to `term`, without a vote. A ballot that is already at that term or later is unchanged.
     #[must_use]
     pub fn in_term(self, term: u64) -> Ballot {
         if self.term >= term { self } else { Ballot { term, vote: None, ..self } }
     }
 }
 
-/// The bytes of a ballot, and of who votes.
+/// Encodes a ballot and the voter list as the `quorum` file.
 #[must_use]
 pub fn encode_ballot(ballot: &Ballot, voters: &[ReplicaKey]) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
@@ -58,7 +59,7 @@ pub fn encode_ballot(ballot: &Ballot, voters: &[ReplicaKey]) -> Vec<u8> {
     out
 }
 
-/// Reads a ballot, and who votes; `None` if it is damaged.
+/// Decodes the `quorum` file into a ballot and the voter list. Returns `None` if it is corrupt.
 #[must_use]
 pub fn decode_ballot(bytes: &[u8]) -> Option<(Ballot, Vec<ReplicaKey>)> {
     let mut r = Reader(bytes);

@@ -1,4 +1,4 @@
-//! To which metadata quorum a data directory belongs, and the first word of a new one.
+//! Determines which metadata quorum a data directory belongs to, and bootstraps a new one.
 
 use base::io::{Disk, DiskError};
 use uuid::Uuid;
@@ -8,23 +8,23 @@ use super::log::{OpenError, ballot_name, log_files, snapshot_name};
 use super::paths::dir;
 use super::voters::ReplicaKey;
 
-/// What a data directory says of its quorum.
+/// A data directory's role in a metadata quorum, according to its files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum QuorumMembership {
-    /// It holds no metadata yet.
+    /// The directory has no metadata yet.
     Nowhere,
-    /// Its broker has always been alone.
+    /// The broker has always been standalone.
     Alone,
-    /// To the quorum of these voters.
+    /// The directory belongs to the quorum of these voters.
     To(Vec<ReplicaKey>),
-    /// Its broker follows a quorum, and has no vote.
+    /// The broker is an observer, which replicates the metadata without voting.
     Observes,
 }
 
-/// Reads to which quorum the directory belongs.
+/// Reads which quorum the directory belongs to.
 ///
 /// # Errors
-/// The disk's, and damage: nothing is guessed.
+/// On a disk error, or if the `quorum` file is corrupt.
 pub async fn belongs<D: Disk>(disk: &D) -> Result<QuorumMembership, OpenError> {
     disk.make_dir(&dir()).await?;
     let mut follows = false;
@@ -41,36 +41,37 @@ pub async fn belongs<D: Disk>(disk: &D) -> Result<QuorumMembership, OpenError> {
     Ok(match has_snapshot || has_log {
         true if follows => QuorumMembership::Observes,
         true => QuorumMembership::Alone,
-        // It was never told anything.
+        // Even if it is bound as an observer, the directory has not received any metadata.
         false => QuorumMembership::Nowhere,
     })
 }
 
-/// Binds an empty directory to a quorum: one that these voters found, or without any one that it follows. Durable when this returns.
+/// Durably binds an empty directory to the new quorum of `voters`, or as an observer if `voters` is empty.
 ///
 /// # Errors
-/// The disk's.
+/// On a disk error.
 pub async fn bind<D: Disk>(disk: &D, voters: &[ReplicaKey]) -> Result<(), DiskError> {
     disk.replace(&ballot_name(), encode_ballot(&Ballot::default(), voters)).await
 }
 
-/// Whether a broker that founds a cluster may count on the vote of this directory: see [`offer`].
+/// Returns whether a broker that bootstraps a cluster may count on this directory as a voter. See [`offer`].
 ///
 /// # Errors
-/// The disk's.
+/// On a disk error.
 pub async fn is_offered<D: Disk>(disk: &D) -> Result<bool, DiskError> {
     Ok(disk.read_small(&dir().join("offered"), BALLOT_BYTES_MAX).await?.is_some())
 }
 
-/// The id of an empty directory is about to be told to a broker that may found a cluster with it. Durable when this returns.
+/// Durably records that this empty directory's ID is about to be sent to a broker that may bootstrap a cluster with
+/// it.
 ///
 /// # Errors
-/// The disk's.
+/// On a disk error.
 pub async fn offer<D: Disk>(disk: &D) -> Result<(), DiskError> {
     disk.replace(&dir().join("offered"), Vec::new()).await
 }
 
-/// The cluster that these voters found: the same id for each of them, whoever works it out.
+/// Derives the cluster ID from the initial voters' directory IDs, so that every voter computes the same one.
 #[must_use]
 pub fn cluster_of(voters: &[ReplicaKey]) -> Uuid {
     use sha2::{Digest, Sha256};

@@ -1,24 +1,24 @@
-//! A broker as the cluster knows it.
+//! A broker's registration in the cluster metadata.
 
 use uuid::Uuid;
 
-/// An address of a broker.
+/// An advertised listener of a broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Endpoint {
     /// The listener's name.
     pub name: String,
-    /// Host name or address that clients are told.
+    /// The advertised host name or IP address.
     pub host: String,
-    /// Its port.
+    /// The advertised port.
     pub port: u16,
 }
 
-/// A broker.
+/// A registered broker in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Broker {
-    /// The rack it stands in.
+    /// The broker's rack.
     pub rack: Option<String>,
-    /// One for each listener.
+    /// The advertised endpoint of each listener.
     pub endpoints: Vec<Endpoint>,
 }
 
@@ -30,15 +30,16 @@ impl Broker {
     }
 }
 
-/// One life of a broker's process (KIP-903). A broker that has always been alone has none.
+/// One incarnation of a broker process (KIP-903). A broker that has always been standalone has no session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BrokerSession {
-    /// The data directory that it lives on.
+    /// The ID of the broker's data directory.
     pub directory: Uuid,
-    /// Random, new for each life.
+    /// A random ID that changes with every start.
     pub incarnation: Uuid,
-    /// How many cores it runs on, at least 1.
+    /// The broker's number of cores, at least 1.
     pub cores: u16,
-    /// It is out of reach, or stops: it leads nothing, and clients are not sent to it.
+    /// Whether the broker is unreachable or shutting down. A fenced broker leads no partitions, and is not advertised
+    /// to clients.
     pub is_fenced: bool,
 }

@@ -1,48 +1,48 @@
-//! Numbers, strings and lists as metadata records hold them.
+//! The encoding of numbers, strings and lists in metadata records.
 //!
-//! | type | bytes |
+//! | Type | Encoding |
 //! |---|---|
-//! | number | big-endian |
-//! | string | u16 length, UTF-8 |
-//! | list | u32 count, items |
-//! | uuid | 16 |
+//! | Number | Big-endian |
+//! | String | u16 length, UTF-8 |
+//! | List | u32 count, items |
+//! | UUID | 16 bytes |
 
 use uuid::Uuid;
 
-/// Bytes that are not what they should be.
+/// An error decoding metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Malformed {
-    /// The bytes end inside a value, or a count claims more items than they could hold.
+    /// The input ends within a value, or a count exceeds what the remaining bytes can hold.
     #[error("truncated data: {needed} bytes needed, {left} left")]
     Short {
-        /// What the value needs at least.
+        /// The minimum number of bytes needed.
         needed: usize,
-        /// What is there.
+        /// The number of remaining bytes.
         left: usize,
     },
-    /// A string that is not UTF-8.
+    /// A string is not valid UTF-8.
     #[error("a string is not valid UTF-8")]
     Text,
-    /// Bytes after the last field.
+    /// There are extra bytes after the last field.
     #[error("{bytes} unexpected trailing bytes")]
     Leftover {
-        /// How many.
+        /// The number of trailing bytes.
         bytes: usize,
     },
-    /// A record that a newer version wrote.
+    /// The record's kind or version is unknown, so a newer release wrote it.
     #[error("unknown record kind {kind} version {version}")]
     UnknownRecord {
-        /// Its kind.
+        /// The record's kind.
         kind: u8,
-        /// Its version.
+        /// The record's version.
         version: u8,
     },
-    /// A value outside its range.
+    /// A value is out of range.
     #[error("a value is out of range")]
     Range,
 }
 
-/// Takes values off the front of bytes.
+/// Decodes values from the front of a byte slice.
 pub struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
         Ok(text.to_owned())
     }
 
-    /// A list whose items take at least `item_bytes_min` bytes each.
+    /// Decodes a list whose items take at least `item_bytes_min` bytes each.
     pub fn list<T>(
         &mut self,
         item_bytes_min: usize,
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
 /// Appends a string.
 ///
 /// # Panics
-/// If it is longer than 65,535 bytes: whoever makes a record checks its texts first.
+/// If it is longer than 65,535 bytes. Callers must validate lengths before creating a record.
 pub fn put_string(out: &mut Vec<u8>, text: &str) {
     let len = u16::try_from(text.len()).expect("texts in records are short");
     out.extend_from_slice(&len.to_be_bytes());

@@ -1,4 +1,4 @@
-//! Delegation tokens (KIP-48) as the cluster keeps them: everything but their secrets.
+//! Delegation tokens (KIP-48) as stored in the cluster metadata, without their secrets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,29 +8,31 @@ use auth::scram::Credential;
 use super::access::{put_credential, take_credential};
 use super::bytes::{Malformed, Reader, put_list, put_string};
 
-/// All of them, by id.
+/// All delegation tokens, by token ID.
 pub type DelegationTokens = BTreeMap<String, Arc<DelegationToken>>;
 
-/// Lets its holder log in as its owner for a while. Principals are written `User:name`, times are ms since 1970.
+/// A token that lets its holder authenticate as its owner until it expires. Principals have the form `User:name`, and
+/// times are milliseconds since the Unix epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DelegationToken {
-    /// Random, and no secret.
+    /// The token ID, which is random but not secret.
     pub id: String,
-    /// For whom it stands.
+    /// The principal that the token authenticates as.
     pub owner: String,
-    /// Who asked for it (KIP-373).
+    /// The principal that requested the token (KIP-373).
     pub requester: String,
-    /// Who may renew and end it, beside its owner.
+    /// The principals, other than the owner, that may renew or expire the token.
     pub renewers: Vec<String>,
-    /// When it was given.
+    /// When the token was issued.
     pub issued_ms: i64,
-    /// When it ends unless it is renewed.
+    /// When the token expires unless it is renewed.
     pub expires_ms: i64,
-    /// When it ends for good.
+    /// The latest expiry time that a renewal can set.
     pub expires_ms_max: i64,
     /// See [`auth::delegation::fingerprint`].
     pub fingerprint: [u8; 32],
-    /// For SCRAM-SHA-256 and SCRAM-SHA-512. Kept, because making them takes milliseconds that a stranger could ask for.
+    /// The SCRAM-SHA-256 and SCRAM-SHA-512 credentials. They are stored because deriving them takes milliseconds,
+    /// which an unauthenticated client could otherwise trigger.
     pub credentials: [Credential; 2],
 }
 

@@ -1,4 +1,4 @@
-//! One entry of the metadata log: changes that become valid together.
+//! Entries of the metadata log. The records of one entry take effect atomically.
 
 use bytes::Bytes;
 
@@ -8,50 +8,51 @@ use super::record::{KIND_OF_VOTERS, MetadataRecord};
 
 const RECORD_BYTES_MIN: usize = 4;
 
-/// Records that become valid together.
+/// A metadata log entry, whose records take effect atomically.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Its place in the log.
+    /// The entry's index and term.
     pub position: Position,
-    /// The changes.
+    /// The entry's metadata records.
     pub records: Vec<MetadataRecord>,
 }
 
 impl Entry {
-    /// As [`EncodedEntry::changes_voters`].
+    /// Like [`EncodedEntry::changes_voters`].
     #[must_use]
     pub fn changes_voters(&self) -> bool {
         matches!(self.records[..], [MetadataRecord::VotersChanged { .. }])
     }
 
-    /// The same, as the log holds it and voters send it.
+    /// Encodes the entry for the log and for replication.
     #[must_use]
     pub fn encode(&self) -> EncodedEntry {
         EncodedEntry { position: self.position, records: encode_records(&self.records) }
     }
 }
 
-/// An entry whose records are bytes: {u32 count, {u32 length, bytes}}. Cheap to clone.
+/// An entry whose records are still encoded, as a u32 count followed by records with u32 length prefixes. Cheap to
+/// clone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EncodedEntry {
-    /// Its place in the log.
+    /// The entry's index and term.
     pub position: Position,
-    /// The changes.
+    /// The entry's encoded metadata records.
     pub records: Bytes,
 }
 
 impl EncodedEntry {
-    /// Whether it says who votes from now on. Such a change stands alone in its entry.
+    /// Returns whether the entry changes the voter set. Such a change is always the only record in its entry.
     #[must_use]
     pub fn changes_voters(&self) -> bool {
         const KIND_AT: usize = 4 + RECORD_BYTES_MIN;
         self.records.starts_with(&1u32.to_be_bytes()) && self.records.get(KIND_AT) == Some(&KIND_OF_VOTERS)
     }
 
-    /// What it says.
+    /// Decodes the entry's records.
     ///
     /// # Errors
-    /// Its bytes make no sense, or a newer version wrote them.
+    /// If they are malformed, or were written by a newer release.
     pub fn decode(&self) -> Result<Entry, Malformed> {
         let mut r = Reader(&self.records);
         let records = take_records(&mut r)?;
@@ -60,7 +61,7 @@ impl EncodedEntry {
     }
 }
 
-/// The bytes of an entry's records.
+/// Encodes the records of an entry.
 #[must_use]
 pub fn encode_records(records: &[MetadataRecord]) -> Bytes {
     let mut out = Vec::new();

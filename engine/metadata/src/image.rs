@@ -1,4 +1,4 @@
-//! The cluster at one moment.
+//! The metadata image: the cluster's state as of one position in the metadata log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use super::record::{ConfigResource, MetadataRecord};
 use super::topics::{BrokerPartitionCounts, Partition, Topic, Topics};
 use super::voters::VoterSet;
 
-/// A place in the metadata log. Ordered by index; a term never goes back.
+/// A position in the metadata log. Positions are ordered by index, and terms never decrease.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Position {
-    /// The entry's number, from 1; 0 is before the first.
+    /// The entry's index, starting at 1. Index 0 is before the first entry.
     pub index: u64,
-    /// The quorum's term in which it was proposed.
+    /// The Raft term in which the entry was proposed.
     pub term: u64,
 }
 
-/// A record that does not fit the image: the log is not the one that made it.
+/// An error for a record that is inconsistent with the image that it is applied to.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are in the messages")]
 pub enum ApplyError {
@@ -71,104 +71,106 @@ struct State {
     tokens: Arc<DelegationTokens>,
 }
 
-/// The feature that says how transactions end.
+/// The feature that selects the transaction protocol (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// Its highest level: each end raises the producer's epoch.
+/// The highest supported `transaction.version`. At this level, ending a transaction bumps the producer epoch.
 pub const TRANSACTION_VERSION_MAX: u16 = 2;
 
 /// The settings of groups or client metrics subscriptions, by resource name and setting name.
 pub type NamedConfigs = BTreeMap<String, BTreeMap<String, String>>;
 
-/// The cluster at one moment: immutable for whoever holds it, cheap to clone and to send.
+/// An immutable snapshot of the cluster metadata, which is cheap to clone and to send to other cores.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Image(Arc<State>);
 
 impl Image {
-    /// The last entry that was applied.
+    /// Returns the position of the last applied entry.
     #[must_use]
     pub fn position(&self) -> Position {
         self.0.position
     }
 
-    /// The cluster's id, once it was created.
+    /// Returns the cluster ID, once the cluster has been created.
     #[must_use]
     pub fn cluster(&self) -> Option<Uuid> {
         self.0.cluster
     }
 
-    /// A topic by its name.
+    /// Looks up a topic by name.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.0.topics.by_name(name)
     }
 
-    /// A topic by its id.
+    /// Looks up a topic by ID.
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.0.topics.by_id(id)
     }
 
-    /// All topics, by name.
+    /// Returns all topics, sorted by name.
     pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<Topic>> {
         self.0.topics.unsettled_or(true)
     }
 
-    /// The topics with a partition whose replicas are on their way, or that its preferred leader does not lead, by name.
+    /// Returns the topics with a partition that is being reassigned or is not led by its preferred leader, sorted by
+    /// name.
     pub fn unsettled_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.0.topics.unsettled_or(false)
     }
 
-    /// Every topic with a partition that no live broker leads, and perhaps more, by name.
+    /// Returns a superset of the topics that have a partition without a live leader, sorted by name.
     pub fn unled_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.0.topics.unsettled_or(self.shares().any(|(node, share)| share.leads > 0 && !self.is_live(node)))
     }
 
-    /// Every topic that is not in `other` as it is here, and a few more, in no order; all of them without `other`.
+    /// Returns a small superset of the topics that are new or changed compared with `other`, in no particular order.
+    /// Returns all topics if `other` is `None`.
     pub fn topics_unlike<'a>(&'a self, other: Option<&'a Image>) -> impl Iterator<Item = &'a Arc<Topic>> {
         self.0.topics.unshared(other.map(|other| &other.0.topics))
     }
 
-    /// How many partitions a broker leads.
+    /// Returns the number of partitions that a broker leads.
     #[must_use]
     pub fn led_by(&self, node: NodeId) -> usize {
         self.0.topics.shares().get(&node).map_or(0, |share| share.leads)
     }
 
-    /// What each broker has that has anything, by id.
+    /// Returns the partition counts of every broker that has replicas, sorted by ID.
     pub fn shares(&self) -> impl Iterator<Item = (NodeId, &BrokerPartitionCounts)> {
         self.0.topics.shares().iter().map(|(node, share)| (*node, &**share))
     }
 
-    /// The topic whose name is this one, or is [the same](super::folded) but for `.` and `_`.
+    /// Returns the topic whose name equals `name` when `.` and `_` are [treated as equal](super::folded).
     #[must_use]
     pub fn topic_spelled_like(&self, name: &str) -> Option<&Arc<Topic>> {
         self.0.topics.spelled_like(name)
     }
 
-    /// The topics whose names come behind that one, by name.
+    /// Returns the topics whose names sort after `name`, in order.
     pub fn topics_after<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Topic>> + use<'a> {
         self.0.topics.after(name)
     }
 
-    /// A partition.
+    /// Looks up a partition's state.
     #[must_use]
     pub fn partition(&self, key: PartitionKey) -> Option<&Partition> {
         self.topic_by_id(key.topic)?.partitions.get(usize::try_from(key.index).ok()?)
     }
 
-    /// A broker.
+    /// Looks up a registered broker.
     #[must_use]
     pub fn broker(&self, node: NodeId) -> Option<&Broker> {
         self.0.brokers.get(&node)
     }
 
-    /// All brokers, by id.
+    /// Returns all brokers, sorted by ID.
     pub fn brokers(&self) -> impl ExactSizeIterator<Item = (NodeId, &Broker)> {
         self.0.brokers.iter().map(|(node, broker)| (*node, broker))
     }
 
-    /// The newest life of a broker; `None` for one that has always been alone.
+    /// Returns the session of a broker's latest incarnation, or `None` if it has always been standalone.
     #[must_use]
     pub fn session(&self, node: NodeId) -> Option<&BrokerSession> {
         self.0.sessions.get(&node)
@@ -180,12 +182,12 @@ impl Image {
         self.session(node).map(|session| session.incarnation)
     }
 
-    /// The newest lives of all brokers that have others beside them, by id.
+    /// Returns the latest session of every broker that has one, sorted by ID.
     pub fn sessions(&self) -> impl ExactSizeIterator<Item = (NodeId, &BrokerSession)> {
         self.0.sessions.iter().map(|(node, session)| (*node, session))
     }
 
-    /// Where a broker takes connections of others; `None` for one that has always been alone.
+    /// Returns a broker's inter-broker address, or `None` if it has always been standalone.
     #[must_use]
     pub fn address(&self, node: NodeId) -> Option<&Address> {
         self.0.addresses.get(&node)
@@ -203,13 +205,13 @@ impl Image {
         self.0.topics.shares().get(&node).map(|share| &**share)
     }
 
-    /// Whether a broker is there for clients and other brokers.
+    /// Returns whether a broker is registered and not fenced.
     #[must_use]
     pub fn is_live(&self, node: NodeId) -> bool {
         self.0.brokers.contains_key(&node) && self.session(node).is_none_or(|session| !session.is_fenced)
     }
 
-    /// What was set for a resource while brokers ran; `None` for a topic that does not exist.
+    /// Returns a resource's dynamic configuration, or `None` for a topic that does not exist.
     #[must_use]
     pub fn configs(&self, resource: ConfigResource) -> Option<&BTreeMap<String, String>> {
         const NOTHING: &BTreeMap<String, String> = &BTreeMap::new();
@@ -220,7 +222,8 @@ impl Image {
         }
     }
 
-    /// What was set for groups, of those for which anything was. Another one whenever it changes.
+    /// Returns the overrides of every group that has any. The `Arc` is replaced on every change, so callers can
+    /// compare pointers.
     #[must_use]
     pub fn group_configs(&self) -> &Arc<NamedConfigs> {
         &self.0.group_configs
@@ -232,59 +235,59 @@ impl Image {
         &self.0.client_metrics
     }
 
-    /// The level of `transaction.version` (KIP-890): the newest, unless it was set.
+    /// Returns the level of `transaction.version` (KIP-890), which defaults to the highest supported one.
     #[must_use]
     pub fn transaction_version(&self) -> i16 {
         let level = self.0.features.get(TRANSACTION_VERSION).copied().unwrap_or(TRANSACTION_VERSION_MAX);
         level.min(TRANSACTION_VERSION_MAX) as i16
     }
 
-    /// Who may do what. Another one whenever it changes.
+    /// Returns all ACLs. The `Arc` is replaced on every change, so callers can compare pointers.
     #[must_use]
     pub fn acls(&self) -> &Arc<BTreeSet<Acl>> {
         &self.0.acls
     }
 
-    /// Who proves which password how.
+    /// Returns all SCRAM credentials.
     #[must_use]
     pub fn credentials(&self) -> &Credentials {
         &self.0.credentials
     }
 
-    /// How much each may take. Another one whenever it changes.
+    /// Returns all client quotas. The `Arc` is replaced on every change, so callers can compare pointers.
     #[must_use]
     pub fn quotas(&self) -> &Arc<Quotas> {
         &self.0.quotas
     }
 
-    /// Delegation tokens, some of which may have ended.
+    /// Returns all delegation tokens, including expired ones that have not been removed yet.
     #[must_use]
     pub fn tokens(&self) -> &DelegationTokens {
         &self.0.tokens
     }
 
-    /// The level that a feature was last set to.
+    /// Returns a feature's level, if it has been set.
     #[must_use]
     pub fn feature(&self, name: &str) -> Option<u16> {
         self.0.features.get(name).copied()
     }
 
-    /// The first producer id that nobody was given.
+    /// Returns the first unallocated producer ID.
     #[must_use]
     pub fn next_producer_id(&self) -> ProducerId {
         ProducerId(self.0.next_producer_id)
     }
 
-    /// Who votes on the metadata; `None` where that has never changed since the founding.
+    /// Returns the metadata voters, or `None` if they have not changed since the cluster was bootstrapped.
     #[must_use]
     pub fn voters(&self) -> Option<&VoterSet> {
         self.0.voters.as_ref()
     }
 
-    /// Makes one change. Copies the image first if someone else holds it.
+    /// Applies one record. The image is copied first if it is shared.
     ///
     /// # Errors
-    /// The record does not fit; nothing is changed then.
+    /// If the record is inconsistent with the image, in which case nothing is changed.
     pub fn apply(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         self.check(record)?;
         let state = Arc::make_mut(&mut self.0);
@@ -383,12 +386,12 @@ impl Image {
         Arc::make_mut(&mut self.0).topics.set(key, state);
     }
 
-    /// Says that everything up to an entry is applied.
+    /// Records that all entries up to `position` have been applied.
     pub fn advance(&mut self, position: Position) {
         Arc::make_mut(&mut self.0).position = position;
     }
 
-    /// The records that make this image out of an empty one.
+    /// Returns the records that rebuild this image from an empty one.
     #[must_use]
     pub fn to_records(&self) -> Vec<MetadataRecord> {
         let state = &*self.0;

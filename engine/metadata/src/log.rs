@@ -1,5 +1,5 @@
-//! The files of the metadata log on a disk: what is written. What of it is committed, and so applied, the
-//! [quorum](crate::quorum) says.
+//! Stores the metadata log and its snapshot on disk. The [quorum](crate::quorum) decides which of the written entries
+//! are committed and applied.
 
 use std::ops::DerefMut;
 
@@ -13,17 +13,17 @@ use super::record::MetadataRecord;
 use super::storage::{self, EncodedEntry, Entry, FRAME_BYTES_MAX, LogFileEnd, StorageError};
 use super::voters::ReplicaKey;
 
-/// A log file of at least this many bytes is followed by a snapshot and a new file.
+/// The log file size at which a snapshot is written and a new file is started.
 pub const LOG_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Where the snapshot cannot be written (a full disk), the log goes on to here, so that topics can
-/// still be deleted; then appends are refused.
+/// The size up to which the log may grow while snapshots fail, for example on a full disk, so that topics can still
+/// be deleted. Beyond it, appends fail.
 const LOG_BYTES_HARD_MAX: u64 = 4 * LOG_BYTES_MAX;
 
-/// The largest snapshot that is read back, bytes.
+/// The maximum size of a snapshot, in bytes.
 pub const SNAPSHOT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Why the metadata cannot be read.
+/// The reason that the metadata log cannot be opened.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are in the messages")]
 pub enum OpenError {
@@ -82,7 +82,7 @@ impl OpenError {
         }
     }
 
-    /// What the operator can do when this error stops a start, as a suffix for the message.
+    /// Returns advice for the operator when this error prevents startup, as a suffix for the error message.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {
@@ -100,56 +100,56 @@ impl OpenError {
     }
 }
 
-/// Why a change was not made.
+/// The reason that a metadata change failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AppendError {
-    /// The records do not fit the image; nothing was written.
+    /// The records are inconsistent with the image. Nothing was written.
     #[error(transparent)]
     Unfit(#[from] ApplyError),
-    /// The records are more than one append may hold; nothing was written.
+    /// The records exceed the size limit of one append. Nothing was written.
     #[error("a metadata change of {bytes} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes")]
     TooLarge {
-        /// What they need.
+        /// The encoded size of the records.
         bytes: usize,
     },
-    /// This voter does not lead the quorum; nothing was written.
+    /// This node is not the active controller. Nothing was written.
     #[error("this broker is not the active controller")]
     NotLeader,
-    /// Writing failed. The change is void once the next one is made; if the process ends before that, the next open
-    /// may find it. For lack of space nothing has changed.
+    /// The write failed. The next change discards it, but if the process exits first, it may reappear on restart. If
+    /// the disk was full, nothing has changed.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
 
-/// What an opened log holds; all of it is durable.
+/// The contents of a newly opened metadata log, all of which are durable.
 #[derive(Debug)]
 pub struct RecoveredMetadataLog {
     /// The snapshot.
     pub image: Image,
-    /// The entries above it, one after the other.
+    /// The consecutive entries after the snapshot.
     pub entries: Vec<Entry>,
-    /// The voter's memory beside the log, where there is one: its ballot, and who votes.
+    /// The persisted Raft ballot and voter list, if the `quorum` file exists.
     pub ballot: Option<(Ballot, Vec<ReplicaKey>)>,
-    /// Topics that the snapshot does not hold because entries deleted them that are still there.
+    /// The topics deleted by entries that the snapshot covers but that are still in the log.
     pub deleted: Vec<TopicId>,
 }
 
-/// The metadata log, open for one writer.
+/// The on-disk metadata log, open for a single writer.
 pub struct MetadataLog<D: Disk> {
     disk: D,
     file: D::File,
     name: FileName,
     end: u64,
-    /// A write behind `end` failed: nobody knows what the file holds there.
+    /// Whether a write after `end` failed, leaving the file's contents there unknown.
     failed: bool,
     snapshot_error: Option<DiskError>,
 }
 
 impl<D: Disk> MetadataLog<D> {
-    /// Reads snapshot and log, and cuts off a torn end.
+    /// Reads the snapshot and the log, and truncates a torn last frame.
     ///
     /// # Errors
-    /// The disk's, and damage: nothing is guessed.
+    /// On a disk error or corruption.
     pub async fn open(disk: D) -> Result<(MetadataLog<D>, RecoveredMetadataLog), OpenError> {
         disk.make_dir(&dir()).await?;
         let ballot = read_ballot(&disk).await?;
@@ -170,8 +170,8 @@ impl<D: Disk> MetadataLog<D> {
         let mut last: Option<(FileName, D::File, u64)> = None;
         let mut entries = Vec::new();
         for (name, len) in log_files(&disk).await? {
-            // A file before the last holds nothing above the snapshot, unless the step to a new file
-            // was cut short.
+            // An older file can be removed once the snapshot covers it, which is always the case unless the switch to
+            // a new file was interrupted.
             let covered = entries.last().is_none_or(|entry: &Entry| entry.position.index <= base.index);
             if let Some((older, _, _)) = last.take().filter(|_| covered) {
                 disk.remove(&older).await?;
@@ -182,8 +182,8 @@ impl<D: Disk> MetadataLog<D> {
                 .map_err(|error| OpenError::Storage { file: name.clone(), error })?;
             last = Some((name, file, end));
         }
-        // A snapshot of the leader's took the place of a log that was not the leader's, and the step to a new file was cut
-        // short: what follows there follows something else.
+        // A different term at the snapshot's index means that a leader's snapshot replaced a divergent log, and the
+        // switch to a new file was interrupted. The entries belong to the discarded history.
         let is_stale = |e: &Entry| e.position.index == base.index && e.position.term != base.term;
         if entries.iter().any(is_stale) {
             (last, entries) = (None, Vec::new());
@@ -191,8 +191,8 @@ impl<D: Disk> MetadataLog<D> {
         }
         let (name, file, end) = match last {
             Some(found) => {
-                // A process that was killed may have just made the file: its name would go with the power, and take all that
-                // is written from now on with it.
+                // A killed process may have created the file without syncing its directory entry. A power loss would
+                // then lose the file, with everything written from now on.
                 disk.sync_dir(&dir()).await?;
                 found
             }
@@ -209,17 +209,19 @@ impl<D: Disk> MetadataLog<D> {
         Ok((log, RecoveredMetadataLog { image, entries: above, ballot, deleted }))
     }
 
-    /// Why the last snapshot could not be written, if it could not.
+    /// Returns the error of the last snapshot attempt, if it failed.
     #[must_use]
     pub fn snapshot_error(&self) -> Option<&DiskError> {
         self.snapshot_error.as_ref()
     }
 
-    /// Appends entries, which are durable when this returns: each replaces what was at its index and behind it. `applied` and the
-    /// written entries `behind` it are what another file begins with, where this one is full or has failed.
+    /// Durably appends `entries`. Each one replaces any existing entries from its index on.
+    ///
+    /// If the current file is full or has failed, a new one is started from the image `applied` and `behind`, the
+    /// written entries after that image.
     ///
     /// # Errors
-    /// The disk's. Whether the entries are there is open then, until the next write: it begins without them.
+    /// On a disk error. The entries may or may not be on disk until the next write, which discards them.
     pub async fn write(
         &mut self,
         entries: &[EncodedEntry],
@@ -242,7 +244,7 @@ impl<D: Disk> MetadataLog<D> {
             let chunks = chunks(&self.disk, &storage::encode_frame(frame));
             self.failed = true;
             let written = append(&self.disk, &self.file, self.end, chunks).await;
-            // What has no space is not there: the frame is not whole, and the next one is written over it.
+            // A write that ran out of space left an incomplete frame, which the next one simply overwrites.
             let in_doubt = |e: &DiskError| e.fault != DiskFault::NoSpace || e.op == DiskOp::Flush;
             self.failed = written.as_ref().is_err_and(in_doubt);
             self.end = written?;
@@ -251,19 +253,20 @@ impl<D: Disk> MetadataLog<D> {
         Ok(())
     }
 
-    /// Remembers a term, a vote and who votes: durable when this returns.
+    /// Durably stores the term, the vote and the voter list.
     ///
     /// # Errors
-    /// The disk's. The old ones may have stayed.
+    /// On a disk error. The previous values may still be stored.
     pub async fn write_ballot(&self, ballot: &Ballot, voters: &[ReplicaKey]) -> Result<(), DiskError> {
         self.disk.replace(&ballot_name(), encode_ballot(ballot, voters)).await
     }
 
-    /// Writes what is applied as the snapshot and begins a new log file with the entries `behind` it. On an error the old file
-    /// goes on. After a failed write this makes what failed void, whatever of it is in the old file or lands there yet.
+    /// Writes `applied` as the snapshot, and starts a new log file with `behind`, the entries after it.
+    ///
+    /// After a failed write, this discards the failed entries, even if they reach the old file later.
     ///
     /// # Errors
-    /// The disk's.
+    /// On a disk error. The old file then stays in use.
     pub async fn snapshot(&mut self, applied: &Image, behind: &[EncodedEntry]) -> Result<(), DiskError> {
         self.write_snapshot(applied).await?;
         if self.end == 0 && !self.failed {
@@ -271,7 +274,8 @@ impl<D: Disk> MetadataLog<D> {
         }
         let name = log_name(applied.position().index + 1);
         if self.failed && behind.is_empty() {
-            // Everything else in it is in the snapshot, and the next file may get its name.
+            // Remove the failed file first, because the new file may get the same name. The snapshot covers all its
+            // valid entries.
             remove_older(&self.disk, None).await?;
         }
         let (name, file, end) = if behind.is_empty() {
@@ -280,14 +284,14 @@ impl<D: Disk> MetadataLog<D> {
             create_with(&self.disk, name, behind).await?
         };
         (self.name, self.file, self.end, self.failed) = (name, file, end, false);
-        // Left behind, they cost space only: every entry in them is in the snapshot, or replaced.
+        // If this fails, the old files only waste space, because all their entries are in the snapshot or superseded.
         remove_older(&self.disk, Some(&self.name)).await
     }
 
-    /// Begins anew with a snapshot that the leader has sent: nothing of the log before counts any more.
+    /// Replaces the whole log with a snapshot from the active controller.
     ///
     /// # Errors
-    /// The disk's.
+    /// On a disk error.
     pub async fn install(&mut self, image: &Image) -> Result<(), DiskError> {
         self.failed = true;
         self.write_snapshot(image).await?;
@@ -297,7 +301,7 @@ impl<D: Disk> MetadataLog<D> {
         Ok(())
     }
 
-    /// One that no start would read back is not written.
+    /// Writes the snapshot, unless it is too large to be read back at startup.
     async fn write_snapshot(&self, image: &Image) -> Result<(), DiskError> {
         let (file, snapshot) = (snapshot_name(), storage::encode_snapshot(image));
         if snapshot.len() > SNAPSHOT_BYTES_MAX {
@@ -307,7 +311,7 @@ impl<D: Disk> MetadataLog<D> {
     }
 }
 
-/// The topics that these records delete.
+/// Returns the topics that these records delete.
 pub fn deleted_topics(records: &[MetadataRecord]) -> impl Iterator<Item = TopicId> {
     records.iter().filter_map(|record| match record {
         MetadataRecord::TopicDeleted { id } => Some(*id),
@@ -341,21 +345,21 @@ pub(super) async fn log_files<D: Disk>(disk: &D) -> Result<Vec<(FileName, u64)>,
     Ok(logs.map(|e| (e.name, e.len)).collect())
 }
 
-/// Removes every log file but this one, whose entries go on behind theirs. The oldest first: a later file may have replaced what an
-/// earlier one ends with, and that must not come back.
+/// Removes every log file except `kept`. The oldest goes first, because a later file may supersede the last entries
+/// of an earlier one, and those must not reappear after a crash.
 async fn remove_older<D: Disk>(disk: &D, kept: Option<&FileName>) -> Result<(), DiskError> {
     let all = log_files(disk).await?.into_iter().map(|(name, _)| name);
     remove_in_order(disk, all.filter(|name| Some(name) != kept)).await
 }
 
-/// Removes a log that does not go on from the snapshot. The newest file first: what follows the snapshot's index must not
-/// outlive the entry there, which tells that it does not belong to it.
+/// Removes a log that diverges from the snapshot. The newest file goes first, so that later entries never outlive the
+/// entry at the snapshot's index, which identifies them as divergent.
 async fn remove_stale<D: Disk>(disk: &D) -> Result<(), DiskError> {
     let all = log_files(disk).await?.into_iter().map(|(name, _)| name);
     remove_in_order(disk, all.rev()).await
 }
 
-/// None goes before those ahead of it, whatever happens meanwhile.
+/// Removes files in order, syncing the directory between removals so that the order holds after a crash.
 async fn remove_in_order<D: Disk>(disk: &D, names: impl Iterator<Item = FileName>) -> Result<(), DiskError> {
     for (nth, name) in names.enumerate() {
         if nth > 0 {
@@ -372,7 +376,8 @@ async fn create_file<D: Disk>(disk: &D, name: FileName) -> Result<(FileName, D::
     Ok((name, file, 0))
 }
 
-/// A new log file that gets its name once these entries are in it: one of that name may hold them still.
+/// Creates a log file that contains `entries`. It is written under a temporary name first, because an existing file
+/// named `name` may still hold those entries.
 async fn create_with<D: Disk>(
     disk: &D,
     name: FileName,
@@ -393,7 +398,7 @@ async fn create_with<D: Disk>(
     Ok((name, file, end))
 }
 
-/// Writes a frame and flushes it; where it ends.
+/// Writes and flushes a frame, and returns its end position.
 async fn append<D: Disk>(
     disk: &D,
     file: &D::File,
@@ -409,7 +414,8 @@ async fn append<D: Disk>(
     Ok(at)
 }
 
-/// The entries of a log file, which it leaves ending with its last whole frame, durably; and that end.
+/// Reads a log file's entries, and durably truncates the file after its last complete frame. Returns the entries and
+/// that position.
 async fn read_log<D: Disk>(
     disk: &D,
     name: &FileName,
@@ -434,13 +440,15 @@ async fn read_log<D: Disk>(
     if len > scan.end {
         disk.truncate(file, scan.end).await?;
     }
-    // The last frame may have been written without its flush, or with one that failed.
+    // Rewrite the last frame, because its flush may have been skipped or may have failed.
     write_again(disk, file, scan.last, &bytes[scan.last as usize..scan.end as usize]).await?;
     Ok((scan.entries, scan.end))
 }
 
-/// The frame in sealed pieces, one frame at a time. What the pool does not have it is given beside it: a voter that cannot write costs
-/// the quorum its leader, and producers may have all of the pool.
+/// Copies a frame into I/O chunks. If the pool is exhausted, allocates outside it, which is bounded because only one
+/// frame is written at a time.
+///
+/// Producers can fill the pool, and a voter that could not write would cost the quorum its leader.
 fn chunks<D: Disk>(disk: &D, frame: &[u8]) -> Vec<D::Chunk> {
     let mut out = Vec::new();
     let mut rest = frame;

@@ -22,7 +22,7 @@ impl<D: Disk> StoredMetadata<D> {
     /// Reads the snapshot and the log, and checks them against `meta/quorum`.
     ///
     /// # Errors
-    /// The disk's, or corruption of the snapshot or the log.
+    /// An I/O error occurred, or the snapshot or the log is corrupt.
     pub async fn read(disk: &D) -> Result<StoredMetadata<D>, OpenError> {
         disk.make_dir(&dir()).await?;
         let ballot = match read_ballot(disk).await {
@@ -53,7 +53,7 @@ impl<D: Disk> StoredMetadata<D> {
     /// Replaces the log by a later image. A crash leaves either the old metadata or the new.
     ///
     /// # Errors
-    /// The disk's.
+    /// Returns any disk error.
     pub async fn advance_to(mut self, image: &Image) -> Result<(), DiskError> {
         let (ballot, voters) = self.ballot.unwrap_or_default();
         let ballot = ballot.in_term(image.position().term);
@@ -68,7 +68,7 @@ impl<D: Disk> StoredMetadata<D> {
 /// Whether a broker has run on this directory, so that it may hold records.
 ///
 /// # Errors
-/// The disk's.
+/// Returns any disk error.
 pub async fn has_journals<D: Disk>(disk: &D) -> Result<bool, DiskError> {
     Ok(!disk.list(&FileName::new("cores")).await?.is_empty())
 }
@@ -76,7 +76,7 @@ pub async fn has_journals<D: Disk>(disk: &D) -> Result<bool, DiskError> {
 /// Replaces corrupt metadata by a copy from another broker.
 ///
 /// # Errors
-/// The disk's. The directory then still counts as corrupt, as it does after a crash.
+/// Returns any disk error. The directory then still counts as corrupt, as it does after a crash.
 pub async fn replace_metadata<D: Disk>(
     disk: &D,
     image: &Image,

@@ -21,11 +21,11 @@ pub struct PartitionState {
     pub last_known_elr: Vec<NodeId>,
     /// Former members of these three sets whose directory is missing. Empty while the partition has a leader.
     pub absent: Vec<AbsentReplica>,
-    /// The node that takes writes.
+    /// The partition's leader, if it has one.
     pub leader: Option<NodeId>,
-    /// Rises with every change of the leader, and whenever a replica is added.
+    /// Increases with every leader change, and whenever a replica is added.
     pub leader_epoch: LeaderEpoch,
-    /// Rises with every change of this state; changes are compare-and-set on it.
+    /// Increases with every change of this state. Changes are compare-and-set operations on it.
     pub partition_epoch: i32,
     /// The core that owns each replica, modulo the core count of the replica's log directory.
     pub core: CoreId,
@@ -52,7 +52,8 @@ pub struct Reassignment {
 }
 
 impl PartitionState {
-    /// A new partition on `core` of these brokers: all are in sync, and the first leads.
+    /// Creates a partition that `core` owns on each of `replicas`. All replicas are in sync, and the first is the
+    /// leader.
     #[must_use]
     pub fn new(replicas: Vec<NodeId>, core: CoreId) -> PartitionState {
         PartitionState {
@@ -137,13 +138,13 @@ impl PartitionState {
         self.unclean_epoch.max(self.doubtful_epoch)
     }
 
-    /// Replicas that are new and have to catch up before they count.
+    /// Returns the replicas that the reassignment in progress is adding.
     #[must_use]
     pub fn adding(&self) -> Vec<NodeId> {
         self.reassignment.as_ref().map_or(Vec::new(), |r| without(&r.to, &r.from))
     }
 
-    /// Replicas that go once the new ones are in sync.
+    /// Returns the replicas that the reassignment in progress will remove.
     #[must_use]
     pub fn removing(&self) -> Vec<NodeId> {
         self.reassignment.as_ref().map_or(Vec::new(), |r| without(&r.from, &r.to))

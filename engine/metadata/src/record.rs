@@ -1,6 +1,6 @@
-//! One change of the cluster, and its bytes.
+//! Metadata records and their encoding.
 //!
-//! | kind | record | version 1, after {u8 kind, u8 version} |
+//! | Kind | Record | Version 1 fields, after {u8 kind, u8 version} |
 //! |---|---|---|
 //! | 1 | cluster created | cluster uuid |
 //! | 2 | broker registered | i32 node, u8 has rack, rack string if so, list of {name string, host string, u16 port} |
@@ -16,36 +16,42 @@
 //! | 12 | broker session | i32 node, uuid directory, uuid incarnation, u16 cores, u8 is fenced |
 //! | 13 | broker address | i32 node, host string, u16 port |
 //! | 14 | broker unregistered | i32 node |
-//! | 15 | voters changed | two lists of {i32 node, uuid directory}: the voters, and while they change those before |
+//! | 15 | voters changed | two lists of {i32 node, uuid directory}: the voters, and the outgoing voters during a change |
 //! | 16 | feature set | name string, u16 level |
-//! | 17 | acl added | entry |
-//! | 18 | acl removed | entry |
+//! | 17 | acl added | acl |
+//! | 18 | acl removed | acl |
 //! | 19 | credential set | key, u32 iterations, {u16 length, bytes} of salt, stored key and server key |
 //! | 20 | credential removed | key |
 //! | 21 | quota set | entity, name string, f64 amount |
 //! | 22 | quota removed | entity, name string |
-//! | 23 | delegation token set | strings id, owner, requester, list of string renewers, i64 ms of issue, end and latest end, 32 bytes fingerprint, two credentials as in 19 |
+//! | 23 | delegation token set | strings id, owner, requester, list of string renewers, i64 issue, expiry and maximum expiry time in ms, 32 bytes fingerprint, two credentials as in 19 |
 //! | 24 | delegation token removed | id string |
 //! | 25 | broker directories | i32 node, list of {uuid directory, path string, u16 cores, u8 health, u8 is metadata only} |
 //! | 26 | client metrics config set | subscription string, name string, value string |
 //! | 27 | client metrics config removed | subscription string, name string |
 //!
-//! A partition's state is {list of i32 replicas, list of i32 in-sync replicas, i32 leader (−1 = none),
-//! i32 leader epoch, i32 partition epoch, u16 core}. A resource is {u8 1, topic uuid}, {u8 2, i32 node}
-//! or {u8 3} for all brokers. An entry is {u8 resource type, u8 pattern type, u8 operation, u8 is allowed, name string, principal
-//! string, host string}, a key {u8 1 for SHA-256 or 2 for SHA-512, user string}, an entity user, client id and address, each {u8 0}
-//! for none, {u8 1} for the default or {u8 2, string}. A kind or version that is not in this table is an error: a newer
-//! version wrote it, and to skip it would be to forget it.
+//! | Structure | Encoding |
+//! |---|---|
+//! | state | list of i32 replicas, list of i32 ISR, i32 leader (−1 = none), i32 leader epoch, i32 partition epoch, u16 core |
+//! | resource | {u8 1, topic uuid}, {u8 2, i32 node}, or {u8 3} for all brokers |
+//! | acl | u8 resource type, u8 pattern type, u8 operation, u8 is allowed, name string, principal string, host string |
+//! | key | u8 1 for SHA-256 or 2 for SHA-512, user string |
+//! | entity | user, client ID and IP address, each {u8 0} if absent, {u8 1} for the default, or {u8 2, string} |
 //!
-//! Kinds 4 and 5 have a version 2 for a partition whose replicas are on their way to other brokers: as version 1, and then
-//! {list of i32 from, list of i32 to}. They have a version 3 for a partition that had an unclean election: as version 2, with empty lists
-//! where nothing is under way, and then {i32 leader epoch}. Version 4 is for a partition with eligible leader replicas: as version 3,
-//! with −1 for no unclean election, and then {list of i32 ELR, list of i32 last known ELR}.
-//! Version 5 is for a partition with recorded log directories: as version 4, and then a list of {i32 node, uuid directory,
-//! u64 move ID}. Version 6 is for a partition with absent replicas: as version 5, and then a list of {uuid directory, i32 node,
-//! uuid incarnation, u64 metadata index, u8 was eligible}.
-//! Version 7 is for a partition that had a doubtful election or a DeleteRecords: as version 6, and then {i32 leader epoch or −1,
-//! i64 log start offset}. All others are written as version 1.
+//! Kinds 4 and 5 have further versions, each of which appends fields to the previous one. A record uses the lowest
+//! version that can represent its state. Unused lists are empty, and unused epochs are −1. All other kinds are
+//! written as version 1.
+//!
+//! | Version | For a partition with | Appended fields |
+//! |---|---|---|
+//! | 2 | a reassignment | list of i32 original replicas, list of i32 target replicas |
+//! | 3 | a past unclean election | i32 leader epoch |
+//! | 4 | eligible leader replicas | list of i32 ELR, list of i32 last known ELR |
+//! | 5 | recorded log directories | list of {i32 node, uuid directory, u64 move ID} |
+//! | 6 | absent replicas | list of {uuid directory, i32 node, uuid incarnation, u64 metadata index, u8 was eligible} |
+//! | 7 | a past doubtful election or DeleteRecords | i32 leader epoch, i64 log start offset |
+//!
+//! An unknown kind or version is an error. It was written by a newer release, and skipping it would lose metadata.
 
 use std::sync::Arc;
 
@@ -69,16 +75,17 @@ use super::directories::{
 use super::partition_state::{PartitionState, Reassignment};
 use super::voters::{VoterSet, put_replicas, take_replicas};
 
-/// The version of a record without anything new.
+/// The base version of every record kind.
 const VERSION: u8 = 1;
 
-/// Who votes stands in an entry of its own, which is found by this.
+/// The kind of a voter change record. Such a record is alone in its entry, so this byte identifies the entry without
+/// decoding it.
 pub(super) const KIND_OF_VOTERS: u8 = 15;
 
-/// That of a partition whose replicas are on their way to other brokers.
+/// The version of a partition with a reassignment in progress.
 const VERSION_OF_MOVES: u8 = 2;
 
-/// That of a partition that had an unclean election.
+/// The version of a partition that had an unclean election.
 const VERSION_OF_LOSSES: u8 = 3;
 
 /// The version of a partition with an ELR or last known ELR.
@@ -108,10 +115,10 @@ pub const RECOVERY_LEVEL: u8 = 8;
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";
 
-/// On the wire, a partition without a leader.
+/// The encoded leader of a partition that has none.
 const NO_LEADER: i32 = -1;
 
-/// What a setting belongs to.
+/// The resource that a dynamic setting applies to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ConfigResource {
     /// One topic.
@@ -122,7 +129,7 @@ pub enum ConfigResource {
     AllBrokers,
 }
 
-/// One change of the cluster.
+/// One change to the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the table above says what each holds")]
 pub enum MetadataRecord {
@@ -156,7 +163,7 @@ pub enum MetadataRecord {
 }
 
 impl MetadataRecord {
-    /// The first version of the protocol between brokers whose speakers can read it.
+    /// Returns the lowest metadata version at which all brokers can read this record.
     #[must_use]
     pub fn level(&self) -> u8 {
         match self {
@@ -179,10 +186,10 @@ impl MetadataRecord {
         }
     }
 
-    /// Appends its bytes.
+    /// Appends the record's encoding to `out`.
     ///
     /// # Panics
-    /// If a text is longer than 65,535 bytes.
+    /// If a string is longer than 65,535 bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&[self.kind(), self.version()]);
         match self {
@@ -277,10 +284,10 @@ impl MetadataRecord {
         }
     }
 
-    /// Reads what [`MetadataRecord::encode`] wrote, all of it.
+    /// Decodes the output of [`MetadataRecord::encode`], which must fill all of `bytes`.
     ///
     /// # Errors
-    /// Bytes that are not one record of this table.
+    /// If `bytes` is not exactly one record of a known kind and version.
     pub fn decode(bytes: &[u8]) -> Result<MetadataRecord, Malformed> {
         let mut r = Reader(bytes);
         let (kind, version) = (r.u8()?, r.u8()?);

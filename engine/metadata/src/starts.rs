@@ -86,7 +86,7 @@ impl StartHistory {
     /// Replaces the file durably.
     ///
     /// # Errors
-    /// The disk's.
+    /// Returns any disk error.
     pub async fn write<D: Disk>(&self, disk: &D) -> Result<(), DiskError> {
         let mut body = self.cluster.as_bytes().to_vec();
         put_list(&mut body, &self.incarnations, |out, (id, end)| {

@@ -1,38 +1,39 @@
-//! The bytes of the metadata log and of its snapshot.
+//! The file formats of the metadata log and its snapshot.
 //!
-//! **Log file** `meta/log-<first index, 20 digits>`: blocks of 4 KiB, appended and never rewritten.
+//! **Log file** `meta/log-<first index, 20 digits>`: 4 KiB blocks that are appended and never rewritten.
 //!
 //! | block bytes | field |
 //! |---|---|
-//! | 0–3 | `RLM1` in a frame's first block, `RLM+` in its others |
-//! | 4–4095 | the frame's bytes, continued from the block before; zeros after its end |
+//! | 0–3 | `RLM1` in a frame's first block, `RLM+` in its other blocks |
+//! | 4–4095 | the frame's bytes, continued from the previous block and padded with zeros |
 //!
 //! | frame bytes | field |
 //! |---|---|
-//! | 0–3 | CRC-32C of all that follows in the frame |
+//! | 0–3 | CRC-32C of the rest of the frame |
 //! | 4–7 | the frame's length |
 //! | 8–11 | number of entries |
 //! | … | entries: {u64 index, u64 term, u32 number of records, records: {u32 length, bytes}} |
 //!
-//! One append is one frame is one flush. A frame begins a block of its own, so a torn append cannot
-//! reach an acknowledged one; and no text inside a record can pass for a frame, because it never
-//! stands at the start of a block. An entry whose index is not above the last one replaces it and
-//! everything after it: a quorum's follower drops what its leader does not have, and the log of a leader of a later term may hold
-//! an entry of an earlier one there. So terms rise from entry to entry, not from frame to frame. Indexes may be missing
-//! before an entry: those of changes whose write failed, and which the snapshot passes over. Whoever reads a
-//! log knows the snapshot, and refuses a gap above it.
+//! Each append writes one frame and flushes it. A frame starts in a new block, so a torn append cannot corrupt an
+//! acknowledged frame. Record contents cannot be mistaken for a frame, because they never appear at the start of a
+//! block.
 //!
-//! **Verdicts.** Appends are serial, so a crash can tear the last frame only. A frame that does not
-//! verify ends the log if no later one does ([`LogFileEnd::Torn`]); if one does, acknowledged entries
-//! are damaged ([`LogFileEnd::Damaged`]) and nothing may be guessed.
+//! An entry whose index is not above the last index replaces the entry at that index and all later ones. This is how
+//! a Raft follower truncates entries that its leader does not have. The replacement may be from an earlier term, so
+//! terms are ordered among the remaining entries, but not from frame to frame. Indexes may be skipped if their write
+//! failed and the snapshot covers them. The caller knows the snapshot's index, and must reject any gap above it.
+//!
+//! **Recovery.** Appends are serial, so a crash can tear only the last frame. An invalid frame ends the log if no
+//! valid frame follows it ([`LogFileEnd::Torn`]). Otherwise acknowledged entries are corrupt
+//! ([`LogFileEnd::Damaged`]), and recovery must not guess their contents.
 //!
 //! **Snapshot file** `meta/snapshot`, replaced atomically:
 //!
 //! | bytes | field |
 //! |---|---|
 //! | 0–7 | `RLMSNAP1` |
-//! | 8–11 | CRC-32C of all that follows |
-//! | 12–27 | u64 index, u64 term of the last entry it holds |
+//! | 8–11 | CRC-32C of the rest of the file |
+//! | 12–27 | u64 index, u64 term of the last included entry |
 //! | 28–31 | number of records |
 //! | … | {u32 length, bytes} |
 
@@ -44,7 +45,7 @@ pub use super::entry::{EncodedEntry, Entry};
 use super::entry::{put_records, take_records};
 use super::image::{ApplyError, Image, Position};
 
-/// The longest frame, in bytes: what one append may hold.
+/// The maximum size of a frame, and therefore of one append, in bytes.
 pub const FRAME_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 const FIRST: [u8; 4] = *b"RLM1";
@@ -59,36 +60,36 @@ const SNAPSHOT_CRC_FROM: usize = 12;
 /// How a log file ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogFileEnd {
-    /// With its last frame.
+    /// The file ends with a valid frame.
     Clean,
-    /// With a frame that was never completely written, so never acknowledged.
+    /// The last frame was only partly written, so it was never acknowledged.
     Torn {
-        /// Where it begins, bytes.
+        /// The file position of the torn frame.
         at: u64,
     },
-    /// A frame does not verify although a later one does.
+    /// A corrupt frame is followed by a valid frame.
     Damaged {
-        /// Where it begins, bytes.
+        /// The file position of the corrupt frame.
         at: u64,
-        /// Where the later one begins, bytes.
+        /// The file position of the next valid frame.
         intact_at: u64,
     },
 }
 
-/// What a log file holds.
+/// The result of reading a log file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scan {
-    /// Its entries, in order, without those that were replaced.
+    /// The entries in index order, excluding those that were replaced.
     pub entries: Vec<Entry>,
-    /// Where the last frame begins, bytes.
+    /// The file position of the last frame.
     pub last: u64,
-    /// Where the next frame goes, bytes.
+    /// The file position at which the next frame is written.
     pub end: u64,
-    /// How it ends.
+    /// The condition of the end of the log file.
     pub verdict: LogFileEnd,
 }
 
-/// Whole, checksummed bytes that make no sense.
+/// An error in decoding the metadata log or snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are in the messages")]
 pub enum StorageError {
@@ -104,7 +105,7 @@ pub enum StorageError {
     SnapshotUnfit(#[from] ApplyError),
 }
 
-/// How many of these entries, from the first on, one frame takes: at least one.
+/// Returns how many of the leading `entries` fit into one frame. The result is at least 1.
 #[must_use]
 pub fn frame_entries(entries: &[EncodedEntry]) -> usize {
     let mut bytes = FRAME_HEADER_BYTES;
@@ -115,10 +116,10 @@ pub fn frame_entries(entries: &[EncodedEntry]) -> usize {
     fit.count().max(1)
 }
 
-/// The blocks of one frame.
+/// Encodes `entries` as one frame, padded to whole blocks.
 ///
 /// # Panics
-/// If there is no entry.
+/// If `entries` is empty.
 #[must_use]
 pub fn encode_frame(entries: &[EncodedEntry]) -> Vec<u8> {
     assert!(!entries.is_empty(), "a frame without entries");
@@ -144,10 +145,10 @@ pub fn encode_frame(entries: &[EncodedEntry]) -> Vec<u8> {
     out
 }
 
-/// Reads a log file.
+/// Decodes a log file.
 ///
 /// # Errors
-/// A frame that was written whole and makes no sense: by a newer version, or not by us.
+/// If a frame has a valid checksum but invalid contents, for example because a newer release wrote it.
 pub fn scan(bytes: &[u8]) -> Result<Scan, StorageError> {
     let mut entries: Vec<Entry> = Vec::new();
     let (mut last, mut at) = (0, 0);
@@ -167,10 +168,10 @@ pub fn scan(bytes: &[u8]) -> Result<Scan, StorageError> {
     Ok(Scan { entries, last: last as u64, end: at as u64, verdict })
 }
 
-/// Puts later entries behind those of a log, dropping the ones that they replace.
+/// Appends `more` to `entries`, dropping the entries that they replace.
 ///
 /// # Errors
-/// One that no log may hold there.
+/// If an entry's index or term is out of order.
 pub fn join(entries: &mut Vec<Entry>, more: Vec<Entry>) -> Result<(), StorageError> {
     more.into_iter().try_for_each(|entry| accept(entries, entry))
 }
@@ -196,7 +197,7 @@ fn frame_blocks(len: usize) -> usize {
     len.div_ceil(BLOCK - MARKER_BYTES)
 }
 
-/// The frame that begins here, if all of it is here and verifies.
+/// Returns the frame at the start of `bytes`, if it is complete and its checksum matches.
 fn read_frame(bytes: &[u8]) -> Option<Vec<u8>> {
     let first = bytes.get(..BLOCK)?.strip_prefix(&FIRST)?;
     let len = u32::from_be_bytes(first[4..8].try_into().ok()?) as usize;
@@ -226,7 +227,7 @@ fn take_entries(frame: &[u8]) -> Result<Vec<Entry>, Malformed> {
     Ok(entries)
 }
 
-/// The snapshot file of an image.
+/// Encodes an image as a snapshot file.
 #[must_use]
 pub fn encode_snapshot(image: &Image) -> Vec<u8> {
     let mut out = SNAPSHOT_MAGIC.to_vec();
@@ -239,10 +240,10 @@ pub fn encode_snapshot(image: &Image) -> Vec<u8> {
     out
 }
 
-/// Reads a snapshot file.
+/// Decodes a snapshot file.
 ///
 /// # Errors
-/// Bytes that [`encode_snapshot`] of this or an older version did not write.
+/// If the bytes were not written by [`encode_snapshot`] in this or an older release.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Image, StorageError> {
     let mut r = Reader(bytes);
     let whole = r.bytes(SNAPSHOT_MAGIC.len()).is_ok_and(|magic| magic == SNAPSHOT_MAGIC);

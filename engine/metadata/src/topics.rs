@@ -1,5 +1,5 @@
-//! The topics of an image, kept so that a change costs what it changes, and whoever looks for work finds it without looking at
-//! every partition.
+//! The topics of a metadata image. They are indexed so that the cost of an update is proportional to its size, and so
+//! that the controller finds pending work without scanning every partition.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -11,54 +11,54 @@ use uuid::Uuid;
 use super::directories::METADATA_DIRECTORY;
 use super::partition_state::PartitionState;
 
-/// A partition, as metadata knows it.
+/// A partition's state in the cluster metadata.
 pub type Partition = PartitionState;
 
-/// A topic.
+/// A topic in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topic {
-    /// Its identity: another one for each incarnation of a name.
+    /// The topic ID. A topic that is recreated under the same name gets a new ID.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its partitions, by index.
+    /// The partitions, in index order.
     pub partitions: Vec<Partition>,
-    /// Its overrides, checked when they were set.
+    /// The topic's config overrides, which were validated when they were set.
     pub configs: BTreeMap<String, String>,
-    /// How many of its partitions are [unsettled](is_unsettled).
+    /// The number of [unsettled](is_unsettled) partitions.
     unsettled: usize,
 }
 
 impl Topic {
-    /// Its partitions with their keys.
+    /// Iterates over the partitions and their keys.
     pub fn keyed(&self) -> impl Iterator<Item = (PartitionKey, &Partition)> {
         (0i32..).zip(&self.partitions).map(|(index, p)| (PartitionKey { topic: self.id, index }, p))
     }
 }
 
-/// Whether its replicas are on their way, or its preferred leader does not lead it.
+/// Returns whether the partition is being reassigned or is not led by its preferred leader.
 fn is_unsettled(partition: &Partition) -> bool {
     partition.reassignment.is_some() || partition.leader != partition.replicas.first().copied()
 }
 
-/// Names with one spelling here would share metrics: `.` and `_` count as the same.
+/// Normalizes a topic name for collision checks. Names that differ only in `.` and `_` would share metric names.
 #[must_use]
 pub fn folded(name: &str) -> String {
     name.replace('.', "_")
 }
 
-/// What one broker has of all partitions.
+/// The leader and replica counts of one broker.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BrokerPartitionCounts {
-    /// Partitions that it leads.
+    /// The number of partitions that the broker leads.
     pub leads: usize,
-    /// Partitions that it is the preferred leader of.
+    /// The number of partitions for which the broker is the preferred leader.
     pub prefers: usize,
-    /// Its replicas, by the core that their partitions name, which it may not have.
+    /// The number of replicas by the partition's assigned core, which may exceed the broker's core count.
     pub replicas: BTreeMap<CoreId, usize>,
-    /// Its replicas in each log directory other than the metadata directory.
+    /// The number of the broker's replicas in each log directory other than the metadata directory.
     pub directories: BTreeMap<Uuid, usize>,
-    /// Its replicas whose directory has yet to be committed.
+    /// The number of the broker's replicas whose directory has yet to be committed.
     pub uncommitted_directories: usize,
 }
 
@@ -73,19 +73,19 @@ impl BrokerPartitionCounts {
     }
 }
 
-/// Some of the topics, in the order of their names.
+/// A set of topics, sorted by name.
 type Names = Arc<BTreeMap<Arc<str>, TopicId>>;
 
-/// All topics. Whoever changes them has checked that the change fits.
+/// All topics of an image. Callers must validate a change before they apply it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Topics {
     by_id: SharedMap<TopicId, Arc<Topic>>,
     all: Names,
-    /// Those with an unsettled partition.
+    /// The topics with at least one unsettled partition.
     unsettled: Names,
-    /// By their [`folded`] names.
+    /// Topic IDs by [`folded`] name.
     by_spelling: SharedMap<String, TopicId>,
-    /// Of each broker that has anything.
+    /// The partition counts of each broker that has any.
     shares: BTreeMap<NodeId, Arc<BrokerPartitionCounts>>,
 }
 
@@ -98,7 +98,7 @@ impl Topics {
         self.by_id(*self.all.get(name)?)
     }
 
-    /// Those with an unsettled partition, or `all`, by name.
+    /// Iterates in name order over the topics with an unsettled partition, or over all topics if `all` is set.
     pub(super) fn unsettled_or(&self, all: bool) -> impl ExactSizeIterator<Item = &Arc<Topic>> {
         if all { &self.all } else { &self.unsettled }.values().map(|id| self.known(*id))
     }
@@ -137,7 +137,7 @@ impl Topics {
         topic.partitions.iter().for_each(|partition| self.count(partition, -1));
     }
 
-    /// A partition is another one, or the topic's next.
+    /// Replaces a partition's state, or appends the partition if it is new.
     pub(super) fn set(&mut self, key: PartitionKey, new: &Partition) {
         let topic = Arc::make_mut(self.by_id.get_mut(&key.topic).expect("checked"));
         let old = match topic.partitions.get_mut(key.index as usize) {
@@ -167,7 +167,7 @@ impl Topics {
         self.by_id(id).expect("names and topics agree")
     }
 
-    /// A partition comes into the shares of its brokers, or goes.
+    /// Adds a partition to the counts of its brokers (`by` is 1), or removes it (`by` is -1).
     fn count(&mut self, partition: &Partition, by: isize) {
         let add = |count: &mut usize| {
             *count = count.checked_add_signed(by).expect("a removed entry was added earlier")
@@ -232,7 +232,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_kept_up_is_what_a_look_at_every_partition_finds(
+        fn incremental_indexes_match_a_full_scan(
             changes in prop::collection::vec((0..4u128, -1..3i32, prop::option::of(1..3i32), any::<bool>()), 0..60),
         ) {
             let mut topics = Topics::default();

@@ -1,51 +1,51 @@
-//! Who votes on the metadata, once that has changed since the founding (KIP-853). It is part of the log, as all else that a cluster
-//! consists of.
+//! The voter set of the metadata quorum (KIP-853). Once it has changed after bootstrap, it is stored in the metadata
+//! log like all other cluster state.
 
 use base::{NodeId, VoterId};
 use uuid::Uuid;
 
 use super::bytes::{Malformed, Reader, put_list};
 
-/// The most voters at a time.
+/// The maximum number of voters.
 pub const VOTERS_MAX: usize = 16;
 
-/// What a voter takes: its broker and its directory.
+/// The encoded size of a voter: its broker ID and directory ID.
 const REPLICA_BYTES: usize = 20;
 
-/// A voter as it is told from all others: a broker and its data directory (KIP-853).
+/// Uniquely identifies a voter by its broker ID and directory ID (KIP-853).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ReplicaKey {
     /// The broker.
     pub node: NodeId,
-    /// The directory that holds its log.
+    /// The ID of the directory that holds the voter's log.
     pub directory: Uuid,
 }
 
 impl ReplicaKey {
-    /// What the quorum calls it.
+    /// Returns the voter's Raft ID.
     #[must_use]
     pub fn voter(&self) -> VoterId {
         VoterId::of(self.directory)
     }
 }
 
-/// All voters. While they change, two majorities have to agree: one of those that are to vote, and one of those that did.
+/// The voters of the quorum. A change uses joint consensus: it needs a majority of both the new and the old voters.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoterSet {
-    /// Those that vote, or are to; at least one.
+    /// The current voters, or the new voters during a change. Never empty.
     pub voters: Vec<ReplicaKey>,
-    /// Those that voted before a change that is on its way; else none.
+    /// The old voters during a change, otherwise empty.
     pub outgoing: Vec<ReplicaKey>,
 }
 
 impl VoterSet {
-    /// Whether a change is on its way.
+    /// Returns whether a change of voters is in progress.
     #[must_use]
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Everybody who has a vote now, once, in order.
+    /// Returns the new and old voters, sorted and without duplicates.
     #[must_use]
     pub fn all(&self) -> Vec<ReplicaKey> {
         let mut all = [&self.voters[..], &self.outgoing[..]].concat();
@@ -54,13 +54,14 @@ impl VoterSet {
         all
     }
 
-    /// Whether a broker with this directory has a vote now.
+    /// Returns whether `key` is among the new or old voters.
     #[must_use]
     pub fn contains(&self, key: &ReplicaKey) -> bool {
         self.voters.contains(key) || self.outgoing.contains(key)
     }
 
-    /// Whether it can follow `before`: a change begins with the voters that there are, and ends with those that it was for.
+    /// Returns whether this set is a valid successor of `before`. A change must start from the current voters and end
+    /// with its target voters.
     #[must_use]
     pub(super) fn follows(&self, before: Option<&VoterSet>) -> bool {
         match before {

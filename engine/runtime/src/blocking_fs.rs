@@ -1,5 +1,5 @@
-//! What blocks: names, directories, small files. Plain functions over `std::fs` and `rustix`, run
-//! on an executor's blocking threads, never on its own.
+//! Blocking file system operations on paths, directories and small files, built on `std::fs` and `rustix`. They run
+//! on an executor's helper threads, never on the executor's own thread.
 
 use std::fs::{self, File as StdFile, OpenOptions};
 use std::io::{self, IoSlice, Read, Write};
@@ -11,7 +11,7 @@ use base::io::{DirEntry, DiskSpace, FileName, Open};
 use rustix::fs::{CWD, RenameFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
-/// Opens a file for direct transfers, or for usual ones where the file system lies in memory.
+/// Opens a file with `O_DIRECT`, or without it if the file system rejects the flag, as in-memory file systems do.
 pub(crate) fn open(path: &Path, how: Open) -> io::Result<OwnedFd> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(how == Open::OrCreate);
@@ -22,13 +22,13 @@ pub(crate) fn open(path: &Path, how: Open) -> io::Result<OwnedFd> {
     }
 }
 
-/// The same open file once more, for transfers through the page cache.
+/// Reopens an open file for I/O through the page cache.
 pub(crate) fn open_cached(file: impl AsFd) -> io::Result<OwnedFd> {
     let path = format!("/proc/self/fd/{}", file.as_fd().as_raw_fd());
     Ok(OpenOptions::new().read(true).write(true).open(path)?.into())
 }
 
-/// Writes all of this at a position.
+/// Writes all of `bytes` at position `at`.
 pub(crate) fn write_all_at(file: impl AsFd, mut at: u64, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match rustix::io::pwrite(&file, bytes, at) {
@@ -44,7 +44,7 @@ pub(crate) fn write_all_at(file: impl AsFd, mut at: u64, mut bytes: &[u8]) -> io
     Ok(())
 }
 
-/// Writes a few bytes at a position. They are durable when this returns, and what else the file has to write may stay.
+/// Writes a small buffer at position `at` and makes it durable, without having to flush the file's other dirty data.
 pub(crate) fn write_durably(file: impl AsFd, at: u64, bytes: &[u8]) -> io::Result<()> {
     let written = rustix::io::pwritev2(file, &[IoSlice::new(bytes)], at, ReadWriteFlags::DSYNC)?;
     if written == bytes.len() { Ok(()) } else { Err(io::ErrorKind::WriteZero.into()) }
@@ -55,7 +55,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)
 }
 
-/// The same, and fails if the name is taken, on file systems that can tell.
+/// Like `rename`, but fails if `to` exists, on file systems that support `RENAME_NOREPLACE`.
 pub(crate) fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
     match rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
         Err(Errno::INVAL) => rename(from, to),
@@ -63,7 +63,7 @@ pub(crate) fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes a file or a whole directory; what is not there is removed already.
+/// Removes a file or a whole directory. Succeeds if the path does not exist.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     let result = match fs::symlink_metadata(path) {
         Ok(meta) if meta.is_dir() => fs::remove_dir_all(path),
@@ -76,15 +76,15 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes the names in a directory durable.
+/// Makes the entries of a directory durable.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     StdFile::open(path)?.sync_all()
 }
 
-/// A chain of directories whose names are not durable yet.
+/// Newly created directories whose entries are not durable yet.
 #[must_use]
 pub(crate) struct CreatedDirs {
-    /// From the innermost holder to the data directory.
+    /// The parent directories, from the innermost up to the data directory.
     holders: Vec<PathBuf>,
 }
 
@@ -97,14 +97,15 @@ pub(crate) fn make_dir(root: &Path, dir: &FileName) -> io::Result<CreatedDirs> {
 }
 
 impl CreatedDirs {
-    /// Makes the whole chain durable, also directories that were there before: the process that
-    /// created one may have died before its sync.
+    /// Syncs every parent directory, including those that already existed, because the process that created one may
+    /// have crashed before syncing it.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.holders.iter().try_for_each(|holder| sync_dir(holder))
     }
 }
 
-/// The entries of a directory by name, without those that no engine wrote (`lost+found`).
+/// Lists a directory's entries, sorted by name. Skips names that the engine cannot have written, such as
+/// `lost+found`.
 pub(crate) fn list(root: &Path, dir: &FileName) -> io::Result<Vec<DirEntry>> {
     let entries = match fs::read_dir(root.join(dir.as_str())) {
         Ok(entries) => entries,
@@ -118,7 +119,7 @@ pub(crate) fn list(root: &Path, dir: &FileName) -> io::Result<Vec<DirEntry>> {
         let Some(name) = name.to_str().filter(|n| is_ours(n)) else { continue };
         let meta = match entry.metadata() {
             Ok(meta) => meta,
-            // Removed since the directory was read.
+            // The entry was removed after the directory was read.
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
             Err(e) => return Err(e),
         };
@@ -141,13 +142,13 @@ pub(crate) fn lengths(root: &Path, files: &[FileName]) -> io::Result<Vec<Option<
     files.iter().map(length).collect()
 }
 
-/// Whether a directory entry may be a component of a [`FileName`].
+/// Returns whether `name` is a valid component of a [`FileName`].
 fn is_ours(name: &str) -> bool {
     !name.starts_with('.')
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'))
 }
 
-/// Writes `bytes` beside the file, flushes them, says so, and puts them in its place.
+/// Writes `bytes` to `temporary`, flushes it and renames it to `path`. The `beside` hook runs just before the rename.
 pub(crate) fn replace(path: &Path, temporary: &Path, bytes: &[u8], beside: impl FnOnce()) -> io::Result<()> {
     let write = || {
         let mut file = StdFile::create(temporary)?;
@@ -173,14 +174,14 @@ pub(crate) fn is_lost(path: &Path, open: Option<OwnedFd>, len: u64) -> io::Resul
     Ok((open.st_dev, open.st_ino) != (found.st_dev, found.st_ino) || found.st_size.unsigned_abs() < len)
 }
 
-/// What `read_small` found.
+/// The result of `read_small`.
 pub(crate) enum SmallFileRead {
     Missing,
     TooLarge,
     Bytes(Vec<u8>),
 }
 
-/// A file's bytes, if there are at most `max`.
+/// Reads a whole file, unless it is larger than `max` bytes.
 pub(crate) fn read_small(path: &Path, max: usize) -> io::Result<SmallFileRead> {
     let file = match StdFile::open(path) {
         Ok(file) => file,
@@ -195,15 +196,15 @@ pub(crate) fn read_small(path: &Path, max: usize) -> io::Result<SmallFileRead> {
     Ok(if bytes.len() > max { SmallFileRead::TooLarge } else { SmallFileRead::Bytes(bytes) })
 }
 
-/// The space of a file system: free is what an ordinary user may still write.
+/// Returns a file system's total space and the space available to unprivileged users.
 pub(crate) fn space(path: &Path) -> io::Result<DiskSpace> {
     let fs = rustix::fs::statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(fs.f_frsize);
     Ok(DiskSpace { free: bytes(fs.f_bavail), total: bytes(fs.f_blocks) })
 }
 
-/// Makes everything on the file system durable. Some file systems (xfs) leave the device's cache
-/// alone when only overwritten blocks are dirty, so one file is flushed by itself as well.
+/// Syncs the whole file system. Some file systems, such as XFS, skip the device cache flush when only overwritten
+/// blocks are dirty, so the file `witness` is also flushed individually.
 pub(crate) fn sync_all(root: impl AsFd, witness: impl AsFd) -> io::Result<()> {
     rustix::fs::syncfs(root)?;
     rustix::fs::fdatasync(witness)?;
@@ -215,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kept_file_whose_rename_comes_late_replaces_no_segment() {
+    fn rename_to_new_does_not_replace_an_existing_segment() {
         let dir = tempfile::tempdir().unwrap();
         let [kept, segment, free] = ["kept", "segment", "free"].map(|name| dir.path().join(name));
         fs::write(&kept, "old").unwrap();

@@ -1,5 +1,5 @@
-//! Reference-counted boxes that are used again: a chunk takes and gives back two of them for every
-//! transfer, which would otherwise be two trips to the heap.
+//! An `Rc` whose allocations are recycled. Each read or write uses two of them, which would otherwise cost two heap
+//! allocations.
 
 use std::cell::RefCell;
 use std::mem::{ManuallyDrop, MaybeUninit};
@@ -7,19 +7,19 @@ use std::ops::Deref;
 use std::rc::Rc;
 use std::thread::LocalKey;
 
-/// Empty boxes of one kind that a thread keeps at most; further ones go back to the heap.
+/// The maximum number of empty allocations that a thread keeps per type. Any more are freed.
 const SPARE_MAX: usize = 4096;
 
-/// A thread's empty boxes for one kind of value.
+/// A thread's empty `Rc` allocations for one type.
 pub(crate) type BoxPool<T> = RefCell<Vec<Rc<MaybeUninit<T>>>>;
 
-/// A value whose boxes are used again.
+/// A type whose `Rc` allocations are recycled.
 pub(crate) trait Boxed: Sized + 'static {
-    /// Where this thread keeps its empty boxes for it.
+    /// Returns this thread's pool of empty allocations for the type.
     fn spare() -> &'static LocalKey<BoxPool<Self>>;
 }
 
-/// Shares a value by reference count; the last owner on this thread keeps the box for the next value.
+/// A reference-counted value. Dropping the last reference keeps the allocation in a thread-local pool for reuse.
 #[derive(Debug)]
 pub(crate) struct PooledRc<T: Boxed>(ManuallyDrop<Rc<T>>);
 
@@ -60,13 +60,13 @@ impl<T: Boxed> Drop for PooledRc<T> {
             return;
         }
         let raw = Rc::into_raw(rc).cast_mut();
-        // SAFETY: nobody else has the box, so its value is dropped here, once, and never seen again;
-        // `MaybeUninit<T>` has the size and alignment of `T`, as `Rc::from_raw` asks.
+        // SAFETY: this is the only reference, so the value is dropped exactly once here and never accessed again.
+        // `MaybeUninit<T>` has the size and alignment of `T`, as `Rc::from_raw` requires.
         let empty = unsafe {
             std::ptr::drop_in_place(raw);
             Rc::from_raw(raw.cast::<MaybeUninit<T>>())
         };
-        // Without its list (the thread ends) the box goes back to the heap.
+        // If the thread is exiting and its pool is already destroyed, the allocation is freed.
         let _ = T::spare().try_with(|spare| {
             let mut spare = spare.borrow_mut();
             if spare.len() < SPARE_MAX {
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_dropped_once_with_its_last_owner_and_its_box_serves_the_next() {
+    fn last_owner_drops_the_value_once_and_the_allocation_is_reused() {
         let dropped = Rc::new(RefCell::new(Vec::new()));
         let first = PooledRc::new(Noted(dropped.clone(), 1));
         let place = std::ptr::from_ref::<Noted>(&first);

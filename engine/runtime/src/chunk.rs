@@ -1,4 +1,4 @@
-//! A buffer that its owner fills, and its sealed form that tails, writes and fetches share.
+//! Writable pool buffers, and their immutable form that log tails, disk writes and fetches share.
 
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
@@ -16,10 +16,10 @@ impl Boxed for Buf {
     }
 }
 
-/// Memory of the pool with one owner. Its capacity is a power of two of at least one block.
+/// A writable pool buffer with a single owner. Its capacity is a power of two and at least one block.
 #[derive(Debug)]
 pub struct Buf {
-    // Dropped in this order: the memory is back before its credit is.
+    // Field order matters: the memory must be released before its credit.
     pub(crate) memory: Memory,
     pub(crate) _credit: Credit,
 }
@@ -38,7 +38,7 @@ impl DerefMut for Buf {
     }
 }
 
-/// Sealed memory of the pool: what was filled here or read from a file.
+/// An immutable, shared pool buffer that was filled in memory or read from a file.
 #[derive(Clone, Debug)]
 pub struct Chunk {
     buf: PooledRc<Buf>,

@@ -1,4 +1,4 @@
-//! The monotonic clock of this process, the same for all executors, and what the kernel knows of the wall clock.
+//! The process-wide monotonic clock, and the kernel's synchronization status of the wall clock.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant as StdInstant};
@@ -10,7 +10,8 @@ static BEGAN: OnceLock<StdInstant> = OnceLock::new();
 
 static ASLEEP: OnceLock<Duration> = OnceLock::new();
 
-/// How long the machine has slept since the first call in this process: what [`monotonic`] does not count.
+/// Returns how long the machine has been suspended since the first call in this process. [`monotonic`] excludes that
+/// time.
 #[must_use]
 pub fn asleep() -> Duration {
     let time = |clock| {
@@ -18,29 +19,30 @@ pub fn asleep() -> Duration {
         let part = |value: i64| u64::try_from(value).unwrap_or(0);
         Duration::new(part(time.tv_sec), part(time.tv_nsec) as u32)
     };
-    // The later one second, so that awake the difference is no less than nothing.
+    // Read the boot-time clock second, so that the difference is not negative if there was no suspend.
     let monotonic = time(ClockId::Monotonic);
     let total = time(ClockId::Boottime).saturating_sub(monotonic);
     total.saturating_sub(*ASLEEP.get_or_init(|| total))
 }
 
-/// From this error on the kernel calls the clock unsynchronised, microseconds (`NTP_PHASE_LIMIT`). It grows there
-/// within nine hours once nobody sets it any more, and stands there from the boot on until somebody does.
+/// The maximum error at which the kernel considers the clock unsynchronized, in microseconds (`NTP_PHASE_LIMIT`). The
+/// error starts at this value on boot, and returns to it within nine hours after synchronization stops.
 const MAX_ERROR_US: libc::c_long = 16_000_000;
 
-/// Hosts that give their guests the time at boot, as clock sources and PTP clocks name them.
+/// The clock source and PTP clock names of hypervisors that give their guests the time at boot.
 const HOSTS: [&str; 5] = ["kvm-clock", "KVM virtual PTP", "hyperv", "xen", "vmware"];
 
-/// Whether something outside keeps the wall clock of this machine right:
+/// Returns whether an external source keeps this machine's wall clock correct.
 ///
-/// | who | how it shows |
+/// | Source | Detected by |
 /// |---|---|
-/// | ntpd, systemd-timesyncd, chrony with `rtcsync`, PTP | the kernel's flag |
-/// | chrony without it | an error below the kernel's limit |
-/// | the host of a virtual machine | its clock among those that the kernel could use |
+/// | ntpd, systemd-timesyncd, chrony with `rtcsync`, PTP | The kernel's synchronization flag |
+/// | chrony without `rtcsync` | A maximum error below the kernel's limit |
+/// | A hypervisor | Its clock being available to the kernel |
 #[must_use]
 pub fn is_synchronised() -> bool {
-    // SAFETY: a `timex` is integers alone, so zeroes are one; with `modes` 0 the call only fills it.
+    // SAFETY: `timex` contains only integers, so all zeros is a valid value. With `modes` set to 0, `adjtimex` only
+    // fills the struct.
     let (state, time) = unsafe {
         let mut time: libc::timex = std::mem::zeroed();
         (libc::adjtimex(&raw mut time), time)
@@ -60,7 +62,8 @@ fn names_host(clocks: &str) -> bool {
     HOSTS.iter().any(|host| clocks.contains(host))
 }
 
-/// Time since the first call in this process. Some 25 ns: one call for an event or a batch of them.
+/// Returns the time since the first call in this process. A call costs about 25 ns, so call it once per event or
+/// batch of events.
 #[must_use]
 pub fn monotonic() -> Instant {
     let since = BEGAN.get_or_init(StdInstant::now).elapsed();
@@ -72,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hosts_clock_is_known_by_its_name() {
+    fn hypervisor_clock_is_recognized_by_name() {
         for guest in
             ["tsc kvm-clock acpi_pm \n", "KVM virtual PTP\n", "hyperv_clocksource_tsc_page", "xen tsc"]
         {

@@ -1,4 +1,4 @@
-//! A data directory as a whole: who holds it, and whether it takes direct I/O.
+//! Locks a data directory, and checks its free space and its support for direct I/O.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
@@ -10,7 +10,7 @@ use rustix::fs::FlockOperation;
 
 use crate::{blocking_fs, past_errors};
 
-/// Held for as long as this process may write to the directory.
+/// The lock on a data directory, held for as long as this process may write to it.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
@@ -18,43 +18,43 @@ pub struct DataDir {
 }
 
 impl Drop for DataDir {
-    /// A `flock` belongs to the open file, and a child that this process is just starting shares that until it runs
-    /// its program: closing alone would hold the directory for so long.
+    /// Unlocks explicitly. A forked child shares the `flock` until it calls `exec`, so only closing the file could
+    /// leave the directory locked until then.
     fn drop(&mut self) {
         let _ = rustix::fs::flock(&self.lock, FlockOperation::Unlock);
     }
 }
 
-/// Why a directory cannot be had.
+/// The reason that a data directory cannot be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another process has it.
+    /// Another process holds the lock.
     #[error(
         "the data directory {path} is in use by process {pid}: stop that process, or choose another directory"
     )]
     Held {
         /// The directory.
         path: String,
-        /// The process that holds it, or "(unknown PID)".
+        /// The PID of the process that holds the lock, or "(unknown PID)".
         pid: String,
     },
-    /// It cannot be created, opened or locked.
+    /// The directory cannot be created, opened or locked.
     #[error("the data directory {path} cannot be used: {source}")]
     Io {
         /// The directory.
         path: String,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
 impl DataDir {
-    /// Creates the directory if need be, durably, and takes its lock: a `flock` on the file
-    /// `lock`, which holds the process number as text. The lock ends with the process, however
-    /// that ends. Write errors from before this call are logged, and do not fail later flushes.
+    /// Durably creates the directory if it is missing, and locks it with `flock` on the file `lock`, which stores the
+    /// process ID as text. The lock is released whenever the process exits. Write errors from before this call are
+    /// logged, and do not fail later flushes.
     ///
     /// # Errors
-    /// [`DataDirError::Held`] names the holder.
+    /// [`DataDirError::Held`] if another process holds the lock.
     pub fn lock(path: &Path) -> Result<DataDir, DataDirError> {
         let shown = path.display().to_string();
         let failed = |source: io::Error| DataDirError::Io { path: shown.clone(), source };
@@ -83,32 +83,33 @@ impl DataDir {
             writeln!(lock, "{}", std::process::id())
         };
         match write_pid() {
-            // Its number is for a person to read; a full disk must not keep the broker from starting.
+            // The process ID is only informational, so a full disk must not keep the broker from starting.
             Err(e) if e.kind() == io::ErrorKind::StorageFull => {}
             written => written.map_err(failed)?,
         }
         Ok(DataDir { path: path.to_owned(), lock })
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 }
 
-/// The space of the directory's file system.
+/// Returns the total and free space of the directory's file system.
 ///
 /// # Errors
-/// Those of `statvfs`.
+/// If `statvfs` fails.
 pub fn space(dir: &Path) -> io::Result<DiskSpace> {
     blocking_fs::space(dir)
 }
 
-/// Removes the ballast, a file that is there for this. The bytes that it gave back, 0 if there was none.
+/// Deletes the `ballast` file, which reserves space for when the disk is full. Returns the number of bytes freed, or
+/// 0 if there was no such file.
 ///
 /// # Errors
-/// Those of removing it.
+/// If the file cannot be removed.
 pub fn drop_ballast(dir: &Path) -> io::Result<u64> {
     let path = dir.join("ballast");
     let bytes = match fs::metadata(&path) {
@@ -117,7 +118,7 @@ pub fn drop_ballast(dir: &Path) -> io::Result<u64> {
         Err(e) => return Err(e),
     };
     fs::remove_file(&path)?;
-    // The blocks are free only when the file system has noted it.
+    // The blocks become free only once the file system has committed the removal.
     File::open(dir)?.sync_all()?;
     Ok(bytes)
 }
@@ -131,25 +132,26 @@ fn create_durably(path: &Path) -> io::Result<()> {
     path.ancestors().skip(1).take(2).try_for_each(|holder| File::open(holder)?.sync_all())
 }
 
-/// What a directory's file system does with direct I/O.
+/// The level of direct I/O support in a directory's file system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DirectIo {
-    /// Direct transfers of one block work.
+    /// Block-sized direct I/O works.
     Supported,
-    /// It lives in memory (tmpfs): everything works, nothing is ever durable.
+    /// The file system is tmpfs. All operations work, but nothing is durable.
     InMemory,
-    /// Direct transfers of one block are refused.
+    /// Block-sized direct I/O is rejected.
     Unsupported,
 }
 
-/// One block in memory, aligned as direct I/O demands.
+/// A one-block buffer, aligned for direct I/O.
 #[repr(align(4096))]
 struct Block([u8; 4096]);
 
-/// Tries one direct write in the directory; on a full disk, to open what a broker left there.
+/// Checks for direct I/O support by writing one block in `dir`. If the disk is full, checks instead that the existing
+/// `lock` file opens with `O_DIRECT`.
 ///
 /// # Errors
-/// Whatever else goes wrong: no permission, no space.
+/// If the write fails for another reason, such as missing permissions or a full disk.
 pub fn probe_direct_io(dir: &Path) -> io::Result<DirectIo> {
     const TMPFS: rustix::fs::FsWord = 0x0102_1994;
     if rustix::fs::statfs(dir)?.f_type == TMPFS {
@@ -187,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_held_directory_names_its_holder_and_is_free_afterwards() {
+    fn lock_error_names_the_holder_and_drop_releases_the_lock() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
         let held = DataDir::lock(&path).unwrap();
@@ -198,10 +200,10 @@ mod tests {
     }
 
     #[test]
-    fn a_child_that_is_being_started_does_not_keep_the_directory() {
+    fn forked_child_does_not_keep_the_directory_locked() {
         let dir = tempfile::tempdir().unwrap();
         let held = DataDir::lock(dir.path()).unwrap();
-        // What a fork has until it runs another program.
+        // Simulates the duplicate descriptor that a forked child holds until `exec`.
         let _childs = held.lock.try_clone().unwrap();
         drop(held);
         DataDir::lock(dir.path()).unwrap();

@@ -1,7 +1,8 @@
-//! Looks whether the parts of a data directory are still where they were opened. [`engine::io::loss`] judges.
+//! Checks that the files and subdirectories of a data directory are still at their original paths, using
+//! [`engine::io::loss`].
 //!
-//! Each part stays open meanwhile: so its inode is not given to another file, and a new directory never passes for
-//! the old one.
+//! Each watched path stays open. Its inode number therefore cannot be reused, and a new directory is never mistaken
+//! for the old one.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -12,15 +13,15 @@ use base::io::{FileId, PathLoss, PathState, loss};
 use rustix::fs::{Stat, StatVfsMountFlags};
 use rustix::io::Errno;
 
-/// Some files and directories, all of which must stay.
+/// Watches a set of files and directories that must not be moved or replaced.
 #[derive(Debug)]
 pub struct DirWatch {
     parts: Vec<WatchedPath>,
-    /// Those that are not there yet.
+    /// Paths that do not exist yet, and are watched once they do.
     awaited: Vec<PathBuf>,
-    /// The last list of mounts; its memory is used again.
+    /// A reusable buffer for the contents of `/proc/self/mountinfo`.
     mounts: String,
-    /// The device as that list names it.
+    /// The device number in the format of `mountinfo`.
     device: String,
 }
 
@@ -31,22 +32,23 @@ struct WatchedPath {
     id: FileId,
 }
 
-/// What a look found.
+/// The result of one check of the watched paths.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DirCheck {
-    /// The first part that is lost.
+    /// The first watched path that was lost.
     pub lost: Option<(PathBuf, PathLoss)>,
-    /// The file system takes no writes.
+    /// Whether the file system has become read-only.
     pub read_only: bool,
 }
 
 impl DirWatch {
-    /// Watches the directory `root` with its entries `parts`, and with those of `later` once they are there.
+    /// Starts watching the directory `root` and its entries `parts`. The entries in `later` are watched once they
+    /// exist.
     ///
     /// # Errors
-    /// One of `parts` cannot be opened.
+    /// If one of `parts` cannot be opened.
     pub fn begin(root: &Path, parts: &[&str], later: &[&str]) -> io::Result<DirWatch> {
-        // What lies around the others comes first: it is what a person needs to know.
+        // Check the root first, because its loss is the most useful thing to report to the operator.
         let paths = std::iter::once(root.to_owned()).chain(parts.iter().map(|part| root.join(part)));
         let parts = paths.map(WatchedPath::open).collect::<io::Result<Vec<WatchedPath>>>()?;
         let device = parts[0].id.device;
@@ -60,7 +62,7 @@ impl DirWatch {
         Ok(watch)
     }
 
-    /// Watches what was awaited and is there.
+    /// Starts watching the awaited paths that now exist.
     fn take_in(&mut self) {
         let parts = &mut self.parts;
         self.awaited.retain(|path| match seen(path) {
@@ -69,7 +71,8 @@ impl DirWatch {
         });
     }
 
-    /// Looks once: a system call for each part, and nothing from the heap while all is well.
+    /// Checks all watched paths. Makes one system call per path, and does not allocate while the directory is
+    /// healthy.
     pub fn look(&mut self) -> DirCheck {
         let lost = self
             .parts
@@ -81,7 +84,7 @@ impl DirWatch {
         let flags = rustix::fs::fstatvfs(self.parts[0].open.as_fd()).map(|fs| fs.f_flag);
         let read_only = flags.is_ok_and(|flags| flags.contains(StatVfsMountFlags::RDONLY));
         self.mounts.clear();
-        // Without the list nothing is known of that.
+        // If `mountinfo` is unreadable, the mount options are not checked.
         let _ = File::open("/proc/self/mountinfo").and_then(|mut list| list.read_to_string(&mut self.mounts));
         DirCheck { lost, read_only: read_only || has_given_up(&self.device, &self.mounts) }
     }
@@ -95,8 +98,8 @@ impl WatchedPath {
     }
 }
 
-/// Whether ext4 stopped writing to this device after an error of its own: newer kernels say so in the mount's options
-/// alone.
+/// Returns whether ext4 has stopped writing to `device` after an error. Newer kernels report this only through the
+/// `emergency_ro` mount option.
 fn has_given_up(device: &str, mounts: &str) -> bool {
     let of_device = |mount: &&str| mount.split(' ').nth(2) == Some(device);
     let has_given_up = |mount: &str| mount.split([' ', ',']).any(|word| word == "emergency_ro");
@@ -121,7 +124,7 @@ mod tests {
 
     use super::*;
 
-    /// A directory with a file and a directory, watched.
+    /// Creates and watches a directory that contains a file and a subdirectory.
     fn watched() -> (tempfile::TempDir, PathBuf, DirWatch) {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().join("data");
@@ -133,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_is_missed_and_what_is_around_it_first() {
+    fn each_missing_path_is_detected_and_the_root_is_reported_first() {
         for (removed, named) in [("meta", "meta"), ("lock", "lock"), ("", "")] {
             let (_dir, root, mut watch) = watched();
             fs::rename(root.join(removed), root.with_extension("away")).unwrap();
@@ -143,16 +146,16 @@ mod tests {
     }
 
     #[test]
-    fn a_new_directory_never_passes_for_the_old_one() {
+    fn recreated_directory_is_detected_as_replaced() {
         let (_dir, root, mut watch) = watched();
-        // Some file systems give the number of what was just removed to the next.
+        // Some file systems immediately reuse the inode number of a removed directory.
         fs::remove_dir(root.join("meta")).unwrap();
         fs::create_dir(root.join("meta")).unwrap();
         assert_eq!(watch.look().lost, Some((root.join("meta"), PathLoss::Replaced)));
     }
 
     #[test]
-    fn a_file_system_that_gave_up_is_known_by_its_mounts_options() {
+    fn emergency_read_only_is_detected_from_mount_options() {
         let mounts = "31 1 7:0 / /data rw,relatime shared:1 - ext4 /dev/loop0 rw,errors=remount-ro,emergency_ro\n\
                       32 1 7:1 / /more rw,relatime shared:2 - ext4 /dev/loop1 rw,errors=remount-ro\n";
         let given_up = ["7:0", "7:1", "7:2"].map(|device| has_given_up(device, mounts));
@@ -160,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_later_is_watched_from_then_on() {
+    fn path_created_later_is_watched_once_it_exists() {
         let (_dir, root, mut watch) = watched();
         fs::create_dir(root.join("topics")).unwrap();
         assert_eq!(watch.look().lost, None);

@@ -1,7 +1,7 @@
 //! [`RingDisk`]: the engine's disk. Reads, writes and flushes use the core's I/O backend. Other blocking calls run on
 //! helper threads.
 //!
-//! Neither an operation's deadline nor a caller that goes away takes its buffer from under the kernel.
+//! A buffer stays allocated while the kernel uses it, even if the operation times out or is cancelled.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -34,43 +34,51 @@ use crate::watchdog::within;
 use crate::write_back::WriteBack;
 use crate::{fairness, in_place, page_cache};
 
-/// How long an operation may take before its caller gets [`DiskFault::Timeout`]. The watch looks
-/// once a second, so it may be up to two seconds more.
+/// How long an operation may take before it fails with [`DiskFault::Timeout`]. The watchdog checks once a second, so
+/// the timeout can be up to two seconds late.
 pub const OP_DEADLINE: Duration = Duration::from_secs(30);
 
-/// From this many files up, `flush_all` syncs the file system once instead of each file. Measured
-/// on ext4, p50 in ms, one dirty block a file, each file flushed (all in flight together) against
-/// one sync: 16 files 1.2 : 0.3, 128 files 8.5 : 0.5, 256 files 17 : 0.9 when blocks were
-/// overwritten; 32 files 2.5 : 7.9, 128 files 14 : 7.6 when files grew. The sync also carries the
-/// unwritten data of strangers on the same file system, so few files are not worth it.
+/// The number of files from which `flush_all` syncs the whole file system instead of each file. A sync also writes
+/// unrelated dirty data on the same file system, so it does not pay off for a few files.
+///
+/// Median times on ext4, with one dirty block per file:
+///
+/// | Files | Concurrent flushes | One sync |
+/// |---|---|---|
+/// | 16, overwritten | 1.2 ms | 0.3 ms |
+/// | 128, overwritten | 8.5 ms | 0.5 ms |
+/// | 256, overwritten | 17 ms | 0.9 ms |
+/// | 32, extended | 2.5 ms | 7.9 ms |
+/// | 128, extended | 14 ms | 7.6 ms |
 pub const SYNCFS_ABOVE: usize = 32;
 
-/// Files that `flush_all` flushes at the same time. io_uring has few threads for flushes, and one of the journal's,
-/// which producers wait for, must not stand in line behind a checkpoint's.
+/// The number of files that `flush_all` flushes concurrently. io_uring has few flush threads, and a journal flush,
+/// which producers wait for, must not queue behind a checkpoint's flushes.
 const FLUSHES_AT_ONCE: usize = 4;
 
-/// How long a read whose buffer would miss the pool's region waits for a better moment, before
-/// it goes on with a buffer from the heap, under the same credit.
+/// How long a read waits for a free buffer in the pool's memory region before it uses a heap buffer under the same
+/// credit.
 const MISS_WAIT: Duration = Duration::from_millis(5);
 
-/// How often a stalled write looks whether it may go on (tests only).
+/// How often a write that a test has stalled checks whether it may continue.
 const STALL_CHECK: Duration = Duration::from_millis(1);
 
-/// Transfers of one read beside the pool that are under way at the same time.
+/// The number of concurrent disk reads in one `read_beside` call.
 const READS_AT_ONCE: usize = 8;
 
-/// How a disk is used.
+/// Timeouts and resource limits of a [`RingDisk`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSettings {
     /// See [`OP_DEADLINE`].
     pub deadline: Duration,
     /// See [`Disk::files_max`].
     pub files_max: usize,
-    /// What large reads may hold beside the pool together ([`Disk::read_beside`]), bytes; one alone may hold more.
+    /// The total bytes that large reads ([`Disk::read_beside`]) may hold outside the pool. A single read may exceed
+    /// this limit.
     pub beside_bytes_max: usize,
 }
 
-/// Segment files that a disk keeps open unless told otherwise.
+/// The default limit on open segment files.
 const FILES_MAX: usize = 512;
 
 impl Default for DiskSettings {
@@ -79,7 +87,7 @@ impl Default for DiskSettings {
     }
 }
 
-/// A data directory as seen from one executor. Cloning shares it.
+/// One executor's handle to a data directory. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct RingDisk {
     inner: Rc<Inner>,
@@ -88,7 +96,7 @@ pub struct RingDisk {
 #[derive(Debug)]
 struct Inner {
     root: Arc<Path>,
-    /// A file of the data directory that is always there.
+    /// The name of the lock file, which always exists in the data directory.
     lock: FileName,
     root_fd: Arc<OwnedFd>,
     pool: Rc<Pool>,
@@ -99,10 +107,10 @@ struct Inner {
 }
 
 impl RingDisk {
-    /// The directory `root` as this executor's disk.
+    /// Opens the directory `root` as this executor's disk.
     ///
     /// # Errors
-    /// The directory must exist.
+    /// If the directory cannot be opened, for example because it does not exist.
     ///
     /// # Panics
     /// On a thread that [`crate::runtime`] did not start.
@@ -110,10 +118,10 @@ impl RingDisk {
         RingDisk::build(root.into(), settings, Rc::default()).await
     }
 
-    /// As [`RingDisk::open`], with a disk that lies when told to.
+    /// Like [`RingDisk::open`], but with fault injection controlled by `faults`.
     ///
     /// # Errors
-    /// As `open`.
+    /// The same as `open`.
     #[cfg(feature = "fault-points")]
     pub async fn open_faulty(
         root: impl Into<PathBuf>,
@@ -125,7 +133,8 @@ impl RingDisk {
 
     async fn build(root: PathBuf, settings: DiskSettings, faults: Rc<FaultPoints>) -> io::Result<RingDisk> {
         let root_fd: OwnedFd = ring::blocking(move || std::fs::File::open(root)).await?.into();
-        // By descriptor: whatever takes the directory's place is not ours to write to.
+        // Resolve paths through the descriptor, so that the broker never writes to a directory that replaces this
+        // one.
         let root = PathBuf::from(format!("/proc/self/fd/{}", root_fd.as_raw_fd()));
         if let Err(error) = transfers::prime(root.clone()).await {
             tracing::info!(%error, "failed to probe the disk for polled I/O; cores may busy-wait during disk operations");
@@ -143,7 +152,7 @@ impl RingDisk {
         Ok(RingDisk { inner: Rc::new(inner) })
     }
 
-    /// Counters of this executor's pool.
+    /// Returns the statistics of this executor's buffer pool.
     #[must_use]
     pub fn pool_stats(&self) -> PoolStats {
         self.inner.pool.stats()
@@ -153,7 +162,7 @@ impl RingDisk {
         self.inner.root.join(name.as_str())
     }
 
-    /// An operation's outcome, unless the disk takes too long for it.
+    /// Awaits `work`, and fails with a timeout if it exceeds the disk's deadline.
     async fn in_time<T>(
         &self,
         op: DiskOp,
@@ -170,7 +179,8 @@ impl RingDisk {
         }
     }
 
-    /// The outcome of something that a ring does with a file. Pinned, or each step on the way would have room for all of it.
+    /// Runs an asynchronous file operation with a deadline and failpoints. `work` is passed pinned, because otherwise
+    /// each nested future would reserve space for all of it.
     async fn run<T>(
         &self,
         op: DiskOp,
@@ -187,7 +197,7 @@ impl RingDisk {
         self.in_time(op, &file.inner.name, work).await
     }
 
-    /// Does what blocks beside the core.
+    /// Runs a blocking operation on a helper thread.
     async fn run_blocking<T: Send + 'static>(
         &self,
         op: DiskOp,
@@ -213,7 +223,7 @@ impl RingDisk {
         self.in_time(op, file, work).await
     }
 
-    /// One sync of the whole file system, and a flush of one file for the device's own cache.
+    /// Syncs the whole file system, and also flushes one file to force a device cache flush.
     async fn sync_file_system(&self, files: &[File]) -> DiskResult<()> {
         if self.inner.faults.skips(SkippedSync::SyncFs) {
             return Ok(());
@@ -239,7 +249,7 @@ impl RingDisk {
 
     async fn write_now(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
         fairness::note_write();
-        // The first short write may be the last that fits; the second then says why.
+        // A short write may mean that the disk is full. The retry then returns the actual error.
         for _ in 0..2 {
             if self.run(DiskOp::Write, file, pin!(file.write_at(at, chunk.clone()))).await? == chunk.len() {
                 return Ok(());
@@ -265,13 +275,13 @@ impl RingDisk {
     }
 }
 
-/// Operations that this executor has begun and not ended.
+/// Returns the number of I/O operations in flight on this executor.
 #[must_use]
 pub fn ops_in_flight() -> usize {
     ring::in_flight()
 }
 
-/// Waits for a change, for a little while.
+/// Waits for `change`, but no longer than `limit`.
 async fn briefly(limit: Duration, change: impl Future<Output = ()>) {
     let (mut change, mut timer) = (pin!(change), pin!(Sleep::new(limit)));
     std::future::poll_fn(|cx| match change.as_mut().poll(cx) {
@@ -286,7 +296,8 @@ fn check_transfer(at: u64, len: usize) {
     assert!(len > 0 && len <= IO_BYTES_MAX, "transfer of {len} bytes");
 }
 
-/// Memory for a read. While the pool's region has no block of its size, it waits a little for a better moment.
+/// Allocates a read buffer. If the pool's region has no free block of that size, waits briefly for one before using
+/// the heap.
 async fn memory(pool: &Pool, credit: Credit) -> Buf {
     if let Some(memory) = pool.take(&credit) {
         return Buf { memory, _credit: credit };
@@ -422,7 +433,7 @@ impl Disk for RingDisk {
 
     async fn read(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         check_transfer(at, len);
-        // Outside the deadline: memory that others hold says nothing about the disk.
+        // The deadline excludes this wait, because a shortage of memory is not a disk failure.
         let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
         let buf = memory(&self.inner.pool, credit).await;
         self.read_into(file, at, len, buf).await
@@ -439,7 +450,8 @@ impl Disk for RingDisk {
         let buf = memory(&self.inner.pool, credit).await;
         match self.in_time(DiskOp::Read, &file.inner.name, page_cache::read(file, at, len, buf)).await? {
             Ok(chunk) => Ok(chunk),
-            // Perhaps only a descriptor was lacking; else the disk says itself what is wrong.
+            // The cached read may only have lacked a file descriptor. If the disk is at fault, the direct read
+            // reports the error.
             Err(buf) => self.read_into(file, at, len, buf).await,
         }
     }
@@ -588,7 +600,7 @@ impl Disk for RingDisk {
     }
 
     async fn space(&self) -> DiskResult<DiskSpace> {
-        // Asked several times a second for ever: nothing of ours is allocated for it.
+        // This is called several times a second, so it avoids allocating a path.
         let root = self.inner.root.clone();
         self.run_blocking(DiskOp::List, &self.inner.lock, move || blocking_fs::space(&root)).await
     }

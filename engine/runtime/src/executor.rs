@@ -1,14 +1,15 @@
-//! Starts executors, and reports why one does not start.
+//! Starts executors, and reports why an executor cannot start.
 //!
-//! With io_uring, unpatched glommio 0.9.0 pins the thread and runs blocking calls, while the broker's tasks run on the
-//! core's own scheduler (`ring`). The epoll backend does not use glommio. These guards work around glommio's behavior:
+//! With io_uring, unpatched glommio 0.9.0 pins the thread and runs blocking calls, while the broker's tasks run on
+//! the core's own scheduler (`ring`). The epoll backend does not use glommio. This module works around the following
+//! glommio behavior:
 //!
-//! | guard | finding |
+//! | Workaround | Reason |
 //! |---|---|
-//! | preempt timer of an hour | an executor that finds `need_preempt` true as it enters its queues sleeps with runnable tasks |
-//! | several blocking threads | glommio's default is one, so a long directory fsync would delay a rename |
-//! | [`start`] builds the executor on its thread and reports | glommio's own `spawn` answers Ok and fails in the thread |
-//! | limits and the system call are tried first | the crate panics, or ends the process, without io_uring |
+//! | A preempt timer of one hour | An executor that finds `need_preempt` set when it enters its queues sleeps with runnable tasks |
+//! | Several blocking threads | glommio's default is one, so a long directory fsync would delay a rename |
+//! | [`start`] builds the executor on its thread and reports the result | glommio's `spawn` returns `Ok` and then fails in the thread |
+//! | Limits and io_uring support are checked first | glommio panics or exits the process without io_uring |
 
 use std::future::Future;
 use std::io;
@@ -36,24 +37,25 @@ use crate::rlimit::MEMLOCK_MIN;
 pub use crate::rlimit::raise_limit;
 use crate::watchdog::with_watch;
 
-/// "Off": no executor runs that long without a visit to its rings.
+/// Effectively disables glommio's preemption, since no executor runs this long without polling its rings.
 const PREEMPT_NEVER: Duration = Duration::from_secs(3600);
 
-/// What glommio has of memory for transfers: beside a ring of our own it makes none.
+/// The size of glommio's I/O memory when the core has its own ring. glommio then does no reads or writes.
 const GUEST_MEMORY: usize = 64 * 1024;
 
-/// Entries of each of its rings where it does. As many completions at once make it leave its tasks.
+/// The depth of each glommio ring when glommio performs the I/O. This many simultaneous completions make it preempt
+/// its tasks.
 const GLOMMIO_RING_DEPTH: usize = 1024;
 
-/// How long an executor that ends waits for what the disk still does for it.
+/// How long a stopping executor waits for in-flight disk operations.
 const DISK_WAIT: Duration = Duration::from_secs(2);
 
-/// Waits, on an executor that [`start`] has started.
+/// Sleeps for `time`. Works only on an executor created by [`start`].
 pub async fn sleep(time: Duration) {
     Sleep::new(time).await;
 }
 
-/// The ring of this executor.
+/// Returns this executor's I/O backend.
 ///
 /// # Panics
 /// On a thread that [`start`] did not start.
@@ -62,30 +64,30 @@ pub fn ring_kind() -> RingKind {
     Ring::here().kind()
 }
 
-/// Where an executor runs.
+/// An executor's CPU affinity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cpu {
-    /// On one CPU of this number, only there.
+    /// Pinned to the CPU with this number.
     Pinned(usize),
-    /// Wherever the kernel puts it.
+    /// Not pinned, so the kernel chooses the CPU.
     Unbound,
 }
 
-/// What an executor is started with.
+/// The configuration of an executor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExecutorSettings {
     /// The thread's name.
     pub name: String,
-    /// Its CPU.
+    /// The CPU that the thread runs on.
     pub cpu: Cpu,
-    /// I/O memory in bytes, rounded up to whole buffers; resident for as long as it runs.
+    /// The buffer pool size in bytes, rounded up to whole buffers. The pool stays resident while the executor runs.
     pub pool_bytes: usize,
     /// How long an idle executor polls before it sleeps. Ignored on glommio's rings, because glommio can go idle
     /// with runnable tasks, and polling would delay them.
     pub busy_poll: Duration,
-    /// When its connections use zero-copy sends.
+    /// When the executor's connections use zero-copy sends.
     pub zero_copy: ZeroCopyMode,
-    /// Its ring; by default what this kernel gets.
+    /// The I/O backend. The default depends on what the kernel supports.
     pub ring: RingKind,
 }
 
@@ -102,7 +104,7 @@ impl Default for ExecutorSettings {
     }
 }
 
-/// Why an executor did not start, and what to do about it.
+/// The reason that an executor failed to start.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StartError {
     /// The memlock limit is below what the runtime needs.
@@ -111,67 +113,68 @@ pub enum StartError {
          (LimitMEMLOCK in a systemd unit, --ulimit memlock in docker), or set server.ring=epoll", needed / 1024
     )]
     MemlockTooLow {
-        /// The limit found, bytes.
+        /// The current limit in bytes.
         limit: u64,
-        /// The limit needed, bytes.
+        /// The required limit in bytes.
         needed: u64,
     },
     /// The requested backend needs io_uring.
     #[error("{0}; to run without io_uring, set server.ring=epoll")]
     IoUring(IoUringUnavailable),
-    /// There is no such CPU.
+    /// The requested CPU does not exist or is not available to this process.
     #[error(
         "CPU {cpu} does not exist or is not available to this process: choose from the CPUs that `nproc` \
         and `lscpu` show"
     )]
     NoSuchCpu {
-        /// The number asked for.
+        /// The requested CPU number.
         cpu: usize,
     },
-    /// Anything else, in the runtime's words.
+    /// Any other failure, with the runtime's error message.
     #[error("failed to start the executor: {0}")]
     Other(String),
 }
 
-/// What is known of an executor once it runs.
+/// The effective configuration of a running executor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ExecutorInfo {
-    /// Its pool in bytes.
+    /// The buffer pool size in bytes.
     pub pool_bytes: usize,
-    /// Whether the pool is registered with the ring. It needs its size of lockable memory; without it transfers map their pages each time (a 4 KiB read 116 instead of 82 us).
+    /// Whether the pool is registered with io_uring, which needs a memlock limit of the pool's size. Otherwise each
+    /// operation maps its pages, and a 4 KiB read takes 116 instead of 82 µs.
     pub registered: bool,
-    /// Its ring: as it was asked for, or a plain one because the kernel is older than 5.19.
+    /// The I/O backend in use: the requested one, or a plain ring if the kernel is older than 5.19.
     pub ring: RingKind,
 }
 
 /// A running executor.
 #[derive(Debug)]
 pub struct Executor<T> {
-    /// `None` only when the executor did not start, and then nobody has this handle.
+    /// The thread returns `None` only if the executor failed to start, in which case no `Executor` is created.
     thread: JoinHandle<Option<T>>,
     started: ExecutorInfo,
 }
 
 impl<T> Executor<T> {
-    /// What was found at its start.
+    /// Returns the configuration that the executor started with.
     #[must_use]
     pub fn started(&self) -> ExecutorInfo {
         self.started
     }
 
-    /// Waits for its main future's value.
+    /// Waits for the executor to finish, and returns the output of its main future.
     ///
     /// # Errors
-    /// The panic that ended the thread.
+    /// The panic payload, if the thread panicked.
     pub fn join(self) -> std::thread::Result<T> {
         self.thread.join().map(|value| value.expect("an executor that started has a value"))
     }
 }
 
-/// Starts an executor on a thread of its own and runs `main` there, once it is really up.
+/// Starts an executor on a new thread, and runs `main` on it once setup has succeeded.
 ///
 /// # Errors
-/// [`StartError`], each with its fix; then `main` was not called.
+/// [`StartError`] if setup fails. `main` is not called in that case.
 pub fn start<G, F, T>(settings: ExecutorSettings, main: G) -> Result<Executor<T>, StartError>
 where
     G: FnOnce() -> F + Send + 'static,
@@ -248,7 +251,7 @@ fn start_glommio(settings: &ExecutorSettings, pool_bytes: usize) -> Result<Local
     builder.make().map_err(glommio_error)
 }
 
-/// glommio panics or hangs if one of these is not met.
+/// Checks glommio's requirements in advance, because glommio panics or hangs if one is not met.
 fn check_glommio_requirements() -> Result<(), StartError> {
     if !ring::is_linked() {
         return Err(other("this program was linked without --wrap (`crate::ring`)"));
@@ -290,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cpu_that_does_not_exist_is_a_typed_error() {
+    fn pinning_to_a_missing_cpu_fails_with_no_such_cpu() {
         for ring in RingKind::available() {
             let settings = ExecutorSettings { cpu: Cpu::Pinned(9999), ring, ..ExecutorSettings::default() };
             let error = start(settings, || async {}).err();
@@ -299,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn an_executor_reports_its_pool_and_its_value() {
+    fn executor_reports_its_pool_size_and_returns_the_main_output() {
         let settings = ExecutorSettings { pool_bytes: 3_000_001, ..ExecutorSettings::default() };
         let executor = start(settings, || async { 7 }).unwrap();
         assert_eq!(executor.started().pool_bytes, 12 * 256 * 1024);

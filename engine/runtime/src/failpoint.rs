@@ -1,16 +1,16 @@
-//! Ends the process at one step of its I/O, as a SIGKILL from outside would at that very moment.
+//! Crash injection: kills the process at a chosen I/O step, as an external SIGKILL would.
 //!
-//! A step is an operation on a kind of file: `write journal`, `rename cleaned`. Every operation of the disk
-//! passes here, so a test that goes through all steps (`tools/tests/crash_points`) dies in each place where
-//! bytes or names change. Without the feature `fault-points`, and in every build without debug
-//! assertions, this compiles to nothing.
+//! A step is an operation on a kind of file, such as `write journal` or `rename cleaned`. Every disk operation passes
+//! through this module, so a test that iterates over all steps (`tools/tests/crash_points`) crashes at every point
+//! where data or directory entries change. The module compiles to nothing unless both the `fault-points` feature and
+//! debug assertions are enabled.
 //!
-//! | variable | what |
+//! | Variable | Meaning |
 //! |---|---|
-//! | `FAILPOINT` | where to die: `before write journal`, `inside replace swap`, `after rename cleaned` |
-//! | `FAILPOINT_HIT` | the how manieth time, 1 if not set |
-//! | `FAILPOINT_WHILE` | a file: times count only while it exists |
-//! | `FAILPOINT_TRACE` | a file that takes the name of each step, once |
+//! | `FAILPOINT` | Where to crash: `before write journal`, `inside replace swap`, `after rename cleaned` |
+//! | `FAILPOINT_HIT` | Crash on the nth hit (default 1) |
+//! | `FAILPOINT_WHILE` | A path; hits count only while this file exists |
+//! | `FAILPOINT_TRACE` | A file to which the name of each step is appended once |
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -21,17 +21,17 @@ use std::sync::{LazyLock, Mutex};
 
 use base::io::{DiskOp, FileName};
 
-/// Whether this build has steps at all.
+/// Whether failpoints are enabled in this build.
 const COMPILED: bool = cfg!(all(feature = "fault-points", debug_assertions));
 
-/// When, seen from the operation.
+/// The point within an operation at which a failpoint fires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Moment {
-    /// Nothing was done yet.
+    /// The operation has not started.
     Before,
-    /// The new bytes lie beside the file that they are to replace.
+    /// The temporary file is written, but has not replaced the target yet.
     Inside,
-    /// It was done, and nobody knows yet.
+    /// The operation has completed, but the caller has not seen the result.
     After,
 }
 
@@ -43,18 +43,19 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    /// This operation on that file.
+    /// Returns the step for `op` on `file`.
     pub(crate) fn of(op: DiskOp, file: &FileName) -> Step {
         Step { op, what: if COMPILED { kind(file) } else { "" } }
     }
 
-    /// As [`Step::of`] for a rename: the less telling of its two names is a segment's.
+    /// Like [`Step::of`], for a rename. Uses the target's file kind if the source is a segment, since that is more
+    /// specific.
     pub(crate) fn renames(from: &FileName, to: &FileName) -> Step {
         let step = Step::of(DiskOp::Rename, from);
         if step.what == "log" { Step::of(DiskOp::Rename, to) } else { step }
     }
 
-    /// Dies here if here is where a test wants it.
+    /// Kills the process if this is the configured failpoint.
     pub(crate) fn reached(self, moment: Moment) {
         if COMPILED && let Some(wanted) = &*WANTED {
             wanted.reached(&format!("{moment:?} {:?} {}", self.op, self.what).to_lowercase());
@@ -96,7 +97,7 @@ impl FailpointConfig {
             && self.seen.lock().expect("no holder panics").insert(step.to_owned())
         {
             let mut out = OpenOptions::new().create(true).append(true).open(trace).expect("a trace");
-            // In one write: other threads append to it too.
+            // Use a single write, because other threads append to the same file.
             out.write_all(format!("{step}\n").as_bytes()).expect("traced");
         }
         if step == self.step && self.hits.fetch_add(1, Ordering::Relaxed) + 1 == self.hit {
@@ -105,7 +106,7 @@ impl FailpointConfig {
     }
 }
 
-/// What a file is, by its name.
+/// Classifies a file by its name.
 fn kind(file: &FileName) -> &'static str {
     const STARTS: [(&str, &str); 8] = [
         ("dead-", "dead"),
@@ -115,7 +116,7 @@ fn kind(file: &FileName) -> &'static str {
         ("free-", "free"),
         ("map-", "map"),
         ("snapshot", "metadata-snapshot"),
-        // Small files of a partition before they have their names.
+        // A partition's small files, before they are renamed into place.
         ("tmp-", "unnamed"),
     ];
     const ENDS: [(&str, &str); 6] = [
@@ -158,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_of_file_has_its_name() {
+    fn files_are_classified_by_name() {
         let of = |name: &str| kind(&FileName::new(name));
         assert_eq!(of("cores/0/journal-00000001"), "journal");
         assert_eq!(of("cores/0/checkpoint-1"), "checkpoint");

@@ -1,52 +1,54 @@
-//! Gives the ring its turn.
+//! Cooperative scheduling, so that busy tasks do not starve I/O and timers.
 //!
-//! Tasks run until none is ready or their turn is over, and only then is the ring looked at, with its sockets and timers. A
-//! connection that always has data would starve everything else. So whoever ends a piece of work waits until the ring was
-//! looked at, if the turn is over. Measured on a toy broker without flushes: p99.9 falls from 20-60 ms to 2-3 ms, and any turn
-//! between 50 and 1000 us does equally well; a durable commit wants a short one (`ring::TURN`).
+//! The event loop polls the ring, with its sockets and timers, only when no task is ready or the time slice (*turn*)
+//! is over. A connection that always has data would starve everything else, so a task that finishes a piece of work
+//! yields until the next poll if the time slice is over. On a toy broker without flushes, this cuts p99.9 latency
+//! from 20-60 ms to 2-3 ms. Any slice between 50 and 1000 µs works equally well there, but durable commits need a
+//! short one (`ring::TURN`).
 //!
-//! A commit passes through its executor about eight times, and each time waits for the piece of work that is under way. So beside
-//! writes, readers go on in small steps ([`give_way`], [`is_writing`]); alone they are faster in large ones.
+//! A commit passes through its executor about eight times, and waits for the running piece of work each time. Reads
+//! therefore proceed in small steps while the core is writing ([`give_way`], [`is_writing`]), and otherwise in
+//! larger, faster steps.
 //!
-//! Work that nobody waits for (compaction) goes on in short steps with [`rest`] between them: at full speed on
-//! an executor that nobody else needs, and for a quarter of its time at most beside others.
+//! Background work, such as compaction, calls [`rest`] between short steps. It runs at full speed on an idle
+//! executor, and takes at most a quarter of a busy one.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use crate::ring;
 
-/// Beside others a step of background work is followed by a rest of so many times its length. The rest is
-/// slept: the kernel's threads that write and flush for this executor run on its CPU too.
+/// On a busy executor, background work sleeps for this multiple of each step's duration. It sleeps rather than
+/// yields, because the kernel threads that write and flush for this executor share its CPU.
 const REST_TIMES: u32 = 3;
 
-/// Others are at work on an executor if somebody has ended a piece of it within this time.
+/// An executor counts as busy, or as writing, for this long after its last piece of work or write.
 const LATELY: Duration = Duration::from_millis(2);
 
-/// No step counts as longer: one that waited for the disk meanwhile was not all work.
+/// The cap on a step's measured duration, because a longer step may have spent its time waiting for the disk.
 const STEP_MAX: Duration = Duration::from_millis(1);
 
 thread_local! {
-    /// When a piece of work last ended.
+    /// When the last piece of foreground work ended.
     static WORKED: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// When a write last began.
+    /// When the last write started.
     static WROTE: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// When background work last went on after a rest.
+    /// When background work last resumed after `rest`.
     static RESTED: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// A piece of work that began.
+/// A token for a piece of synchronous work in progress.
 #[derive(Debug)]
 pub struct WorkSlice(());
 
-/// Begins a piece of work: synchronous, without an await before [`WorkSlice::end`].
+/// Begins a slice of synchronous work. The caller must not await before calling [`WorkSlice::end`].
 #[must_use]
 pub fn begin() -> WorkSlice {
     WorkSlice(())
 }
 
 impl WorkSlice {
-    /// Ends it, and waits for the ring's turn if that has come.
+    /// Ends the piece of work. If the time slice is over, yields until the ring has been polled.
     pub async fn end(self) {
         let now = Instant::now();
         WORKED.set(Some(now));
@@ -56,27 +58,28 @@ impl WorkSlice {
     }
 }
 
-/// A write begins.
+/// Records that a write is starting.
 pub(crate) fn note_write() {
     WROTE.set(Some(Instant::now()));
 }
 
-/// Whether this executor has begun a write just now, so that somebody may wait for a commit. Behind a disk that takes longer the
-/// core's other work is a small part of that wait.
+/// Returns whether this executor started a write very recently, so that a producer may be waiting for a commit. If
+/// the disk takes longer than that window, the core's other work adds little to the commit latency.
 #[must_use]
 pub fn is_writing() -> bool {
     WROTE.get().is_some_and(|at| at.elapsed() < LATELY)
 }
 
-/// Beside writes, waits for a turn that has time left for a step of long work. Many futures of one task may wait here: they do not all
-/// go on in the same turn, as they would behind [`WorkSlice::end`].
+/// While the core is writing, waits for a time slice with enough time left for one step of a long job. If several
+/// futures of one task wait here, they resume in different slices, unlike with [`WorkSlice::end`].
 pub async fn give_way() {
     while is_writing() && !ring::take_step(Instant::now()) {
         ring::visit().await;
     }
 }
 
-/// Ends a step of background work. One task of an executor at a time is in such work.
+/// Yields after a step of background work, and also sleeps if the executor is busy. Only one task per executor may do
+/// background work at a time.
 pub async fn rest() {
     let now = Instant::now();
     if WORKED.get().is_some_and(|at| now.duration_since(at) < LATELY) {

@@ -1,25 +1,25 @@
-//! Places where a test makes the disk lie. Without the feature `fault-points` no disk takes them and
-//! they compile to nothing.
+//! Disk fault injection for tests. Without the `fault-points` feature, no disk accepts faults and the checks compile
+//! to nothing.
 
 use std::cell::Cell;
 
-/// A way to make something durable, left out.
+/// A durability operation that the disk skips while reporting success.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SkippedSync {
     /// The flush of one file.
     Flush,
-    /// The file-system sync that stands for the flushes of many.
+    /// The file system sync that replaces flushes of many files.
     SyncFs,
-    /// The sync of a directory, that of `make_dir` included.
+    /// A directory sync, including the syncs in `make_dir`.
     SyncDir,
 }
 
-/// What goes wrong, changed while the disk is in use. Only a test can open a disk with one.
+/// The faults to inject, which can change while the disk is in use. Only tests can open a disk with faults.
 #[derive(Debug, Default)]
 pub struct FaultPoints {
-    /// This promise is made and not kept.
+    /// The operation that is silently skipped.
     pub skip: Cell<Option<SkippedSync>>,
-    /// A write is held back before it is issued while this is set, as a hung disk would.
+    /// While set, writes are held back before submission, to simulate a hung disk.
     pub stall_writes: Cell<bool>,
 }
 

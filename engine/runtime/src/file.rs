@@ -1,4 +1,4 @@
-//! An open file, and what the kernel says when something with it fails.
+//! Open file handles, and the conversion of OS errors to disk errors.
 
 use std::cell::OnceCell;
 use std::io;
@@ -18,10 +18,10 @@ pub struct File {
 
 #[derive(Debug)]
 pub(crate) struct OpenFile {
-    /// `None` once it is being closed.
+    /// `None` once the file is being closed.
     direct: Option<DirectFile>,
     pub(crate) name: FileName,
-    /// The same file through the page cache, once something was written so.
+    /// A second descriptor for I/O through the page cache, opened on first use.
     cached: OnceCell<OwnedFd>,
 }
 
@@ -30,12 +30,12 @@ impl OpenFile {
         OpenFile { direct: Some(direct), name, cached: OnceCell::new() }
     }
 
-    /// The same file through the page cache.
+    /// Returns a descriptor for I/O through the page cache, opening it on first use.
     pub(crate) fn cached(&self) -> io::Result<&OwnedFd> {
         if let Some(file) = self.cached.get() {
             return Ok(file);
         }
-        // It is open already, so this looks nothing up on the disk.
+        // The file is already open, so reopening it needs no disk access.
         let file = blocking_fs::open_cached(self.fd())?;
         Ok(self.cached.get_or_init(|| file))
     }

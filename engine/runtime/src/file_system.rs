@@ -25,7 +25,8 @@ impl Mount {
         )
     }
 
-    /// Matches by path, because the device numbers of files on Btrfs and overlayfs differ from their mount's.
+    /// Finds the mount of `dir` in the mount table. It matches by path, because the device numbers of files on Btrfs
+    /// and overlayfs differ from their mount's.
     fn find(table: &str, dir: &Path) -> Option<Mount> {
         let candidates = table.lines().filter_map(|line| {
             let (mount, superblock) = line.split_once(" - ")?;

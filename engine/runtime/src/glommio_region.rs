@@ -1,8 +1,8 @@
-//! The region from which glommio gives buffers for transfers: the pool of a core that has its rings.
+//! Locates glommio's I/O buffer region, which is the buffer pool of a core that uses glommio's rings.
 //!
-//! It allocates the region and registers it in one go, and tells neither where it lies nor whether the kernel took it. Its liburing
-//! registers by one function, which the linker replaces with our wrapper, as in `ring::glommio_bridge`. That is also
-//! the last moment for large pages.
+//! glommio allocates and registers the region in one step, and exposes neither its address nor whether registration
+//! succeeded. Its liburing registers buffers through one function, which the linker replaces with the wrapper below,
+//! as in `ring::glommio_bridge`. That call is also the last chance to back the region with huge pages.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_uint, c_void};
@@ -13,12 +13,12 @@ use crate::large_pages;
 /// `IORING_REGISTER_BUFFERS`: the argument is an array of `iovec`.
 const REGISTER_BUFFERS: c_uint = 0;
 
-/// Where it lies.
+/// The address range of glommio's buffer region.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct GlommioRegion {
     start: usize,
     bytes: usize,
-    /// Whether all of glommio's rings know it.
+    /// Whether the region is registered with all of glommio's rings.
     pub(crate) registered: bool,
 }
 
@@ -27,7 +27,7 @@ thread_local! {
 }
 
 impl GlommioRegion {
-    /// That of this thread's executor, once it is made.
+    /// Returns the region of this thread's executor. Only meaningful once the executor exists.
     pub(crate) fn here() -> GlommioRegion {
         HERE.get()
     }
@@ -37,10 +37,11 @@ impl GlommioRegion {
     }
 }
 
-/// The call, as liburing expects it: 0 or more, or -1 and `errno`.
+/// Wraps the `io_uring_register` system call. As liburing expects, returns a non-negative value on success, or -1
+/// with `errno` set.
 ///
 /// # Safety
-/// As of the system call: `argument` points to `count` of what `what` takes.
+/// As for the system call, `argument` must point to `count` elements of the type that the opcode `what` requires.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap___sys_io_uring_register(
     ring: c_int,
@@ -48,16 +49,16 @@ unsafe extern "C" fn __wrap___sys_io_uring_register(
     argument: *const c_void,
     count: c_uint,
 ) -> c_int {
-    // SAFETY: the caller's promise.
+    // SAFETY: for this opcode, the caller guarantees that `argument` points to one `iovec`.
     let region = (what == REGISTER_BUFFERS && count == 1).then(|| unsafe { *argument.cast::<libc::iovec>() });
     let region =
         region.and_then(|region| Some((NonNull::new(region.iov_base.cast::<u8>())?, region.iov_len)));
-    // Each of its rings is told of the same one.
+    // glommio registers the same region with each of its rings, so handle only the first call.
     if let Some((start, bytes)) = region.filter(|(start, _)| !HERE.get().holds(start.as_ptr())) {
         large_pages::fill(start, bytes);
         HERE.set(GlommioRegion { start: start.addr().get(), bytes, registered: true });
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees that the arguments are valid for this system call.
     let result = unsafe { libc::syscall(libc::SYS_io_uring_register, ring, what, argument, count) };
     if region.is_some() && result < 0 {
         HERE.set(GlommioRegion { registered: false, ..HERE.get() });
@@ -65,7 +66,7 @@ unsafe extern "C" fn __wrap___sys_io_uring_register(
     c_int::try_from(result).unwrap_or(-1)
 }
 
-/// Only liburing calls it, which the compiler does not see.
+/// Keeps the wrapper in the binary, because the compiler cannot see that liburing calls it.
 #[used]
 static CALLED_BY_LIBURING: unsafe extern "C" fn(c_int, c_uint, *const c_void, c_uint) -> c_int =
     __wrap___sys_io_uring_register;

@@ -1,39 +1,42 @@
-//! The heap of a process gives back what nobody uses any more, also while nobody asks it for anything.
+//! Returns unused heap memory to the OS, even while the process is idle.
 //!
-//! mimalloc returns freed pages to the system a second later, but only when somebody next frees or gives up a whole page.
-//! A broker that falls quiet after a crowd of readers would hold what their answers held for as long as it is quiet.
+//! mimalloc purges freed pages after a second, but only when a later call frees or abandons a whole page. A broker
+//! that goes idle after serving many consumers would otherwise keep the memory of their responses indefinitely.
 
 use std::ffi::{c_int, c_long};
 use std::io;
 use std::time::Duration;
 
-// Its allocator is what is called here; the binary chooses it.
+// Link mimalloc for the functions below. The binary decides whether it is the global allocator.
 use libmimalloc_sys as _;
 
 unsafe extern "C" {
-    /// Gives this thread a heap, if it has none: without one it collects nothing.
+    /// Creates this thread's heap if it has none. A thread without a heap collects nothing.
     safe fn mi_thread_init();
-    /// Returns what was freed a while ago, on any thread; with `force` what was freed just now, too.
+    /// Returns memory that any thread freed a while ago to the OS. With `force`, includes recently freed memory.
     safe fn mi_collect(force: bool);
-    /// Changes one of its options, for all threads.
+    /// Sets a mimalloc option for all threads.
     safe fn mi_option_set(option: c_int, value: c_long);
 }
 
-/// `mi_option_purge_delay` of `mimalloc.h`, which the crate has no name for: milliseconds that a freed page stays.
+/// `mi_option_purge_delay` from `mimalloc.h`, which the crate does not export. It sets how many milliseconds a freed
+/// page is kept.
 const PURGE_DELAY: c_int = 15;
 
-/// How often it is looked whether there is anything to give back.
+/// The interval between collections.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// From now on freed pages go back at once. Whoever takes large buffers then pays for their pages each time.
+/// Makes mimalloc return freed pages to the OS immediately. Every large allocation then pays for its page faults
+/// again.
 pub fn give_back_at_once() {
     mi_option_set(PURGE_DELAY, 0);
 }
 
-/// Starts the thread that gives back what a quiet process has freed, until the process ends. Without mimalloc as its allocator it finds nothing.
+/// Starts a background thread that periodically returns freed memory to the OS. Has no effect unless mimalloc is the
+/// global allocator.
 ///
 /// # Errors
-/// If there can be no further thread.
+/// If the thread cannot be spawned.
 pub fn keep_lean() -> io::Result<()> {
     let work = || {
         mi_thread_init();

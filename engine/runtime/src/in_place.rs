@@ -1,11 +1,12 @@
-//! How much of a file can be overwritten in place: writes that change nothing but blocks which hold flushed bytes already. A flush of
-//! any other file on the device makes them durable, for there is nothing else to flush.
+//! Determines how much of a file can be overwritten in place. Such writes change only already flushed data blocks and
+//! no metadata, so a flush of any other file on the device makes them durable.
 //!
-//! | file system | |
-//! |---|---|
-//! | ext4 | as far as its extents say that they are written. Not where it keeps data in its journal, or encrypts it without direct transfers: such writes go through the page cache, and a kernel that does not say whether this is so (before 6.1) counts as one where it is |
-//! | XFS | nothing: a copy that shares blocks (`cp --reflink`) may be made at any time, and then writes go elsewhere |
-//! | btrfs and all others | nothing |
+//! On ext4, this covers the leading extents that are marked as written. It covers nothing if ext4 journals data or
+//! encrypts it without direct I/O, because those writes go through the page cache. Kernels before 6.1 do not report
+//! this, so the same is assumed for them.
+//!
+//! XFS never qualifies, because a reflink copy (`cp --reflink`) can be made at any time and redirects later writes.
+//! Neither do btrfs and other file systems.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -18,13 +19,13 @@ const EXT4: i64 = 0xEF53;
 /// `FS_IOC_FIEMAP`.
 const MAP: Opcode = 0xC020_660B;
 
-/// Extents asked for at a time.
+/// The number of extents requested per call.
 const EXTENTS: usize = 32;
 
-/// The only things that may be said of an extent: that it is the last one, and that it was put together from blocks.
+/// The only flags that a written extent may have: `FIEMAP_EXTENT_LAST` and `FIEMAP_EXTENT_MERGED`.
 const PLAIN: u32 = 0x1 | 0x1000;
 
-/// `struct fiemap` of the kernel, and room for its answer.
+/// The kernel's `struct fiemap`, followed by space for the returned extents.
 #[repr(C)]
 #[derive(Default)]
 struct Fiemap {
@@ -49,15 +50,16 @@ struct Extent {
     reserved_too: [u32; 3],
 }
 
-/// Bytes from the file's start that can be overwritten in place. `root` is a file or directory on the device whose flush counts.
+/// Returns how many bytes from the start of `file` can be overwritten in place. `root` is any file or directory on
+/// the device that will be flushed. Returns 0 if the kernel does not report the file's layout.
 ///
 /// # Errors
-/// The flush failed. What a kernel does not tell is no error: nothing is overwritten in place then.
+/// If flushing the file fails.
 pub(crate) fn bytes(root: impl AsFd, file: impl AsFd) -> io::Result<u64> {
     if !is_told(&root, &file).unwrap_or(false) {
         return Ok(0);
     }
-    // An extent may say that it is written before the disk knows it.
+    // Flush first, because an extent can be reported as written before that state is durable.
     rustix::fs::fdatasync(&file)?;
     Ok(written(&file).unwrap_or(0))
 }
@@ -69,13 +71,14 @@ fn is_told(root: impl AsFd, file: impl AsFd) -> io::Result<bool> {
         && statx(&file, c"", AtFlags::EMPTY_PATH, direct)?.stx_dio_offset_align > 0)
 }
 
-/// Bytes up to the first block that is missing or was not written.
+/// Returns the number of bytes before the first hole or unwritten block.
 fn written(file: impl AsFd) -> io::Result<u64> {
     let len = u64::try_from(fstat(&file)?.st_size).unwrap_or(0);
     let mut end = 0;
     while end < len {
         let mut map = Fiemap { start: end, length: len - end, room: EXTENTS as u32, ..Fiemap::default() };
-        // SAFETY: this is the structure of that call, with room for as many extents as it says.
+        // SAFETY: `Fiemap` has the layout that this ioctl expects, with space for the `room` extents that it
+        // declares.
         unsafe { ioctl(&file, Updater::<MAP, Fiemap>::new(&mut map)) }?;
         for extent in &map.extents[..(map.mapped as usize).min(EXTENTS)] {
             if extent.logical > end || extent.flags & !PLAIN != 0 {

@@ -1,13 +1,13 @@
-//! Large pages under the memory that transfers use.
+//! Backs I/O buffers with huge pages.
 //!
-//! A disk takes a transfer as a list of stretches of physical memory. On pages of 4 KiB a write of 256 KiB has 64
-//! of them, and a virtio queue holds 256 in all: behind four such writes the fifth waits until one has ended, and
-//! that may be the journal's. On a page of 2 MiB it is one stretch.
+//! A disk receives each request as a list of physical memory ranges. With 4 KiB pages, a 256 KiB write has 64 ranges,
+//! and a virtio queue holds only 256. A fifth such write, which may be the journal's, must then wait for an earlier
+//! one. On a 2 MiB page, the write is a single range.
 //!
-//! The heap stays on small pages, or a broker at rest would take twice the memory: its allocator forbids large ones for
-//! the whole process (`PR_SET_THP_DISABLE`). So they are allowed for as long as it takes to fill a region, which
-//! is the moment before the kernel pins it: pinned pages never become large. What could not be had stays small, and
-//! nothing depends on it.
+//! The heap stays on small pages, because an idle broker would otherwise use twice the memory. The allocator
+//! therefore disables huge pages for the whole process (`PR_SET_THP_DISABLE`). This module enables them only while it
+//! populates a region. That must happen before the kernel pins the region, since pinned pages never become huge. If
+//! huge pages are unavailable, the region works with small pages.
 
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,21 +15,23 @@ use std::sync::{Mutex, PoisonError};
 
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
-/// What a large page has on x86-64 and, with small pages of 4 KiB, on ARM64.
+/// The huge page size on x86-64, and on ARM64 with 4 KiB base pages.
 const LARGE_PAGE: usize = 2 * 1024 * 1024;
 
-/// The permission is the whole process's.
+/// Serializes changes to `PR_SET_THP_DISABLE`, which applies to the whole process.
 static ALLOWED: Mutex<()> = Mutex::new(());
 
 static FILLED: AtomicUsize = AtomicUsize::new(0);
 
-/// Bytes that were filled with large pages, as far as the machine had any.
+/// Returns the number of bytes populated with huge pages requested. The kernel may have used small pages for some of
+/// them.
 #[must_use]
 pub fn filled_bytes() -> usize {
     FILLED.load(Ordering::Relaxed)
 }
 
-/// Fills a region whose contents nobody uses yet with large pages, as far as it covers whole ones.
+/// Populates a region that is not in use yet with huge pages. Only whole, aligned huge pages within the region are
+/// affected.
 pub(crate) fn fill(region: NonNull<u8>, bytes: usize) {
     let start = region.addr().get().next_multiple_of(LARGE_PAGE);
     let end = (region.addr().get() + bytes) / LARGE_PAGE * LARGE_PAGE;
@@ -39,14 +41,14 @@ pub(crate) fn fill(region: NonNull<u8>, bytes: usize) {
     let (at, bytes) = (region.as_ptr().with_addr(start).cast(), end - start);
     let alone = ALLOWED.lock().unwrap_or_else(PoisonError::into_inner);
     let forbidden = transparent_huge_pages_are_disabled().unwrap_or(false);
-    // Where this fails the pages are small.
+    // A failure here only means that the region gets small pages.
     let forbid = |forbid| {
         let _ = disable_transparent_huge_pages(forbid);
     };
     if forbidden {
         forbid(false);
     }
-    // SAFETY: the caller owns the region; the advice changes no byte of it.
+    // SAFETY: the caller owns the region, and these `madvise` calls do not change its contents.
     let filled = unsafe {
         libc::madvise(at, bytes, libc::MADV_HUGEPAGE) == 0
             && libc::madvise(at, bytes, libc::MADV_POPULATE_WRITE) == 0

@@ -1,33 +1,35 @@
-//! Record bytes lent to another core.
+//! Lends record bytes to another core without copying them.
 //!
-//! A chunk is counted on its own core only, so a slice of one cannot cross to another. Its bytes can:
-//! the owner keeps the slice, hands out where the bytes lie, and drops the slice when the borrower
-//! says so. Order: the owner makes [`LentSlice`]s and keeps their slices; the borrower wraps them in a
-//! [`Loan`] at once; the loan's `release` tells the owner, who then drops the slices.
+//! A chunk's reference count is not atomic, so a slice cannot be sent to another core. The owning core sends the
+//! address of the bytes instead:
+//!
+//! 1. The owner creates [`LentSlice`]s and keeps the original slices alive.
+//! 2. The borrower immediately wraps them in a [`Loan`].
+//! 3. When the loan is dropped, its `release` callback notifies the owner, which drops the slices.
 
 use base::io::Slice;
 
 use crate::Chunk;
 
-/// Where the bytes of a lent slice lie. Only a [`Loan`] reads them.
+/// The address and length of a lent slice. The bytes can be read only through a [`Loan`].
 #[derive(Debug)]
 pub struct LentSlice {
     at: *const u8,
     len: usize,
 }
 
-// SAFETY: it is an address; the bytes there are read through a `Loan` alone, whose contract says
-// that the owner keeps them sealed and alive meanwhile. Sealed bytes are written by nobody.
+// SAFETY: the pointer is dereferenced only by a `Loan`, whose contract requires the owner to keep the chunk alive. A
+// sealed chunk is immutable, so reads from another thread cannot race with a write.
 unsafe impl Send for LentSlice {}
 
 impl LentSlice {
-    /// Lends the bytes of a slice, which its owner keeps until the loan is released.
+    /// Lends the bytes of a slice. The owner must keep the slice alive until the loan is released.
     #[must_use]
     pub fn new(slice: &Slice<Chunk>) -> LentSlice {
         LentSlice { at: slice.as_ptr(), len: slice.len() }
     }
 
-    /// How many bytes.
+    /// Returns the length in bytes.
     #[must_use]
     #[expect(clippy::len_without_is_empty, reason = "it may be empty, and nobody asks")]
     pub fn len(&self) -> usize {
@@ -35,28 +37,28 @@ impl LentSlice {
     }
 }
 
-/// Slices borrowed from another core. Dropping it releases them.
+/// Slices borrowed from another core. Dropping the loan releases them.
 pub struct Loan {
     slices: Vec<LentSlice>,
     release: Option<Box<dyn FnOnce()>>,
 }
 
 impl Loan {
-    /// A loan of these slices; `release` runs once, when it ends.
+    /// Creates a loan of `slices`. `release` runs once, when the loan is dropped.
     #[must_use]
     pub fn new(slices: Vec<LentSlice>, release: impl FnOnce() + 'static) -> Loan {
         Loan { slices, release: Some(Box::new(release)) }
     }
 
-    /// The bytes of slice `index`.
+    /// Returns the bytes of slice `index`.
     ///
     /// # Panics
     /// If there is no such slice.
     #[must_use]
     pub fn bytes(&self, index: usize) -> &[u8] {
         let lent = &self.slices[index];
-        // SAFETY: the owner of the chunk keeps it alive and sealed until `release` has run, which
-        // happens when `self` is dropped; the borrow returned here cannot outlive `self`.
+        // SAFETY: the owner keeps the chunk alive and immutable until `release` runs, which happens when `self` is
+        // dropped. The returned borrow cannot outlive `self`.
         unsafe { std::slice::from_raw_parts(lent.at, lent.len) }
     }
 }

@@ -1,4 +1,4 @@
-//! Memory for transfers: one region per executor, from which buffers come, and the heap where that has none.
+//! I/O buffer memory. Each executor allocates buffers from its own region, and falls back to the heap.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::cell::{Cell, RefCell};
@@ -14,28 +14,30 @@ use glommio::io::{DmaBuffer, ReadResult};
 use crate::glommio_region::GlommioRegion;
 use crate::large_pages;
 
-/// The kernel takes no larger piece of a region at once.
+/// The largest buffer that io_uring can register. Larger regions are registered in pieces of this size.
 const PIECE: usize = 1 << 30;
 
-/// The size of a region from which so many bytes can be taken: the allocator keeps its bit maps, at most six bits a block, inside.
+/// Returns the region size needed for `bytes` of buffers. The allocator stores its bitmaps, at most six bits per
+/// block, inside the region.
 pub(crate) fn region_bytes(bytes: usize) -> usize {
     (bytes + bytes / BLOCK + 64 * 1024).next_multiple_of(BLOCK)
 }
 
-/// A region, and which of its blocks are free.
+/// A memory mapping for I/O buffers, with its buddy allocator.
 pub(crate) struct Region {
     start: NonNull<u8>,
     bytes: usize,
     blocks: RefCell<BuddyAlloc>,
-    /// Whether the ring knows it.
+    /// Whether the region is registered with io_uring.
     pub(crate) registered: Cell<bool>,
 }
 
 impl Region {
-    /// One from which `bytes` can be taken in whole buffers, filled with large pages as far as there are any.
+    /// Maps a region with capacity for `bytes` of buffers, backed by huge pages where available.
     pub(crate) fn new(bytes: usize) -> std::io::Result<Rc<Region>> {
         let bytes = region_bytes(bytes);
-        // SAFETY: a fresh private mapping without an address of its own.
+        // SAFETY: this creates a new private mapping at an address that the kernel chooses, so no existing memory is
+        // affected.
         let start = unsafe {
             libc::mmap(
                 std::ptr::null_mut(),
@@ -51,12 +53,12 @@ impl Region {
         }
         let start = NonNull::new(start.cast::<u8>()).expect("a mapping is not at 0");
         large_pages::fill(start, bytes);
-        // SAFETY: the region is ours and lives as long as the allocator, which `Region` holds together.
+        // SAFETY: the mapping is exclusively owned, and `Region` keeps it alive for as long as the allocator.
         let blocks = unsafe { BuddyAlloc::new(BuddyAllocParam::new(start.as_ptr(), bytes, BLOCK)) };
         Ok(Rc::new(Region { start, bytes, blocks: RefCell::new(blocks), registered: Cell::new(false) }))
     }
 
-    /// The region in pieces that the kernel takes.
+    /// Splits the region into pieces that io_uring can register.
     pub(crate) fn pieces(&self) -> Vec<libc::iovec> {
         let pieces = (0..self.bytes).step_by(PIECE);
         pieces
@@ -68,7 +70,8 @@ impl Region {
             .collect()
     }
 
-    /// A buffer of `bytes`, a power of two of at least a block, if the region has one.
+    /// Allocates a buffer of `bytes`, which must be a power of two and at least one block. Returns `None` if no such
+    /// block is free.
     pub(crate) fn take(self: &Rc<Self>, bytes: usize) -> Option<Memory> {
         let at = NonNull::new(self.blocks.borrow_mut().malloc(bytes))?;
         Some(Memory { at, bytes, home: BufferOrigin::Region(self.clone()) })
@@ -77,7 +80,8 @@ impl Region {
 
 impl Drop for Region {
     fn drop(&mut self) {
-        // SAFETY: mapped with this length; every buffer held the region, and the kernel holds the pages that it still uses.
+        // SAFETY: the region was mapped with this length. Every buffer holds a reference to the region, so none is
+        // left, and the kernel keeps its own references to pages that it still uses.
         unsafe { libc::munmap(self.start.as_ptr().cast(), self.bytes) };
     }
 }
@@ -88,43 +92,43 @@ impl fmt::Debug for Region {
     }
 }
 
-/// One buffer. Its contents are what was there before.
+/// The memory of one I/O buffer. It is not cleared between uses.
 pub(crate) struct Memory {
     at: NonNull<u8>,
     bytes: usize,
     home: BufferOrigin,
 }
 
-/// Whose a buffer is.
+/// Where a buffer was allocated, which determines how it is freed.
 enum BufferOrigin {
     Region(Rc<Region>),
     Heap,
-    /// glommio writes from nothing but its own buffers …
+    /// A buffer allocated by glommio, which can write only from its own buffers.
     Glommio(Rc<DmaBuffer>),
-    /// … and reads into nothing else. Such a one is sealed at once.
+    /// The result of a glommio read, which always uses glommio's own buffer. It is made immutable immediately.
     Read {
         _bytes: Box<ReadResult>,
     },
 }
 
 impl Memory {
-    /// A buffer of `bytes` from the heap.
+    /// Allocates a buffer of `bytes` on the heap.
     pub(crate) fn from_heap(bytes: usize) -> Memory {
         let layout = Memory::layout(bytes);
-        // SAFETY: a buffer has at least a block.
+        // SAFETY: the layout is not zero-sized, because a buffer is at least one block long.
         let at = unsafe { alloc_zeroed(layout) };
         let at = NonNull::new(at).unwrap_or_else(|| handle_alloc_error(layout));
         Memory { at, bytes, home: BufferOrigin::Heap }
     }
 
-    /// A buffer of `bytes` from glommio's region, if that has one.
+    /// Allocates a buffer of `bytes` from glommio's region. Returns `None` if the region has no space.
     pub(crate) fn from_glommio(region: GlommioRegion, bytes: usize) -> Option<Memory> {
         let mut buffer = glommio::allocate_dma_buffer(bytes);
         let at = NonNull::new(buffer.as_mut_ptr()).filter(|at| region.holds(at.as_ptr()))?;
         Some(Memory { at, bytes, home: BufferOrigin::Glommio(Rc::new(buffer)) })
     }
 
-    /// What glommio has read. Nobody may write to it.
+    /// Wraps the result of a glommio read. The memory must not be modified.
     pub(crate) fn from_read(read: ReadResult) -> Memory {
         Memory {
             at: NonNull::from(&*read).cast(),
@@ -133,14 +137,14 @@ impl Memory {
         }
     }
 
-    /// No more than `len` bytes will be written from it: glommio writes whole buffers.
+    /// Trims a glommio buffer to `len` bytes, because glommio always writes whole buffers.
     pub(crate) fn seal(&mut self, len: usize) {
         if let BufferOrigin::Glommio(buffer) = &mut self.home {
             Rc::get_mut(buffer).expect("it is sealed before it is shared").trim_to_size(len);
         }
     }
 
-    /// The buffer as glommio knows it, if it is one of its own.
+    /// Returns the underlying glommio buffer, if glommio allocated this memory.
     pub(crate) fn of_glommio(&self) -> Option<Rc<DmaBuffer>> {
         let BufferOrigin::Glommio(buffer) = &self.home else { return None };
         Some(buffer.clone())
@@ -150,7 +154,7 @@ impl Memory {
         Layout::from_size_align(bytes, BLOCK).expect("a buffer is small")
     }
 
-    /// The piece of its region that the ring knows and this buffer lies in.
+    /// Returns the index of the registered io_uring buffer that contains this memory, if there is one.
     pub(crate) fn registered_as(&self) -> Option<u16> {
         let BufferOrigin::Region(region) = &self.home else { return None };
         let at = self.at.addr().get() - region.start.addr().get();
@@ -163,14 +167,14 @@ impl Deref for Memory {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        // SAFETY: the buffer has so many bytes, all of them written once at least, by the kernel's zeroes.
+        // SAFETY: the buffer is `self.bytes` long, and every byte is initialized, at least by the kernel's zero fill.
         unsafe { std::slice::from_raw_parts(self.at.as_ptr(), self.bytes) }
     }
 }
 
 impl DerefMut for Memory {
     fn deref_mut(&mut self) -> &mut [u8] {
-        // SAFETY: as above, and nobody else has the buffer.
+        // SAFETY: the buffer is valid as in `deref`, and `&mut self` gives exclusive access to it.
         unsafe { std::slice::from_raw_parts_mut(self.at.as_ptr(), self.bytes) }
     }
 }

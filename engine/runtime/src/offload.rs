@@ -1,12 +1,14 @@
-//! Work that would hold up an executor, on threads beside it.
+//! Worker threads for work that would stall an executor.
 //!
-//! | | thread of an executor | glommio's blocking threads | these |
-//! |---|---|---|---|
-//! | for | everything that ends at once | what blocks in the kernel: names, flushes | what computes for milliseconds: codecs; on others of their own, what fills the page cache |
-//! | priority | usual | usual | [`NICENESS`] lower; the others run only where a CPU is idle |
+//! | Threads | Used for | Priority |
+//! |---|---|---|
+//! | Executor | Work that finishes immediately | Normal |
+//! | glommio's blocking threads | Calls that block in the kernel, such as renames and flushes | Normal |
+//! | Compute workers (this module) | Milliseconds of CPU work, such as compression | Lower by [`NICENESS`] |
+//! | Page cache workers (this module) | Reads that fill the page cache | Only on an idle CPU |
 //!
-//! With a priority of their own an executor that wakes has its CPU at once, also where the machine has no core more
-//! than it has executors.
+//! Because the workers have a lower priority, an executor that wakes up gets its CPU immediately, even if the machine
+//! has no spare cores.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -14,32 +16,34 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
 
-/// How much lower: a busy executor on the same CPU keeps nine tenths of it.
+/// The nice increment of compute workers. A busy executor on the same CPU keeps nine tenths of the CPU time.
 const NICENESS: i32 = 10;
 
-/// Threads for each CPU, so that a large piece of work on each does not stop the small ones.
+/// Compute workers per CPU. With more than one, a long job on every CPU does not block short jobs.
 const THREADS_PER_CPU: usize = 2;
 
-/// Threads for each CPU that read: so many transfers keep a slow disk busy.
+/// Page cache workers per CPU. This many concurrent reads keep a slow disk busy.
 const READERS_PER_CPU: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Where the value of a job is left, and who waits for it.
+/// A job's result, and the waker of the task that waits for it.
 struct Slot<T> {
     value: Option<T>,
     waker: Option<Waker>,
 }
 
-/// Does `work` on one of the threads. It is begun at the call, and ends also if nobody waits for it any more.
+/// Runs `work` on a worker thread. The job is queued immediately, and runs to completion even if the future is
+/// dropped.
 ///
-/// An executor must not end while it waits here: its waker would be called after it.
+/// An executor must not shut down while it awaits the result, because its waker would be called after the shutdown.
 pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> {
     static JOBS: OnceLock<Sender<Job>> = OnceLock::new();
     give(JOBS.get_or_init(|| start_threads("aside", THREADS_PER_CPU, be_nice)), work)
 }
 
-/// As [`run`], for work that nobody may wait behind: it gets next to nothing of a busy CPU. It may wait for a disk.
+/// Like [`run`], but at idle priority, for work that must never delay other threads. The job gets almost no time on a
+/// busy CPU, and may block on disk I/O.
 pub(crate) fn when_idle<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = T> {
@@ -64,7 +68,7 @@ fn give<T: Send + 'static>(
         }
     });
     if let Err(mpsc::SendError(job)) = jobs.send(job) {
-        // No thread could be started: it takes this one's time then.
+        // No worker thread could be started, so run the job on this thread.
         job();
     }
     poll_fn(move |cx| {
@@ -84,22 +88,25 @@ fn be_nice() -> io::Result<()> {
     Ok(())
 }
 
-/// A thread that is only nice may end its time slice, a millisecond and more, before a core that has woken runs.
+/// Switches this thread to `SCHED_IDLE`. A thread that is only niced may finish its time slice, a millisecond or
+/// more, before a woken core runs.
 fn be_idle() -> io::Result<()> {
-    // SAFETY: plain numbers, of which zero is the one priority that this policy has.
+    // SAFETY: `sched_param` contains only integers, and zero is the only valid priority for `SCHED_IDLE`.
     let priority: libc::sched_param = unsafe { std::mem::zeroed() };
-    // SAFETY: it reads the priority, and changes this thread alone.
+    // SAFETY: the call only reads `priority`, and affects only this thread.
     match unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const priority) } {
         0 => Ok(()),
         _ => be_nice(),
     }
 }
 
-/// Starts so many threads for each CPU, each of which calls `stand_back` first; their queue.
+/// Starts `per_cpu` workers for each CPU and returns their job queue. Each worker first calls `stand_back` to lower
+/// its priority.
 fn start_threads(name: &str, per_cpu: usize, stand_back: fn() -> io::Result<()>) -> Sender<Job> {
     let (sender, receiver) = mpsc::channel();
     let receiver = Arc::new(Mutex::new(receiver));
-    // Whoever asks first is an executor's thread, bound to a CPU, and a new thread is where its maker is.
+    // The caller is a pinned executor thread, and new threads inherit its affinity. Use the process's CPU set
+    // instead.
     let cpus = rustix::thread::sched_getaffinity(Some(rustix::process::getpid())).ok();
     let count = cpus.map_or(1, |cpus| cpus.count() as usize);
     for _ in 0..count * per_cpu {
@@ -124,7 +131,7 @@ fn start_threads(name: &str, per_cpu: usize, stand_back: fn() -> io::Result<()>)
 
 fn serve(jobs: &Mutex<Receiver<Job>>) {
     loop {
-        // The lock is held while waiting: the others wait for it instead.
+        // One idle worker waits on the channel while holding the lock, and the others wait for the lock.
         let job = lock(jobs).recv();
         match job {
             Ok(job) => job(),
@@ -143,7 +150,7 @@ mod tests {
     use crate::executor::{ExecutorSettings, start};
 
     #[test]
-    fn values_come_back_to_the_executor_that_asked() {
+    fn jobs_run_on_workers_and_return_results_to_the_executor() {
         let executor = start(ExecutorSettings::default(), || async {
             let here = std::thread::current().id();
             let jobs: Vec<_> = (0..100).map(|n| run(move || (n, std::thread::current().id()))).collect();

@@ -1,8 +1,8 @@
-//! Reads by way of the system's memory, in CPU time that nobody else wants.
+//! Reads through the OS page cache, using only idle CPU time.
 //!
-//! Not by the ring, which would take new pages on the core's thread, for all reads of a turn at once: where a machine must ask its
-//! host for them, producers waited for 25 ms. A thread beside the core opens the file, fills the cache and copies into the pool;
-//! the core only wakes it and is woken.
+//! These reads do not use io_uring, which would allocate the cache pages on the core's thread, for all reads of a
+//! time slice at once. On a VM that must get those pages from its host, that stalled producers for 25 ms. Instead, a
+//! worker thread opens the file, fills the cache and copies the data into a pool buffer.
 
 use std::io;
 use std::mem::ManuallyDrop;
@@ -16,23 +16,25 @@ use crate::file::File;
 use crate::ring::{InFlightGuard, spawn};
 use crate::{blocking_fs, offload};
 
-/// A file and a buffer of a core, in the hands of another thread.
+/// A core's file descriptor and buffer, borrowed by a worker thread.
 struct OffloadedRead {
     file: RawFd,
     into: *mut [u8],
 }
 
-// SAFETY: the core keeps both, and touches neither, until that thread is through.
+// SAFETY: the core keeps the file and the buffer alive, and does not access them until the worker has finished.
 unsafe impl Send for OffloadedRead {}
 
 impl OffloadedRead {
-    /// How many bytes there were from `at` on.
+    /// Fills the buffer from position `at`, and returns the number of bytes read.
     fn fill(self, at: u64) -> io::Result<usize> {
-        // SAFETY: as above.
+        // SAFETY: the core keeps the file open, and leaves the buffer to this thread until the read completes.
         let (file, into) = unsafe { (BorrowedFd::borrow_raw(self.file), &mut *self.into) };
-        // Opened for each read, a tenth of what the copy costs: a file that stayed open would take a second descriptor.
+        // Reopen the file for each read, which costs a tenth as much as the copy. Keeping it open would need a second
+        // descriptor per file.
         let file = blocking_fs::open_cached(file)?;
-        // The engine reads ahead itself. With the kernel doing it too, a core waited twice as long for its CPU.
+        // Disable kernel read-ahead, because the engine does its own. With both, a core waited twice as long for its
+        // CPU.
         fadvise(&file, 0, None, Advice::Random)?;
         let mut filled = 0;
         while filled < into.len() {
@@ -47,13 +49,14 @@ impl OffloadedRead {
     }
 }
 
-/// Reads `len` bytes from `at` on into `buf`, fewer at the end of the file. The buffer comes back as it is where that fails.
-/// Given up, the read goes on unattended and keeps its buffer until it ends.
+/// Reads `len` bytes at position `at` into `buf`, or fewer at the end of the file. On failure, returns the buffer to
+/// the caller. If the future is dropped, the read continues in the background and keeps its buffer until it
+/// completes.
 pub(crate) async fn read(file: &File, at: u64, len: usize, mut buf: Buf) -> io::Result<Result<Chunk, Buf>> {
     let errand = OffloadedRead { file: file.inner.fd().as_raw_fd(), into: &raw mut buf[..len] };
     let (held, (tell, told)) = ((buf, file.clone(), InFlightGuard::begin()), oneshot::channel());
     spawn(async move {
-        // A core that ends must not free what the thread still writes to.
+        // If the core shuts down, leak the buffer rather than free it while the worker is writing to it.
         let held = ManuallyDrop::new(held);
         let read = offload::when_idle(move || errand.fill(at)).await;
         let (buf, ..) = ManuallyDrop::into_inner(held);

@@ -1,9 +1,9 @@
 //! Clears the write errors that the kernel has stored for an earlier process.
 //!
-//! Linux keeps a failed writeback on its file and on its file system until some process has been told of it. After a
-//! kill, that would be the first flush of the next start, even though the disk works again. Clearing the errors hides
-//! nothing from recovery, which already assumes that the earlier process's last flushes failed. A disk that still fails
-//! reports new errors.
+//! Linux keeps a failed writeback on its file and on its file system until the error has been reported to some
+//! process. After a kill, that would be the first flush of the next start, even though the disk works again. Clearing
+//! the errors hides nothing from recovery, which already assumes that the earlier process's last flushes failed. A
+//! disk that still fails reports new errors.
 
 use std::fs::{self, File};
 use std::io;
@@ -27,7 +27,8 @@ pub(crate) fn clear(dir: &Path) {
     }
 }
 
-/// Returns one of the errors. Entries that cannot be opened are left for recovery to report.
+/// Clears the stored write errors of all files below `dir`, and returns one of them. Entries that cannot be opened
+/// are left for recovery to report.
 fn clear_tree(dir: &Path) -> Option<io::Error> {
     let mut error = take_error(dir);
     for entry in fs::read_dir(dir).into_iter().flatten().map_while(Result::ok) {
@@ -40,7 +41,8 @@ fn clear_tree(dir: &Path) -> Option<io::Error> {
     error
 }
 
-/// Unlike `fsync`, this does not flush the device's cache for each file.
+/// Returns and clears a file's stored write error. Unlike `fsync`, this does not flush the device's cache for each
+/// file.
 fn take_error(path: &Path) -> Option<io::Error> {
     let file = File::open(path).ok()?;
     // SAFETY: the descriptor is open, and the call takes no pointers.

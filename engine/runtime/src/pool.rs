@@ -1,8 +1,8 @@
-//! The I/O memory of one executor, handed out by credit.
+//! An executor's I/O buffer pool.
 //!
-//! Nothing is allocated without a credit for its rounded size: what is out never exceeds the pool, wherever it lies. A
-//! buffer that misses the region (its free blocks may be scattered) comes from the heap and is counted, because it costs
-//! page faults and an unregistered transfer.
+//! Every buffer needs a credit for its rounded size, so the total never exceeds the pool's size. If fragmentation
+//! leaves no suitable block in the region, the buffer comes from the heap. Such misses are counted, because they cost
+//! page faults and unregistered I/O.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -13,21 +13,21 @@ use crate::glommio_region::GlommioRegion;
 use crate::memory::{Memory, Region};
 use crate::ring::{Ring, RingKind};
 
-/// Smallest pool: a few of the largest buffers.
+/// The minimum pool size, which fits a few maximum-size buffers.
 pub(crate) const POOL_BYTES_MIN: usize = 8 * IO_BYTES_MAX;
 
 thread_local! {
     static POOL: RefCell<Option<Rc<Pool>>> = const { RefCell::new(None) };
 }
 
-/// Counters of one executor's pool.
+/// Statistics of one executor's buffer pool.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PoolStats {
-    /// Its size in bytes.
+    /// The pool's size in bytes.
     pub size: usize,
-    /// Bytes without an owner.
+    /// Unreserved bytes.
     pub free: usize,
-    /// Bytes that reads hold.
+    /// Bytes held by reads.
     pub readers: usize,
     /// Buffers that came from the heap because the region had no block of their size.
     pub misses: u64,
@@ -47,7 +47,7 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
-    /// Makes this thread's pool. Whether the ring knows its memory.
+    /// Creates this thread's pool. Returns whether its memory is registered with io_uring.
     pub(crate) fn make(size: usize, ring: &Ring) -> std::io::Result<bool> {
         assert!(size.is_multiple_of(IO_BYTES_MAX) && size >= POOL_BYTES_MIN, "pool of {size} bytes");
         let (source, registered) = if ring.kind() == RingKind::Glommio {
@@ -63,12 +63,12 @@ impl Pool {
         Ok(registered)
     }
 
-    /// Forgets this thread's pool, when its executor has ended.
+    /// Drops this thread's pool after its executor has stopped.
     pub(crate) fn abandon() {
         POOL.set(None);
     }
 
-    /// This thread's pool.
+    /// Returns this thread's pool.
     ///
     /// # Panics
     /// On a thread that `runtime` did not start.
@@ -81,7 +81,7 @@ impl Pool {
         PoolStats { size: credits.size(), free: credits.free(), readers: credits.readers(), misses }
     }
 
-    /// Memory of the region for a credit, if it has a block of that size.
+    /// Allocates the credit's memory from the region. Returns `None` if no block of that size is free.
     pub(crate) fn take(&self, credit: &Credit) -> Option<Memory> {
         match &self.source {
             Source::Own(region) => region.take(credit.bytes()),
@@ -89,7 +89,7 @@ impl Pool {
         }
     }
 
-    /// Memory for a credit, wherever there is some.
+    /// Allocates the credit's memory from the region, or else from the heap.
     pub(crate) fn allocate(&self, credit: &Credit) -> Memory {
         self.take(credit).unwrap_or_else(|| {
             self.misses.set(self.misses.get() + 1);

@@ -1,4 +1,5 @@
-//! [`ReadOnlyDisk`]: the engine's disk over plain files, for its readers to look at a directory offline.
+//! [`ReadOnlyDisk`]: a `Disk` over plain files, which lets offline tools inspect a data directory with the engine's
+//! readers.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -14,8 +15,10 @@ use base::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpa
 use crate::blocking_fs::{self, SmallFileRead};
 use crate::file::disk_error;
 
-/// A data directory that nothing is ever written to. It takes no lock, so it may be a running broker's. What would change
-/// it is refused, and a flush has nothing to do. No operation waits: any way of polling a job runs it.
+/// A read-only view of a data directory. It takes no lock, so the directory may belong to a running broker.
+///
+/// Modifying operations fail, and flushes do nothing. Every future completes on its first poll, so no runtime is
+/// needed.
 #[derive(Clone, Debug)]
 pub struct ReadOnlyDisk {
     root: Rc<Path>,
@@ -23,18 +26,18 @@ pub struct ReadOnlyDisk {
 }
 
 impl ReadOnlyDisk {
-    /// The directory at `root`.
+    /// Creates a read-only view of the directory `root`.
     #[must_use]
     pub fn new(root: &Path) -> ReadOnlyDisk {
         ReadOnlyDisk { root: root.into(), left_out: Rc::default() }
     }
 
-    /// Lists this file no more, for a reader that would give up at it.
+    /// Hides `file` from directory listings, so that a reader that would fail on the file can continue.
     pub fn leave_out(&self, file: FileName) {
         self.left_out.borrow_mut().insert(file);
     }
 
-    /// Where a file lies.
+    /// Returns the full path of a file.
     #[must_use]
     pub fn path(&self, name: &FileName) -> PathBuf {
         self.root.join(name.as_str())

@@ -1,6 +1,6 @@
-//! Writes, reads, flushes and allocations of an open file, on whichever ring its core has.
+//! Writes, reads, flushes and allocations on an open file, for every I/O backend.
 //!
-//! Each keeps its file and its memory until the kernel is through, also when it is given up.
+//! Each operation keeps its file and buffer alive until the kernel completes it, even if its future is dropped.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -19,12 +19,12 @@ use crate::file::File;
 use crate::memory::Memory;
 use crate::ring::{FileOp, InFlightGuard, Ring, RingKind, blocking, unattended};
 
-/// A file for direct transfers.
+/// A file opened for direct I/O.
 #[derive(Debug)]
 pub(crate) enum DirectFile {
-    /// On the core's own io_uring or I/O threads.
+    /// A file whose I/O runs on the core's own io_uring or I/O threads.
     Own(OwnedFd, Rc<Ring>),
-    /// On glommio's.
+    /// On glommio's rings.
     Glommio(Rc<DmaFile>),
 }
 
@@ -35,7 +35,8 @@ impl DirectFile {
             return Ok(DirectFile::Own(file, ring));
         }
         let open = async move {
-            // By descriptor: glommio looks at the path once more, and takes a file that was removed meanwhile for a bug.
+            // Open through the descriptor, because glommio looks the path up again and treats a file that was removed
+            // meanwhile as a bug.
             let path = format!("/proc/self/fd/{}", file.as_raw_fd());
             OpenOptions::new().read(true).write(true).dma_open(path).await
         };
@@ -45,7 +46,7 @@ impl DirectFile {
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
         match self {
             DirectFile::Own(file, _) => file.as_fd(),
-            // SAFETY: it is open for as long as `self` lives.
+            // SAFETY: the file stays open for as long as `self` lives.
             DirectFile::Glommio(file) => unsafe { BorrowedFd::borrow_raw(file.as_raw_fd()) },
         }
     }
@@ -58,8 +59,10 @@ impl DirectFile {
     }
 }
 
-/// glommio decides by the first file that a core opens on a device whether the device is polled, and an empty one tells it yes:
-/// then the core spins during every transfer. So it is shown one with a block in it, which has no name.
+/// Makes glommio probe the device with a non-empty temporary file.
+///
+/// glommio decides whether a device supports polled I/O from the first file that a core opens on it. An empty file
+/// always makes it choose polling, and the core then spins during every operation.
 pub(crate) async fn prime(dir: impl AsRef<Path> + Send + 'static) -> io::Result<()> {
     if Ring::here().kind() != RingKind::Glommio {
         return Ok(());
@@ -76,7 +79,7 @@ pub(crate) async fn prime(dir: impl AsRef<Path> + Send + 'static) -> io::Result<
     DirectFile::new(blocking(write).await?).await.map(drop)
 }
 
-/// Has glommio do something. Boxed, or every transfer on a ring of our own would carry the room for it.
+/// Runs an operation on glommio. The future is boxed, so that it does not enlarge the futures of the other backends.
 fn by_glommio<T: 'static>(
     work: impl Future<Output = Result<T, GlommioError<()>>> + 'static,
 ) -> Pin<Box<impl Future<Output = io::Result<T>>>> {
@@ -98,7 +101,7 @@ impl File {
         op: FileOp,
         held: H,
     ) -> io::Result<(usize, H)> {
-        // SAFETY: the caller's promise; the file stays open with what is held.
+        // SAFETY: the caller guarantees that `held` owns the buffer, and the clone of `self` keeps the file open.
         let (result, (held, ..)) = unsafe {
             ring.run(self.inner.fd().as_raw_fd(), op, (held, self.clone(), InFlightGuard::begin()))
         }
@@ -107,7 +110,7 @@ impl File {
         Ok((value, held))
     }
 
-    /// How many bytes were written.
+    /// Writes `chunk` at position `at`, and returns the number of bytes written.
     pub(crate) async fn write_at(&self, at: u64, chunk: Chunk) -> io::Result<usize> {
         match self.inner.direct() {
             DirectFile::Own(_, ring) => {
@@ -119,7 +122,7 @@ impl File {
             DirectFile::Glommio(file) => {
                 let file = file.clone();
                 by_glommio(async move {
-                    // What was read, or lies on the heap, is copied.
+                    // Chunks that came from a read or from the heap must be copied into a glommio buffer.
                     let buffer = chunk.memory().of_glommio().unwrap_or_else(|| {
                         let mut copy = file.alloc_dma_buffer(chunk.len());
                         copy.as_bytes_mut().copy_from_slice(&chunk);
@@ -132,7 +135,7 @@ impl File {
         }
     }
 
-    /// Up to `len` bytes, which `buf` has room for.
+    /// Reads up to `len` bytes at position `at`. `buf` must hold at least `len` bytes.
     pub(crate) async fn read_at(&self, at: u64, len: usize, mut buf: Buf) -> io::Result<Chunk> {
         match self.inner.direct() {
             DirectFile::Own(_, ring) => {
@@ -144,7 +147,7 @@ impl File {
             }
             DirectFile::Glommio(file) => {
                 let file = file.clone();
-                // glommio takes a buffer itself: this one's place and credit are for that.
+                // glommio allocates its own read buffer, so free this one and reuse its credit.
                 let Buf { memory, _credit } = buf;
                 drop(memory);
                 by_glommio(async move {
@@ -157,7 +160,7 @@ impl File {
         }
     }
 
-    /// `fdatasync`.
+    /// Flushes the file with `fdatasync`.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         match self.inner.direct() {
             DirectFile::Own(_, ring) => {

@@ -1,15 +1,11 @@
-//! One watch over all operations of an executor: it finds those that do not end.
+//! A per-executor watchdog that detects operations that exceed their deadline.
 //!
-//! A timer for each operation cost three trips to the heap and an entry in the runtime's tree, for
-//! something that happens to a broken disk only. Here each operation takes a place in a list, and
-//! once in [`SCAN`] one task looks through what is under way: tens of places, as a rule.
+//! A timer per operation would cost three heap allocations and an entry in the runtime's timer tree, for something
+//! that happens only on a broken disk. Instead, each operation takes a slot in a list, usually of a few dozen
+//! entries, which one task scans every [`SCAN`].
 //!
-//! | an operation's limit of | is found exceeded after |
-//! |---|---|
-//! | n scans (rounded up) | n to n + 1 scans of this executor |
-//!
-//! Time is counted in scans: an executor that stood still itself, with the whole machine perhaps,
-//! blames no disk for it.
+//! A deadline of n scan intervals, rounded up, expires after n to n + 1 scans. Time is counted in scans, so that a
+//! pause of the executor or of the whole machine is not blamed on the disk.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -19,14 +15,14 @@ use std::time::Duration;
 
 use crate::ring::{Sleep, spawn};
 
-/// How often the watch looks.
+/// The interval between watchdog scans.
 pub(crate) const SCAN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct WatchdogSlot {
-    /// Scans with a higher number find it late.
+    /// The operation has timed out in any scan after this one.
     last_scan: u64,
-    /// Who waits; `None` while the place is free, or before it was first polled.
+    /// The waiting task. `None` if the slot is free or the operation has not been polled yet.
     waker: Option<Waker>,
 }
 
@@ -36,8 +32,8 @@ thread_local! {
     static FREE: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The value of `work` unless it takes longer than `limit`; then `work` is dropped. Only where
-/// [`with_watch`] runs does that ever happen.
+/// Awaits `work`, or drops it and returns `None` if it takes longer than `limit`. Timeouts fire only inside
+/// [`with_watch`].
 pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     let watched = WatchedOp::begin(limit);
@@ -48,7 +44,7 @@ pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = T>) ->
     .await
 }
 
-/// An operation under way.
+/// The watchdog slot of an in-flight operation, freed on drop.
 struct WatchedOp {
     place: usize,
 }
@@ -86,24 +82,24 @@ impl WatchedOp {
 
 impl Drop for WatchedOp {
     fn drop(&mut self) {
-        // At the end of the thread the lists may be gone before the last operation.
+        // During thread exit, the thread-local lists may be destroyed before the last operation.
         let waker = PLACES.try_with(|places| places.borrow_mut()[self.place].waker.take());
         let _ = FREE.try_with(|free| free.borrow_mut().push(self.place));
         drop(waker);
     }
 }
 
-/// Wakes whoever waits for an operation that is late.
+/// Wakes the tasks whose operations have timed out.
 fn scan() {
     let scans = SCANS.get() + 1;
     SCANS.set(scans);
     let late = |place: &mut WatchdogSlot| if scans > place.last_scan { place.waker.take() } else { None };
-    // Wakers may run foreign code: they are called without the borrow.
+    // Wakers can run arbitrary code, so release the borrow before calling them.
     let wakers: Vec<Waker> = PLACES.with_borrow_mut(|places| places.iter_mut().filter_map(late).collect());
     wakers.into_iter().for_each(Waker::wake);
 }
 
-/// Runs `main` with the watch on this executor, and without it at the end.
+/// Runs the watchdog on this executor until `main` completes.
 pub(crate) async fn with_watch<T>(main: impl Future<Output = T>) -> T {
     let watch = spawn(async {
         loop {
@@ -135,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_is_late_after_its_scans_and_not_before() {
+    fn operation_times_out_only_after_its_deadline() {
         let woken = Arc::new(Woken::default());
         let waker = Waker::from(woken.clone());
         let mut cx = Context::from_waker(&waker);
@@ -152,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_used_again_and_starts_its_time_anew() {
+    fn reused_slot_gets_a_fresh_deadline() {
         let mut cx = Context::from_waker(Waker::noop());
         let mut done = Box::pin(within(SCAN, ready(7)));
         scan();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::Instant;
 
-/// A write that takes longer has waited for something.
+/// A write that takes longer than this is considered to have blocked.
 const SLOW: Duration = Duration::from_millis(5);
 
 /// Once slow writes add up to this within a [`PERIOD`], writes run on another thread for the next period.
@@ -15,10 +15,10 @@ const WAITED_MAX: Duration = Duration::from_millis(100);
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// How writes to the page cache went of late.
+/// Tracks the latency of recent page cache writes.
 #[derive(Debug, Default)]
 pub(crate) struct WriteBack {
-    /// Since when slow writes are added up, and what they come to.
+    /// The start of the current period, and the total duration of its slow writes.
     waited: Cell<(Instant, Duration)>,
     behind_until: Cell<Instant>,
 }
@@ -28,7 +28,7 @@ impl WriteBack {
         now < self.behind_until.get()
     }
 
-    /// A write took from `began` to `now`.
+    /// Records a write that ran from `began` to `now`.
     pub(crate) fn note(&self, began: Instant, now: Instant) {
         let took = now.since(began);
         if took <= SLOW {
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_that_throttles_is_left_alone_and_a_host_that_takes_the_cpu_now_and_then_is_not_taken_for_one()
+    fn detects_sustained_throttling_but_not_occasional_slow_writes()
     {
         assert!(rests([(0, 200)]));
         assert!(rests((0..10).map(|n| (n * 20, 10))));

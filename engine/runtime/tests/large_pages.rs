@@ -1,14 +1,14 @@
-//! The memory that transfers use lies on large pages, and nothing else does.
+//! Tests that the buffer pool uses huge pages, while they stay disabled for the rest of the process.
 
 use runtime::executor::{ExecutorSettings, RingKind, start};
 use runtime::large_pages::filled_bytes;
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
-/// The first and the last of a region may be cut.
+/// The tolerance for the partial huge pages at the start and end of a region.
 const CUT: usize = 2 * 2 * 1024 * 1024;
 
 #[test]
-fn a_pool_is_filled_with_large_pages_that_the_rest_of_the_process_may_not_have() {
+fn pool_uses_huge_pages_while_they_stay_disabled_for_the_process() {
     disable_transparent_huge_pages(true).unwrap();
     for ring in RingKind::available() {
         let settings = ExecutorSettings { ring, ..ExecutorSettings::default() };

@@ -1,12 +1,12 @@
-//! Cuts the power of a disk under `store` and looks what is left.
+//! Simulates a power loss under `store`, and checks which data survives.
 //!
-//! The disk is an image file behind nbdkit's write-back cache, mounted through nbdfuse and a loop
-//! device. Killing nbdkit loses what the cache held, as a power cut loses a drive's cache. Each
-//! case runs twice: as it is, where everything promised must be there afterwards, and with one
-//! flush left out on purpose, where it must not: otherwise the rig would prove nothing.
+//! The disk is an image file behind nbdkit's write-back cache, mounted through nbdfuse and a loop device. Killing
+//! nbdkit loses the cached writes, as a power loss loses a drive's cache. Each case runs twice. In the normal run,
+//! all data reported as durable must survive. The control run skips one flush and must lose data, which proves that
+//! the setup can detect a loss.
 //!
-//! Needs root and the Debian packages nbdkit, libnbd-bin, fuse3 and e2fsprogs. Not part of
-//! `cargo test`; run it with `cargo test -p store --test power_loss`.
+//! Needs root and the Debian packages nbdkit, libnbd-bin, fuse3 and e2fsprogs. Not part of `cargo test`; run it with
+//! `cargo test -p store --test power_loss`.
 
 mod common;
 
@@ -27,7 +27,7 @@ const FILL: u8 = 0x77;
 const MANY: usize = 40;
 const FILE_BLOCKS: usize = 8;
 
-/// What is promised, and the flush without which it is not.
+/// Each test case, with the flush that its control run skips.
 const CASES: [(&str, SkippedSync); 6] = [
     ("flush", SkippedSync::Flush),
     ("flush-with", SkippedSync::Flush),
@@ -60,7 +60,7 @@ fn main() {
     }
 }
 
-/// Runs one case on a fresh disk, cuts its power, and says whether what it promised is there.
+/// Runs one case on a fresh disk, cuts the power, and returns whether the data survived.
 fn survives(case: &str, planted: bool) -> bool {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let rig = Rig::new(dir.path());
@@ -99,7 +99,7 @@ fn is_kept(root: &Path, case: &str) -> bool {
     }
 }
 
-/// The process whose writes are judged: prepares, promises, says so, and waits for its end.
+/// The child process. It performs the case's durable writes, prints `promised`, and waits to be killed.
 fn write(dir: &Path, case: String, planted: bool) {
     on_executor(dir, 8 * IO_BYTES_MAX, move |dir| async move {
         let skip = CASES.iter().find(|(name, _)| *name == case).expect("a known case").1;
@@ -111,7 +111,7 @@ fn write(dir: &Path, case: String, planted: bool) {
             "flush-many" => MANY,
             _ => 1,
         };
-        // Files with real blocks under durable names: what follows is only overwritten.
+        // Durably create and fill the files first, so that the writes under test are pure overwrites.
         let mut files = Vec::new();
         for n in 0..count {
             let name = if count == 1 { "a".to_owned() } else { format!("f{n}") };
@@ -162,7 +162,7 @@ async fn fill(disk: &RingDisk, file: &runtime::File, fill: u8) {
     disk.write(file, 0, disk.seal(buf, FILE_BLOCKS * BLOCK)).await.unwrap();
 }
 
-/// A mounted ext4 whose disk can lose its power. Taken down in any case.
+/// A mounted ext4 file system on a disk that can lose power. It is torn down on drop.
 struct Rig {
     image: PathBuf,
     mount: PathBuf,
@@ -196,7 +196,7 @@ impl Rig {
         wait_for(|| socket.exists(), "nbdkit");
         let nbdfuse = Command::new("nbdfuse")
             .args([&path_text(&device_file), "--unix", &path_text(&socket)])
-            // It complains when its server dies, which is the point.
+            // nbdfuse logs errors when nbdkit is killed, which is expected here.
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
@@ -214,13 +214,13 @@ impl Rig {
         assert!(output.status.success(), "losetup: {}", String::from_utf8_lossy(&output.stderr));
         let device = String::from_utf8(output.stdout).unwrap().trim().to_owned();
         rig.loop_device = Some(device.clone());
-        // ext4's own commits would flush the disk behind our back every five seconds.
+        // By default, ext4's journal commits would flush the disk every five seconds.
         run(Command::new("mount").args(["-o", "commit=300", &device]).arg(&rig.mount), &[0]);
         rig.mounted = true;
         rig
     }
 
-    /// SIGKILL for the process that holds the disk's cache.
+    /// Kills nbdkit, which discards the disk's write cache.
     fn cut_power(&self) {
         let mut nbdkit = self.nbdkit.borrow_mut();
         nbdkit.kill().unwrap();

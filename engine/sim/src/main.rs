@@ -36,7 +36,7 @@ const SEARCH_SEEDS_MIN: u64 = 16;
 #[derive(Parser, Debug)]
 #[command(name = "ringlog-sim", version)]
 struct Args {
-    /// Run this many seeds
+    /// Number of seeds to run
     #[arg(long, default_value_t = 1_000, conflicts_with = "time")]
     seeds: u64,
     /// Run seeds for this long, such as 90s, 15m or 8h
@@ -135,7 +135,7 @@ fn bug(name: &str) -> Result<Bug, String> {
     bug.copied().ok_or_else(|| format!("expected one of {:?}", Bug::ALL))
 }
 
-/// Which worlds seeds stand for.
+/// The simulation mode and options with which seeds are run.
 #[derive(Clone)]
 struct Kind {
     aim: Option<String>,
@@ -191,7 +191,7 @@ impl Kind {
         }
     }
 
-    /// The options that ask for it.
+    /// Returns the command-line flags that select this mode.
     fn flags(&self) -> impl Iterator<Item = String> {
         let flags = [
             ("--rough", self.rough),
@@ -258,7 +258,7 @@ fn main() -> ExitCode {
     many(&args)
 }
 
-/// One load and its recovery, stopped before and after each of their steps.
+/// Runs one workload and its recovery repeatedly, crashing before and after each step that modifies the disk.
 fn every_step(seed: u64, backlog: bool) -> ExitCode {
     let plan = if backlog { Plan::of(seed).with_backlog() } else { Plan::of(seed) };
     let (story, failure) = stop_everywhere(&plan, |plan| {
@@ -275,7 +275,7 @@ fn every_step(seed: u64, backlog: bool) -> ExitCode {
     }
 }
 
-/// One seed in this process. An assertion that fails ends it as a failure does.
+/// Runs one seed in this process. A panic is reported like any other failure.
 fn one(args: &Args) -> ExitCode {
     std::panic::set_hook(Box::new(|panic| {
         println!("FAILED panic: {}", told(panic));
@@ -310,16 +310,16 @@ fn told(panic: &std::panic::PanicHookInfo<'_>) -> String {
 }
 
 thread_local! {
-    /// The seed that this thread runs.
+    /// The seed that this thread is running.
     static SEED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
-/// Only the first failure is made small.
+/// Set by the first failure, which is the only one that is shrunk.
 static FAILED: AtomicBool = AtomicBool::new(false);
 
 fn many(args: &Args) -> ExitCode {
     let (kind, all) = (args.kind(), args.all);
-    // A release build ends with its first panic: what has to be told is told before.
+    // A release build aborts on the first panic, so the hook must report the failure.
     std::panic::set_hook(Box::new(move |panic| {
         if all {
             return;
@@ -328,7 +328,7 @@ fn many(args: &Args) -> ExitCode {
             tell(SEED.get(), &kind, &format!("panic: {}", told(panic)));
             std::process::exit(1);
         }
-        // Another thread tells its failure, and then ends all.
+        // Another thread is reporting its failure and will then exit the process.
         loop {
             std::thread::park();
         }
@@ -398,18 +398,18 @@ fn many(args: &Args) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// CPU time that this process has used, as Linux counts it in hundredths of a second.
+/// Returns the CPU time of this process in seconds. Linux counts it in hundredths of a second.
 fn cpu_seconds() -> Option<f64> {
     const TICKS_PER_SECOND: f64 = 100.0;
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The name before it may hold anything, a closing parenthesis too.
+    // The preceding command name may contain any character, including a closing parenthesis.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks = |index: usize| fields.get(index)?.parse::<f64>().ok();
     Some((ticks(11)? + ticks(12)?) / TICKS_PER_SECOND)
 }
 
-/// Tells a failure: the seed, the acts that it needs, what they do, and how to see it again. The smaller
-/// runs are processes of their own, so that an assertion that ends one is a verdict like any other.
+/// Shrinks and reports a failure: the seed, the minimal acts and the command to replay them. Each shrinking attempt
+/// runs in a child process, so that a panic counts as an ordinary failure.
 fn tell(seed: u64, worlds: &Kind, failure: &str) {
     println!("seed {seed} FAILED: {failure}");
     let plan = worlds.plan(seed);

@@ -306,7 +306,7 @@ async fn carry(world: World, from: Rc<Core<SimRuntime>>, to: Rc<Core<SimRuntime>
 struct ClientChannel {
     number: u64,
     lines: Weak<ClientChannels>,
-    /// Frames without their length.
+    /// The queued request frames, without their length prefix.
     requests: RefCell<VecDeque<Vec<u8>>>,
     request_added: Signal,
     responses: RefCell<Vec<u8>>,

@@ -47,7 +47,7 @@ pub struct ShareResponse {
 /// One partition of a [`ShareResponse`].
 #[derive(Debug, Default)]
 pub struct PartitionResponse {
-    /// The partition.
+    /// The partition that this response is for.
     pub partition: TopicPartition,
     /// The result of the fetch.
     pub fetch_error: ErrorCode,

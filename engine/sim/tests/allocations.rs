@@ -1,6 +1,6 @@
-//! Once warm, an append, a group commit and a read of the hot tail take nothing from the heap.
+//! Checks that appends, group commits and reads of recent batches do not allocate after warm-up.
 //!
-//! One test alone in this binary: every allocation of the process counts.
+//! This binary contains a single test, because it counts every allocation in the process.
 
 use std::alloc::System;
 use std::future::Future;
@@ -24,7 +24,7 @@ const WARM: usize = 6_000;
 const COUNTED: usize = 1_400;
 const FETCH_BYTES: usize = 64 * 1024;
 
-/// Allocations seen, by what made them.
+/// Allocation counts for each kind of operation.
 #[derive(Default)]
 struct Seen {
     append: usize,
@@ -32,7 +32,7 @@ struct Seen {
     read: usize,
 }
 
-/// Runs `work` and adds what it allocated.
+/// Runs `work` and adds its number of allocations to `into`.
 fn count<T>(into: &mut usize, work: impl FnOnce() -> T) -> T {
     let region = Region::new(ALLOCATOR);
     let value = work();
@@ -41,7 +41,7 @@ fn count<T>(into: &mut usize, work: impl FnOnce() -> T) -> T {
     value
 }
 
-/// Polls a future that the null disk never keeps waiting.
+/// Polls a future once and returns its output. Operations on the null disk always complete immediately.
 fn ready<F: Future>(future: F) -> F::Output {
     let mut future = std::pin::pin!(future);
     match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -50,7 +50,7 @@ fn ready<F: Future>(future: F) -> F::Output {
     }
 }
 
-/// A job of the shard that is polled by hand.
+/// A background task of the shard that the test polls manually.
 struct Job<'a>(Pin<Box<dyn Future<Output = ()> + 'a>>);
 
 impl Job<'_> {
@@ -65,7 +65,7 @@ fn key(index: usize) -> PartitionKey {
 }
 
 #[test]
-fn a_warm_append_commit_and_hot_read_allocate_nothing() {
+fn append_commit_and_hot_read_do_not_allocate_after_warm_up() {
     let disk = NullDisk::new(POOL);
     let now = Now::default();
     let hosted: Vec<HostedPartition> = (0..PARTITIONS as usize)
@@ -107,7 +107,7 @@ fn a_warm_append_commit_and_hot_read_allocate_nothing() {
                 Err(error) => panic!("{error}"),
             }
         };
-        // Most frames hold one batch and are one write; every seventh holds two, in two writes.
+        // Most frames hold one batch and take one write. Every seventh holds two batches and takes two writes.
         if i % 7 != 0 {
             count(&mut seen.commit, || commits.step());
         }

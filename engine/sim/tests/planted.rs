@@ -1,7 +1,8 @@
-//! The simulator finds what is broken: every bug of `engine::base::Bug` but the [`SCRIPTED`] ones, planted alone, shows within
-//! [`SEEDS_MAX`] seeds, from whichever seed one begins:
-//! `cargo test -p sim --test planted -- --nocapture`. It takes minutes on two cores, so it runs by name only.
-//! `SIM_BASES=1` begins once, as every change does; `SIM_BUG=Name` plants that one.
+//! Checks that the simulator detects planted bugs. Each `engine::base::Bug` except the [`SCRIPTED`] ones is enabled
+//! by itself, and must cause a failure within [`SEEDS_MAX`] seeds from any starting seed.
+//!
+//! The suite takes minutes on two cores, so it runs only by name: `cargo test -p sim --test planted -- --nocapture`.
+//! `SIM_BASES=1` uses a single starting seed, as the checks of every change do. `SIM_BUG=Name` tests only that bug.
 
 #![cfg(debug_assertions)]
 
@@ -20,7 +21,7 @@ use sim::run::plan::Plan;
 use sim::run::search::cores;
 use sim::run::{SimulationPlan, broker, cluster, transactions};
 
-/// A bug, the seeds that it took from one base, and what was seen.
+/// The result of one search: the bug, the number of seeds needed to detect it, and the failure.
 struct Found {
     bug: Bug,
     seeds: Option<u64>,
@@ -90,7 +91,8 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
     })
 }
 
-/// Damage is taken for something else only where there is some, and groups are those of whole brokers.
+/// Returns a plan that can expose `bug`. For example, bugs in corruption handling need a faulty disk, and group bugs
+/// need a whole broker.
 fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
     if let Some(features) = cluster_features(bug) {
         return Box::new(cluster::plan::Plan::with(seed, &FeatureOverrides::only(features)));
@@ -140,9 +142,13 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
     }
 }
 
-/// Seeds within which a bug must show. One needs a group whose generation rises shortly before a crash, which is rare in
-/// worlds that do much else; one a power cut between an acknowledgement and the next flush of whatever file; two need a change that an earlier leader has left uncommitted: one that the next does not fit, and one
-/// of the voters that another leader replaces while its voter is down.
+/// Returns the number of seeds within which `bug` must be detected. Four bugs get twice as many, because they need
+/// rare events:
+///
+/// - `ForgetGenerations` needs a group generation to rise shortly before a crash.
+/// - `FlushBeforeExtents` needs a power loss between an acknowledgement and the next flush of any file.
+/// - `ProposeOnCommitted` needs an uncommitted change from an earlier leader that conflicts with the next change.
+/// - `BelieveLastVoters` needs an uncommitted voter change that another leader overwrites while the voter is down.
 fn seeds_max(bug: Bug) -> u64 {
     let is_rare = matches!(
         bug,
@@ -160,8 +166,8 @@ fn find(bug: Bug, base: u64) -> Found {
 }
 
 #[test]
-fn every_planted_bug_is_found() {
-    // Assertions that fail are what is looked for: none of them is worth a line here.
+fn every_planted_bug_is_detected() {
+    // Failed assertions are expected here, so suppress their messages.
     std::panic::set_hook(Box::new(|_| {}));
     let only = std::env::var("SIM_BUG").ok();
     let wanted =
@@ -203,9 +209,10 @@ fn every_planted_bug_is_found() {
     assert!(missed.is_empty(), "not found from every base within its seeds: {missed:?}");
 }
 
-/// Clients of whole brokers are checkers of their own: what they are given is held against what was sent.
+/// The simulated clients compare every fetched record with what was produced, so they detect corruption that the
+/// broker misses.
 #[test]
-fn clients_notice_records_that_nobody_checked() {
+fn clients_detect_corrupt_records_that_the_broker_did_not_verify() {
     plant(Some(Bug::ReadUnchecked));
     let shown = lies::find(BASES[0], SEEDS_MAX, |seed| Box::new(broker::plan::Plan::rough(seed)));
     plant(None);

@@ -1,7 +1,8 @@
-//! Random machines: nothing acknowledged is lost, whatever the seed.
+//! Runs the simulator with many seeds, and checks that no acknowledged data is lost.
 //!
-//! A seed that fails is printed: `cargo run --profile sim -p sim -- --seed N` makes it small and tells it.
-//! They take minutes, so they run by name only: `cargo test --workspace --test searches`. `SIM_SEEDS=n` runs that many.
+//! A failing seed is printed. `cargo run --profile sim -p sim -- --seed N` shrinks and reports it. The searches take
+//! minutes, so they run only by name: `cargo test --workspace --test searches`. `SIM_SEEDS=n` sets the number of
+//! seeds.
 
 #[path = "it/allocator.rs"]
 mod allocator;
@@ -12,20 +13,21 @@ use sim::run::search::{complete_coverage, cores, search, stop_everywhere, try_pl
 use sim::run::story::Story;
 use sim::run::{SimulationPlan, broker, cluster, transactions};
 
-/// Seeds of an ordinary run; CI asks for more.
+/// The default number of seeds. CI uses more.
 const SEEDS: u64 = 300;
 
-/// Failures printed by seed and cause.
+/// The maximum number of failures to print.
 const FAILURES_SHOWN: usize = 20;
 
-/// Of so many seeds one is also run on a disk that fails, hangs, fills, rots and puts writes elsewhere.
+/// One in this many seeds also runs with disk errors, hangs, full disks, corruption and misdirected writes.
 const ROUGH_EVERY: u64 = 2;
 
 fn seeds() -> u64 {
     std::env::var("SIM_SEEDS").ok().map_or(SEEDS, |n| n.parse().expect("SIM_SEEDS is a number"))
 }
 
-/// Runs so many seeds, and tells with these `flags` how to see one again that fails. What happened, and in how many runs.
+/// Runs `seeds` seeds and asserts that none fails. A failure prints a replay command with `flags`. Returns the event
+/// counts and the number of runs.
 fn none_fails(seeds: u64, flags: &str, one: impl Fn(u64) -> Result<Story, String> + Sync) -> (Story, u64) {
     let (story, runs, mut failures) = search(0..seeds, cores(), || true, one);
     println!("{runs} seeds: {story}");
@@ -59,7 +61,7 @@ fn holds_with_coverage<P: SimulationPlan>(
     assert_eq!(missing, Vec::<String>::new(), "too little happened: {story}");
 }
 
-/// `idle` is what these plans never do.
+/// Runs a storage search. `idle` lists the events that these plans never produce, which the coverage check ignores.
 fn all_hold(seeds: u64, rough: bool, plan: fn(u64) -> Plan, idle: &[&str]) {
     holds_with_coverage(seeds, if rough { "--rough" } else { "" }, plan, |story, runs| {
         story.missing(runs, rough).into_iter().filter(|name| !idle.contains(&name.as_str())).collect()
@@ -85,17 +87,17 @@ fn the_shortest_search_requires_the_same_events_as_the_longest() {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_whatever_the_seed() {
+fn acknowledged_records_are_never_lost() {
     all_hold(seeds(), false, Plan::of, &[]);
 }
 
-/// Whole brokers of an ordinary run.
+/// The minimum number of whole-broker runs.
 const BROKERS: u64 = 50;
 
-/// A whole broker takes as long as so many shards.
+/// The duration of a whole-broker run, in storage runs.
 const SHARDS_PER_BROKER: u64 = 40;
 
-/// Whole brokers, whose clients send frames.
+/// Runs a search on whole brokers, whose clients use the Kafka protocol.
 fn brokers_hold(rough: bool, plan: fn(u64) -> broker::plan::Plan) {
     let flags = if rough { "--frames --rough" } else { "--frames" };
     let seeds = (seeds() / SHARDS_PER_BROKER).max(BROKERS) / if rough { ROUGH_EVERY } else { 1 };
@@ -103,52 +105,52 @@ fn brokers_hold(rough: bool, plan: fn(u64) -> broker::plan::Plan) {
 }
 
 #[test]
-fn what_a_broker_told_its_clients_holds_after_every_start() {
+fn broker_responses_stay_valid_across_restarts() {
     brokers_hold(false, broker::plan::Plan::of);
 }
 
 #[test]
-fn what_a_broker_told_its_clients_holds_on_a_rough_disk() {
+fn broker_responses_stay_valid_on_a_faulty_disk() {
     brokers_hold(true, broker::plan::Plan::rough);
 }
 
-/// Clusters of an ordinary run.
+/// The minimum number of cluster runs.
 const CLUSTERS: u64 = 16;
 
-/// One takes as long as so many shards.
+/// The duration of a cluster run, in storage runs.
 const SHARDS_PER_CLUSTER: u64 = 60;
 
 #[test]
-fn what_a_cluster_has_acknowledged_stays_whichever_brokers_die() {
+fn cluster_keeps_acknowledged_records_despite_broker_failures() {
     let seeds = (seeds() / SHARDS_PER_CLUSTER).max(CLUSTERS);
     holds_with_coverage(seeds, "--cluster", cluster::plan::Plan::of, Story::missing_by_cluster);
 }
 
-/// Metadata quorums, however many seeds are asked for.
+/// The number of quorum runs, regardless of `SIM_SEEDS`.
 const QUORUMS: u64 = 400;
 
 #[test]
-fn what_a_quorum_has_committed_stays_whatever_the_seed() {
+fn quorum_never_loses_committed_entries() {
     holds_with_coverage(QUORUMS, "--quorum", quorum::Plan::of, Story::missing_by_quorum);
 }
 
-/// `cargo run --profile sim -p sim -- --rough --seed N` for one that fails.
+/// To reproduce a failing seed, run `cargo run --profile sim -p sim -- --rough --seed N`.
 #[test]
-fn what_is_intact_stays_on_a_rough_disk_and_what_is_not_is_told() {
+fn faulty_disk_keeps_intact_records_and_reports_corrupt_ones() {
     all_hold(seeds() / ROUGH_EVERY, true, Plan::rough, &[]);
 }
 
 #[test]
-fn batches_that_go_straight_to_their_segments_are_there_whatever_the_seed() {
+fn acknowledged_extents_are_never_lost() {
     // None of their topics is compacted.
     let idle = ["CleanerPauses", "compactions", "compacted", "keys_ended", "rounds_cut", "swaps_cut"];
     all_hold(seeds() / ROUGH_EVERY, false, Plan::large, &idle);
-    // There every file is kept.
+    // These plans keep files of any size for reuse, so the `KeepSmallFiles` site cannot fire.
     all_hold(seeds() / ROUGH_EVERY, false, Plan::recycled, &[&idle[..], &["KeepSmallFiles"]].concat());
 }
 
 #[test]
-fn frames_that_nobody_flushes_give_their_place_to_others_only_when_their_segments_are_durable() {
+fn relaxed_frames_are_overwritten_only_after_their_segments_are_durable() {
     let (story, runs) = none_fails(seeds() / ROUGH_EVERY, "--relaxed", |seed| try_plan(&Plan::relaxed(seed)));
     assert!(story.crashes >= runs && story.acknowledged >= 4 * runs, "too little happened: {story}");
 }
@@ -172,11 +174,11 @@ fn transactions_survive_crashes_with_a_backlog_and_lane_changes() {
     holds_with_coverage(seeds, "--transactions", transactions::Plan::of, Story::missing_by_transactions);
 }
 
-/// Machines with nothing but compacted topics.
+/// The number of runs in which all topics are compacted.
 const COMPACTED_SEEDS: u64 = 100;
 
 #[test]
-fn tombstones_stay_for_their_time_whatever_the_seed() {
+fn tombstones_are_kept_for_their_retention_time() {
     let expected = [
         "crashes",
         "acknowledged",
@@ -191,14 +193,15 @@ fn tombstones_stay_for_their_time_whatever_the_seed() {
     });
 }
 
-/// Loads of an ordinary run that are stopped before and after each step of them that changes the disk, and of the recovery behind them.
+/// The minimum number of workloads that are crashed before and after each disk modification, including those made by
+/// the following recovery.
 const SYSTEMATIC_SEEDS: u64 = 2;
 
-/// One takes as long as so many shards.
+/// The duration of one such workload with all its crash points, in storage runs.
 const SHARDS_PER_SYSTEMATIC_SEED: u64 = 1000;
 
 #[test]
-fn a_machine_may_stop_before_and_after_every_step() {
+fn storage_survives_a_crash_before_and_after_every_disk_step() {
     let mut stops = 0;
     let seeds = (seeds() / SHARDS_PER_SYSTEMATIC_SEED).max(SYSTEMATIC_SEEDS);
     for seed in 0..seeds {

@@ -1,10 +1,10 @@
-//! The sessions of one core.
+//! One core's cache of incremental fetch sessions (KIP-227).
 //!
-//! | epoch in the request | id 0 | another id |
+//! | Request epoch | Session ID 0 | Any other session ID |
 //! |---|---|---|
-//! | 0 | opens a session, if there is room | closes that one and opens another |
-//! | −1 | no session | closes that one |
-//! | else | FETCH_SESSION_ID_NOT_FOUND | goes on, if the epoch is the next one |
+//! | 0 | Opens a session, if the cache has capacity | Closes that session and opens a new one |
+//! | −1 | Fetches without a session | Closes that session |
+//! | Other | FETCH_SESSION_ID_NOT_FOUND | Continues the session, if the epoch is the expected one |
 
 use std::time::Duration;
 
@@ -14,54 +14,54 @@ use smallvec::SmallVec;
 
 use super::session::{PartitionFetchParams, PartitionFetchStatus, Session, TopicRef};
 
-/// A session gives way to any other once it was idle for this long; one younger than this gives way to
-/// none.
+/// A session that has been idle for this long can be evicted by any new session. A session younger than this is never
+/// evicted.
 pub const SESSION_EVICTION: Duration = Duration::from_secs(120);
 
-/// Sessions that give way to one newcomer at most: who opens a session of many partitions must not close
-/// those of many clients.
+/// The maximum number of sessions evicted for one new session, so that a single large session cannot displace many
+/// clients.
 pub const SESSION_VICTIMS_MAX: usize = 8;
 
-/// What bounds a cache.
+/// The size limits of a session cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionLimits {
-    /// Sessions at most: this core's share of `max.incremental.fetch.session.cache.slots`.
+    /// The maximum number of sessions: this core's share of `max.incremental.fetch.session.cache.slots`.
     pub slots: usize,
-    /// Bytes that they may take together.
+    /// The maximum memory of all sessions, in bytes.
     pub bytes_max: usize,
 }
 
-/// Why a request cannot go on with its session. Each is told for the request as a whole.
+/// A fetch session error, which fails the whole request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SessionError {
-    /// FETCH_SESSION_ID_NOT_FOUND (70): never opened here, evicted, or grown above the limit.
+    /// FETCH_SESSION_ID_NOT_FOUND (70): the session never existed on this core, was evicted, or outgrew the memory
+    /// limit.
     #[error("fetch session {id} not found")]
     NotFound {
-        /// The id in the request.
+        /// The session ID in the request.
         id: i32,
     },
     /// INVALID_FETCH_SESSION_EPOCH (71).
     #[error("fetch session {id} expected epoch {expected}, but the request has {got}")]
     Epoch {
-        /// The session.
+        /// The session ID.
         id: i32,
-        /// The epoch of its next request.
+        /// The epoch that the session expects.
         expected: i32,
-        /// The request's.
+        /// The epoch in the request.
         got: i32,
     },
-    /// FETCH_SESSION_TOPIC_ID_ERROR (106): it names topics by id and the request by name, or the other
-    /// way round.
+    /// FETCH_SESSION_TOPIC_ID_ERROR (106): the session uses topic IDs and the request uses names, or vice versa.
     #[error("fetch session {id} cannot switch between topic names and topic IDs")]
     Form {
-        /// The session.
+        /// The session ID.
         id: i32,
     },
 }
 
 struct CachedSession {
     session: Session,
-    /// The epoch of its next request.
+    /// The epoch that the next request must have.
     epoch: i32,
     created: Instant,
     used: Instant,
@@ -73,7 +73,7 @@ impl CachedSession {
     }
 }
 
-/// Fetch sessions by id.
+/// Fetch sessions by ID.
 pub struct SessionCache {
     limits: SessionLimits,
     kept: FxHashMap<i32, CachedSession>,
@@ -82,39 +82,40 @@ pub struct SessionCache {
 }
 
 impl SessionCache {
-    /// No session yet.
+    /// Creates an empty cache.
     #[must_use]
     pub fn new(limits: SessionLimits) -> SessionCache {
         SessionCache { limits, kept: FxHashMap::default(), bytes: 0, evicted: 0 }
     }
 
-    /// How many sessions there are.
+    /// Returns the number of sessions.
     #[must_use]
     pub fn len(&self) -> usize {
         self.kept.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no sessions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }
 
-    /// Bytes that they take together.
+    /// Returns the memory used by all sessions, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Sessions that had to give way since the start.
+    /// Returns the number of sessions evicted since startup.
     #[must_use]
     pub fn evicted(&self) -> u64 {
         self.evicted
     }
 
-    /// Opens a session for what was asked and is about to be told, in this order. `fresh` gives ids that
-    /// are hard to guess; its first that is above zero and not in use is taken. 0 if there is no room:
-    /// then the answer goes without a session.
+    /// Opens a session from a full fetch, given each partition's request and response state in order. Returns the
+    /// session ID, or 0 if the cache has no capacity and the fetch stays sessionless.
+    ///
+    /// `fresh` generates unpredictable IDs. The first one that is positive and unused is taken.
     pub fn open<'t>(
         &mut self,
         now: Instant,
@@ -148,11 +149,11 @@ impl SessionCache {
         id
     }
 
-    /// Goes on with a session: what the request asks for is added or changed, what it forgets is
-    /// dropped. `None` if nothing is left, which closes it.
+    /// Applies an incremental fetch request to its session: adds or updates the `asked` partitions and removes the
+    /// `forgotten` ones. If no partition remains, closes the session and returns `None`.
     ///
     /// # Errors
-    /// [`SessionError`]; the session stays as it was, unless it grew above the limit and is closed.
+    /// [`SessionError`]. The session is unchanged, unless it outgrew the memory limit, which closes it.
     pub fn go_on<'t>(
         &mut self,
         now: Instant,
@@ -172,7 +173,7 @@ impl SessionCache {
         let room = self.limits.bytes_max.saturating_sub(self.bytes);
         for (topic, asked) in asked {
             kept.session.ask(topic, asked);
-            // It is closed below: no more memory for it.
+            // Stop allocating. The session is over the limit and is closed below.
             if kept.session.bytes() - before > room {
                 break;
             }
@@ -192,10 +193,10 @@ impl SessionCache {
         Ok(self.kept.get(&id).map(|kept| &kept.session))
     }
 
-    /// The session of a request that went on with it at `epoch`, to answer that request.
+    /// Returns the session for building the response to the request with `epoch`.
     ///
     /// # Errors
-    /// It was closed or used by another request meanwhile.
+    /// If the session was closed, or used by another request, in the meantime.
     pub fn answering(&mut self, id: i32, epoch: i32) -> Result<&mut Session, SessionError> {
         let kept = self.kept.get_mut(&id).ok_or(SessionError::NotFound { id })?;
         if kept.epoch != next_epoch(epoch) {
@@ -204,15 +205,15 @@ impl SessionCache {
         Ok(&mut kept.session)
     }
 
-    /// Closes a session, if there is one of that id.
+    /// Closes the session with this ID, if it exists.
     pub fn close(&mut self, id: i32) {
         if let Some(kept) = self.kept.remove(&id) {
             self.bytes -= kept.session.bytes();
         }
     }
 
-    /// Lets as many sessions go as one of this size needs, at most [`SESSION_VICTIMS_MAX`]; `false`, and
-    /// none goes, if that is not enough.
+    /// Evicts up to [`SESSION_VICTIMS_MAX`] sessions so that `wanted` fits. Returns false and evicts nothing if that
+    /// would not be enough.
     fn make_room(&mut self, now: Instant, wanted: &Session) -> bool {
         if wanted.bytes() > self.limits.bytes_max {
             return false;
@@ -233,8 +234,10 @@ impl SessionCache {
         true
     }
 
-    /// The session that gives way to one of `size` partitions beside the `victims`: the one idle longest, if
-    /// that is longer than [`SESSION_EVICTION`]; else the smallest that has lived as long and is smaller.
+    /// Picks the next session to evict for a new one with `size` partitions, excluding `victims`.
+    ///
+    /// The first choice is the least recently used session, if it has been idle for longer than [`SESSION_EVICTION`].
+    /// The second is the smallest session that has been in use for that long, if it is smaller than the new one.
     fn evictable(&self, now: Instant, size: usize, victims: &[i32]) -> Option<i32> {
         let left = || self.kept.iter().filter(|(id, _)| !victims.contains(id));
         let (id, oldest) = left().min_by_key(|(id, kept)| (kept.used, **id))?;
@@ -247,7 +250,7 @@ impl SessionCache {
     }
 }
 
-/// Epochs of a session: 1, 2, … 2^31 − 1, 1.
+/// Returns the next session epoch, which wraps from 2^31 − 1 to 1.
 pub(super) fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }

@@ -1,4 +1,4 @@
-//! One session: what a client asked for, and what it was told last.
+//! A fetch session: the partitions that a client fetches, and the state last sent to it.
 
 use std::rc::Rc;
 
@@ -6,49 +6,51 @@ use base::TopicId;
 use rustc_hash::FxHashMap;
 use slab::Slab;
 
-/// Bytes that a partition of a session takes, its share of maps and lists that double included.
+/// The estimated memory per partition of a session, including spare capacity in its maps and lists.
 const PARTITION_BYTES: usize = 160;
 
-/// Bytes that a topic of a session takes, beside its name.
+/// The estimated memory per topic of a session, excluding the topic's name.
 const TOPIC_BYTES: usize = 192;
 
-/// The high watermark of a client that was told of an error: any other is news.
+/// The cached high watermark after an error. It differs from any real value, so the next response includes the
+/// partition.
 const UNKNOWN: i64 = -1;
 
-/// How a request names a topic. A session keeps to one of the two.
+/// A topic as a fetch request identifies it. A session uses only one of the two forms.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum TopicRef<'a> {
-    /// By its name: Fetch up to version 12.
+    /// By name, up to Fetch version 12.
     Name(&'a str),
-    /// By its id: from version 13 on.
+    /// By ID, from Fetch version 13.
     Id(TopicId),
 }
 
-/// What a client asks of one partition, as it says it.
+/// The fetch parameters that a client sent for one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PartitionFetchParams {
-    /// Its index.
+    /// The partition index.
     pub partition: i32,
-    /// The leader epoch that the client knows, −1 for none.
+    /// The client's current leader epoch, or −1 if it has none.
     pub leader_epoch: i32,
     /// The offset to read from.
     pub offset: i64,
-    /// The epoch of the record before it, −1 for none.
+    /// The epoch of the last fetched record, or −1 if there is none.
     pub last_epoch: i32,
-    /// Most bytes of it.
+    /// The maximum bytes to return for this partition.
     pub bytes_max: i32,
 }
 
-/// What there is to say of one partition.
+/// The parts of a partition's fetch result that decide whether an incremental response includes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartitionFetchStatus {
-    /// Its high watermark, −1 with an error.
+    /// The high watermark, or −1 on an error.
     pub high_watermark: i64,
-    /// Its first offset, −1 with an error.
+    /// The log start offset, or −1 on an error.
     pub log_start: i64,
-    /// Bytes of records that go with it.
+    /// The size of the returned records.
     pub bytes: usize,
-    /// An error, or the end of a diverging epoch: always told, and again when it is over.
+    /// Whether the result is an error or a diverging epoch. Such a result is always sent, and so is the first normal
+    /// result after it.
     pub special: bool,
 }
 
@@ -79,11 +81,11 @@ struct Entry {
     asked: PartitionFetchParams,
     high_watermark: i64,
     log_start: i64,
-    /// It gave records in the answer that is being made.
+    /// Whether the partition has records in the response being built.
     gave: bool,
 }
 
-/// What one client has asked for. See [`SessionCache`](super::SessionCache) for its life.
+/// One client's fetch session. [`SessionCache`](super::SessionCache) manages its lifecycle.
 #[derive(Debug)]
 pub struct Session {
     by_id: bool,
@@ -94,9 +96,9 @@ pub struct Session {
     places: FxHashMap<(u32, i32), u32>,
     /// The partitions in the order in which they are served.
     order: Vec<u32>,
-    /// Where the next order is made.
+    /// A reusable buffer for rebuilding `order`.
     spare: Vec<u32>,
-    /// Partitions that gave records in the answer that is being made.
+    /// The number of partitions with records in the response being built.
     gave: usize,
     topic_bytes: usize,
     bytes: usize,
@@ -119,32 +121,32 @@ impl Session {
         }
     }
 
-    /// Whether its topics are named by id.
+    /// Returns whether the session identifies topics by ID.
     #[must_use]
     pub fn is_by_id(&self) -> bool {
         self.by_id
     }
 
-    /// How many partitions it has.
+    /// Returns the number of partitions.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether it has none.
+    /// Returns whether the session has no partitions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// The memory that it has taken, roughly and rather too much: what it grew to, even if partitions
-    /// were forgotten since.
+    /// Returns a conservative estimate of the session's memory. This is its peak size, which does not shrink when
+    /// partitions are removed.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Its partitions in the order in which they are to be served: slot, topic, what is asked.
+    /// Returns each partition's slot, topic and fetch parameters, in serving order.
     pub fn partitions(&self) -> impl Iterator<Item = (u32, TopicRef<'_>, &PartitionFetchParams)> {
         self.order.iter().map(|&slot| {
             let entry = &self.entries[slot as usize];
@@ -152,13 +154,13 @@ impl Session {
         })
     }
 
-    /// A number that two partitions share if they are of the same topic.
+    /// Returns the session-local number of the topic of the partition in `slot`.
     #[must_use]
     pub fn topic_of(&self, slot: u32) -> u32 {
         self.entries[slot as usize].topic
     }
 
-    /// The topic of that number.
+    /// Returns the topic with this session-local number.
     #[must_use]
     pub fn topic(&self, number: u32) -> TopicRef<'_> {
         match &self.topics[number as usize].name {
@@ -167,18 +169,19 @@ impl Session {
         }
     }
 
-    /// Takes what is about to be said of a partition: whether it must be said. Call it for every
-    /// partition of an answer, and then [`Session::answered`].
+    /// Records a partition's fetch result, and returns whether the response must include it. Call this for every
+    /// partition, and then call [`Session::answered`].
     pub fn tell(&mut self, slot: u32, outcome: &PartitionFetchStatus) -> bool {
         let entry = &mut self.entries[slot as usize];
-        // A request that opens a session may name a partition twice: it counts once.
+        // A request that opens a session may list a partition twice, so avoid counting it twice.
         self.gave -= usize::from(entry.gave);
         let news = entry.tell(outcome);
         self.gave += usize::from(entry.gave);
         news
     }
 
-    /// An answer is made: partitions that gave records go behind those that did not.
+    /// Finishes a response. Partitions that returned records move to the end of the serving order, so that the others
+    /// are not starved.
     pub fn answered(&mut self) {
         let gave = std::mem::take(&mut self.gave);
         if gave == 0 {
@@ -198,7 +201,7 @@ impl Session {
         }
     }
 
-    /// Adds a partition, or changes what is asked of it; its slot.
+    /// Adds a partition or updates its fetch parameters, and returns its slot.
     pub(super) fn ask(&mut self, topic: TopicRef<'_>, asked: PartitionFetchParams) -> u32 {
         let number = self.number_of(topic).unwrap_or_else(|| self.add_topic(topic));
         if let Some(&slot) = self.places.get(&(number, asked.partition)) {
@@ -215,7 +218,7 @@ impl Session {
         slot
     }
 
-    /// Drops these partitions; those that it does not have are passed over.
+    /// Removes the given partitions, ignoring those that are not in the session.
     pub(super) fn forget<'t>(&mut self, gone: impl Iterator<Item = (TopicRef<'t>, i32)>) {
         let before = self.entries.len();
         for (topic, partition) in gone {

@@ -1,4 +1,4 @@
-//! Scripts of one client or several, told as what they ask and what they are told.
+//! Tests of fetch sessions, written as sequences of requests and expected responses.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn records(high_watermark: i64) -> PartitionFetchStatus {
 const ERROR: PartitionFetchStatus =
     PartitionFetchStatus { high_watermark: -1, log_start: -1, bytes: 0, special: true };
 
-/// A cache and the ids that it gives: 1, 2, 3 …
+/// A session cache that assigns the IDs 1, 2, 3 and so on.
 struct World {
     cache: SessionCache,
     ids: i32,
@@ -38,7 +38,7 @@ impl World {
         World { cache: SessionCache::new(limits), ids: 0 }
     }
 
-    /// Opens a session of partitions 0.. of `t`.
+    /// Opens a session for the first `partitions` partitions of topic `t`.
     fn open(&mut self, now: Instant, partitions: i32) -> i32 {
         let ids = &mut self.ids;
         let asks = (0..partitions).map(|p| (TopicRef::Name("t"), asked(p, 0), end(0)));
@@ -48,7 +48,7 @@ impl World {
         })
     }
 
-    /// One incremental request and its answer: the partitions served, in order, and those told of.
+    /// Runs one incremental fetch. Returns the partitions in serving order, and those included in the response.
     fn fetch(
         &mut self,
         id: i32,
@@ -73,7 +73,7 @@ impl World {
 }
 
 #[test]
-fn only_what_changed_is_told() {
+fn incremental_response_includes_only_changed_partitions() {
     let mut world = World::new(LIMITS);
     let id = world.open(at(0), 3);
     assert_eq!(world.fetch(id, 1, &[], &[], |_| end(0)), Ok((vec![0, 1, 2], vec![])), "nothing new");
@@ -92,7 +92,7 @@ fn only_what_changed_is_told() {
 }
 
 #[test]
-fn partitions_that_gave_records_go_last() {
+fn partitions_that_returned_records_are_served_last() {
     let mut world = World::new(LIMITS);
     let id = world.open(at(0), 4);
     let gives = |list: &'static [i32]| move |p| if list.contains(&p) { records(9) } else { end(9) };
@@ -104,7 +104,7 @@ fn partitions_that_gave_records_go_last() {
 }
 
 #[test]
-fn partitions_are_added_changed_and_forgotten() {
+fn incremental_requests_add_update_and_remove_partitions() {
     let mut world = World::new(LIMITS);
     let id = world.open(at(0), 2);
     let (served, told) = world.fetch(id, 1, &[asked(7, 3)], &[0, 9], |_| end(0)).unwrap();
@@ -119,7 +119,7 @@ fn partitions_are_added_changed_and_forgotten() {
 }
 
 #[test]
-fn requests_that_do_not_fit_their_session_are_refused() {
+fn wrong_session_id_epoch_or_topic_form_is_rejected() {
     let mut world = World::new(LIMITS);
     let id = world.open(at(0), 1);
     let none = |p| -> PartitionFetchStatus { end(i64::from(p)) };
@@ -139,13 +139,13 @@ fn requests_that_do_not_fit_their_session_are_refused() {
 }
 
 #[test]
-fn an_epoch_follows_the_last_one() {
+fn session_epoch_increments_and_wraps_to_one() {
     assert_eq!(super::cache::next_epoch(1), 2);
     assert_eq!(super::cache::next_epoch(i32::MAX), 1);
 }
 
 #[test]
-fn a_young_session_gives_way_to_none_and_an_idle_one_to_any() {
+fn new_sessions_are_never_evicted_and_idle_ones_are_evicted_by_any() {
     let mut world = World::new(LIMITS);
     let first = world.open(at(0), 5);
     let second = world.open(at(1), 5);
@@ -161,7 +161,7 @@ fn a_young_session_gives_way_to_none_and_an_idle_one_to_any() {
 }
 
 #[test]
-fn a_session_that_has_lived_gives_way_to_a_larger_one_only() {
+fn old_active_session_is_evicted_only_by_a_larger_one() {
     let mut world = World::new(LIMITS);
     let ids = [8, 4, 6].map(|size| world.open(at(0), size));
     let used = |world: &mut World, id, now| {
@@ -182,7 +182,7 @@ fn a_session_that_has_lived_gives_way_to_a_larger_one_only() {
 }
 
 #[test]
-fn a_newcomer_closes_few_sessions_or_none() {
+fn new_session_evicts_a_bounded_number_of_sessions_or_none() {
     let limits = SessionLimits { slots: 100, bytes_max: 20_000 };
     let mut world = World::new(limits);
     while world.open(at(0), 1) > 0 {}
@@ -198,7 +198,7 @@ fn a_newcomer_closes_few_sessions_or_none() {
 }
 
 #[test]
-fn memory_is_bounded_whatever_is_asked() {
+fn cache_memory_is_bounded_for_any_request() {
     let limits = SessionLimits { slots: 100, bytes_max: 20_000 };
     let mut world = World::new(limits);
     assert_eq!(world.open(at(0), 1000), 0, "larger than the whole cache");
@@ -209,7 +209,7 @@ fn memory_is_bounded_whatever_is_asked() {
     assert_eq!(grown, Err(SessionError::NotFound { id: growing }));
     assert_eq!(world.cache.len(), 1, "the one that grew is closed");
     assert!(world.fetch(small, 1, &[], &[], |_| end(0)).is_ok());
-    // What is asked for is not even looked at beyond the bound.
+    // The cache stops consuming a request's partitions once the limit is reached.
     let mut looked = 0;
     let endless = (0..).map(|p| (TopicRef::Name("t"), asked(p, 0))).inspect(|_| looked += 1);
     let grown = world.cache.go_on(at(3), (small, 2), false, endless, std::iter::empty()).err();
@@ -224,12 +224,12 @@ fn memory_is_bounded_whatever_is_asked() {
         assert!(world.cache.bytes() <= limits.bytes_max);
     }
     assert!((2..100).contains(&opened), "{opened} sessions");
-    // A long name counts.
+    // The length of a topic name counts towards the limit.
     let mut world = World::new(limits);
     let name = "n".repeat(30_000);
     let asks = [(TopicRef::Name(&name), asked(0, 0), end(0))].into_iter();
     assert_eq!(world.cache.open(at(0), false, asks, || 1), 0);
-    // What was forgotten is not given back: the lists stay as large as they grew.
+    // Removing partitions frees no memory, because the lists keep their capacity.
     let id = world.open(at(0), 50);
     let all: Vec<i32> = (1..50).collect();
     let bytes = world.cache.bytes();
@@ -240,7 +240,7 @@ fn memory_is_bounded_whatever_is_asked() {
 }
 
 #[test]
-fn a_partition_that_is_named_twice_is_one() {
+fn partition_listed_twice_is_stored_once() {
     let mut world = World::new(LIMITS);
     let twice = [asked(0, 0), asked(1, 0), asked(0, 4)].map(|a| (TopicRef::Name("t"), a, records(9)));
     let id = world.cache.open(at(0), false, twice.into_iter(), || 1);
@@ -250,7 +250,7 @@ fn a_partition_that_is_named_twice_is_one() {
 }
 
 #[test]
-fn without_slots_there_are_no_sessions() {
+fn session_needs_a_slot_a_partition_and_an_unused_positive_id() {
     let mut world = World::new(SessionLimits { slots: 0, ..LIMITS });
     assert_eq!(world.open(at(0), 1), 0);
     let mut world = World::new(LIMITS);

@@ -53,7 +53,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Indexes an image.
+    /// Builds the catalog for a metadata image.
     #[must_use]
     pub fn new(image: Image, node: &Node) -> Catalog {
         Catalog::build(image, node, None)
@@ -143,13 +143,13 @@ impl Catalog {
         self.broker.groups.share.resolve(self.image.group_configs().get(group))
     }
 
-    /// A topic by name.
+    /// Looks up a topic by name.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Rc<TopicEntry>> {
         self.by_name.get(name)
     }
 
-    /// A topic by id.
+    /// Looks up a topic by ID.
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Rc<TopicEntry>> {
         self.by_id.get(&id)

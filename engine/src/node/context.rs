@@ -151,7 +151,7 @@ impl<R: Runtime> CoreContext<R> {
         self.catalog().topic_by_id(key.topic).map(|entry| entry.topic.name.clone())
     }
 
-    /// The monotonic clock.
+    /// Returns the current monotonic time.
     #[must_use]
     pub fn monotonic(&self) -> Instant {
         self.runtime.monotonic()

@@ -32,7 +32,7 @@ pub struct NodeAddress {
     pub id: i32,
     /// Host name or address.
     pub host: String,
-    /// Port.
+    /// The advertised port.
     pub port: u16,
     /// The broker's rack.
     pub rack: Option<String>,
@@ -135,7 +135,7 @@ impl ListenerView<'_> {
         self.core(CoreId(0))
     }
 
-    /// The id of a partition's leader; −1 if it has none.
+    /// Returns the node ID of a partition's leader, or −1 if it has no reachable leader.
     #[must_use]
     pub fn leader(&self, partition: &Partition) -> i32 {
         partition

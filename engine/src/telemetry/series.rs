@@ -18,7 +18,7 @@ pub(super) const ATTRIBUTES_MAX: usize = 16;
 /// The longest metric name, attribute name or attribute value. Any topic name fits.
 pub(super) const TEXT_BYTES_MAX: usize = 256;
 
-/// Keeps clients from imitating the broker's own metrics.
+/// The prefix of all client metric names. It keeps clients from imitating the broker's own metrics.
 const PREFIX: &str = "kafka_client_";
 
 /// Labels that have a special meaning in Prometheus.
@@ -55,7 +55,7 @@ type Labels = BTreeMap<String, String>;
 /// The latest value of one client metric.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Series {
-    /// A valid Prometheus name. A counter's ends with `_total`.
+    /// A valid Prometheus metric name. The name of a counter ends with `_total`.
     pub name: Box<str>,
     /// The escaped labels, without braces.
     pub labels: Box<str>,

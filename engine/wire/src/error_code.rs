@@ -1,4 +1,4 @@
-//! Kafka's error codes: number, name, and whether a client may retry.
+//! Kafka's error codes, with their numbers, names and retriability.
 
 use std::fmt;
 
@@ -19,17 +19,17 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code that this build knows, ascending.
+            /// All codes that this build knows, in ascending order.
             pub const ALL: &'static [ErrorCode] = &[$( ErrorCode::$variant, )*];
 
-            /// Kafka's name of the code, for example `NOT_LEADER_OR_FOLLOWER`.
+            /// Returns Kafka's name for the code, for example `NOT_LEADER_OR_FOLLOWER`.
             pub const fn name(self) -> &'static str {
                 match self {
                     $( ErrorCode::$variant => $name, )*
                 }
             }
 
-            /// Whether a client may send the same request again and hope.
+            /// Returns whether a retry of the same request may succeed.
             pub const fn is_retriable(self) -> bool {
                 matches!(match self { $( ErrorCode::$variant => Retry::$retry, )* }, Retry::Retriable)
             }
@@ -191,12 +191,12 @@ error_codes! {
 }
 
 impl ErrorCode {
-    /// The number on the wire.
+    /// Returns the numeric code.
     pub const fn code(self) -> i16 {
         self as i16
     }
 
-    /// The code of that number; an unknown number is [`ErrorCode::UnknownServerError`].
+    /// Converts a numeric code. Unknown numbers become [`ErrorCode::UnknownServerError`].
     pub const fn from_code(code: i16) -> ErrorCode {
         match ErrorCode::from_known(code) {
             Some(known) => known,
@@ -204,7 +204,7 @@ impl ErrorCode {
         }
     }
 
-    /// Whether this is an error at all.
+    /// Returns whether the code is nonzero.
     pub const fn is_err(self) -> bool {
         self.code() != 0
     }

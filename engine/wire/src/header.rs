@@ -1,4 +1,4 @@
-//! Headers in front of every body.
+//! Request and response headers.
 //!
 //! | request v1: classic versions  | request v2: flexible versions     | response v0 | response v1: flexible |
 //! |-------------------------------|-----------------------------------|-------------|-----------------------|
@@ -8,7 +8,7 @@
 //! | client_id nullable string     | client_id, not compact            |             |                       |
 //! |                               | tagged fields                     |             |                       |
 //!
-//! A response to ApiVersions has header v0 always, so that a client can read it before it knows the versions.
+//! An ApiVersions response always has header v0, so that a client can read it before it knows the broker's versions.
 
 use std::borrow::Cow;
 
@@ -17,26 +17,26 @@ use crate::{ApiKey, Message};
 
 const CLASSIC: Shape = Shape { version: 1, flexible: false };
 
-/// What stands in front of a request.
+/// The header of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader<'a> {
-    /// The API.
+    /// The API key.
     pub api_key: ApiKey,
-    /// Version of the body. Outside the served range only for ApiVersions, see [`RequestHeader::decode`].
+    /// The API version. It can be unsupported only for ApiVersions; see [`RequestHeader::decode`].
     pub api_version: i16,
-    /// Chosen by the client, echoed in the response.
+    /// The ID that the client chose for this request. The response echoes it.
     pub correlation_id: i32,
-    /// The client's name for itself. Bytes that are no UTF-8 are read as U+FFFD, as Kafka does.
+    /// The client ID. As in Kafka, invalid UTF-8 is replaced with U+FFFD.
     pub client_id: Option<Cow<'a, str>>,
 }
 
 impl<'a> RequestHeader<'a> {
-    /// Reads the header; the reader then stands at the body.
+    /// Decodes the header and leaves the reader at the start of the body.
     ///
     /// # Errors
-    /// [`DecodeError::ApiKey`] and [`DecodeError::Version`] for what is not served: the connection
-    /// is closed. Only ApiVersions is returned at any version: one outside the range is to be answered
-    /// with UNSUPPORTED_VERSION in a body of version 0, without looking at the rest of the request.
+    /// [`DecodeError::ApiKey`] or [`DecodeError::Version`] for an unsupported request, after which the caller closes
+    /// the connection. ApiVersions is accepted with any version. If that version is unsupported, the caller must
+    /// ignore the body and respond with UNSUPPORTED_VERSION in version 0.
     pub fn decode(r: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let (key, api_version, correlation_id) = (r.i16()?, r.i16()?, r.i32()?);
         let api_key = ApiKey::from_code(key).ok_or(DecodeError::ApiKey(key))?;
@@ -54,7 +54,7 @@ impl<'a> RequestHeader<'a> {
         }
     }
 
-    /// Whether the body can be decoded.
+    /// Returns whether this build supports the request's version.
     pub fn is_served(&self) -> bool {
         self.api_key.served().contains(self.api_version)
     }
@@ -62,7 +62,7 @@ impl<'a> RequestHeader<'a> {
     /// Writes the header.
     ///
     /// # Panics
-    /// If this build does not serve the version.
+    /// If this build does not support the version.
     pub fn encode(&self, w: &mut Writer) {
         let shape = self.api_key.shape(self.api_version).expect("encoding a version that this build serves");
         w.i16(self.api_key.code());
@@ -74,7 +74,7 @@ impl<'a> RequestHeader<'a> {
         }
     }
 
-    /// Writes a whole frame: size, header and body. The key of the header is that of the body.
+    /// Writes a complete frame: size, header and body. The header and body must have the same API key.
     pub fn frame<'b>(&self, body: &impl Message<'b>, w: &mut Writer) {
         let start = w.begin_frame();
         self.encode(w);
@@ -83,10 +83,10 @@ impl<'a> RequestHeader<'a> {
     }
 }
 
-/// What stands in front of a response.
+/// The header of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseHeader {
-    /// As in the request.
+    /// The correlation ID from the request.
     pub correlation_id: i32,
 }
 
@@ -103,7 +103,7 @@ impl ResponseHeader {
     /// Writes the header of a response to `key` at `version`.
     ///
     /// # Panics
-    /// If this build does not serve the version.
+    /// If this build does not support the version.
     pub fn encode(&self, key: ApiKey, version: i16, w: &mut Writer) {
         w.i32(self.correlation_id);
         let shape = key.shape(version).expect("encoding a version that this build serves");

@@ -1,7 +1,7 @@
-//! Values of every message, made from bytes: for tests and benchmarks (feature `sample`).
+//! Generates arbitrary messages from a byte string, for tests and benchmarks (feature `sample`).
 //!
-//! The same bytes make the same value. An exhausted source gives zeros, so that a shorter source
-//! makes a simpler value, which is what a shrinking test wants. Memory of lists is leaked.
+//! Generation is deterministic. Exhausted input yields zeros, so a shorter input gives a simpler value, which helps
+//! property tests shrink. The memory of generated lists is leaked.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::codec::{List, Records};
 use crate::{ApiKey, DecodeError, ErrorCode, Message};
 
-/// Most elements of a sampled array.
+/// The maximum number of elements in a generated array.
 const ITEMS_MAX: u8 = 4;
 
 const TEXTS: [&str; 8] =
@@ -18,19 +18,19 @@ const TEXTS: [&str; 8] =
 
 const RECORDS: [&[u8]; 4] = [b"", b"\x00", b"record bytes \xff\xfe", &[0x5a; 300]];
 
-/// Where the choices come from.
+/// The source of bytes that drives message generation.
 #[derive(Debug)]
 pub struct Entropy<'e> {
     bytes: &'e [u8],
 }
 
 impl<'e> Entropy<'e> {
-    /// Choices from these bytes, then zeros.
+    /// Creates a source that yields `bytes`, followed by zeros.
     pub fn new(bytes: &'e [u8]) -> Self {
         Self { bytes }
     }
 
-    /// The next byte.
+    /// Returns the next byte.
     pub fn byte(&mut self) -> u8 {
         match self.bytes.split_first() {
             Some((first, rest)) => {
@@ -46,13 +46,13 @@ impl<'e> Entropy<'e> {
     }
 }
 
-/// Can be made from bytes.
+/// A type that can be generated from an [`Entropy`] source.
 pub trait Sample<'a>: Sized {
-    /// A value as `version` carries it: fields of other versions keep their defaults.
+    /// Generates a value for `version`. Fields that this version lacks keep their defaults.
     fn sample(entropy: &mut Entropy<'_>, version: i16) -> Self;
 }
 
-/// A message of `version` made from `entropy`.
+/// Generates a message of the given `version` from `entropy`.
 pub fn message<'a, M: Message<'a> + Sample<'a>>(entropy: &[u8], version: i16) -> Result<M, DecodeError> {
     let key: ApiKey = M::KEY;
     key.shape(version)?;
@@ -64,7 +64,7 @@ macro_rules! integers {
         $(
             impl<'a> Sample<'a> for $type {
                 fn sample(entropy: &mut Entropy<'_>, _: i16) -> Self {
-                    // Small, negative and extreme values as well as anything.
+                    // Mix small, negative and extreme values with arbitrary ones.
                     match entropy.byte() % 4 {
                         0 => entropy.byte() as $type,
                         1 => -1,
@@ -81,7 +81,7 @@ integers!(i8, i16, i32, i64);
 
 impl<'a> Sample<'a> for f64 {
     fn sample(entropy: &mut Entropy<'_>, version: i16) -> Self {
-        // No NaN, which equals nothing.
+        // Avoid NaN, which would fail equality checks.
         f64::from(i32::sample(entropy, version)) / 8.0
     }
 }

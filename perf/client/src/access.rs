@@ -1,4 +1,4 @@
-//! How a client gets in: what it encrypts with, and who it says that it is.
+//! A client's connection settings: TLS, SASL and client ID.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,40 +6,40 @@ use std::sync::Arc;
 use auth::rustls::ClientConfig;
 use auth::sasl::{Mechanism, Secret};
 
-/// The name under which brokers see us unless `client.id` says another.
+/// The default `client.id`.
 pub const CLIENT_ID: &str = "ringlog";
 
-/// What every connection of a command is made with. The default is plain text without a login.
+/// The settings for all of a command's connections. The default is plaintext without authentication.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionConfig {
-    /// `None`: plain text.
+    /// The TLS configuration, or `None` for plaintext.
     pub tls: Option<Arc<ClientConfig>>,
-    /// `None`: no login.
+    /// The SASL configuration, or `None` for no authentication.
     pub sasl: Option<Sasl>,
-    /// Instead of [`CLIENT_ID`].
+    /// Overrides [`CLIENT_ID`].
     pub client_id: Option<String>,
 }
 
-/// A login.
+/// The settings for SASL authentication.
 #[derive(Clone, Debug)]
 pub struct Sasl {
-    /// How.
+    /// The SASL mechanism.
     pub mechanism: Mechanism,
-    /// With what.
+    /// The credentials to authenticate with.
     pub credentials: Credentials,
 }
 
-/// What a login is made with.
+/// The source of a SASL password or token.
 #[derive(Clone, Debug)]
 pub enum Credentials {
-    /// Always the same.
+    /// A fixed secret.
     Given(Secret),
-    /// A file with a signed token, read for each login: a run may outlast a token.
+    /// A file with a signed token. It is read again for each authentication, because a token may expire during a run.
     TokenFile(PathBuf),
 }
 
 impl ConnectionConfig {
-    /// Kafka's word for it (`security.protocol`).
+    /// Returns the matching `security.protocol` value.
     #[must_use]
     pub fn protocol(&self) -> &'static str {
         match (&self.sasl, &self.tls) {
@@ -50,13 +50,13 @@ impl ConnectionConfig {
         }
     }
 
-    /// Whether there is neither encryption nor a login.
+    /// Returns whether the connection uses neither TLS nor SASL.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.tls.is_none() && self.sasl.is_none()
     }
 
-    /// The name in the header of each request.
+    /// Returns the client ID for request headers.
     #[must_use]
     pub fn client_id(&self) -> &str {
         self.client_id.as_deref().unwrap_or(CLIENT_ID)

@@ -1,18 +1,18 @@
-//! Where a broker is, as people type it.
+//! Parses broker and admin endpoint addresses from the command line.
 
 use std::net::Ipv6Addr;
 
-/// Kafka's port, where none is said.
+/// Default broker port.
 const PORT: u16 = 9092;
 
-/// The port of the admin endpoint in every example.
+/// Default admin endpoint port, as used in all examples.
 const ADMIN_PORT: u16 = 9644;
 
-/// `HOST:PORT` of a broker: `localhost`, `10.0.0.1:9093`, `[::1]`, or a listener as brokers name theirs,
+/// Normalizes a broker address to `HOST:PORT`. Accepts `localhost`, `10.0.0.1:9093`, `[::1]`, or a listener such as
 /// `PLAINTEXT://localhost:9092`.
 ///
 /// # Errors
-/// What it could mean and does not say, with the way to say it.
+/// If the address is invalid or ambiguous. The message shows the correct form.
 pub fn broker_address(text: &str) -> Result<String, String> {
     let scheme = text.trim().split_once("://").map(|(scheme, _)| scheme.to_ascii_uppercase());
     if let Some(protocol @ ("SSL" | "SASL_SSL" | "SASL_PLAINTEXT")) = scheme.as_deref() {
@@ -23,10 +23,11 @@ pub fn broker_address(text: &str) -> Result<String, String> {
     address(text, "plaintext", PORT)
 }
 
-/// The same of a broker's admin endpoint (`admin.listen`), which browsers name `http://localhost:9644/`.
+/// Normalizes the address of a broker's admin endpoint (`admin.listen`). Also accepts a URL such as
+/// `http://localhost:9644/`.
 ///
 /// # Errors
-/// As there.
+/// If the address is invalid or ambiguous. The message shows the correct form.
 pub fn admin_address(text: &str) -> Result<String, String> {
     match text.trim().get(..HTTPS.len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case(HTTPS)) {
         true => address(text, "https", ADMIN_PORT).map(|at| format!("{HTTPS}{at}")),
@@ -34,7 +35,7 @@ pub fn admin_address(text: &str) -> Result<String, String> {
     }
 }
 
-/// What stays before the address of an admin endpoint that speaks TLS.
+/// The prefix that a normalized admin address keeps if the endpoint uses TLS.
 pub const HTTPS: &str = "https://";
 
 fn address(text: &str, spoken: &str, port: u16) -> Result<String, String> {
@@ -72,7 +73,7 @@ fn address(text: &str, spoken: &str, port: u16) -> Result<String, String> {
             Err(format!("{place} is not a host name: write localhost:{place}"))
         }
         None => Ok(format!("{place}:{port}")),
-        // `::1:9092` is an address too, of somebody else.
+        // `::1:9092` is a valid IPv6 address, but the user probably meant `[::1]:9092`.
         Some((_, rest)) if rest.contains(':') => {
             let last = place.rsplit(':').next().unwrap_or_default();
             let may_be_port = last.len() >= 4 && last.bytes().all(|b| b.is_ascii_digit());
@@ -98,14 +99,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_read_as_people_type_it() {
+    fn broker_address_accepts_common_forms() {
         let cases = [
             ("a:9093", "a:9093"),
             (" b:9092", "b:9092"),
             ("localhost", "localhost:9092"),
             ("localhost:", "localhost:9092"),
             (":9093", "localhost:9093"),
-            // The lab names a broker so that has no port yet.
+            // The benchmark uses port 0 for a broker that has not been assigned a port yet.
             ("127.0.0.1:0", "127.0.0.1:0"),
             ("[::1]", "[::1]:9092"),
             ("[::1]:9093", "[::1]:9093"),
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn an_admin_endpoint_is_read_as_a_browser_shows_it() {
+    fn admin_address_accepts_urls() {
         for text in ["localhost", "localhost:9644", "http://localhost:9644/", "http://localhost"] {
             assert_eq!(admin_address(text).as_deref(), Ok("localhost:9644"), "{text}");
         }
@@ -128,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_clear_is_refused_with_the_way_to_say_it() {
+    fn ambiguous_address_is_rejected_with_the_correct_form() {
         let cases = [
             ("", "quotes"),
             ("a b", "commas"),

@@ -1,5 +1,5 @@
-//! Blocking calls, one at a time: what happens before and after a load, and what the `topic`,
-//! `produce` and `consume` commands are made of.
+//! A blocking Kafka client that makes one request at a time. It is used before and after a load, and by the `topic`,
+//! `produce` and `consume` commands.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -16,82 +16,82 @@ use super::access::{CLIENT_ID, ConnectionConfig};
 use super::login::{self, HANDSHAKE_VERSION, SaslSession};
 use super::stream::{Stream, is_hang_up, objection};
 
-/// How long a connection may take to open.
+/// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How a record of TLS begins that is an alert: what such a port answers to plain text.
+/// The first bytes of a TLS alert record, which a TLS listener sends in response to plaintext.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
-/// What a client in plain text is told at such a port.
+/// Advice for a plaintext client that connected to a TLS listener.
 const USE_TLS: &str = "use --command-config FILE, or -X security.protocol=SSL or SASL_SSL";
 
-/// How long one call may take.
+/// Default timeout for one request.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The largest response of a call; a fetch asks for far less.
+/// Maximum response size. Fetches request far less.
 const RESPONSE_BYTES_MAX: usize = 160 << 20;
 
-/// Why a call failed.
+/// An error from a blocking request.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No connection.
+    /// The connection could not be established.
     #[error("cannot connect to {address}: {source}")]
     Connect {
-        /// Where to.
+        /// The broker's address.
         address: String,
-        /// Why not.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The broker is there, but TLS or the login failed: trying again does not help.
+    /// The broker is reachable, but the TLS handshake or authentication failed. Retrying does not help.
     #[error("cannot establish a session with {address}: {reason}")]
     Access {
-        /// Where.
+        /// The broker's address.
         address: String,
-        /// Why not, with the way out.
+        /// The cause and a suggested fix.
         reason: String,
     },
-    /// The connection ended, or nothing came within [`CALL_TIMEOUT`].
+    /// The connection closed, or no response arrived within [`CALL_TIMEOUT`].
     #[error("no {api:?} response from {address}: {source}")]
     Io {
-        /// Who.
+        /// The broker's address.
         address: String,
-        /// What was asked.
+        /// The request's API key.
         api: ApiKey,
-        /// Why not.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The answer is not what the protocol says.
+    /// The response could not be decoded.
     #[error("cannot decode the {api:?} response from {address}: {source}")]
     Decode {
-        /// Who.
+        /// The broker's address.
         address: String,
-        /// What was asked.
+        /// The request's API key.
         api: ApiKey,
-        /// What is wrong.
+        /// The decoding error.
         source: DecodeError,
     },
-    /// Both sides speak the API, but no common version of it.
+    /// The broker and the client have no version of the API in common.
     #[error("{address} and this client have no {api:?} version in common")]
     NoCommonVersion {
-        /// Who.
+        /// The broker's address.
         address: String,
-        /// The API.
+        /// The API key.
         api: ApiKey,
     },
-    /// The broker said no.
+    /// The broker returned an error code.
     #[error("{what}: {}{}", code.name(), detail.as_deref().map(|d| format!(" ({d})")).unwrap_or_default())]
     Refused {
-        /// What was asked, in words.
+        /// A description of the failed operation.
         what: String,
-        /// Its error code.
+        /// The broker's error code.
         code: ErrorCode,
-        /// Its text.
+        /// The broker's error message, if any.
         detail: Option<String>,
     },
 }
 
 impl ClientError {
-    /// Whether there was no broker to talk to, rather than one that said no.
+    /// Returns whether this is a connection failure rather than a rejection by the broker.
     #[must_use]
     pub fn is_connection(&self) -> bool {
         matches!(self, ClientError::Connect { .. } | ClientError::Io { .. })
@@ -112,16 +112,16 @@ pub fn granted(
     if code.is_err() { Err(refused(what, code, detail.map(Cow::into_owned))) } else { Ok(()) }
 }
 
-/// The versions that a broker and this build both speak.
+/// The API versions that both the broker and this client support.
 #[derive(Clone, Debug, Default)]
 pub struct Versions {
     apis: HashMap<ApiKey, i16>,
-    /// The cluster's `transaction.version`; 0 if it tells none.
+    /// The cluster's `transaction.version`, or 0 if it reports none.
     pub transactions: i16,
 }
 
 impl Versions {
-    /// The highest common version of `api`.
+    /// Returns the highest common version of `api`.
     #[must_use]
     #[inline]
     pub fn of(&self, api: ApiKey) -> Option<i16> {
@@ -135,7 +135,7 @@ pub struct Client {
     stream: Stream,
     access: ConnectionConfig,
     session: Option<SaslSession>,
-    /// Whether more than ApiVersions was answered, which needs no login.
+    /// Whether the broker has responded to a request other than ApiVersions, which it serves without authentication.
     is_admitted: bool,
     address: String,
     versions: Versions,
@@ -144,11 +144,11 @@ pub struct Client {
     inbox: Vec<u8>,
 }
 
-/// Connects to the first address of `HOST:PORT` that takes a connection: `localhost` is one of IPv6 and one of IPv4, and a
-/// broker may listen on one of them.
+/// Connects to the first address of `HOST:PORT` that accepts. For example, `localhost` resolves to an IPv6 and an
+/// IPv4 address, and a broker may listen on only one.
 ///
 /// # Errors
-/// What the last address said.
+/// Returns the error from the last address tried.
 pub fn connect(address: &str, patience: Duration) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve to an address");
     for at in address.to_socket_addrs()? {
@@ -160,7 +160,7 @@ pub fn connect(address: &str, patience: Duration) -> io::Result<TcpStream> {
     Err(last)
 }
 
-/// A connection that blocks, its TLS handshake done.
+/// Opens a blocking connection and completes the TLS handshake, if configured.
 pub(super) fn open(address: &str, access: &ConnectionConfig) -> Result<Stream, ClientError> {
     let fail = |source| ClientError::Connect { address: address.to_string(), source };
     let tcp = connect(address, CONNECT_TIMEOUT).map_err(fail)?;
@@ -170,7 +170,7 @@ pub(super) fn open(address: &str, access: &ConnectionConfig) -> Result<Stream, C
     let Some(config) = &access.tls else { return Ok(Stream::Plain(tcp)) };
     Stream::tls(tcp, config.clone(), address).map_err(|error| match objection(&error) {
         Some(reason) => ClientError::Access { address: address.to_string(), reason },
-        // A broker that is stopping does the same, so this is worth another try.
+        // A broker that is shutting down also closes the connection here, so report a retriable error.
         None if is_hang_up(&error) => fail(io::Error::new(
             error.kind(),
             "the broker closed the connection during the TLS handshake; check whether this is a \
@@ -180,7 +180,7 @@ pub(super) fn open(address: &str, access: &ConnectionConfig) -> Result<Stream, C
     })
 }
 
-/// Where a broker is, by what metadata tells. An IPv6 address stands in brackets, or nobody could tell its port.
+/// Formats a host and port from a Metadata response as `HOST:PORT`, with brackets around an IPv6 address.
 pub fn host_port(host: &str, port: i32) -> String {
     if host.contains(':') && !host.starts_with('[') {
         format!("[{host}]:{port}")
@@ -190,10 +190,10 @@ pub fn host_port(host: &str, port: i32) -> String {
 }
 
 impl Client {
-    /// Connects, asks what the broker speaks, and logs in.
+    /// Connects, negotiates API versions and authenticates.
     ///
     /// # Errors
-    /// The connection failed, or TLS or authentication failed ([`ClientError::Access`]).
+    /// If the connection fails, or if TLS or authentication fails ([`ClientError::Access`]).
     pub fn connect(address: &str, access: &ConnectionConfig) -> Result<Client, ClientError> {
         let mut client = Client {
             stream: open(address, access)?,
@@ -215,13 +215,13 @@ impl Client {
         Ok(client)
     }
 
-    /// Connects to the first of `addresses` that answers.
+    /// Connects to the first of `addresses` that responds.
     pub fn connect_any(addresses: &[String], access: &ConnectionConfig) -> Result<Client, ClientError> {
         let mut last = None;
         for address in addresses {
             match Client::connect(address, access) {
                 Ok(client) => return Ok(client),
-                // A refusal says more than the next broker's silence.
+                // Keep an earlier TLS or authentication error, which is more informative than a later failure.
                 Err(_) if matches!(last, Some(ClientError::Access { .. })) => {}
                 Err(e) => last = Some(e),
             }
@@ -238,19 +238,19 @@ impl Client {
         }))
     }
 
-    /// What both sides speak.
+    /// Returns the negotiated API versions.
     #[must_use]
     pub fn versions(&self) -> &Versions {
         &self.versions
     }
 
-    /// The address that it is connected to.
+    /// Returns the broker's address.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// The connection and its login, for who goes on without blocking.
+    /// Returns the stream and its SASL session, for conversion to a non-blocking connection.
     pub fn into_parts(self) -> (Stream, Option<SaslSession>) {
         (self.stream, self.session)
     }
@@ -268,7 +268,8 @@ impl Client {
         Ok(())
     }
 
-    /// Why a call got no answer. Brokers hang up without a word on a client that lacks TLS or a login.
+    /// Diagnoses a request that got no response. Brokers silently close the connection of a client that lacks TLS or
+    /// authentication.
     fn explain(&self, api: ApiKey, mut source: io::Error) -> ClientError {
         let address = self.address.clone();
         if let Some(reason) = objection(&source) {
@@ -300,7 +301,8 @@ impl Client {
         ClientError::Io { address, api, source }
     }
 
-    /// The mechanisms of this port, if it wants a login: it lists them for who asks for one that it has not.
+    /// Returns the listener's SASL mechanisms, if it requires authentication. Requesting an unsupported mechanism
+    /// makes the broker list them.
     fn mechanisms(&self) -> Option<String> {
         self.versions.of(ApiKey::SaslHandshake)?;
         let mut client = Client::connect(&self.address, &self.access).ok()?;
@@ -318,7 +320,8 @@ impl Client {
         let mut version = 3;
         loop {
             let answer: api_versions::Response<'_> = match self.call_at(version, &request) {
-                // A broker that knows less answers in version 0, which a reader of version 3 cannot read.
+                // A broker that does not support this version responds in version 0, which cannot be decoded as
+                // version 3.
                 Err(ClientError::Decode { .. }) if version > 0 => {
                     version = 0;
                     continue;
@@ -341,14 +344,14 @@ impl Client {
         }
     }
 
-    /// Sends a request in the highest common version and waits for its answer, a view on this
-    /// client's buffer.
+    /// Sends a request in the highest common version and waits for the response, which borrows from this client's
+    /// buffer.
     pub fn call<'s, 'q, Q: Message<'q>, A: Message<'s>>(&'s mut self, request: &Q) -> Result<A, ClientError> {
         self.call_up_to(i16::MAX, request)
     }
 
-    /// As [`Client::call`], in a version not above `newest`: a later one wants what the caller does not
-    /// have, such as topic ids.
+    /// Like [`Client::call`], but uses at most version `newest`. Use it when later versions need data that the caller
+    /// lacks, such as topic IDs.
     pub fn call_up_to<'s, 'q, Q: Message<'q>, A: Message<'s>>(
         &'s mut self,
         newest: i16,
@@ -363,7 +366,7 @@ impl Client {
         self.versions.of(api).ok_or_else(none)
     }
 
-    /// How long the next calls may take; [`CALL_TIMEOUT`] until this is said.
+    /// Sets the timeout for subsequent requests. The default is [`CALL_TIMEOUT`].
     pub fn set_patience(&mut self, patience: Duration) -> io::Result<()> {
         self.stream.tcp().set_read_timeout(Some(patience))
     }
@@ -397,7 +400,7 @@ impl Client {
         assert!(self.out.splices().is_empty(), "a blocking call carries its records in its own bytes");
     }
 
-    /// Sends an already built request and waits for nothing: a produce with acks=0.
+    /// Sends a request without waiting for a response, as for a produce with `acks=0`.
     pub fn tell<'q, Q: Message<'q>>(&mut self, request: &Q) -> Result<(), ClientError> {
         let version = self.common(Q::KEY)?;
         self.log_in_if_due()?;
@@ -407,7 +410,7 @@ impl Client {
     }
 }
 
-/// Sends a frame and reads its answer, without the length field, into `inbox`.
+/// Sends a frame and reads the response, without its length field, into `inbox`.
 fn exchange(stream: &mut Stream, frame: &[u8], correlation_id: i32, inbox: &mut Vec<u8>) -> io::Result<()> {
     let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what);
     stream.write_all(frame)?;
@@ -432,7 +435,7 @@ mod tests {
     use crate::host_port;
 
     #[test]
-    fn an_ipv6_address_of_metadata_can_be_connected_to() {
+    fn ipv6_host_from_metadata_is_bracketed() {
         assert_eq!(host_port("::1", 9092), "[::1]:9092");
         assert_eq!(host_port("broker.example", 9092), "broker.example:9092");
     }

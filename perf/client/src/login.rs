@@ -1,7 +1,7 @@
-//! The logins of one connection, as frames: the first, and the next before each runs out (KIP-368).
+//! SASL authentication for one connection, including re-authentication before the session expires (KIP-368).
 //!
 //! The caller invokes [`SaslSession::begin`], sends that frame, and passes each response to [`SaslSession::step`]
-//! until it has nothing more to send. No other request may leave meanwhile.
+//! until there is nothing more to send. It must not send other requests in the meantime.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -14,16 +14,17 @@ use wire::{
 
 use super::access::{Credentials, Sasl};
 
-/// Tells answers of a login from those of requests that left before it; Java's client reserves it for this too.
+/// Distinguishes SASL responses from the responses to earlier requests. Java's client also reserves this ID for SASL.
 pub const CORRELATION_ID: i32 = i32::MAX;
 
-/// From this version on, what follows a handshake is Kafka's frames.
+/// From this SaslHandshake version on, SASL tokens are wrapped in Kafka requests.
 pub(super) const HANDSHAKE_VERSION: i16 = 1;
 
-/// A login is renewed after this share of its lifetime; the rest is for requests that wait in the broker's queue.
+/// Re-authenticate after this fraction of the session lifetime. The remainder allows for requests that are queued in
+/// the broker.
 const LIFETIME_SHARE: f64 = 0.7;
 
-/// Why a login failed. It never holds a secret.
+/// An authentication error. It never contains a secret.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum LoginError {
@@ -43,24 +44,24 @@ pub enum LoginError {
     TokenFile { path: PathBuf, source: std::io::Error },
 }
 
-/// Where a connection stands with its login.
+/// The authentication state of a connection.
 #[derive(Debug)]
 pub struct SaslSession {
     sasl: Sasl,
     client_id: String,
-    /// Of SaslAuthenticate.
+    /// The SaslAuthenticate version to use.
     version: i16,
-    /// `None` until the handshake is answered.
+    /// The SASL exchange, or `None` until the handshake response arrives.
     exchange: Option<sasl::Login>,
     /// The origin of `began_ns` and `due_ns`.
     created: Instant,
     began_ns: u64,
-    /// When the next login is due; `None`: never.
+    /// When the next authentication is due, or `None` if the session does not expire.
     due_ns: Option<u64>,
 }
 
 impl SaslSession {
-    /// One whose first login is due.
+    /// Creates a session whose first authentication is due immediately.
     pub(super) fn new(sasl: Sasl, client_id: &str, version: i16) -> SaslSession {
         SaslSession {
             sasl,
@@ -73,19 +74,20 @@ impl SaslSession {
         }
     }
 
-    /// Whether a login must precede the next request.
+    /// Returns whether the connection must authenticate before the next request.
     #[inline]
     pub fn is_due(&self) -> bool {
         self.due_ns.is_some_and(|due_ns| due_ns <= self.age_ns())
     }
 
-    /// The first frame of a login.
+    /// Starts an authentication and returns its SaslHandshake frame.
     pub fn begin(&mut self) -> Vec<u8> {
         (self.exchange, self.began_ns) = (None, self.age_ns());
         self.frame(HANDSHAKE_VERSION, &sasl_handshake::Request { mechanism: self.sasl.mechanism.name() })
     }
 
-    /// Takes an answer without its length field: the next frame, or `None` once the login holds.
+    /// Processes a response without its length field. Returns the next frame to send, or `None` once authentication
+    /// has succeeded.
     pub fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
         let mut reader = Reader::new(answer);
         let next = match &mut self.exchange {

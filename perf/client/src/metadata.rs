@@ -8,13 +8,13 @@ use wire::{ErrorCode, metadata};
 
 use crate::{Client, ClientError, host_port};
 
-/// The leader of a partition that has none.
+/// The leader ID of a partition without a leader.
 pub const NO_LEADER: i32 = -1;
 
-/// A partition by name.
+/// A topic name and a partition index.
 pub type NamedPartition = (String, i32);
 
-/// A partition as metadata shows it.
+/// A partition from a Metadata response.
 #[derive(Clone, Debug)]
 pub struct PartitionInfo {
     /// The partition number.
@@ -29,12 +29,12 @@ pub struct PartitionInfo {
     pub isr: Vec<i32>,
 }
 
-/// A topic as metadata shows it; partitions in their order.
+/// A topic from a Metadata response, with its partitions sorted by index.
 #[derive(Clone, Debug)]
 pub struct TopicInfo {
     /// The topic's name.
     pub name: String,
-    /// Zero from brokers that have none.
+    /// The topic ID, or nil if the broker does not support topic IDs.
     pub id: Uuid,
     /// The topic's error code.
     pub error: ErrorCode,
@@ -42,7 +42,7 @@ pub struct TopicInfo {
     pub partitions: Vec<PartitionInfo>,
 }
 
-/// A broker as metadata shows it.
+/// A broker from a Metadata response.
 #[derive(Clone, Debug)]
 pub struct BrokerInfo {
     /// The advertised host.
@@ -54,7 +54,7 @@ pub struct BrokerInfo {
 }
 
 impl BrokerInfo {
-    /// Where it is.
+    /// Returns the broker's address as `host:port`.
     pub fn address(&self) -> String {
         host_port(&self.host, self.port)
     }
@@ -67,7 +67,7 @@ impl TopicInfo {
         self.partitions.iter().find(|p| p.index == partition).map_or(NO_LEADER, |p| p.leader)
     }
 
-    /// Every partition by name.
+    /// Returns the topic name and index of each partition.
     pub fn places(&self) -> impl Iterator<Item = NamedPartition> + '_ {
         self.partitions.iter().map(|p| (self.name.clone(), p.index))
     }
@@ -128,7 +128,7 @@ impl From<metadata::Response<'_>> for ClusterMetadata {
     }
 }
 
-/// Which leader has which of the partitions; those without one go to `found` with the reason.
+/// Groups partitions by leader. A partition without a leader is added to `found` with its error code instead.
 pub fn by_leader<T>(
     topics: &[TopicInfo],
     places: &[NamedPartition],

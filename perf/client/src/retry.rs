@@ -9,7 +9,7 @@ use crate::ClientError;
 /// Kafka's default `retry.backoff.ms`.
 pub const BACKOFF: Duration = Duration::from_millis(100);
 
-/// How long a coordinator may take to be there: the first question creates the offsets topic.
+/// How long to wait for a coordinator. The first FindCoordinator request has to create the offsets topic.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether a request to a coordinator may succeed when it is retried.
@@ -85,7 +85,7 @@ impl Retry {
     }
 }
 
-/// Asks again while the answer is that the coordinator loads, moves, or is not there yet.
+/// Retries `ask` while it returns a retriable error, as when the coordinator is loading, moving or not yet available.
 pub fn until_ready<T>(
     request: impl FnMut() -> Result<(ErrorCode, T), ClientError>,
 ) -> Result<(ErrorCode, T), ClientError> {

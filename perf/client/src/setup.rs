@@ -13,23 +13,23 @@ use crate::metadata::{ClusterMetadata, NO_LEADER, TopicInfo, request_metadata};
 use crate::retry::Retry;
 use crate::{Client, ClientError, granted, refused};
 
-/// How long a new topic may take until every partition has a leader.
+/// Timeout for all partitions of a new topic to get a leader.
 pub const LEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How often its metadata is asked for meanwhile.
+/// Metadata polling interval while waiting for leaders.
 const LEADERS_POLL: Duration = Duration::from_millis(20);
 
-/// How long a broker may take to create or delete a topic, ms.
+/// Timeout for creating or deleting a topic, in milliseconds.
 pub const TIMEOUT_MS: i32 = 30_000;
 
-/// A topic as a client sees it.
+/// A client's view of a topic's metadata.
 #[derive(Clone, Debug)]
 pub struct TopicView {
-    /// Its id; zero from brokers that have none.
+    /// The topic ID, or zero if the broker does not support topic IDs.
     pub id: Uuid,
     /// Node id of each partition's leader.
     pub leaders: Vec<i32>,
-    /// Node id → `host:port`.
+    /// Each broker's `host:port`, by node ID.
     pub nodes: HashMap<i32, String>,
 }
 
@@ -39,7 +39,7 @@ pub fn leader_retry() -> Retry {
     Retry::within(LEADERS_TIMEOUT).every(LEADERS_POLL)
 }
 
-/// Creates a topic. `replication` −1 leaves the choice to the broker.
+/// Creates a topic. A `replication` of −1 uses the broker's default.
 pub fn create_topic(
     client: &mut Client,
     name: &str,
@@ -106,7 +106,7 @@ pub fn delete_topic(client: &mut Client, name: &str) -> Result<(), ClientError> 
     of.map_or(Ok(()), |t| granted(format!("cannot delete topic {name}"), t.error_code, t.error_message))
 }
 
-/// Mentions a topic to the broker as a producer does: it may create it.
+/// Requests a topic's metadata as a producer does, allowing the broker to create the topic automatically.
 pub fn ask_for_topic(client: &mut Client, name: &str) -> Result<(), ClientError> {
     let topic = metadata::RequestTopic { name: Some(name), ..metadata::RequestTopic::default() };
     let request = metadata::Request {
@@ -118,7 +118,7 @@ pub fn ask_for_topic(client: &mut Client, name: &str) -> Result<(), ClientError>
     Ok(())
 }
 
-/// Describes a topic that exists; `None` while some partition has no leader.
+/// Returns an existing topic's metadata, or `None` while any partition has no leader.
 pub fn view_topic(client: &mut Client, name: &str) -> Result<Option<TopicView>, ClientError> {
     let (mut topics, nodes) = describe_topics(client, &[name.to_owned()])?;
     let topic = topics.remove(0);
@@ -176,7 +176,8 @@ pub fn describe_topics(
     Ok((names.iter().map(|name| found.remove(name.as_str()).unwrap_or_else(omitted)).collect(), nodes))
 }
 
-/// Describes a topic as soon as every partition has a leader, and as many are known as there are to be.
+/// Waits until every partition has a leader and, if `partitions` is set, the topic has that many. Returns its
+/// metadata.
 pub fn await_topic(
     client: &mut Client,
     name: &str,
@@ -198,13 +199,13 @@ pub fn await_topic(
     }
 }
 
-/// Asks for an idempotent producer's id and epoch.
+/// Requests a producer ID and epoch for an idempotent producer.
 pub fn producer_identity(client: &mut Client) -> Result<(i64, i16), ClientError> {
     let request = init_producer_id::Request {
         transaction_timeout_ms: i32::MAX,
         ..init_producer_id::Request::default()
     };
-    // A broker of Kafka that has just started has to get its first ids from the controller.
+    // Retry, because a newly started Kafka broker must first get producer IDs from the controller.
     let (code, producer) = leader_retry().until_ready(|| {
         let response: init_producer_id::Response = client.call(&request)?;
         Ok((response.error_code, (response.producer_id, response.producer_epoch)))
@@ -212,8 +213,7 @@ pub fn producer_identity(client: &mut Client) -> Result<(i64, i16), ClientError>
     granted("cannot get a producer id", code, None).map(|()| producer)
 }
 
-/// The effective value of some of a topic's configs, by name; those that the broker does not know
-/// are missing.
+/// Returns the effective values of the named topic settings. Settings that the broker does not know are omitted.
 pub fn topic_configs(
     client: &mut Client,
     topic: &str,

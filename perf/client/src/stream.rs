@@ -1,4 +1,4 @@
-//! The bytes of one connection, in plain text or by TLS. It blocks if its socket does.
+//! A plaintext or TLS byte stream. It blocks if the underlying socket does.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::TcpStream;
@@ -9,14 +9,15 @@ use auth::rustls::pki_types::ServerName;
 use auth::rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error};
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
-/// Encrypted bytes in one system call, either way. By itself rustls reads 4 KiB at a time; much more than this would
-/// leave the core's cache between the cipher and the kernel.
+/// Maximum number of encrypted bytes per read or write call. By default, rustls reads only 4 KiB at a time. A much
+/// larger size would be evicted from the CPU cache between the cipher and the kernel.
 const CALL_BYTES: usize = 128 << 10;
 
 /// The initial buffer for encrypted bytes, which keeps idle connections small. It doubles whenever a read fills it.
 const RECEIVE_BYTES_MIN: usize = 256;
 
-/// A connection. What is written has reached the kernel only once [`Write::flush`] succeeds.
+/// A plaintext or TLS connection. Written data is only guaranteed to have reached the kernel once [`Write::flush`]
+/// succeeds.
 #[derive(Debug)]
 pub enum Stream {
     /// Unencrypted.
@@ -36,7 +37,8 @@ pub struct Tls {
 }
 
 impl Stream {
-    /// Shakes hands, on a socket that blocks, with the broker that was called as `HOST:PORT`.
+    /// Performs the TLS handshake on a blocking socket. The host in `address` (`HOST:PORT`) is the expected server
+    /// name.
     pub(super) fn tls(tcp: TcpStream, config: Arc<ClientConfig>, address: &str) -> io::Result<Stream> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
@@ -101,7 +103,7 @@ impl Tls {
 
 impl Drop for Tls {
     fn drop(&mut self) {
-        // Brokers log an end without it as a fault. It is not worth waiting for.
+        // Send `close_notify` on a best-effort basis, because brokers log an error if it is missing.
         self.session.send_close_notify();
         let _ = self.tcp.set_nonblocking(true).and_then(|()| self.flush());
     }
@@ -143,8 +145,8 @@ impl Write for Stream {
     }
 }
 
-/// A socket for rustls, whose vectored writes would raise SIGPIPE. That ends a command without a word, as if its output
-/// had lost its reader.
+/// Wraps a socket for rustls, whose vectored writes would otherwise raise SIGPIPE. That signal would silently
+/// terminate the command, as if its standard output had been closed.
 struct NoSignal<'a>(&'a TcpStream);
 
 impl Read for NoSignal<'_> {
@@ -167,13 +169,13 @@ impl Write for NoSignal<'_> {
     }
 }
 
-/// Whether the other end hung up.
+/// Returns whether the error means that the peer closed the connection.
 pub fn is_hang_up(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
 }
 
-/// What TLS itself objects to, with the way out; `None` for an error of the network.
+/// Returns a description of a TLS error with a suggested fix, or `None` for a network error.
 pub(super) fn objection(error: &io::Error) -> Option<String> {
     use AlertDescription::{
         BadCertificate, CertificateRequired, CertificateUnknown, DecryptError, UnknownCA,

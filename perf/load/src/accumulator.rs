@@ -18,7 +18,7 @@ const EXPIRY_PERIOD_NS: u64 = 20_000_000;
 
 #[derive(Debug)]
 struct PartitionQueue {
-    /// Kept inline, so that the usual queue of one batch allocates nothing.
+    /// The first batch. It is kept inline, so that the usual queue of one batch allocates nothing.
     first: Batch,
     rest: VecDeque<Batch>,
     /// The broker and the time under which it is listed in [`ReadyOrder`].

@@ -1,4 +1,5 @@
-//! What slices exchange between the phases of a run, and the few signals that threads share under load.
+//! The state that slices (each thread's share of the load) exchange between the phases of a run, and the signals that
+//! threads share under load.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64};

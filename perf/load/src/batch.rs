@@ -15,7 +15,7 @@ pub(super) struct Batch {
     pub(super) records: u64,
     /// Bytes of keys and values.
     pub(super) bytes: u64,
-    /// Its encoded size before compression.
+    /// The batch's encoded size before compression.
     pub(super) plain_bytes: usize,
     /// The scheduled time of each record, in an open loop.
     pub(super) planned: Vec<u64>,
@@ -29,7 +29,7 @@ pub(super) struct Batch {
     pub(super) sent_ns: u64,
     /// The producer epoch that it was sealed with.
     pub(super) epoch: i16,
-    /// Its bytes, as long as they may have to be sent.
+    /// The encoded batch, kept for as long as it may have to be sent.
     pub(super) template: Option<Rc<BatchTemplate>>,
     /// The error in the latest response.
     pub(super) refused: ErrorCode,
@@ -48,7 +48,8 @@ impl Batch {
         self.first_sequence + self.records
     }
 
-    /// When its wait began. A closed loop has no schedule.
+    /// Returns when the batch was due: the scheduled time of its first record or, in a closed loop, when it was sent
+    /// or became ready.
     pub(super) fn due_ns(&self) -> u64 {
         self.planned.first().copied().unwrap_or(if self.was_sent() { self.sent_ns } else { self.ready_ns })
     }

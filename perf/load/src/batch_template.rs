@@ -1,20 +1,20 @@
-//! A record batch that is laid out once and patched for each use.
+//! A record batch that is encoded once and patched for each use.
 //!
-//! With values of one size, record `i` lies at the same place in every batch, so a used template is
-//! refilled by writing 24 bytes (and a key) per record and one checksum: the payload stays where
-//! it is, and no byte is copied but by the kernel.
+//! If all values have the same size, record `i` has the same position in every batch. Reusing the template then only
+//! writes 24 bytes (and a key) per record, and one checksum. The payload stays in place, and only the kernel copies
+//! it.
 //!
-//! A record, as the load writes it:
+//! The layout of a generated record:
 //!
-//! | field | size |
+//! | Field | Size |
 //! |---|---|
-//! | length | varint |
-//! | attributes | 1, zero |
-//! | timestamp delta | varint 0: all records carry the batch's time |
-//! | offset delta | varint |
-//! | key length, key | varint −1, or 8 and 8 bytes |
-//! | value length, value | varint, a [`Stamp`] and payload |
-//! | header count | varint 0 |
+//! | Length | varint |
+//! | Attributes | 1, zero |
+//! | Timestamp delta | varint 0: all records have the batch's timestamp |
+//! | Offset delta | varint |
+//! | Key length, key | varint −1, or varint 8 followed by 8 bytes |
+//! | Value length, value | varint, then a [`Stamp`] and the payload |
+//! | Header count | varint 0 |
 
 use std::io::Write;
 
@@ -26,13 +26,13 @@ use super::profile::Distribution;
 use super::random::Random;
 use super::stamp::{STAMP_BYTES, Stamp};
 
-/// Bytes of a key, where keys are sent: a number, little-endian.
+/// Size of a key, which is a little-endian integer.
 pub(super) const KEY_BYTES: usize = 8;
 
 /// Bounds the memory of the payload pool when values are large.
 const POOL_BYTES_MAX: usize = 64 << 20;
 
-/// The bit among a batch's attributes.
+/// The transactional flag in a batch's attributes.
 const TRANSACTIONAL: i16 = 1 << 4;
 
 /// The payloads that follow the stamps. Record `n` of a batch has payload `n` modulo the pool size.
@@ -81,7 +81,8 @@ impl Filler {
         let mut bytes = vec![0u8; stride * pool];
         match payload {
             Payload::Random { share } => {
-                // Random words and runs take turns, so that a codec finds both everywhere.
+                // Interleave random and constant 8-byte words, so that the payload is equally compressible
+                // throughout.
                 let mut owed = 0.0;
                 for chunk in bytes.chunks_mut(8) {
                     owed += share;
@@ -125,33 +126,33 @@ impl Compressor {
 /// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BatchProducer {
-    /// Producer id, −1 for none.
+    /// Producer ID, or −1 if the producer is not idempotent.
     pub(super) id: i64,
-    /// Its epoch, −1 for none.
+    /// Producer epoch, or −1 if the producer is not idempotent.
     pub(super) epoch: i16,
-    /// Number of the first record, −1 for none.
+    /// Sequence number of the first record, or −1 if the producer is not idempotent.
     pub(super) base_sequence: i32,
     pub(super) is_transactional: bool,
 }
 
-/// One batch and its buffer.
+/// A reusable record batch.
 #[derive(Debug)]
 pub(super) struct BatchTemplate {
     batch_bytes_max: usize,
-    /// The header, then as many records as were ever laid out.
+    /// The batch header, followed by all records laid out so far, including those left from earlier uses.
     bytes: Vec<u8>,
-    /// Where each laid record's value starts, and where the record ends.
+    /// For each laid-out record, the position of its value and of its end.
     places: Vec<(u32, u32)>,
-    /// Records in the batch now: at most `places.len()`.
+    /// Number of records currently in the batch, at most `places.len()`.
     count: usize,
-    /// Values of one size keep their places.
+    /// Whether all records have the same size, so that the layout can be reused.
     stable: bool,
     packed: Vec<u8>,
 }
 
 impl BatchTemplate {
-    /// An empty batch that aims at `batch_bytes_max`; `stable` promises that all values have one size
-    /// and that either all or none have a key.
+    /// Creates an empty batch with a target size of `batch_bytes_max`. Set `stable` only if all values have the same
+    /// size and either all or no records have a key.
     pub(super) fn new(batch_bytes_max: usize, stable: bool) -> BatchTemplate {
         BatchTemplate {
             batch_bytes_max,
@@ -163,7 +164,7 @@ impl BatchTemplate {
         }
     }
 
-    /// Takes all records out; the buffer keeps its layout.
+    /// Empties the batch. A stable layout is kept for reuse.
     pub(super) fn clear(&mut self) {
         self.count = 0;
         if !self.stable {
@@ -172,13 +173,12 @@ impl BatchTemplate {
         }
     }
 
-    /// Whether one more value fits. An empty batch takes any.
+    /// Returns whether another record fits. An empty batch accepts a record of any size.
     pub(super) fn fits(&self, value_bytes: usize, keyed: bool) -> bool {
         self.count == 0
             || self.plain_bytes() + record_bytes(self.count, value_bytes, keyed).1 <= self.batch_bytes_max
     }
 
-    /// Adds a record.
     pub(super) fn push(&mut self, stamp: &Stamp, key: Option<u64>, value_bytes: usize, filler: &Filler) {
         assert!(value_bytes >= STAMP_BYTES, "a value holds its stamp");
         if self.count == self.places.len() {
@@ -188,7 +188,7 @@ impl BatchTemplate {
         let stamp = filler.distinct_share.map_or(*stamp, |share| stamp.scrambled(share));
         stamp.write(&mut self.bytes[at..at + STAMP_BYTES]);
         if let Some(key) = key {
-            // The value's length stands between both.
+            // The value length lies between the key and the value.
             let end = at - varint_bytes(zigzag(value_bytes as i64));
             self.bytes[end - KEY_BYTES..end].copy_from_slice(&key.to_le_bytes());
         }
@@ -244,13 +244,14 @@ impl BatchTemplate {
         write_header(batch, sender, timestamp_ms, codec, count);
     }
 
-    /// The sealed batch.
+    /// Returns the encoded batch after it has been sealed.
     pub(super) fn bytes(&self) -> &[u8] {
         if self.packed.is_empty() { &self.bytes[..self.plain_bytes()] } else { &self.packed }
     }
 }
 
-/// Fills the 61 bytes that `engine::record::BatchHeader` draws; base offset and epoch are the broker's.
+/// Writes the 61-byte header described by `engine::record::BatchHeader`. The broker sets the base offset and leader
+/// epoch.
 fn write_header(batch: &mut [u8], sender: BatchProducer, timestamp_ms: i64, codec: Codec, count: i32) {
     let length = (batch.len() - LOG_OVERHEAD) as i32;
     batch[0..8].copy_from_slice(&0i64.to_be_bytes());
@@ -280,7 +281,7 @@ fn codec_id(codec: Codec) -> i16 {
     }
 }
 
-/// Bytes of record number `index` without and with its length field.
+/// Returns the size of record `index`, without and with its length field.
 fn record_bytes(index: usize, value_bytes: usize, keyed: bool) -> (usize, usize) {
     let key = if keyed { 1 + KEY_BYTES } else { 1 };
     let value = varint_bytes(zigzag(value_bytes as i64)) + value_bytes;
@@ -310,7 +311,7 @@ mod tests {
 
     use super::*;
 
-    /// Fills, seals and reads back `count` records; returns their values.
+    /// Fills a batch with `count` records, seals it, decodes it and returns the values.
     fn round(
         template: &mut BatchTemplate,
         count: u64,
@@ -363,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_may_change_where_nothing_is_promised() {
+    fn unstable_template_supports_varying_value_sizes() {
         let mut template = BatchTemplate::new(16 << 10, false);
         for value_bytes in [24, 3_000, 100] {
             assert!(
@@ -395,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn every_codec_reads_back() {
+    fn batches_round_trip_with_every_codec() {
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             assert_eq!(
                 round(&mut BatchTemplate::new(1 << 20, true), 50, false, 1_000, codec).len(),
@@ -406,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_stays_below_its_size_and_takes_at_least_one_record() {
+    fn batch_respects_its_size_limit_but_holds_at_least_one_record() {
         let filler = Filler::generate(1_024, 1, &Payload::Random { share: 1.0 }, &mut Random::new(1));
         let stamp = Stamp { run: 0, producer: 0, sequence: 0, planned_ns: 0 };
         let mut template = BatchTemplate::new(16 << 10, true);
@@ -424,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_is_as_random_as_asked_or_what_was_given() {
+    fn payload_has_the_requested_randomness_or_repeats_the_given_bytes() {
         let letters = |share| {
             let filler = Filler::generate(8_024, 1, &Payload::Random { share }, &mut Random::new(1));
             filler.bytes.chunks(8).filter(|word| *word == [b'r'; 8]).count()

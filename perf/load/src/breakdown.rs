@@ -14,7 +14,7 @@ pub struct BrokerSamples {
     pub address: String,
     /// Records acknowledged and read.
     pub counts: Counts,
-    /// Has no end-to-end latency, which would cost another histogram update per record.
+    /// The broker's latencies, except end-to-end latency, which would cost another histogram update per record.
     pub latency: LatencySet,
 }
 
@@ -23,11 +23,11 @@ pub struct BrokerSamples {
 pub struct PartitionSamples {
     /// The number of samples.
     pub count: u64,
-    /// Their sum, which can exceed 64 bits in a long run.
+    /// The sum of the samples, which can exceed 64 bits in a long run.
     pub sum_ns: f64,
     /// The largest sample.
     pub max_ns: u64,
-    /// The leader that the largest sample counts for.
+    /// The leader that the largest sample is attributed to.
     pub broker: i32,
 }
 
@@ -56,7 +56,7 @@ impl PartitionSamples {
 /// The measurements per broker and per partition.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Breakdown {
-    /// By node ID.
+    /// The measurements of each broker, by node ID.
     pub brokers: BTreeMap<i32, BrokerSamples>,
     /// By flat partition index. Empty until a slice has finished, because it is too large to report every second.
     pub partitions: Vec<PartitionSamples>,

@@ -16,7 +16,7 @@ pub(super) struct ByteBudget<'a> {
 }
 
 impl<'a> ByteBudget<'a> {
-    /// The `bytes_sent` so far do not count.
+    /// Creates a thread's view of the budget. The `bytes_sent` so far do not count against it.
     pub(super) fn new(plan: &Plan, shared: &'a AtomicU64, bytes_sent: u64) -> ByteBudget<'a> {
         let applies =
             plan.bytes_max != u64::MAX && plan.mode.produces() && plan.slice().index < plan.producers;

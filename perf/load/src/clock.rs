@@ -39,7 +39,7 @@ pub struct CommonClock {
 }
 
 impl CommonClock {
-    /// Anchors it to this host's wall clock plus `offset_ns`.
+    /// Creates a clock that is anchored to this host's wall clock plus `offset_ns`.
     pub fn new(offset_ns: i64) -> CommonClock {
         // Preemption between the two readings only lowers the difference, so the largest sample is the most accurate.
         let sample = || read_ns(ClockId::Realtime) as i64 - now_ns() as i64;

@@ -5,13 +5,14 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// With more events, the closest two of one kind are joined. A chart could not show more.
+/// The maximum number of events, which is as many as a chart can show. Beyond it, the closest two of one kind are
+/// joined.
 const EVENTS_MAX: usize = 100;
 
 /// Observations this close together are one event, because clients notice a change at different times.
 const SAME_EVENT_NS: u64 = 1_000_000_000;
 
-/// What clients observed.
+/// A kind of cluster event that clients observed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ClusterEventKind {
     /// Partitions moved to another leader.
@@ -25,7 +26,7 @@ pub enum ClusterEventKind {
 /// Observations of one kind that were close in time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterEvent {
-    /// What happened.
+    /// The kind of event.
     pub kind: ClusterEventKind,
     /// In an [`EventLog`], relative to the start of the window.
     pub time_ns: Range<u64>,
@@ -43,7 +44,7 @@ impl ClusterEvent {
         ClusterEvent { kind: ClusterEventKind::Rebalance, time_ns, count: 1, from: [].into(), to: [].into() }
     }
 
-    /// `None` for events of different kinds, which are never joined.
+    /// Returns the time between two events, or `None` if they are of different kinds, which are never joined.
     fn gap_ns(&self, later: &ClusterEvent) -> Option<u64> {
         (self.kind == later.kind).then(|| later.time_ns.start.saturating_sub(self.time_ns.end))
     }

@@ -9,7 +9,7 @@ pub(super) fn release(mut batch: Batch, run: &RunContext) {
     run.buffers.release_times(batch.planned);
 }
 
-/// The batch may or may not be in the log, so the data check accepts both.
+/// Counts a failed batch. It may or may not be in the log, so the data check accepts both.
 pub(super) fn count_failure(batch: &Batch, producer: usize, tally: &mut RunCounters) {
     let ledger = tally.ledger(batch.partition, producer);
     ledger.next = ledger.next.max(batch.end_sequence());
@@ -21,7 +21,8 @@ pub(super) fn count_failure(batch: &Batch, producer: usize, tally: &mut RunCount
     }
 }
 
-/// The wait until `now_ns` counts as latency; otherwise a broker that stops responding would look as fast as before.
+/// Gives up on a batch. The wait until `now_ns` counts as latency; otherwise a broker that stops responding would
+/// look as fast as before.
 pub(super) fn give_up(batch: Batch, producer: usize, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
     count_failure(&batch, producer, tally);
     time_records(&batch, run, now_ns, tally);

@@ -16,7 +16,8 @@ use super::plan::{Plan, TRANSACTION_TIME_MAX};
 use super::run::RunContext;
 use super::socket::{Socket, SocketError};
 
-/// Generous, because the first lookup makes the broker create its internal topic.
+/// The timeout for finding a coordinator. It is long because the first lookup makes the broker create its internal
+/// topic.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The delay before a transactional request is retried. Java's client waits 20 or 100 ms, which would count against the
@@ -29,7 +30,8 @@ const LOOKUP_POLL_NS: u64 = 5_000_000;
 /// The group leader's JoinGroup response contains the subscription of every member.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
-/// Each lookup needs a thread, and thousands of members can lose their coordinator at once.
+/// The maximum number of concurrent lookups. Each needs a thread, and thousands of members can lose their coordinator
+/// at once.
 const LOOKUPS_MAX: usize = 64;
 static LOOKUPS: AtomicUsize = AtomicUsize::new(0);
 
@@ -83,14 +85,14 @@ pub(super) struct Coordinator {
     /// The address and API versions of the latest coordinator.
     broker: Option<(String, Versions)>,
     moves: u64,
-    /// Empty before the first request.
+    /// The encoded request, which is empty before the first one.
     request: Writer,
     /// When to send the request; `None` once it is sent.
     due_ns: Option<u64>,
 }
 
 impl Coordinator {
-    /// Does not block: [`Coordinator::answer`] connects.
+    /// Creates a coordinator client without blocking. [`Coordinator::answer`] establishes the connection.
     pub(super) fn unconnected(key: CoordinatorKey) -> Coordinator {
         let connection = CoordinatorConnection::Down { retry_ns: 0 };
         Coordinator { key, connection, broker: None, moves: 0, request: Writer::new(), due_ns: None }
@@ -119,7 +121,7 @@ impl Coordinator {
         if std::mem::replace(registered, true) { None } else { Some(socket.stream()) }
     }
 
-    /// When [`Coordinator::answer`] must be called even without a socket event.
+    /// Returns the time at which [`Coordinator::answer`] must be called even without a socket event.
     pub(super) fn next_due_ns(&self, now_ns: u64) -> u64 {
         match &self.connection {
             CoordinatorConnection::Up { socket, .. } => {

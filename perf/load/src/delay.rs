@@ -1,58 +1,58 @@
-//! A longer way to the broker: what a connection sends and receives arrives half a round trip later.
+//! Simulates network latency by delaying a connection's traffic by half a round trip in each direction.
 //!
-//! Bytes are taken from the kernel as they come and wait here, so the way is long, not narrow: any number of them are
-//! under way at a time. It is no model of TCP over such a distance, whose windows would grow first.
+//! Any amount of data can be in flight, so this adds latency without limiting bandwidth. It does not model TCP's
+//! window growth on a long link.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::socket::Outgoing;
 
-/// What is under way on one connection.
+/// The delayed data of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Delay {
     one_way_ns: u64,
-    /// Frames on their way out, and when each is there.
+    /// Outgoing frames, each with the time at which it may be sent.
     leaving: VecDeque<(u64, Outgoing)>,
-    /// Received bytes, and when they are here.
+    /// Received byte counts, each with the time at which those bytes become visible.
     arriving: VecDeque<(u64, usize)>,
-    /// All of these, bytes.
+    /// Total number of bytes in `arriving`.
     hidden: usize,
 }
 
 impl Delay {
-    /// What leaves or arrives from now on takes so long.
+    /// Sets the one-way delay for subsequent traffic.
     pub(super) fn set(&mut self, one_way: Duration) {
         self.one_way_ns = one_way.as_nanos() as u64;
     }
 
-    /// Whether there is any.
+    /// Returns whether a delay is configured.
     pub(super) fn is_on(&self) -> bool {
         self.one_way_ns > 0
     }
 
-    /// A frame leaves.
+    /// Queues an outgoing frame.
     pub(super) fn leave(&mut self, now_ns: u64, frame: Outgoing) {
         self.leaving.push_back((now_ns + self.one_way_ns, frame));
     }
 
-    /// The next frame that is there.
+    /// Removes and returns the next outgoing frame whose delay has elapsed.
     pub(super) fn left(&mut self, now_ns: u64) -> Option<Outgoing> {
         self.leaving.pop_front_if(|(due_ns, _)| *due_ns <= now_ns).map(|(_, frame)| frame)
     }
 
-    /// Whether a frame is on its way out.
+    /// Returns whether any outgoing frame is still delayed.
     pub(super) fn is_leaving(&self) -> bool {
         !self.leaving.is_empty()
     }
 
-    /// Bytes came from the kernel.
+    /// Records that `bytes` bytes were read from the socket, and hides them until their delay has elapsed.
     pub(super) fn arrive(&mut self, now_ns: u64, bytes: usize) {
         self.arriving.push_back((now_ns + self.one_way_ns, bytes));
         self.hidden += bytes;
     }
 
-    /// Lets go of bytes that are here by now; whether there are any.
+    /// Releases the received bytes whose delay has elapsed, and returns whether there were any.
     pub(super) fn arrived(&mut self, now_ns: u64) -> bool {
         let before = self.hidden;
         while let Some((_, bytes)) = self.arriving.pop_front_if(|(due_ns, _)| *due_ns <= now_ns) {
@@ -61,7 +61,7 @@ impl Delay {
         self.hidden < before
     }
 
-    /// Received bytes that are not here yet.
+    /// Returns the number of received bytes that are still delayed.
     pub(super) fn hidden(&self) -> usize {
         self.hidden
     }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_takes_half_a_round_trip_and_nothing_waits_for_another() {
+    fn each_frame_is_delayed_independently_by_half_a_round_trip() {
         let mut delay = Delay::default();
         delay.set(Duration::from_nanos(10));
         for at in 0..3 {

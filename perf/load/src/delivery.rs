@@ -33,7 +33,7 @@ pub(super) struct Delivery {
     /// The producer's global index.
     producer: usize,
     transactional_id: Option<String>,
-    /// Until when the cluster last held up sends in another way than through a busy connection.
+    /// When the cluster last stopped delaying sends for a reason other than a busy connection.
     resumed_ns: u64,
     /// The version of `run.leaders` that the buffer is routed by.
     leaders_version: u64,
@@ -44,7 +44,7 @@ pub(super) struct Delivery {
     pub(super) sequencer: Sequencer,
 }
 
-/// What a producer needs to know to decide whether to send a queued [`Batch`].
+/// The information that a producer needs to decide whether to send a queued [`Batch`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NextBatch {
     pub(super) partition: usize,
@@ -67,11 +67,11 @@ impl Delivery {
         }
     }
 
-    /// Takes a connection to a broker.
+    /// Adds the connection to broker `node`.
     pub(super) fn connect(&mut self, node: usize, mut socket: Socket) {
         socket.delay(self.one_way);
         self.links.resize_with(self.links.len().max(node + 1), || None);
-        // Producers start at different partitions, or all would fill the same one.
+        // Producers start at different partitions, so that they do not all fill the same one.
         self.links[node] = Some(Box::new(ProduceConnection::new(socket, self.producer, now_ns())));
     }
 

@@ -29,7 +29,7 @@ pub(super) const CHECK_NS: u64 = 5_000_000;
 /// How long a thread without its own CPU sleeps while it waits for something outside epoll.
 const POLL_NS: u64 = 50_000;
 
-/// The same while other threads request metadata or connect, which can last as long as an outage.
+/// Like `POLL_NS`, but while other threads request metadata or connect, which can last as long as an outage.
 const FAILOVER_POLL_NS: u64 = 500_000;
 
 /// Spin-loop hints in an idle turn, which yield to a broker on the sibling hyperthread for less than a microsecond.
@@ -54,7 +54,7 @@ pub(super) struct EventLoop<'a> {
     pub(super) producers: Vec<Producer>,
     pub(super) consumers: Vec<Consumer>,
     pub(super) refresh: MetadataRefresh,
-    /// By broker index.
+    /// The connections that are being opened, by broker index.
     pub(super) connecting: BTreeMap<usize, PendingConnections>,
     /// Set while partitions have no leader: when that began, or when a broker last responded.
     pub(super) missing_since_ns: Option<u64>,
@@ -159,7 +159,7 @@ impl<'a> EventLoop<'a> {
         Ok(())
     }
 
-    /// Must follow any change to the set of clients, their schedules or the leaders.
+    /// Makes all clients due. Call it after any change to the set of clients, their schedules or the leaders.
     pub(super) fn wake_all(&mut self) {
         self.producer_wakeups.reset(self.producers.len());
         self.consumer_wakeups.reset(self.consumers.len());
@@ -194,7 +194,8 @@ impl<'a> EventLoop<'a> {
         Ok(now)
     }
 
-    /// A thread with its own CPU spins, because waking up would add to the latencies that it measures.
+    /// Waits for work. A thread with its own CPU spins, because waking up would add to the latencies that it
+    /// measures.
     fn idle(&mut self, deadline_ns: u64) -> Result<(), LoadError> {
         if self.meter.usage().cpu.is_some() && self.phase() != Phase::Touch {
             (0..IDLE_HINTS).for_each(|_| std::hint::spin_loop());
@@ -270,7 +271,7 @@ impl<'a> EventLoop<'a> {
         Ok(worked || tally.records_moved() != moved)
     }
 
-    /// Turns until `deadline_ns`, and returns the time.
+    /// Runs the event loop until `deadline_ns`, and returns the time.
     pub(super) fn run_until(&mut self, deadline_ns: u64) -> Result<u64, LoadError> {
         loop {
             let now = self.turn(deadline_ns)?;
@@ -280,7 +281,8 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Turns until `done`, for `limit` at most and only while records move. Returns whether it is done.
+    /// Runs the event loop until `done` holds, for at most `limit` and only while records make progress. Returns
+    /// whether `done` holds.
     pub(super) fn until_quiet(
         &mut self,
         limit: Duration,

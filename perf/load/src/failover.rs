@@ -28,7 +28,7 @@ impl EventLoop<'_> {
             match result {
                 Ok(view) => {
                     since_ns = now_ns;
-                    // The broker that failed may be cut off from the others and still name itself.
+                    // The broker that failed may be isolated from the others and still name itself as the leader.
                     let may_be_stale = self.run.leaders.confirm(node);
                     let found = !may_be_stale && self.run.leaders.learn(&view, now_ns);
                     self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
@@ -88,7 +88,8 @@ impl EventLoop<'_> {
         Ok(())
     }
 
-    /// A broker that refuses connections or leaves them unanswered is treated as having lost its partitions.
+    /// Polls the pending connections. A broker that refuses them or does not respond is treated as having lost its
+    /// partitions.
     fn poll_connections(&mut self, now_ns: u64) -> Result<(), LoadError> {
         for node in 0..self.run.leaders.nodes() {
             let Some(pending) = self.connecting.get_mut(&node) else { continue };

@@ -1,8 +1,8 @@
-//! The first record of each partition, written and acknowledged before anything else.
+//! Writes one record to each partition before the load starts.
 //!
-//! Brokers do much on the first append to a partition (files, indexes, mappings), and some show a leader before it
-//! takes writes. A load that began there would measure that; so it is done first, for every partition, and timed for
-//! itself.
+//! The first append to a partition is expensive, because brokers create files, indexes and mappings. Some brokers
+//! also announce a leader before it accepts writes. Doing these appends first, and timing them separately, keeps that
+//! cost out of the measurement.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -18,16 +18,16 @@ use super::produce_request::{self, BatchResult};
 use super::run::{RunContext, RunCounters};
 use super::stamp::Stamp;
 
-/// How long the first records may take altogether.
+/// Timeout for writing the first record to all partitions.
 const TOUCH_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Before partitions that take no writes yet are tried again.
+/// Delay before retrying partitions that do not accept writes yet.
 const TOUCH_PAUSE: Duration = Duration::from_millis(5);
 
-/// Bytes of batches in a request: Kafka's default `max.request.size`.
+/// Maximum total batch size per request, which is Kafka's default `max.request.size`.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 
-/// What a partition says that is not ready yet: nothing was written.
+/// Errors that mean that a partition is not ready yet and that nothing was written.
 const NOT_READY: [ErrorCode; 4] = [
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::UnknownTopicOrPartition,
@@ -35,8 +35,8 @@ const NOT_READY: [ErrorCode; 4] = [
     ErrorCode::UnknownTopicId,
 ];
 
-/// Writes one record to each partition, as producer 0 of this identity, with `acks=all` whatever the plan says.
-/// Stops early when told.
+/// Writes one record to each partition as producer 0, with the producer ID and epoch in `identity`. Always uses
+/// `acks=all`. Returns early if `stop` is set.
 pub(super) fn touch(
     run: &RunContext,
     tally: &mut RunCounters,
@@ -96,7 +96,8 @@ fn write(
     })
 }
 
-/// With topic profiles, one topic's large records must not be written to every partition of the others.
+/// Returns the value size of the first records. With topic profiles, one topic's large records must not be written to
+/// every partition of the others.
 fn value_bytes(run: &RunContext) -> usize {
     if run.plan.profiles.is_some() { run.plan.sizes.min } else { run.plan.sizes.max }
 }

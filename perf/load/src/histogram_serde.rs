@@ -32,7 +32,7 @@ fn decode(text: &str) -> Result<Histogram<u64>, Box<dyn Error>> {
     Ok(histogram)
 }
 
-/// The same for an optional histogram.
+/// Serializes an optional histogram in the same encoding.
 pub(super) mod optional {
     use hdrhistogram::Histogram;
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};

@@ -1,4 +1,4 @@
-//! What is measured: latency histograms, counts, and the cuts of the window that carry them.
+//! Measurement data: latency histograms, counters, and the intervals into which the measurement is divided.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -7,59 +7,59 @@ use hdrhistogram::Histogram;
 
 pub use super::histogram_serde;
 
-/// At most this many intervals are kept for one run, so that the page stays below its size bound
-/// and the generator's memory stays flat on long runs (see [`interval_length`]).
+/// Maximum number of intervals per run. This bounds the size of the HTML page and the generator's memory on long runs
+/// (see [`interval_length`]).
 pub const INTERVALS_MAX: usize = 300;
 
-/// Latency above this is recorded as this: one hour in nanoseconds.
+/// Maximum recorded latency: one hour in nanoseconds. Higher values are clamped.
 pub const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
 
-/// An empty latency histogram: nanoseconds, three significant digits, growing as it needs to.
+/// Creates an empty, auto-resizing histogram of nanoseconds with three significant digits.
 pub fn latency_histogram() -> Histogram<u64> {
     let mut histogram = Histogram::new(3).expect("three digits are within the histogram's range");
     histogram.auto(true);
     histogram
 }
 
-/// The interval that a run of this length is cut into: one second, or whole seconds such that
-/// [`INTERVALS_MAX`] intervals cover the run.
+/// Returns the interval length for a run: the fewest whole seconds, at least one, for which [`INTERVALS_MAX`]
+/// intervals cover the run.
 pub fn interval_length(run: Duration) -> Duration {
     Duration::from_secs(run.as_secs().div_ceil(INTERVALS_MAX as u64).max(1))
 }
 
-/// Which latency a sample belongs to.
+/// The kind of latency that a sample measures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LatencyKind {
-    /// Planned send → acknowledgement; one sample a record (a request in a closed loop).
+    /// From the scheduled send to the acknowledgement. One sample per record, or per request in a closed loop.
     Response,
-    /// Actual send → acknowledgement; one sample a request.
+    /// From the actual send to the acknowledgement. One sample per request.
     Service,
-    /// Planned send → in the consumer's hand; one sample a record.
+    /// From the scheduled send to receipt by a consumer. One sample per record.
     EndToEnd,
-    /// Fetch sent → answer complete; one sample a request that brought records.
+    /// From a fetch request to its complete response. One sample per response with records.
     Fetch,
 }
 
 /// Latency in nanoseconds, one histogram per [`LatencyKind`] that has samples. Create them with [`latency_histogram`].
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 pub struct LatencySet {
-    /// From the planned send to the acknowledgement. In a closed loop it equals the service time.
+    /// From the scheduled send to the acknowledgement. In a closed loop, this equals the service time.
     #[serde(with = "histogram_serde::optional")]
     pub produce_response: Option<Histogram<u64>>,
     /// From the actual send to the acknowledgement.
     #[serde(with = "histogram_serde::optional")]
     pub produce_service: Option<Histogram<u64>>,
-    /// From the planned send to the consumer that has the record in hand.
+    /// From the scheduled send to receipt by a consumer.
     #[serde(with = "histogram_serde::optional")]
     pub end_to_end: Option<Histogram<u64>>,
-    /// From a fetch request to its complete answer, for answers with records. It includes the time that the
-    /// broker rightly waits for records, so it is shown only where nothing else was measured.
+    /// From a fetch request to its complete response, for responses with records. This includes the broker's
+    /// long-poll wait, so it is shown only if no other latency was measured.
     #[serde(with = "histogram_serde::optional")]
     pub fetch: Option<Histogram<u64>>,
 }
 
 impl LatencySet {
-    /// The samples of one clock.
+    /// Returns the histogram for one kind of latency.
     #[must_use]
     pub fn of(&self, clock: LatencyKind) -> Option<&Histogram<u64>> {
         match clock {
@@ -70,7 +70,7 @@ impl LatencySet {
         }
     }
 
-    /// Where its samples go.
+    /// Returns the histogram for one kind of latency, creating it if needed.
     pub fn of_mut(&mut self, clock: LatencyKind) -> &mut Histogram<u64> {
         let of = match clock {
             LatencyKind::Response => &mut self.produce_response,
@@ -81,7 +81,7 @@ impl LatencySet {
         of.get_or_insert_with(latency_histogram)
     }
 
-    /// Adds another set's samples: exact, so percentiles of the sum are percentiles of all samples.
+    /// Merges another set's samples. Merging is lossless, so the resulting percentiles are those of all samples.
     pub fn add(&mut self, other: &Self) {
         for (into, from) in [
             (&mut self.produce_response, &other.produce_response),
@@ -96,10 +96,10 @@ impl LatencySet {
     }
 }
 
-/// Picks one operation's histogram out of a set.
+/// Selects one operation's histogram from a set.
 pub type SamplesOf = fn(&LatencySet) -> Option<&Histogram<u64>>;
 
-/// The latency questions in words, the one that says most first.
+/// The name and selector of each kind of latency, most informative first.
 pub const OPERATIONS: [(&str, SamplesOf); 4] = [
     ("produce response", |set| set.produce_response.as_ref()),
     ("end to end", |set| set.end_to_end.as_ref()),
@@ -107,24 +107,24 @@ pub const OPERATIONS: [(&str, SamplesOf); 4] = [
     ("fetch", |set| set.fetch.as_ref()),
 ];
 
-/// Counts over some stretch of time. Bytes are those of keys and values.
+/// Counters for a period of time. Byte counts cover keys and values only.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Counts {
-    /// Records acknowledged (with acks=0: sent).
+    /// Records acknowledged, or records sent if `acks=0`.
     pub records_in: u64,
-    /// Their bytes.
+    /// The bytes of the acknowledged records.
     pub bytes_in: u64,
     /// Records read.
     pub records_out: u64,
-    /// Their bytes.
+    /// The bytes of the records read.
     pub bytes_out: u64,
-    /// Records that catch-up readers read; not in `records_out`.
+    /// Records read by catch-up consumers. These are not included in `records_out`.
     pub records_caught_up: u64,
-    /// Their bytes.
+    /// The bytes of the records that catch-up consumers read.
     pub bytes_caught_up: u64,
     /// Produce requests sent.
     pub sends: u64,
-    /// Sends later than planned by more than the allowance, although the connection was free.
+    /// Requests sent later than the allowed delay after their scheduled time, although the connection was free.
     pub late_sends: u64,
     /// Changes of the consumers' backlog that the record counts miss: positive for reads that bring a group no further,
     /// and negative for records that expired unread.
@@ -133,7 +133,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Adds another stretch.
+    /// Adds the counters of another period.
     pub fn add(&mut self, other: &Counts) {
         self.records_in += other.records_in;
         self.bytes_in += other.bytes_in;
@@ -154,21 +154,21 @@ impl Counts {
     }
 }
 
-/// One cut of the measured window.
+/// One interval of the measurement.
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 pub struct Interval {
-    /// Start, from the start of the window.
+    /// Start time, relative to the start of the measurement.
     pub start: Duration,
-    /// Length.
+    /// The length of the interval.
     pub length: Duration,
-    /// What happened in it.
+    /// The interval's counters.
     pub counts: Counts,
-    /// Latency of what ended in it.
+    /// Latencies of the operations that completed in the interval.
     pub latency: LatencySet,
 }
 
 impl Interval {
-    /// Its end, from the start of the window.
+    /// Returns the end of the interval, relative to the start of the window.
     #[must_use]
     pub fn end(&self) -> Duration {
         self.start.saturating_add(self.length)
@@ -182,15 +182,15 @@ impl Interval {
         self.add(other);
     }
 
-    /// Adds what happened in another.
+    /// Adds another interval's counters and latencies.
     pub fn add(&mut self, other: &Interval) {
         self.counts.add(&other.counts);
         self.latency.add(&other.latency);
     }
 }
 
-/// Intervals for drawing: neighbours are merged until at most [`INTERVALS_MAX`] are left, so that a
-/// page stays within its size whatever it is given.
+/// Merges adjacent intervals until at most [`INTERVALS_MAX`] remain, so that charts keep the page within its size
+/// limit.
 pub fn coarsened(intervals: &[Interval]) -> Cow<'_, [Interval]> {
     let step = intervals.len().div_ceil(INTERVALS_MAX);
     if step <= 1 {
@@ -223,14 +223,14 @@ mod tests {
     }
 
     #[test]
-    fn a_long_run_is_cut_into_few_intervals() {
+    fn interval_length_grows_with_the_run_length() {
         assert_eq!(interval_length(Duration::from_secs(30)), Duration::from_secs(1));
         assert_eq!(interval_length(Duration::from_millis(200)), Duration::from_secs(1));
         assert_eq!(interval_length(Duration::from_secs(3_600)), Duration::from_secs(12));
     }
 
     #[test]
-    fn merging_intervals_loses_no_sample() {
+    fn merging_intervals_loses_no_samples() {
         let intervals: Vec<Interval> = (0..INTERVALS_MAX as u64 * 2 + 1).map(second).collect();
         let coarse = coarsened(&intervals);
         assert!(coarse.len() <= INTERVALS_MAX);

@@ -1,14 +1,14 @@
-//! How often each key comes.
+//! Key distributions for generated records.
 
 use super::random::Random;
 
-/// The most keys of a skewed distribution, which has a table of them: 8 bytes a key.
+/// Maximum number of keys in a skewed distribution, whose lookup table takes 8 bytes per key.
 pub(super) const SKEWED_KEYS_MAX: usize = 1 << 20;
 
 /// Zipf's exponent, as in YCSB.
 const EXPONENT: f64 = 0.99;
 
-/// How often each key comes.
+/// The distribution of record keys.
 #[derive(
     Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
 )]
@@ -24,7 +24,7 @@ pub enum KeySpread {
 }
 
 impl KeySpread {
-    /// The most keys that it can spread over.
+    /// Returns the maximum number of keys that this distribution supports.
     #[must_use]
     pub fn keys_max(self) -> usize {
         if self == KeySpread::Zipf { SKEWED_KEYS_MAX } else { usize::MAX }
@@ -46,12 +46,12 @@ impl std::fmt::Display for KeySpread {
 pub(super) struct Keys {
     keys: u64,
     spread: KeySpread,
-    /// Of a skewed distribution: the share of draws at or below each key.
+    /// For a skewed distribution, the cumulative probability of each key.
     shares: Vec<f64>,
 }
 
 impl Keys {
-    /// `keys` of them; 0 means that none are sent.
+    /// Creates a distribution over `keys` keys. 0 means that records have no keys.
     pub(super) fn new(keys: u64, spread: KeySpread) -> Keys {
         assert!(keys as usize <= spread.keys_max(), "the plan was checked");
         let mut shares = Vec::new();
@@ -66,7 +66,7 @@ impl Keys {
         Keys { keys, spread, shares }
     }
 
-    /// The next key of a sender that has drawn `drawn` before.
+    /// Returns the next key for a producer that has drawn `drawn` keys so far.
     pub(super) fn draw(&self, drawn: u64, random: &mut Random) -> u64 {
         if self.keys == 0 {
             return 0;
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn each_distribution_spreads_as_it_says() {
+    fn each_key_distribution_has_the_expected_frequencies() {
         assert!(counts(KeySpread::RoundRobin).iter().all(|n| *n == 1_000));
         assert!(counts(KeySpread::Uniform).iter().all(|n| (850..1_150).contains(n)));
         let zipf = counts(KeySpread::Zipf);

@@ -85,7 +85,7 @@ struct Launcher<'a> {
     created_topics: bool,
 }
 
-/// What every generator thread starts from.
+/// The inputs that every generator thread starts with.
 struct ThreadInputs<'a> {
     plan: &'a Plan,
     stop: &'a AtomicBool,

@@ -47,7 +47,7 @@ impl Leadership {
 pub(super) struct LeaderHistory(Vec<Leadership>);
 
 impl LeaderHistory {
-    /// A partition without a leader still belongs to the broker that lost it.
+    /// Returns the partition's leader at `at_ns`. A partition without a leader is attributed to its last leader.
     pub(super) fn leader_at(&self, partition: usize, at_ns: u64) -> i32 {
         let known = &self.0[partition];
         if at_ns < known.changed_ns { known.previous } else { known.leader }

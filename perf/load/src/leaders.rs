@@ -9,24 +9,26 @@ use std::ops::Range;
 use super::LoadError;
 use super::topics::TopicsView;
 
-/// Brokers and what they lead. A broker keeps its index.
+/// Tracks the brokers and each partition's leader. A broker's index never changes.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     nodes: Vec<(i32, String)>,
     of: Vec<Option<usize>>,
     led: Vec<Vec<usize>>,
-    /// When each partition found its leader again; 0 if it never lost it, `u64::MAX` while it has none.
+    /// The time at which each partition regained a leader: 0 if it never lost one, and `u64::MAX` while it has none.
     found_ns: Vec<u64>,
     offline: Vec<bool>,
-    /// Brokers that have not responded since they failed, and those of them that metadata names as leaders.
+    /// Brokers that have not responded since they failed. `unconfirmed` holds those that metadata names as leaders.
     suspects: BTreeSet<usize>,
     unconfirmed: BTreeSet<usize>,
     version: u64,
 }
 
 impl Leaders {
+    /// Creates the table from topic metadata.
+    ///
     /// # Errors
-    /// A partition without a leader, or a leader without an address.
+    /// If a partition has no leader, or a leader has no address.
     pub(super) fn new(view: &TopicsView) -> Result<Leaders, LoadError> {
         let partitions = view.leaders.len();
         let (of, found_ns) = (vec![None; partitions], vec![u64::MAX; partitions]);
@@ -110,7 +112,7 @@ impl Leaders {
         }
     }
 
-    /// The leader's index.
+    /// Returns the broker index of the partition's leader.
     pub(super) fn of(&self, partition: usize) -> Option<usize> {
         self.of[partition]
     }
@@ -125,7 +127,7 @@ impl Leaders {
         &self.nodes
     }
 
-    /// The partitions that a broker leads.
+    /// Returns the partitions that broker `node` leads.
     pub(super) fn led(&self, node: usize) -> &[usize] {
         &self.led[node]
     }
@@ -136,27 +138,27 @@ impl Leaders {
         &led[led.partition_point(|p| *p < range.start)..led.partition_point(|p| *p < range.end)]
     }
 
-    /// Brokers, whether they lead something or not.
+    /// Returns the number of brokers, including those that lead no partition.
     pub(super) fn nodes(&self) -> usize {
         self.nodes.len()
     }
 
-    /// `host:port` of a broker.
+    /// Returns a broker's `host:port`.
     pub(super) fn address(&self, node: usize) -> &str {
         &self.nodes[node].1
     }
 
-    /// Whether there is another broker to turn to when one is gone.
+    /// Returns whether there are several brokers, so that failover is possible.
     pub(super) fn are_several(&self) -> bool {
         self.nodes.len() > 1
     }
 
-    /// Whether some partition has none.
+    /// Returns whether any partition has no leader.
     pub(super) fn are_missing(&self) -> bool {
         self.led.iter().map(Vec::len).sum::<usize>() < self.of.len()
     }
 
-    /// How many partitions lost theirs at some time.
+    /// Returns the number of partitions that lost their leader at least once.
     pub(super) fn changed(&self) -> usize {
         self.found_ns.iter().filter(|found_ns| **found_ns > 0).count()
     }

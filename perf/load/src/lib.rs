@@ -140,40 +140,40 @@ pub use slice_result::SliceResult;
 pub use socket::SocketError;
 pub use totals::{SetupTimes, ThreadUsage, Totals};
 
-/// What ends a run.
+/// An error that ends a run.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// The plan makes no sense.
+    /// The plan is invalid.
     #[error(transparent)]
     Plan(#[from] plan::PlanError),
-    /// A call before or after the load failed.
+    /// A request before or after the load failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A connection under load ended.
+    /// A connection failed during the load.
     #[error("a connection failed during the run: {0}")]
     Socket(#[from] SocketError),
-    /// The system refused something else.
+    /// Another I/O operation failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// An answer that cannot be read.
+    /// A response could not be decoded.
     #[error("cannot decode a response: {0}")]
     Decode(#[from] DecodeError),
-    /// A fetch was refused.
+    /// A fetch returned an error.
     #[error("a fetch failed: {}", code.name())]
     Fetch {
-        /// Why.
+        /// The broker's error code.
         code: ErrorCode,
     },
-    /// A request of a transaction was refused for good.
+    /// A transactional request failed with a non-retriable error.
     #[error("a transaction failed: {}", code.name())]
     Transaction {
-        /// Why.
+        /// The broker's error code.
         code: ErrorCode,
     },
     /// A batch of a transaction expired.
     #[error("a transaction failed: a batch was not acknowledged within --delivery-timeout")]
     TransactionExpired,
-    /// The last transactions stayed open, so that readers cannot come to the end.
+    /// The last transactions were not committed, so consumers cannot reach the end of the log.
     #[error("the broker did not commit the last transactions in time")]
     Uncommitted,
     /// Coordination with the other workers failed.
@@ -184,22 +184,22 @@ pub enum LoadError {
     Reported {
         /// The original message.
         message: String,
-        /// The original's [`LoadError::is_connection`].
+        /// The result of [`LoadError::is_connection`] for the original error.
         is_connection: bool,
     },
-    /// No common version.
+    /// The broker and the client have no version of an API in common.
     #[error("the broker and this client have no {api:?} version in common")]
     NoVersion {
-        /// The API.
+        /// The API key.
         api: ApiKey,
     },
-    /// Nothing was answered while the set was written that is to be read.
+    /// The broker stopped responding while the run was being prepared, such as during the preload.
     #[error("the broker stopped responding before the load began")]
     Silent,
-    /// An answer that fits no question.
+    /// The broker sent an unexpected response.
     #[error("the broker sent {what}")]
     Unexpected {
-        /// What came.
+        /// A description of the response.
         what: &'static str,
     },
 }

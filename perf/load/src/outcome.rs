@@ -16,10 +16,10 @@ use super::totals::{SetupTimes, ThreadUsage};
 use super::warm::WarmUp;
 use crate::group::ShareStats;
 
-/// What clients saw of partitions that lost their leader.
+/// The effect of leader loss, as clients observed it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Failover {
-    /// The number of such partitions.
+    /// The number of partitions that lost their leader.
     pub partitions: usize,
     /// The longest resulting wait for an acknowledgement, from the scheduled send.
     pub pause: Duration,
@@ -30,9 +30,9 @@ pub struct Failover {
 /// The outcome of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// Figures of the window.
+    /// The results of the measurement window.
     pub measured: Measurements,
-    /// The same per broker and per partition.
+    /// The window's measurements per broker and per partition.
     pub breakdown: Breakdown,
     /// Leader changes and rebalances within the window.
     pub events: EventLog,
@@ -44,7 +44,7 @@ pub struct Outcome {
     pub groups: Option<GroupStats>,
     /// Present with share groups.
     pub share_groups: Option<ShareStats>,
-    /// The data check, over everything sent.
+    /// The data check's results, which cover all records sent.
     pub findings: DataCheckCounts,
     /// Whether the records were read and checked.
     pub checked: bool,
@@ -60,7 +60,7 @@ pub struct Outcome {
     pub errors: Vec<(i16, u64)>,
     /// In an open loop: records scheduled within the window.
     pub records_planned: u64,
-    /// Of those, the records that were late past the end of the window although the buffer had space.
+    /// The part of `records_planned` that was still unsent at the end of the window although the buffer had space.
     pub records_missed: u64,
     /// The start of the window.
     pub started_unix_ms: i64,
@@ -72,7 +72,7 @@ pub struct Outcome {
     pub setup: SetupTimes,
     /// The plan's pace, with a fraction of the maximum resolved to a rate.
     pub pace: Pace,
-    /// That maximum.
+    /// The measured maximum rate, if the pace is a fraction of it.
     pub max_records_per_s: Option<f64>,
     /// The utilisation of each generator thread.
     pub threads: Vec<ThreadUsage>,
@@ -186,7 +186,7 @@ impl PartialRun {
         PartialRun(SliceResult::new(plan))
     }
 
-    /// Must be called with every report.
+    /// Adds a progress report. It must be called with every report.
     pub fn add(&mut self, progress: &Progress) {
         self.0.add_intervals(progress);
         if let Some(totals) = &progress.totals {

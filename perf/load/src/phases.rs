@@ -1,6 +1,7 @@
-//! One thread's way through the load: joining groups, warm-up, window, drain and read-back.
+//! Takes one thread through the phases of the load: joining groups, warm-up, measurement window, drain and read-back.
 //!
-//! All slices pass the same sequence of barriers, so a decision that affects the sequence uses only the plan and barrier sums.
+//! All slices pass the same sequence of barriers, so a decision that affects the sequence uses only the plan and
+//! barrier sums.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -37,7 +38,8 @@ const WORKER_LEAD_NS: u64 = 500_000_000;
 pub(super) struct LoadPhases<'a> {
     event_loop: EventLoop<'a>,
     plan: &'a Plan,
-    /// The offset of each partition before the run's first record, and before the load's.
+    /// The offset of each partition before the run's first record. `prepared_ends` has the offsets at the start of
+    /// the load.
     starts: &'a [i64],
     prepared_ends: Vec<i64>,
     budget: ByteBudget<'a>,
@@ -64,7 +66,7 @@ impl<'a> LoadPhases<'a> {
 
     pub(super) fn run(&mut self) -> Result<(), LoadError> {
         if !self.plan.mode.produces() {
-            // They only wrote the preload, and a broker closes idle connections.
+            // The producers only wrote the preload, and a broker closes idle connections.
             self.event_loop.producers.clear();
         }
         if self.plan.queue.is_some() {
@@ -88,7 +90,8 @@ impl<'a> LoadPhases<'a> {
         if self.plan.mode.produces() { self.verify() } else { Ok(()) }
     }
 
-    /// The first records are few, so they are read and checked. A preload is read only if it is meant as a backlog.
+    /// Whether consumers skip the records written before the load. The first record of each partition is normally
+    /// read and checked, but a preload is read only if it is meant as a backlog.
     fn skips_prepared(&self) -> bool {
         let has_preload = self.plan.preload_bytes > 0 || self.event_loop.tally.max_records_per_s.is_some();
         has_preload && self.plan.start_at == StartAt::End
@@ -217,7 +220,8 @@ impl<'a> LoadPhases<'a> {
         }
     }
 
-    /// Records count against the budget when they are buffered, which can be long before a slow broker takes them.
+    /// Whether the byte budget has been sent. Records count against it when they are buffered, which can be long
+    /// before a slow broker takes them.
     fn is_budget_sent(&self, now_ns: u64) -> bool {
         let has_backlog = |producer: &Producer| producer.way.buffer.has_backlog(now_ns);
         self.event_loop.signals.worker_budget_spent.load(Ordering::Relaxed)
@@ -324,7 +328,7 @@ impl<'a> LoadPhases<'a> {
         }
     }
 
-    /// Hands over the last interval and closes all clients.
+    /// Reports the last interval and closes all clients.
     pub(super) fn finish(mut self) -> SliceResult {
         self.abandon_producers();
         let now = now_ns();

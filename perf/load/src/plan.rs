@@ -30,34 +30,35 @@ pub const THREADS_MAX: usize = 1_024;
 /// The most workers in a run. Each reads the heartbeats of all others.
 pub const WORKERS_MAX: usize = 256;
 
-/// The most requests in flight on one connection.
+/// Maximum number of in-flight requests per connection.
 pub const DEPTH_MAX: usize = 4_096;
 
-/// The most requests that an idempotent producer may have in flight: brokers remember as many batches.
+/// Maximum number of in-flight requests for an idempotent producer, because brokers deduplicate only the last five
+/// batches.
 pub const IDEMPOTENT_DEPTH_MAX: usize = 5;
 
 /// The most streams (a producer's records in one partition): the data check keeps state for each, per group.
 pub const STREAMS_MAX: usize = 1 << 25;
 
-/// The longest round trip that can be added. A run ends where nothing moves for ten seconds.
+/// Maximum added round-trip time. It must stay below the ten seconds without progress after which a run ends.
 pub const RTT_MAX: Duration = Duration::from_secs(5);
 
-/// The longest time that a transaction takes records: half of the time-out that Kafka's clients ask for.
+/// Maximum time for which a transaction accepts records: half the default transaction timeout of Kafka's clients.
 pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Kafka's default `group.share.record.lock.duration.ms`.
 pub const RECORD_LOCK_DURATION: Duration = Duration::from_secs(30);
 
-/// When a producer commits.
+/// Determines when a producer commits its transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransactionSize {
-    /// After so many records, or [`TRANSACTION_TIME_MAX`].
+    /// After this many records, or after [`TRANSACTION_TIME_MAX`].
     Records(u64),
-    /// So long after the transaction began.
+    /// This long after the transaction began.
     Time(Duration),
 }
 
-/// What is measured.
+/// The operations that a run measures.
 #[derive(
     Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
 )]
@@ -75,13 +76,13 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Whether producers run in the measured window.
+    /// Returns whether producers run during the measurement.
     #[must_use]
     pub fn produces(self) -> bool {
         matches!(self, Mode::Both | Mode::Produce)
     }
 
-    /// Whether consumers run in the measured window.
+    /// Returns whether consumers run during the measurement.
     #[must_use]
     pub fn fetches(self) -> bool {
         self != Mode::Produce
@@ -99,23 +100,23 @@ impl std::fmt::Display for Mode {
     }
 }
 
-/// What producers wait for.
+/// The producers' `acks` setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub enum Acks {
-    /// Every in-sync replica.
+    /// Wait for all in-sync replicas.
     #[default]
     #[serde(rename = "all")]
     All,
-    /// The leader.
+    /// Wait only for the leader (`acks=1`).
     #[serde(rename = "1")]
     Leader,
-    /// Nothing: the broker never answers.
+    /// Do not wait. The broker sends no response.
     #[serde(rename = "0")]
     None,
 }
 
 impl Acks {
-    /// Kafka's word: `all`, `1` or `0`.
+    /// Returns the configuration value: `all`, `1` or `0`.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -125,7 +126,7 @@ impl Acks {
         }
     }
 
-    /// As on the wire: −1, 1 or 0.
+    /// Returns the protocol value: −1, 1 or 0.
     #[must_use]
     pub fn code(self) -> i16 {
         match self {
@@ -136,24 +137,24 @@ impl Acks {
     }
 }
 
-/// When records are sent.
+/// How producers pace their records.
 #[derive(Clone, Copy, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
 pub enum Pace {
-    /// Open loop: planned times, whatever the broker does.
+    /// An open loop: records follow a schedule, regardless of the broker's progress.
     Open {
-        /// Records a second over all producers.
+        /// Records per second, over all producers.
         records_per_s: f64,
-        /// How they spread.
+        /// The distribution of arrival times.
         arrivals: Arrivals,
     },
-    /// Open loop at a share of what a closed loop of [`super::CALIBRATION`] reaches first.
+    /// An open loop at a fraction of the maximum rate, which a closed loop first measures for [`super::CALIBRATION`].
     OfMax {
-        /// The share, above 0, at most 1.
+        /// The fraction of the maximum rate, above 0 and at most 1.
         share: f64,
-        /// How records spread.
+        /// The distribution of arrival times.
         arrivals: Arrivals,
     },
-    /// Closed loop: the next request leaves when one of `depth` comes back.
+    /// A closed loop: a new request is sent whenever one of the `depth` in-flight requests completes.
     Closed,
 }
 
@@ -168,14 +169,14 @@ impl Pace {
         }
     }
 
-    /// Whether records have planned times.
+    /// Returns whether this is an open loop, in which records have scheduled times.
     #[must_use]
     pub fn is_open(self) -> bool {
         self != Pace::Closed
     }
 }
 
-/// What an acknowledgement promises.
+/// The durability that an acknowledgement guarantees.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum TopicDurability {
@@ -186,7 +187,7 @@ pub enum TopicDurability {
 }
 
 impl TopicDurability {
-    /// The topic's `flush.messages` for it.
+    /// Returns the `flush.messages` value that gives a topic this durability.
     #[must_use]
     pub fn flush_messages(self) -> i64 {
         match self {
@@ -205,7 +206,7 @@ impl std::fmt::Display for TopicDurability {
     }
 }
 
-/// Where readers that run beside producers begin.
+/// The start position of consumers that run concurrently with the producers.
 #[derive(
     Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
 )]
@@ -227,35 +228,35 @@ impl std::fmt::Display for StartAt {
     }
 }
 
-/// What values are filled with, behind their stamps.
+/// The contents of record values after the stamp.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Payload {
-    /// Random bytes, this share of them (0 to 1); the rest is one letter.
+    /// This fraction (0 to 1) of the bytes is random, and the rest is one repeated letter.
     Random {
-        /// The share.
+        /// The random fraction of each value.
         share: f64,
     },
-    /// These bytes, again and again; not empty.
+    /// These bytes, repeated as needed. Must not be empty.
     Bytes(Arc<[u8]>),
 }
 
-/// Sizes of record values, uniform between both ends.
+/// A uniform range of record value sizes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sizes {
-    /// Smallest, bytes.
+    /// Minimum size in bytes.
     pub min: usize,
-    /// Largest, bytes.
+    /// Maximum size in bytes.
     pub max: usize,
 }
 
 impl Sizes {
-    /// Whether all values have one size.
+    /// Returns whether all values have the same size.
     #[must_use]
     pub fn fixed(self) -> bool {
         self.min == self.max
     }
 
-    /// The mean, bytes.
+    /// Returns the mean size in bytes.
     #[must_use]
     pub fn mean(self) -> f64 {
         (self.min + self.max) as f64 / 2.0
@@ -297,9 +298,9 @@ pub struct QueueSettings {
 /// This process's role in a run with several workers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Worker {
-    /// Its share of the clients.
+    /// The worker's share of the clients.
     pub slice: Slice,
-    /// The same for all workers, and written into every record.
+    /// The run ID, which is the same for all workers and is written into every record.
     pub run_id: u32,
     /// The earliest start of the warm-up on the common clock. The load also waits until all workers are ready.
     pub start_unix_ms: Option<i64>,
@@ -310,9 +311,9 @@ pub struct Worker {
 /// A whole run. Client counts, rates and byte limits are totals over all workers.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Bootstrap addresses, `host:port`.
+    /// Bootstrap addresses as `host:port`.
     pub brokers: Vec<String>,
-    /// How connections to them are made.
+    /// TLS and SASL settings for broker connections.
     pub access: ConnectionConfig,
     /// The topic's name, or the prefix of several topics.
     pub topic: String,
@@ -320,89 +321,92 @@ pub struct Plan {
     pub topics: usize,
     /// The topics exist already. Consumers start at their end offsets and ignore other clients' records.
     pub existing_topic: bool,
-    /// Configs of the topic, under Kafka's names.
+    /// Topic settings, by their Kafka names.
     pub topic_configs: Vec<(String, String)>,
     /// Partitions per topic.
     pub partitions: usize,
     /// Set if the topics differ. `partitions` and `sizes` are then bounds over all topics.
     pub profiles: Option<Arc<TopicProfiles>>,
-    /// Its replicas; −1 lets the broker choose.
+    /// The replication factor, or −1 for the broker's default.
     pub replication: i16,
-    /// What is measured.
+    /// The operations to measure.
     pub mode: Mode,
-    /// When records are sent.
+    /// How producers pace their records.
     pub pace: Pace,
-    /// In an open loop: rates one after the other, again and again from the start of the window. Empty: one rate.
+    /// For an open loop, a sequence of rates that repeats from the start of the measurement. Empty for a constant
+    /// rate.
     pub stages: Vec<Stage>,
-    /// In an open loop: records of one producer that are due at the same moment.
+    /// For an open loop, the number of records that each producer schedules at the same instant.
     pub batch_records: u32,
-    /// Requests in flight on one connection: the loop's depth when closed, a bound when open.
+    /// In-flight requests per connection. A closed loop keeps this many in flight, and an open loop at most this
+    /// many.
     pub depth: usize,
-    /// Sizes of values.
+    /// The range of value sizes.
     pub sizes: Sizes,
     /// If not empty, sizes are drawn from these classes, which all lie within `sizes`.
     pub size_weights: Vec<WeightedSize>,
-    /// What values are filled with.
+    /// The contents of record values.
     pub payload: Payload,
     /// The number of distinct random payloads.
     pub payload_pool: usize,
-    /// Distinct keys; 0 sends none. With keys, a record's key chooses its partition.
+    /// Number of distinct keys, or 0 for records without keys. A record's key determines its partition.
     pub keys: u64,
-    /// How often each key comes, in an open loop.
+    /// The key distribution in an open loop.
     pub key_spread: KeySpread,
-    /// A batch is sent when this many bytes are in it …
+    /// A batch is sent once it reaches this size in bytes, or once `linger` expires.
     pub batch_bytes: usize,
-    /// … or when its first record was planned this long ago.
+    /// Maximum time that a batch waits to fill, counted from its first record's scheduled time.
     pub linger: Duration,
     /// Kafka's `max.request.size`: a request carries batches of many partitions up to this size. `None` sends one batch each.
     pub request_bytes: Option<usize>,
     /// The buffer size and timeouts of each producer.
     pub limits: ProducerLimits,
-    /// Producers, each with a connection per leader.
+    /// Number of producers. Each has one connection per leader.
     pub producers: usize,
-    /// Consumers of a group, each with a connection per leader; partitions are dealt to them in turn.
+    /// Number of consumers per group. Each has one connection per leader, and partitions are assigned round-robin.
     pub consumers: usize,
-    /// Groups of consumers; each reads everything.
+    /// Number of consumer groups. Each group reads all records.
     pub groups: usize,
-    /// Makes them real consumer groups. `None` assigns partitions manually and commits nothing.
+    /// Makes the consumers join real consumer groups. `None` assigns partitions manually and commits nothing.
     pub membership: Option<Membership>,
-    /// Makes them share groups instead.
+    /// Makes the consumers join share groups instead.
     pub queue: Option<QueueSettings>,
-    /// In mode `both`: where they begin.
+    /// In mode `both`, the consumers' start position.
     pub start_at: StartAt,
-    /// In mode `both`: readers of one more group that reads the preload from its start, again and again.
+    /// In mode `both`, the number of consumers in an extra group that repeatedly reads the preloaded records.
     pub catch_up: usize,
-    /// When these begin, from the start of the window.
+    /// When the catch-up consumers start, relative to the start of the measurement.
     pub catch_up_after: Duration,
-    /// What producers wait for.
+    /// The producers' `acks` setting.
     pub acks: Acks,
-    /// How batches are compressed.
+    /// The compression codec.
     pub codec: Codec,
-    /// Whether producers ask for an id and number their batches.
+    /// Whether producers are idempotent.
     pub idempotence: bool,
-    /// Producers send in transactions of this size, and consumers read what is committed.
+    /// If set, producers use transactions of this size and consumers use `read_committed`.
     pub transaction: Option<TransactionSize>,
-    /// Load before the window, not measured but checked; with a rule, its least length.
+    /// Duration of the warm-up, whose records are verified but not measured. With a `warm_rule`, this is the minimum.
     pub warm_up: Duration,
-    /// When the broker counts as warm; `None`: after `warm_up`.
+    /// The rule for an adaptive warm-up. If `None`, the warm-up lasts exactly `warm_up`.
     pub warm_rule: Option<WarmRule>,
-    /// The measured window.
+    /// Duration of the measurement.
     pub duration: Duration,
-    /// The window is cut into intervals of this length.
+    /// Length of the intervals into which the measurement is divided.
     pub interval: Duration,
-    /// The load stops after this many bytes of keys and values; what is written before it does not count.
+    /// The load stops after this many bytes of keys and values. Data written during setup, such as the preload, does
+    /// not count.
     pub bytes_max: u64,
-    /// Bytes written before the load: what the fetch modes read, or a backlog.
+    /// Bytes to write before the load starts, as data for the fetch modes or as a consumer backlog.
     pub preload_bytes: u64,
-    /// `fetch.max.bytes` of consumers.
+    /// The consumers' `fetch.max.bytes`.
     pub fetch_bytes: usize,
-    /// What is added to each round trip between the load and its broker, half of it in each direction.
+    /// Simulated network latency added to each round trip, half in each direction.
     pub rtt: Duration,
-    /// How long answers may take after the window, whatever trickles in.
+    /// Maximum time to wait for outstanding responses after the measurement, even if some are still arriving.
     pub answers_max: Duration,
-    /// In mode `produce`: whether everything is read back after the window.
+    /// In mode `produce`, whether to read all records back after the measurement.
     pub read_back: bool,
-    /// Seed of arrivals, sizes, keys and payloads.
+    /// Random seed for arrivals, sizes, keys and payloads.
     pub seed: u64,
     /// Generator threads in this process.
     pub threads: usize,
@@ -457,7 +461,7 @@ impl Plan {
         self.size_weights.iter().map(|size| size.sizes.mean() * size.weight).sum::<f64>() / total
     }
 
-    /// Bytes of keys and values that a record has in the mean.
+    /// Returns the mean size of a record's key and value, in bytes.
     #[must_use]
     pub fn record_bytes_mean(&self) -> f64 {
         self.value_bytes_mean() + if self.keys > 0 { super::batch_template::KEY_BYTES as f64 } else { 0.0 }

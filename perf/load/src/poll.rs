@@ -1,4 +1,4 @@
-//! Which sockets have something: edge-triggered epoll, so that nothing is ever re-armed.
+//! Socket readiness through edge-triggered epoll, which never needs re-arming.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::event::{PollFd, PollFlags, Timespec};
 
-/// The most events taken at once; the rest come with the next poll.
+/// Maximum number of events per poll. The next poll returns the rest.
 const EVENTS_MAX: usize = 256;
 
 /// A set of sockets.
@@ -17,7 +17,7 @@ pub(super) struct Poll {
     epoll: OwnedFd,
 }
 
-/// One socket's news.
+/// A readiness event for one socket.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SocketEvent {
     pub(super) token: usize,
@@ -50,7 +50,7 @@ impl Poll {
         self.within(Duration::ZERO, ready)
     }
 
-    /// What is ready now, or becomes so within `nap`.
+    /// Fills `ready` with the ready sockets, waiting up to `nap` for one.
     pub(super) fn within(&self, nap: Duration, ready: &mut Vec<SocketEvent>) -> io::Result<()> {
         ready.clear();
         let mut events = [MaybeUninit::<Event>::uninit(); EVENTS_MAX];

@@ -37,7 +37,7 @@ impl InflightRequest {
 pub(super) struct ProduceConnection {
     pub(super) socket: Socket,
     pub(super) inflight: VecDeque<InflightRequest>,
-    /// Since when it has been able to accept a request.
+    /// Since when the connection has been able to accept a request.
     pub(super) free_ns: u64,
     correlation_id: i32,
     /// In a closed loop, the position in the rotation over this leader's partitions.
@@ -64,7 +64,7 @@ impl ProduceConnection {
         }
     }
 
-    /// Since when the broker has owed a response.
+    /// Returns since when the connection has been waiting for a response.
     pub(super) fn unanswered_since_ns(&self) -> Option<u64> {
         self.inflight.front().map(|oldest| oldest.sent_ns.max(self.backoff_until_ns))
     }

@@ -1,11 +1,13 @@
-//! One producer: takes records from its schedule, fills batches and hands them over to be sent.
+//! A producer, which takes records from its schedule, fills batches and queues them for sending.
 //!
-//! In an open loop, records wait in the buffer and each broker drains independently. When the buffer is full, they wait
-//! in the schedule, as an application waits in Java's `send`. A closed loop fills a batch only when it can be sent, so its
-//! latency includes no buffering. Key *k* belongs to partition *k* modulo the number of partitions that it writes to.
+//! In an open loop, records wait in the buffer, and each broker's queue drains independently. When the buffer is
+//! full, they wait in the schedule, as an application blocks in Java's `send`. A closed loop fills a batch only when
+//! it can be sent, so its latency includes no buffering. Key *k* goes to partition *k* modulo the number of
+//! partitions that the producer writes to.
 //!
-//! By default, a request carries one batch. With a request size, it works like Java's accumulator: once a batch is full or
-//! has lingered, the request also takes a batch of each other partition of that broker, whether it is ready or not.
+//! By default, a request carries one batch. If a request size is set, batching works like Java's accumulator: once
+//! one batch is full or has lingered, the request also takes a batch from each other partition of that broker, ready
+//! or not.
 
 use std::ops::Range;
 
@@ -38,20 +40,19 @@ fn is_late(due_ns: u64, free_ns: u64, now_ns: u64) -> bool {
 /// Which queued batches start a request.
 #[derive(Clone, Copy, Debug)]
 enum SendRule {
-    /// Only full ones, because more records are due.
+    /// Only full batches, because more records are due.
     Full,
-    /// Those that are ready, and all from `flush_ns` on.
+    /// Batches that are ready, and all batches from `flush_ns` on.
     Ready { flush_ns: u64 },
 }
 
-/// One producer.
 #[derive(Debug)]
 pub(super) struct Producer {
-    /// Its index among the producers of all threads and workers.
+    /// The producer's index among the producers of all threads and workers.
     index: usize,
-    /// The flat partitions that it writes to.
+    /// The flat partitions that the producer writes to.
     partitions: Range<usize>,
-    /// Its connections and unacknowledged batches.
+    /// The producer's connections and unacknowledged batches.
     pub(super) way: Delivery,
     schedule: Option<Schedule>,
     writer: RecordWriter,
@@ -60,12 +61,12 @@ pub(super) struct Producer {
     is_blocked: bool,
     /// When the next batch with a free connection must be sent.
     flush_due_ns: u64,
-    /// With transactions: then it has the id and the epoch.
+    /// The transaction state, if the run uses transactions. It then owns the producer ID and epoch.
     transactor: Option<Box<Transactor>>,
 }
 
 impl Producer {
-    /// A producer without connections.
+    /// Creates a producer without connections.
     pub(super) fn new(
         index: usize,
         run: &RunContext,
@@ -90,12 +91,12 @@ impl Producer {
         }
     }
 
-    /// Its id and epoch, if it has one and no transactions.
+    /// Returns the producer ID and epoch of an idempotent, non-transactional producer.
     pub(super) fn identity(&self) -> Option<(i64, i16)> {
         self.way.sequencer.identity()
     }
 
-    /// Whether it lacks a connection to a broker that leads one of its partitions.
+    /// Whether the producer lacks a connection to this broker, although the broker leads one of its partitions.
     pub(super) fn needs(&self, run: &RunContext, node: usize) -> bool {
         !self.way.is_connected(node) && !run.leaders.led_within(node, &self.partitions).is_empty()
     }
@@ -134,8 +135,8 @@ impl Producer {
         }
     }
 
-    /// Sends what is due at `now_ns`, as far as connections are free. Records planned at or after
-    /// `end_ns` are never sent; in a closed loop nothing is, from then on.
+    /// Sends the records that are due at `now_ns`, if connections are free. Records scheduled at or after `end_ns`
+    /// are never sent, and a closed loop stops sending at that time.
     pub(super) fn tick(
         &mut self,
         run: &RunContext,
@@ -187,12 +188,12 @@ impl Producer {
         transactor.step(run, tally, next, self.way.is_clear(), now_ns)
     }
 
-    /// Whether no transaction keeps the next record back.
+    /// Returns whether the transaction state, if any, allows another record.
     fn may_push(&self) -> bool {
         self.transactor.as_ref().is_none_or(|transactor| transactor.has_room())
     }
 
-    /// Whether something is still to be committed.
+    /// Returns whether a transaction is in progress.
     pub(super) fn is_in_transaction(&self) -> bool {
         self.transactor.as_ref().is_some_and(|transactor| !transactor.is_idle())
     }

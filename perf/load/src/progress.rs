@@ -23,13 +23,13 @@ pub enum Phase {
     Preload,
     /// Finding the maximum rate, of which the load is a fraction.
     Calibrate,
-    /// Under load, not measured.
+    /// The load is running but is not measured yet.
     WarmUp,
-    /// Under load, measured.
+    /// The load is being measured.
     Measure,
     /// Waiting for responses and consumers.
     Drain,
-    /// Reading everything back.
+    /// All records are being read back.
     ReadBack,
 }
 

@@ -19,13 +19,15 @@ use super::topics::{Topics, TopicsView};
 /// config is one record.
 const RECORDS_PER_REQUEST: usize = 9_000;
 
-/// Few enough for a broker that handles topics one at a time to respond within the request timeout.
+/// The number of topics per request. It is low enough for a broker that handles topics one at a time to respond
+/// within the request timeout.
 const TOPICS_PER_REQUEST: usize = 200;
 
-/// More than a record's key and framing, a batch header of its own and a codec's framing add to its value in the log.
+/// An upper bound on the log bytes that a record needs beyond its value: its key and framing, a batch header of its
+/// own and a codec's framing.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 256;
 
-/// More than the size of a transaction marker. A partition gets at most one per record.
+/// An upper bound on the size of a transaction marker. A partition gets at most one per record.
 const MARKER_BYTES_MAX: usize = 128;
 
 /// Creates all of the plan's topics, and fails if one exists. After a failure, it deletes the topics whose creation the
@@ -129,7 +131,8 @@ pub(super) fn check_not_compacted(client: &mut Client, names: &[String]) -> Resu
     Ok(())
 }
 
-/// The topics' effective cleanup settings, including inherited ones. The plan's fill in what the broker does not report.
+/// Returns the topics' effective cleanup settings, including inherited ones. The plan supplies any setting that the
+/// broker does not report.
 pub(super) fn retention(client: &mut Client, plan: &Plan, starts: &[i64]) -> Retention {
     let names = plan.topic_names();
     let mut reported = HashMap::new();

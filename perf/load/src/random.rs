@@ -1,6 +1,6 @@
-//! A seeded random source (splitmix64): small, fast, the same on every machine.
+//! A small, fast, seeded random number generator (splitmix64) that gives the same sequence on every machine.
 
-/// Random numbers from a seed.
+/// A seeded random number generator.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -19,17 +19,17 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// Uniform in 0 < u <= 1: its logarithm is finite.
+    /// Returns a uniform value in (0, 1], so that its logarithm is finite.
     pub fn unit(&mut self) -> f64 {
         ((self.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64
     }
 
-    /// About normal, mean 0 and deviation 1: twelve uniforms.
+    /// Returns an approximately standard normal value, from the sum of twelve uniform values.
     pub fn normal(&mut self) -> f64 {
         (0..12).map(|_| self.unit()).sum::<f64>() - 6.0
     }
 
-    /// Uniform in 0 .. n, for n > 0.
+    /// Returns a uniform value in `0..n`. `n` must be positive.
     pub fn below(&mut self, n: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(n)) >> 64) as u64
     }
@@ -54,7 +54,7 @@ impl EvenSequence {
         EvenSequence { position, step: 0x6A09_E667_F3BC_C909 }
     }
 
-    /// At least 0 and below 1.
+    /// Returns the next value, which is at least 0 and below 1.
     pub(super) fn next(&mut self) -> f64 {
         self.position = self.position.wrapping_add(self.step);
         (self.position >> 11) as f64 / (1u64 << 53) as f64

@@ -37,7 +37,7 @@ pub(super) struct RecordWriter {
 
 impl RecordWriter {
     pub(super) fn new(producer: usize, run: &RunContext, seed: u64) -> RecordWriter {
-        // Producers that go through all keys in turn start at different ones.
+        // With round-robin keys, each producer starts at a different key.
         let drawn = producer as u64 * run.plan.keys / run.plan.producers as u64;
         let mut random = Random::new(seed);
         let traffic = Traffic::new(producer, &run.plan, &run.traffic, &mut random).map(Box::new);

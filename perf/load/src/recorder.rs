@@ -1,4 +1,5 @@
-//! What a run measures: one histogram per clock and interval, merged at the end, never averaged.
+//! Records a run's measurements, with one histogram per latency kind and interval. Histograms are merged, never
+//! averaged.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ fn elapsed(from_ns: u64, now_ns: u64) -> u64 {
     now_ns.saturating_sub(from_ns).min(LATENCY_NS_MAX)
 }
 
-/// Collects samples while the window is open, and cuts it into intervals.
+/// Collects samples during the measurement window, and divides it into intervals.
 #[derive(Debug)]
 pub struct Recorder {
     window: std::ops::Range<u64>,
@@ -26,7 +27,7 @@ pub struct Recorder {
     cut_ns: u64,
     current: Interval,
     intervals: Vec<Interval>,
-    /// Of any time, the warm-up too: for the live line.
+    /// Counters for the progress line, which also cover the warm-up.
     live: Counts,
     live_response: Histogram<u64>,
     /// Measured response times that have yet to be added to `current` and `live_response`. Adding them in bulk saves a
@@ -39,7 +40,8 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Measures from `start_ns` to `end_ns` (CLOCK_MONOTONIC), cut into intervals of that length.
+    /// Creates a recorder for the window from `start_ns` to `end_ns` (`CLOCK_MONOTONIC`), with intervals of length
+    /// `interval`.
     #[must_use]
     pub fn new(start_ns: u64, end_ns: u64, interval: Duration) -> Recorder {
         let interval_ns = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).max(1);
@@ -64,8 +66,8 @@ impl Recorder {
         (self.cut_ns, self.window) = (window.start, window);
     }
 
-    /// Takes a latency that ended at `now_ns` and belongs to work planned at `planned_ns`: only work
-    /// planned within the window counts, however late it ends. In a closed loop the plan is the send.
+    /// Records a latency from `from_ns` to `now_ns`, for work scheduled at `planned_ns`. Work counts if it was
+    /// scheduled within the window, even if it completes later. In a closed loop, `planned_ns` is the send time.
     pub fn latency(&mut self, clock: LatencyKind, planned_ns: u64, from_ns: u64, now_ns: u64) {
         let histogram = match (clock, self.window.contains(&planned_ns)) {
             (LatencyKind::Response, true) => &mut self.recent_response,
@@ -116,7 +118,7 @@ impl Recorder {
         self.breakdown.partitions[partition].add(&samples);
     }
 
-    /// Takes counts of something that happened at `now_ns`.
+    /// Adds counts for an event at `now_ns`.
     pub fn count(&mut self, now_ns: u64, counts: Counts) {
         self.live.add(&counts);
         if self.window.contains(&now_ns) {
@@ -183,19 +185,19 @@ impl Recorder {
         self.before_window
     }
 
-    /// Whether what happens at `now_ns` counts.
+    /// Returns whether `now_ns` lies within the measurement window.
     #[must_use]
     pub fn measures(&self, now_ns: u64) -> bool {
         self.window.contains(&now_ns)
     }
 
-    /// The window ends early: what happens from `end_ns` on was not measured.
+    /// Ends the measurement window early, at `end_ns`.
     pub fn end_at(&mut self, end_ns: u64) {
         self.window.end = self.window.end.min(end_ns).max(self.window.start);
     }
 
-    /// Closes intervals that are over. Call it often: what is recorded before the cut belongs to the
-    /// interval before it.
+    /// Closes the intervals that have ended. Call it often, because samples go to the current interval until it is
+    /// closed.
     pub fn cut(&mut self, now_ns: u64) {
         loop {
             let next = self.cut_ns.saturating_add(self.interval_ns);
@@ -231,7 +233,7 @@ impl Recorder {
         self.cut_ns = at_ns;
     }
 
-    /// What happened since the last call, warm-up included, with the response times in it.
+    /// Returns the counts and response times since the last call, including any from the warm-up.
     pub fn live(&mut self) -> (Counts, Histogram<u64>) {
         self.flush_response();
         let taken = (std::mem::take(&mut self.live), self.live_response.clone());
@@ -261,17 +263,17 @@ impl Recorder {
     }
 }
 
-/// Transactions whose commits were answered within the window.
+/// Statistics of the transactions whose commit completed during the measurement.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Commits {
-    /// Records in them.
+    /// Number of committed records.
     pub records: u64,
-    /// Requests that were refused for now, and sent again.
+    /// Number of requests retried after a retriable error.
     pub retries: u64,
-    /// From EndTxn to its answer, ns.
+    /// Time from EndTxn to its response, in nanoseconds.
     #[serde(with = "super::histogram_serde")]
     pub commit: Histogram<u64>,
-    /// From the moment that a transaction takes no more records to that answer, ns.
+    /// Time from when a transaction stops accepting records to the EndTxn response, in nanoseconds.
     #[serde(with = "super::histogram_serde")]
     pub pause: Histogram<u64>,
 }
@@ -295,16 +297,16 @@ impl Commits {
     }
 }
 
-/// What was measured.
+/// The results of a measurement.
 #[derive(Clone, Debug)]
 pub struct Measurements {
-    /// Wall clock of the window that was really measured.
+    /// The actual wall-clock duration of the measurement.
     pub wall: Duration,
-    /// Counts over the window.
+    /// Counters for the whole measurement.
     pub counts: Counts,
-    /// Merged over all intervals.
+    /// Latencies, merged over all intervals.
     pub latency: LatencySet,
-    /// The window, cut.
+    /// The measurement's intervals.
     pub intervals: Vec<Interval>,
 }
 
@@ -325,11 +327,10 @@ mod tests {
     const MS: u64 = 1_000_000;
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// A broker that answers each request in 1 ms, except that it stands still for 500 ms: the
-    /// stall shows in the response time of all that was due meanwhile, and in the service time of
-    /// only the one request that was in flight.
+    /// Simulates a broker that responds within 1 ms but stalls once for 500 ms. The stall must affect the response
+    /// time of every record due during it, but the service time of only the in-flight request.
     #[test]
-    fn a_stall_shows_in_response_time_and_not_in_service_time() {
+    fn stall_affects_response_time_but_not_service_time() {
         let mut recorder = Recorder::new(0, 10_000 * MS, SECOND);
         let (stall_from, stall_until) = (2_000 * MS, 2_500 * MS);
         let mut free_at = 0;
@@ -347,14 +348,14 @@ mod tests {
         let response = measured.latency.of(LatencyKind::Response).expect("samples");
         let service = measured.latency.of(LatencyKind::Service).expect("samples");
         assert_eq!(response.len(), 10_000);
-        // 500 of 10,000 were due in the stall and as many again while it was worked off.
+        // Of 10,000 records, 500 were due during the stall and another 500 while catching up.
         assert!(response.value_at_quantile(0.97) > 100 * MS, "{}", response.value_at_quantile(0.97));
         assert!(service.value_at_quantile(0.999) < MS, "{}", service.value_at_quantile(0.999));
         assert!(service.max() >= 499 * MS);
     }
 
     #[test]
-    fn intervals_add_up_to_the_whole_and_the_warm_up_counts_nowhere() {
+    fn intervals_sum_to_the_total_and_exclude_the_warm_up() {
         let start = 5_000 * MS;
         let mut recorder = Recorder::new(start, start + 3_500 * MS, SECOND);
         for i in 0..9_000u64 {
@@ -389,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_window_is_as_long_as_it_was() {
+    fn interrupted_measurement_reports_its_actual_length() {
         let mut recorder = Recorder::new(0, 30_000 * MS, SECOND);
         recorder.count(100 * MS, Counts { records_in: 5, ..Counts::default() });
         let measured = recorder.finish(1_250 * MS);
@@ -399,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_that_come_while_the_load_drains_belong_to_the_window() {
+    fn responses_during_the_drain_count_towards_the_measurement() {
         let mut recorder = Recorder::new(0, 1_000 * MS, SECOND);
         recorder.cut(1_200 * MS);
         recorder.latency(LatencyKind::Response, 999 * MS, 999 * MS, 1_200 * MS);

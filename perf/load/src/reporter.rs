@@ -88,7 +88,7 @@ impl Reporter {
     }
 }
 
-/// Also runs after a panic, so that no barrier waits for a dead thread.
+/// Reports the thread's exit, even after a panic, so that no barrier waits for a dead thread.
 impl Drop for Reporter {
     fn drop(&mut self) {
         self.send(SupervisorEvent::Exited { thread: self.thread });

@@ -1,4 +1,4 @@
-//! What the producers and consumers of one thread share: the run's context and its counters.
+//! The run context and counters that the producers and consumers of one thread share.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ use crate::group::ShareStats;
 #[derive(Debug)]
 pub(super) struct RunContext {
     pub(super) plan: Plan,
-    /// Written into every stamp.
+    /// The run ID, which is written into every stamp.
     pub(super) id: u32,
     clock: CommonClock,
     /// The current pace. A preload is a closed loop whatever the plan says.
@@ -92,30 +92,33 @@ impl RunContext {
         self.clock.local_ns(stamp_ns)
     }
 
-    /// The prefix lets one ACL pattern cover topics and groups. The run ID keeps other groups safe from deletion.
+    /// Builds a group ID. The prefix lets one ACL pattern cover topics and groups. The run ID keeps other groups safe
+    /// from deletion.
     pub(super) fn group_id(&self, prefix: &str, index: usize) -> String {
         format!("{prefix}-{:08x}-g{index}", self.id)
     }
 
-    /// It begins with the topic, so that one prefix serves the ACLs of both.
+    /// Returns a producer's transactional ID. It starts with the topic name, so that one prefix can be used in the
+    /// ACLs for both.
     pub(super) fn transactional_id(&self, producer: usize) -> String {
         format!("{}-{producer}", self.plan.topic)
     }
 }
 
-/// The versions of requests, by which a broker tells the two protocols of transactions apart.
+/// The request versions to use, which determine the transaction protocol version.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TransactionProtocol {
     pub(super) produce_version: i16,
     pub(super) end_version: i16,
-    /// Of AddPartitionsToTxn; `None` in the second protocol, where a partition joins with its first batch (KIP-890).
+    /// The AddPartitionsToTxn version. `None` in protocol version 2 (KIP-890), where a partition is added implicitly
+    /// by its first batch.
     pub(super) add_version: Option<i16>,
 }
 
 impl TransactionProtocol {
-    /// The second where the cluster has it, as Java's client chooses.
+    /// Selects protocol version 2 if the cluster supports it, as Java's client does.
     pub(super) fn choose(versions: &Versions) -> Result<TransactionProtocol, LoadError> {
-        // The last versions that clients send in the first.
+        // The highest request versions that clients use with protocol version 1.
         const PRODUCE: i16 = 11;
         const END: i16 = 4;
         const ADD: i16 = 3;
@@ -131,13 +134,13 @@ impl TransactionProtocol {
         })
     }
 
-    /// 1 or 2.
+    /// Returns the protocol's number, 1 or 2.
     pub(super) fn number(self) -> u8 {
         if self.add_version.is_some() { 1 } else { 2 }
     }
 }
 
-/// What one thread counts.
+/// The counters of one generator thread.
 #[derive(Debug)]
 pub(super) struct RunCounters {
     pub(super) recorder: Recorder,
@@ -158,20 +161,21 @@ pub(super) struct RunCounters {
     pub(super) records_acked: u64,
     /// Records that received no response.
     pub(super) unanswered: u64,
-    /// Requests and records refused, by error code.
+    /// Number of rejected records, by error code.
     pub(super) errors: BTreeMap<i16, u64>,
-    /// Partitions whose leader rejected a request, with that broker's index and the time since which it owed a response.
+    /// Partitions whose leader rejected a request, with that broker's index and the time since which a response was
+    /// due.
     pub(super) strays: Vec<(usize, usize, u64)>,
-    /// The same index and time for brokers that disconnected or timed out.
+    /// Brokers that disconnected or timed out, by index, each with the time since which a response was due.
     pub(super) failed_brokers: BTreeMap<usize, u64>,
     /// Partitions that lost their leader under load, and the longest time that a batch of each waited for a response, ns.
     pub(super) waits: BTreeMap<usize, u64>,
     /// The longest wait of a batch that was given up.
     pub(super) abandoned_wait_ns: u64,
     window: std::ops::Range<u64>,
-    /// Records planned within the window.
+    /// Number of records scheduled within the measurement window.
     pub(super) records_planned: u64,
-    /// Of those, the records that were late past the end of the window although the buffer had space.
+    /// The part of `records_planned` that was still unsent at the end of the window although the buffer had space.
     pub(super) records_missed: u64,
     pub(super) wall_ms: i64,
 }
@@ -209,7 +213,7 @@ impl RunCounters {
         }
     }
 
-    /// From now on, what is planned in `window` is measured.
+    /// Starts measuring the records that are scheduled within `window`.
     pub(super) fn open_window(&mut self, window: std::ops::Range<u64>) {
         self.recorder.open_window(window.clone());
         self.window = window;
@@ -255,7 +259,7 @@ impl RunCounters {
         self.ledgers.stream(partition, producer)
     }
 
-    /// When measuring begins.
+    /// Returns the start time of the measurement.
     pub(super) fn window_start_ns(&self) -> u64 {
         self.window.start
     }
@@ -264,19 +268,20 @@ impl RunCounters {
         self.records_planned += u64::from(self.window.contains(&due_ns));
     }
 
-    /// A batch of a partition that had no leader was answered, or given up, after so long.
+    /// Records that a batch for a leaderless partition waited `ns` before it got a response or was abandoned.
     pub(super) fn waited(&mut self, partition: usize, ns: u64) {
         let longest = self.waits.entry(partition).or_default();
         *longest = ns.max(*longest);
     }
 
-    /// Has the event loop look for new leaders of all partitions of a broker that has owed a response since `since_ns`.
+    /// Makes the event loop find new leaders for all partitions of a broker whose response has been outstanding since
+    /// `since_ns`.
     pub(super) fn lose_broker(&mut self, node: usize, since_ns: u64) {
         let earliest_ns = self.failed_brokers.entry(node).or_insert(since_ns);
         *earliest_ns = since_ns.min(*earliest_ns);
     }
 
-    /// A request of a transaction is sent again.
+    /// Counts a retry of a transactional request.
     pub(super) fn retried(&mut self, now_ns: u64) {
         self.commits.retries += u64::from(self.recorder.measures(now_ns));
     }

@@ -1,10 +1,10 @@
-//! When each record is due.
+//! Computes the scheduled send time of each record in an open loop.
 
 use std::time::Duration;
 
 use super::random::Random;
 
-/// How arrivals spread around the rate.
+/// The distribution of arrival times.
 #[derive(
     Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
 )]
@@ -26,16 +26,16 @@ impl std::fmt::Display for Arrivals {
     }
 }
 
-/// A rate that holds for some time.
+/// A rate that applies for a given duration.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Stage {
-    /// Records per second over all producers; 0 is a pause.
+    /// Records per second over all producers, or 0 for a pause.
     pub records_per_s: f64,
-    /// How long it holds.
+    /// The duration of the stage.
     pub length: Duration,
 }
 
-/// The mean rate of stages that repeat for `length`.
+/// Returns the mean rate when `stages` repeat for `length`.
 #[must_use]
 pub fn mean_rate(stages: &[Stage], length: Duration) -> f64 {
     let cycle: f64 = stages.iter().map(|s| s.length.as_secs_f64()).sum();
@@ -55,58 +55,57 @@ pub fn mean_rate(stages: &[Stage], length: Duration) -> f64 {
     sum / whole
 }
 
-/// One sender's share of an open loop.
+/// The schedule parameters of one producer in an open loop.
 #[derive(Clone, Debug)]
 pub struct ScheduleSpec {
-    /// Records per second > 0, where no stages say otherwise.
+    /// Records per second if there are no stages. Must be positive.
     pub records_per_s: f64,
-    /// Rates one after the other, again and again; empty: one rate for ever. The first is above 0.
+    /// A repeating sequence of rates, or empty for a constant rate. The first rate must be positive.
     pub stages: Vec<Stage>,
-    /// When the first stage begins (CLOCK_MONOTONIC ns); until then its rate holds already.
+    /// Start time of the first stage, in `CLOCK_MONOTONIC` nanoseconds. Its rate also applies before that time.
     pub stages_ns: u64,
-    /// Records that are due at the same moment, at least 1.
+    /// Number of records per arrival, at least 1.
     pub together: u32,
-    /// How they spread around the rate.
+    /// The distribution of arrival times.
     pub arrivals: Arrivals,
 }
 
 impl ScheduleSpec {
-    /// One rate for ever, one record at a time.
+    /// Returns a constant-rate schedule with one record per arrival.
     #[must_use]
     pub fn steady(records_per_s: f64, arrivals: Arrivals) -> ScheduleSpec {
         ScheduleSpec { records_per_s, stages: Vec::new(), stages_ns: 0, together: 1, arrivals }
     }
 }
 
-/// Some time at one rate, in moments at which records are due.
+/// A period with a constant arrival rate.
 #[derive(Clone, Copy, Debug)]
 struct RateSegment {
-    /// Its start, ns from the start of the schedule.
+    /// Start time in nanoseconds, relative to the start of the schedule.
     start_ns: f64,
-    /// Moments before it.
+    /// Expected number of arrivals before this segment.
     before: f64,
-    /// Between two moments; infinite in a pause.
+    /// Mean time between arrivals. Infinite during a pause.
     gap_ns: f64,
     length_ns: f64,
 }
 
-/// An endless row of planned times (CLOCK_MONOTONIC ns). It knows nothing of what was really sent:
-/// a late sender finds the records still there, at their planned times.
+/// An endless sequence of scheduled send times, in `CLOCK_MONOTONIC` nanoseconds. It is independent of actual sends,
+/// so a producer that falls behind still gets every record with its original time.
 ///
-/// Moments are numbered in *expected* moments: the first of fixed arrivals stands between 0 and 1 and each next one 1
-/// further, Poisson arrivals have exponential distances with mean 1. A number becomes a time through the legs, which
-/// say how fast expected moments pass.
+/// Each arrival has a position, measured in *expected arrivals*. Fixed arrivals start between 0 and 1 and are exactly
+/// 1 apart. Poisson arrivals have exponential gaps with mean 1. The rate segments convert positions to times.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     start_ns: u64,
     shape: ScheduleSpec,
-    /// The leg that the next moment lies in, and the number of the stage that follows it.
+    /// The segment that contains the next arrival. `next_stage` is the index of the stage after it.
     leg: RateSegment,
     next_stage: usize,
-    /// Fixed arrivals: where the first moment stands; Poisson: where the next one does.
+    /// The position of the first arrival for fixed arrivals, or of the next arrival for Poisson arrivals.
     at: f64,
     moments: u64,
-    /// Records of the present moment that were taken.
+    /// Number of records already taken from the current arrival.
     taken: u32,
     /// Overrides the time of the next record; see [`Schedule::advance_within_batch`].
     held_ns: Option<u64>,
@@ -114,12 +113,12 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Arrivals from `start_ns` on.
+    /// Creates a schedule that starts at `start_ns`.
     #[must_use]
     pub fn new(start_ns: u64, shape: ScheduleSpec, seed: u64) -> Schedule {
         assert!(shape.records_per_s > 0.0 && shape.together > 0, "an open loop has a rate");
         let mut random = Random::new(seed);
-        // Producers with different seeds start at different phases, or fixed arrivals would all come at once.
+        // Start at a random phase, so that the fixed arrivals of different producers do not coincide.
         let at = match shape.arrivals {
             Arrivals::Fixed => random.unit(),
             Arrivals::Poisson => -random.unit().ln(),
@@ -145,16 +144,16 @@ impl Schedule {
         schedule
     }
 
-    /// The number of the next moment, in expected moments.
+    /// Returns the position of the next arrival, in expected arrivals.
     fn position(&self) -> f64 {
         match self.shape.arrivals {
-            // From the count, so that rounding never adds up.
+            // Compute from the count, so that rounding errors do not accumulate.
             Arrivals::Fixed => self.at + self.moments as f64,
             Arrivals::Poisson => self.at,
         }
     }
 
-    /// Goes on to the leg that the next moment lies in.
+    /// Advances to the rate segment that contains the next arrival.
     fn walk(&mut self) {
         let position = self.position();
         while position >= self.leg.before + self.leg.length_ns / self.leg.gap_ns {
@@ -169,7 +168,7 @@ impl Schedule {
         }
     }
 
-    /// The planned time of the next record.
+    /// Returns the scheduled time of the next record.
     #[must_use]
     pub fn due_ns(&self) -> u64 {
         let ahead = self.leg.start_ns + (self.position() - self.leg.before) * self.leg.gap_ns;
@@ -184,7 +183,7 @@ impl Schedule {
         self.held_ns = Some(due_ns);
     }
 
-    /// Takes the next record: the following one becomes due.
+    /// Consumes the next record and advances to the one after it.
     pub fn advance(&mut self) {
         self.held_ns = None;
         self.taken += 1;
@@ -208,7 +207,7 @@ fn gap_ns(shape: &ScheduleSpec, records_per_s: f64) -> f64 {
 mod tests {
     use super::*;
 
-    /// Planned times of `n` records at `rate` a second.
+    /// Returns the scheduled times of `n` records at `rate` per second.
     fn times(n: usize, rate: f64, arrivals: Arrivals, seed: u64) -> Vec<u64> {
         times_of(n, Schedule::new(1_000_000, ScheduleSpec::steady(rate, arrivals), seed))
     }
@@ -232,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn poisson_gaps_have_the_mean_and_the_spread_of_an_exponential() {
+    fn poisson_gaps_have_exponential_mean_and_deviation() {
         for seed in 0..5 {
             let t = times(100_001, 50_000.0, Arrivals::Poisson, seed);
             let gaps: Vec<f64> = t.windows(2).map(|w| (w[1] - w[0]) as f64).collect();
@@ -244,12 +243,13 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_is_one_schedule() {
+    fn same_seed_gives_the_same_schedule() {
         assert_eq!(times(1_000, 1e6, Arrivals::Poisson, 42), times(1_000, 1e6, Arrivals::Poisson, 42));
         assert_ne!(times(1_000, 1e6, Arrivals::Poisson, 42), times(1_000, 1e6, Arrivals::Poisson, 43));
     }
 
-    /// 1,000/s for a second, then a pause of half a second, then 10,000/s for 100 ms; the first holds for the second before.
+    /// Returns stages of 1,000/s for 1 s, a pause of 500 ms, and 10,000/s for 100 ms. They follow a 1 s lead-in at
+    /// the first rate.
     fn bursts(arrivals: Arrivals, together: u32) -> ScheduleSpec {
         let stage = |records_per_s, ms| Stage { records_per_s, length: Duration::from_millis(ms) };
         let stages = vec![stage(1_000.0, 1_000), stage(0.0, 500), stage(10_000.0, 100)];
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn stages_hold_their_rates_one_after_the_other_again_and_again() {
+    fn stages_apply_their_rates_in_order_and_repeat() {
         for arrivals in [Arrivals::Fixed, Arrivals::Poisson] {
             let t = times_of(30_000, Schedule::new(1_000_000, bursts(arrivals, 1), 9));
             assert!(t.is_sorted());
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_are_due_together_share_their_moment_and_keep_the_rate() {
+    fn grouped_records_share_a_send_time_and_keep_the_rate() {
         let shape = ScheduleSpec { together: 10, ..ScheduleSpec::steady(20_000.0, Arrivals::Fixed) };
         let t = times_of(20_000, Schedule::new(0, shape, 3));
         assert!(t.chunks(10).all(|c| c.iter().all(|due| due == &c[0])));
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mean_of_stages_counts_whole_and_begun_cycles() {
+    fn mean_rate_includes_whole_and_partial_cycles() {
         let stages = bursts(Arrivals::Fixed, 1).stages;
         assert_eq!(mean_rate(&stages, Duration::from_millis(1_600)), 1_250.0);
         assert_eq!(mean_rate(&stages, Duration::from_millis(2_600)), 3_000.0 / 2.6);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// One of `count` disjoint shares of a workload. It owns the clients whose global index is `index` modulo `count`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Slice {
-    /// Zero-based.
+    /// The slice's index, from 0.
     pub index: usize,
     /// The number of slices.
     pub count: usize,

@@ -19,7 +19,7 @@ pub(super) struct SliceFailure {
 /// Everything that a slice measured, in a form that merges exactly.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SliceResult {
-    /// The worker that it comes from.
+    /// The slice of the worker that produced the result.
     pub slice: Slice,
     /// The workers' common run ID.
     pub run_id: Option<u32>,

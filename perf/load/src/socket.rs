@@ -1,4 +1,5 @@
-//! One non-blocking connection: a frame out at a time, whole frames in. It renews its login by itself.
+//! A non-blocking connection that sends one frame at a time and yields complete response frames. It re-authenticates
+//! automatically.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::TcpStream;
@@ -41,44 +42,45 @@ impl Outgoing {
     }
 }
 
-/// How a connection ended.
+/// An error that ends a connection.
 #[derive(Debug, thiserror::Error)]
 pub enum SocketError {
-    /// The system said no.
+    /// An I/O operation failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The broker hung up.
+    /// The broker closed the connection.
     #[error("the broker closed the connection")]
     Closed,
-    /// The login could not be renewed.
+    /// Re-authentication failed.
     #[error(transparent)]
     Login(#[from] LoginError),
-    /// A response longer than anything that was asked for.
+    /// A response exceeded the maximum expected size.
     #[error("the broker's response of {got} bytes exceeds the limit of {max}")]
     FrameTooLarge {
-        /// Announced.
+        /// The length that the response announced.
         got: i64,
-        /// Allowed.
+        /// The maximum length.
         max: usize,
     },
 }
 
 impl SocketError {
-    /// Whether the connection is gone, rather than the broker wrong.
+    /// Returns whether the connection was lost, as opposed to the broker sending an invalid response or rejecting the
+    /// login.
     pub(super) fn is_end(&self) -> bool {
         matches!(self, SocketError::Io(_) | SocketError::Closed)
     }
 }
 
-/// A connection that never blocks.
+/// A non-blocking connection to a broker.
 #[derive(Debug)]
 pub(super) struct Socket {
     stream: Stream,
     session: Option<SaslSession>,
-    /// The request that waits while the login is renewed.
+    /// A request that is held back during re-authentication.
     held: Option<Outgoing>,
     out: Outgoing,
-    /// Bytes of `out` that the stream has taken; `None` when there is nothing to send.
+    /// Number of bytes of `out` already written, or `None` if there is nothing to send.
     sent: Option<usize>,
     inbox: Vec<u8>,
     start: usize,
@@ -127,20 +129,20 @@ impl Socket {
         self.stream.tcp()
     }
 
-    /// Whether the last frame is with the kernel, so that the next may come.
+    /// Returns whether the socket can accept another frame.
     pub(super) fn is_idle(&self) -> bool {
         self.sent.is_none() && self.held.is_none()
     }
 
-    /// Whether every frame is with the kernel.
+    /// Returns whether all frames, including delayed ones, have been written to the socket.
     pub(super) fn has_sent_all(&self) -> bool {
         self.is_idle() && !self.delay.is_leaving()
     }
 
-    /// Starts a frame; `fill` writes it over the last one's buffers.
+    /// Starts sending a frame. `fill` encodes it, reusing the previous frame's buffers.
     ///
     /// # Panics
-    /// If the last frame is not out yet.
+    /// If the previous frame has not been sent completely.
     pub(super) fn send(&mut self, fill: impl FnOnce(&mut Outgoing)) -> Result<(), SocketError> {
         assert!(self.is_idle(), "one frame at a time");
         self.out.head.clear();
@@ -197,7 +199,7 @@ impl Socket {
         Ok(())
     }
 
-    /// Takes what the kernel has; false when there is nothing new.
+    /// Reads available data from the socket. Returns false if there is nothing new.
     pub(super) fn fill(&mut self) -> Result<bool, SocketError> {
         if !self.delay.is_on() {
             return self.receive();
@@ -206,7 +208,7 @@ impl Socket {
         Ok(self.delay.arrived(now_ns()))
     }
 
-    /// At most one buffer full.
+    /// Reads at most one buffer's worth of data.
     fn receive(&mut self) -> Result<bool, SocketError> {
         if self.end == self.inbox.len() && self.end < INBOX_BYTES_BUSY {
             self.inbox.resize(2 * self.end, 0);
@@ -240,14 +242,14 @@ impl Socket {
             (self.start, self.end) = (0, self.end - self.start);
             return Ok(());
         }
-        // One frame is larger than the buffer: its length is known and was checked.
+        // Grow the buffer for a frame that does not fit. Its length has already been validated.
         let wanted = self.frame_bytes()?.map_or(0, |n| n + 4).max(self.inbox.len() * 2);
         self.inbox.resize(wanted.min(self.frame_bytes_max + 4), 0);
         assert!(self.end < self.inbox.len(), "a frame within its bound has room");
         Ok(())
     }
 
-    /// Length of the frame at the front, if its length field is there.
+    /// Returns the length of the first frame, if its length field has been received.
     fn frame_bytes(&self) -> Result<Option<usize>, SocketError> {
         let Some(field) = self.inbox[self.start..self.end].first_chunk::<4>() else { return Ok(None) };
         let length = i32::from_be_bytes(*field);
@@ -257,7 +259,8 @@ impl Socket {
         }
     }
 
-    /// The whole frame at the front, without its length field. Those of a login are answered here, and not shown.
+    /// Returns the first frame without its length field, if it is complete. SASL responses are handled internally and
+    /// never returned.
     pub(super) fn frame(&mut self) -> Result<Option<&[u8]>, SocketError> {
         while self.held.is_some()
             && let Some(frame) = self.front()?.map(|at| &self.inbox[at])
@@ -274,7 +277,7 @@ impl Socket {
         Ok(self.front()?.map(|at| &self.inbox[at]))
     }
 
-    /// Where that frame lies in the inbox.
+    /// Returns the range of the first frame in the inbox, if it is complete.
     fn front(&self) -> Result<Option<Range<usize>>, SocketError> {
         let Some(length) = self.frame_bytes()? else { return Ok(None) };
         let from = self.start + 4;
@@ -282,7 +285,7 @@ impl Socket {
         Ok((from + length <= here).then_some(from..from + length))
     }
 
-    /// Drops the frame at the front.
+    /// Discards the first frame.
     pub(super) fn drop_frame(&mut self) {
         if let Ok(Some(length)) = self.frame_bytes() {
             self.start += 4 + length;

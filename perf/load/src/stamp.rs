@@ -1,16 +1,16 @@
-//! The head of each value, by which a reader recognises a record and knows when it was planned.
+//! The header of each generated value, from which a consumer identifies the record and learns its scheduled time.
 //!
-//! | bytes | field |
+//! | Bytes | Field |
 //! |---|---|
-//! | 0–3 | run: random per run; a record of another run is counted as foreign |
-//! | 4–7 | producer, from 0 |
-//! | 8–15 | sequence: 0, 1, 2 … per producer and partition |
-//! | 16–23 | planned time, Unix nanoseconds on the workers' common clock |
+//! | 0–3 | Random run ID. Records of other runs count as foreign. |
+//! | 4–7 | Producer index, from 0 |
+//! | 8–15 | Sequence number, from 0 for each producer and partition |
+//! | 16–23 | Scheduled time, in Unix nanoseconds on the workers' common clock |
 //!
-//! All little-endian. What follows is payload, covered by the batch's CRC.
+//! All fields are little-endian. The payload follows, and is covered by the batch's CRC.
 //!
 //! Consecutive stamps are nearly equal, so small records always compress. To imitate incompressible data, a stamp can
-//! be scrambled reversibly. The top bit of the planned time marks such a stamp.
+//! be scrambled reversibly. The top bit of the scheduled time marks such a stamp.
 
 use super::random::Random;
 
@@ -20,17 +20,17 @@ const SCRAMBLED: u64 = 1 << 63;
 const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
 const INVERSE: u64 = 0xF1DE_83E1_9937_733D;
 
-/// Bytes of a stamp: the smallest value that the load sends.
+/// Size of a stamp in bytes, which is also the minimum value size.
 pub const STAMP_BYTES: usize = 24;
 
-/// Who sent a record, as which, planned for when.
+/// Identifies a record by its run, producer and sequence number, and gives its scheduled time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stamp {
-    /// The run.
+    /// The run ID.
     pub run: u32,
-    /// The producer, from 0.
+    /// The producer's index, from 0.
     pub producer: u32,
-    /// The record's number within its producer and partition.
+    /// The record's sequence number for its producer and partition.
     pub sequence: u64,
     /// When it should have been sent, Unix nanoseconds on the workers' common clock.
     pub planned_ns: u64,
@@ -55,7 +55,7 @@ impl Stamp {
         }
     }
 
-    /// Applying the same mask twice restores the stamp.
+    /// Masks the stamp. Applying the same mask twice restores it.
     fn masked(self, seed: u64) -> Stamp {
         let mut mask = Random::new(seed.swap_bytes());
         Stamp {
@@ -66,7 +66,7 @@ impl Stamp {
         }
     }
 
-    /// Reads the stamp of a value, `None` if it is too short to have one.
+    /// Reads a value's stamp. Returns `None` if the value is too short.
     #[must_use]
     pub fn read(value: &[u8]) -> Option<Stamp> {
         let head: &[u8; STAMP_BYTES] = value.first_chunk()?;

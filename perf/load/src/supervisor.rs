@@ -33,7 +33,7 @@ pub(super) struct Supervisor<'a> {
     sum: BarrierState,
     awaits_workers: bool,
     max_records_per_s: f64,
-    /// With the time that the warm-up has lasted, in nanoseconds.
+    /// The warm-up tracker, and how long the warm-up has lasted in nanoseconds.
     warming: Option<(WarmUpTracker, u64)>,
     result: SliceResult,
 }

@@ -55,7 +55,7 @@ impl Timeline {
         other.intervals().for_each(|interval| self.add(interval));
     }
 
-    /// In order of time.
+    /// Returns the intervals in chronological order.
     pub(super) fn intervals(&self) -> impl Iterator<Item = Interval> {
         self.buckets.values().cloned().map(Interval::from)
     }

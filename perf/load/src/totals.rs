@@ -13,11 +13,11 @@ use crate::group::ShareStats;
 /// How long it took to prepare the topics, in milliseconds from the request that creates them.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct SetupTimes {
-    /// Until the response.
+    /// The time until the CreateTopics response.
     pub created_ms: f64,
-    /// Until every partition had a leader.
+    /// Milliseconds until every partition had a leader.
     pub led_ms: f64,
-    /// Until one record was acknowledged in each partition.
+    /// Milliseconds until one record was acknowledged in every partition.
     pub touched_ms: f64,
 }
 
@@ -47,7 +47,7 @@ pub struct Totals {
     pub errors: BTreeMap<i16, u64>,
     /// In an open loop: records scheduled within the window.
     pub records_planned: u64,
-    /// Of those, the records that were late past the end of the window although the buffer had space.
+    /// The part of `records_planned` that was still unsent at the end of the window although the buffer had space.
     #[serde(default)]
     pub records_missed: u64,
     /// The start of the window, once it is known.
@@ -65,7 +65,7 @@ pub struct Totals {
     pub abandoned_wait_ns: u64,
     /// One entry per generator thread.
     pub threads: Vec<ThreadUsage>,
-    /// Known to the slice that wrote the first records.
+    /// The topic setup times, which only the slice that wrote the first records has.
     pub setup: Option<SetupTimes>,
     /// The calibrated maximum of all slices together.
     pub max_records_per_s: Option<f64>,

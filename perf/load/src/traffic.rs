@@ -15,7 +15,7 @@ use super::random::{EvenSequence, Random};
 /// take turns instead of filling their connections.
 const SHARE_MARGIN: f64 = 1.01;
 
-/// What the producers of one topic on one thread share.
+/// Tables shared by the producers of one topic on one thread.
 #[derive(Debug)]
 struct TopicTables {
     profile: TopicProfile,
@@ -48,7 +48,7 @@ impl TopicTables {
     }
 }
 
-/// What all producers of one thread share.
+/// Traffic state shared by all producers of one thread.
 #[derive(Debug, Default)]
 pub(super) struct ThreadTraffic {
     topics: RefCell<FxHashMap<usize, Rc<TopicTables>>>,

@@ -1,14 +1,14 @@
-//! The transactions of one producer, one after the other, as an application on Kafka's client has them.
+//! Runs a producer's transactions one at a time, as an application that uses Kafka's client does.
 //!
-//! | from | to | when |
+//! | From | To | When |
 //! |---|---|---|
-//! | `Idle` | `Open`; in the first protocol by way of `Adding` | a record is due |
-//! | `Open` | `Flushing` | it has its records or its time, or the load is over |
-//! | `Flushing` | `Ending` | every record is acknowledged |
-//! | `Ending` | `Idle` | the coordinator has committed |
+//! | `Idle` | `Open`, through `Adding` in protocol version 1 | A record is due |
+//! | `Open` | `Flushing` | The record or time limit is reached, or the load ends |
+//! | `Flushing` | `Ending` | Every record is acknowledged |
+//! | `Ending` | `Idle` | The coordinator has committed |
 //!
-//! Only an open one takes records. Those that fall due meanwhile wait in the schedule, their clocks running. None is aborted:
-//! a refusal that does not pass ends the run.
+//! Only an open transaction accepts records. Records that fall due in other states wait in the schedule and
+//! accumulate latency. Transactions are never aborted: a non-retriable error ends the run.
 
 use std::ops::Range;
 
@@ -31,7 +31,7 @@ enum State {
     Ending { closed_ns: u64, asked_ns: u64 },
 }
 
-/// When a producer has its next record.
+/// When a producer's next record is due.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum NextRecord {
     Now,
@@ -39,7 +39,7 @@ pub(super) enum NextRecord {
     Never,
 }
 
-/// One transactional id.
+/// The transaction state of one transactional ID.
 #[derive(Debug)]
 pub(super) struct Transactor {
     id: String,
@@ -50,10 +50,10 @@ pub(super) struct Transactor {
     length_ns: u64,
     coordinator: Coordinator,
     state: State,
-    /// In this transaction, and those of them whose batches are still being filled.
+    /// Number of records in the current transaction. `unsealed` counts those whose batches are still being filled.
     records: u64,
     unsealed: u64,
-    /// Records that each partition got in this epoch.
+    /// Number of records sent to each partition in the current producer epoch.
     sequences: FxHashMap<usize, u64>,
     /// The flat partitions that the producer writes to.
     partitions: Range<usize>,
@@ -90,28 +90,29 @@ impl Transactor {
         }))
     }
 
-    /// Whether all that it took is committed.
+    /// Returns whether all records have been committed.
     pub(super) fn is_idle(&self) -> bool {
         self.state == State::Idle
     }
 
-    /// Whether it takes another record now.
+    /// Returns whether the transaction can accept another record.
     pub(super) fn has_room(&self) -> bool {
         matches!(self.state, State::Open { .. }) && self.records < self.records_max
     }
 
-    /// Since when batches must leave, full or not.
+    /// Returns the time at which the transaction started flushing. While it flushes, batches are sent even if they
+    /// are not full.
     pub(super) fn flushing_since(&self) -> Option<u64> {
         if let State::Flushing { closed_ns } = self.state { Some(closed_ns) } else { None }
     }
 
-    /// A record went into a batch.
+    /// Counts a record that was added to a batch.
     pub(super) fn take_record(&mut self) {
         self.records += 1;
         self.unsealed += 1;
     }
 
-    /// What the header of a batch of so many records says.
+    /// Assigns sequence numbers to a batch of `records` records, and returns the producer fields for its header.
     pub(super) fn seal(&mut self, partition: usize, records: u64) -> BatchProducer {
         let sequence = self.sequences.entry(partition).or_default();
         let base_sequence = (*sequence & 0x7FFF_FFFF) as i32;
@@ -120,7 +121,7 @@ impl Transactor {
         BatchProducer { id: self.producer_id, epoch: self.epoch, base_sequence, is_transactional: true }
     }
 
-    /// Makes the next move, if it is time. `is_clear`: every sealed batch is acknowledged.
+    /// Advances the state machine. `is_clear` means that every sealed batch has been acknowledged.
     pub(super) fn step(
         &mut self,
         run: &RunContext,
@@ -143,7 +144,8 @@ impl Transactor {
             State::Open { until_ns }
                 if now_ns >= until_ns || !self.has_room() || next == NextRecord::Never =>
             {
-                // In the second protocol nobody has heard of one without records.
+                // In protocol version 2, the coordinator does not know about a transaction without records, so there
+                // is nothing to commit.
                 let is_known = self.records > 0 || self.protocol.add_version.is_some();
                 if is_known { State::Flushing { closed_ns: now_ns } } else { State::Idle }
             }
@@ -163,7 +165,8 @@ impl Transactor {
         Ok(())
     }
 
-    /// All partitions in one request: one round trip for each would be the generator's cost.
+    /// Sends one AddPartitionsToTxn for all partitions, so that the generator does not add a round trip per
+    /// partition.
     fn ask_to_add(&mut self, run: &RunContext, version: i16) {
         let grouped =
             run.topics.group(self.partitions.clone().map(|flat| (flat, ())), |partition, ()| partition);
@@ -218,7 +221,7 @@ impl Transactor {
         ResponseHeader::decode(ApiKey::EndTxn, self.protocol.end_version, &mut reader)?;
         let answer = end_txn::Response::decode(self.protocol.end_version, &mut reader)?;
         if !answer.error_code.is_err() && answer.producer_id >= 0 {
-            // Each end brings a new epoch, in which numbers begin anew (KIP-890).
+            // Each EndTxn bumps the producer epoch, which restarts the sequence numbers (KIP-890).
             (self.producer_id, self.epoch) = (answer.producer_id, answer.producer_epoch);
             self.sequences.clear();
         }

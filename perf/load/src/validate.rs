@@ -13,7 +13,7 @@ use super::stamp::STAMP_BYTES;
 const VALUE_BYTES_MAX: usize = 64 << 20;
 const BATCH_RECORDS_MAX: usize = 1 << 20;
 
-/// A plan that cannot be carried out.
+/// An error that makes a plan invalid.
 #[derive(Debug, thiserror::Error, PartialEq)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum PlanError {
@@ -116,7 +116,7 @@ fn check_profile(topic: &TopicProfile) -> Result<(), PlanError> {
 }
 
 impl Plan {
-    /// Checks that the plan makes sense by itself.
+    /// Checks that the plan is internally consistent.
     pub fn check(&self) -> Result<(), PlanError> {
         self.check_profiles()?;
         self.check_sizes()?;
@@ -225,7 +225,8 @@ impl Plan {
         range("--keys", self.keys as usize, 0, self.key_spread.keys_max())
     }
 
-    /// Workers exchange offsets and totals, but neither per-stream sequences nor live figures.
+    /// Rejects options that a worker cannot support. Workers exchange offsets and totals, but neither per-stream
+    /// sequences nor live figures.
     fn check_worker(&self) -> Result<(), PlanError> {
         let slice = self.slice();
         range("the number of workers", slice.count, 1, WORKERS_MAX)?;

@@ -1,14 +1,14 @@
-//! When a broker is warm: two successive windows of the same load agree.
+//! The adaptive warm-up, which ends when two consecutive windows of load give similar results.
 //!
-//! A fixed warm-up is too short for a broker that compiles itself while it runs, and wasted on one that does not. The
-//! rule is the same for both: windows of one length follow each other until two in a row agree in throughput and, where
-//! the load has a plan that the broker keeps up with, in the median of response times too. A broker that cannot hold the
-//! rate has a median that only grows, so its throughput alone decides.
+//! A fixed warm-up is too short for a broker with a JIT compiler, and wastes time on other brokers. Instead, windows
+//! of equal length repeat until two in a row agree in throughput. In an open loop whose rate the broker sustains,
+//! their median response times must agree too. If the broker cannot sustain the rate, its median keeps growing, so
+//! only throughput counts.
 //!
-//! A load that was measured on the same broker before may bring what it did then as the window before the first.
+//! An earlier measurement of the same load on the same broker can serve as the window before the first.
 //!
-//! The warm-up also ends after a named time, or when it has used [`BYTES_SHARE`] of the run's bytes; what it saw is kept
-//! and reported, agreed or not.
+//! The warm-up also ends at its time limit, or when it has used [`BYTES_SHARE`] of the run's bytes. Its windows are
+//! reported whether or not they agreed.
 
 use std::time::Duration;
 
@@ -16,60 +16,60 @@ use hdrhistogram::Histogram;
 
 use super::interval::Counts;
 
-/// The part of a run's byte budget that its warm-up may use; the rest is for the window.
+/// The fraction of a run's byte budget that the warm-up may use. The rest is reserved for the measurement.
 pub const BYTES_SHARE: f64 = 0.5;
 
-/// The most windows that are kept: an hour of seconds.
+/// Maximum number of windows to keep, enough for an hour of one-second windows.
 pub const WINDOWS_MAX: usize = 3_600;
 
-/// Of a planned rate: what is acknowledged of it by a broker that keeps up.
+/// A broker sustains the planned rate if it acknowledges at least this fraction of it.
 const KEEPS_UP: f64 = 0.99;
 
-/// How long a run warms up.
+/// The parameters of an adaptive warm-up.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct WarmRule {
     /// Length of a window.
     pub window: Duration,
-    /// Two figures agree when they differ by at most this share of the larger one, 0 to 1.
+    /// Two values agree if they differ by at most this fraction (0 to 1) of the larger one.
     pub tolerance: f64,
-    /// The warm-up ends after this long, agreed or not.
+    /// Maximum duration of the warm-up, even if the windows never agree.
     pub max: Duration,
-    /// What the same load did on the same broker when it was last measured, settled: it counts as the window before the
-    /// first, so that a broker which is still as warm as it was shows that in one window.
+    /// The steady-state result of an earlier run of this load on this broker. It serves as the window before the
+    /// first, so that a broker that is still warm needs only one window.
     pub before: Option<WarmWindow>,
 }
 
-/// Why a warm-up ended.
+/// The reason why a warm-up ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WarmEnd {
-    /// Two successive windows agreed.
+    /// Two consecutive windows agreed.
     Agreed,
-    /// Its longest time was over.
+    /// The time limit was reached.
     Time,
-    /// Its share of the bytes was used.
+    /// The warm-up's share of the byte budget was used up.
     Bytes,
     /// The run was stopped.
     Stopped,
 }
 
-/// One window of load before measuring.
+/// The results of one warm-up window.
 #[derive(Clone, Copy, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct WarmWindow {
-    /// From the start of the load.
+    /// Start time, relative to the start of the load.
     pub start: Duration,
-    /// Its length.
+    /// The length of the window.
     pub length: Duration,
-    /// Records acknowledged or read in it.
+    /// Number of records acknowledged or read.
     pub records: u64,
-    /// Their keys and values, bytes.
+    /// Total size of those records' keys and values, in bytes.
     pub bytes: u64,
-    /// Median of produce response times in it, ns; `None` if nothing was acknowledged.
+    /// Median produce response time in nanoseconds, or `None` if nothing was acknowledged.
     pub p50_ns: Option<u64>,
 }
 
 impl WarmWindow {
-    /// Bytes a second.
+    /// Returns the throughput in bytes per second.
     #[must_use]
     pub fn bytes_per_s(&self) -> f64 {
         self.bytes as f64 / self.length.as_secs_f64().max(1e-9)
@@ -80,24 +80,24 @@ impl WarmWindow {
     }
 }
 
-/// What a warm-up did.
+/// The results of a warm-up.
 #[derive(Clone, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct WarmUp {
-    /// Why it ended.
+    /// The reason why the warm-up ended.
     pub end: WarmEnd,
-    /// Its whole length.
+    /// Total duration.
     pub length: Duration,
-    /// Partitions that had taken no record when it ended.
+    /// Number of partitions that had received no record by the end.
     pub untouched: usize,
-    /// Its windows, in order of time.
+    /// The windows in chronological order.
     pub windows: Vec<WarmWindow>,
 }
 
-/// Watches a warm-up.
+/// Tracks the windows of an adaptive warm-up.
 #[derive(Debug)]
 pub(super) struct WarmUpTracker {
     rule: WarmRule,
-    /// What a load with a plan should reach, records a second.
+    /// The planned rate of an open loop, in records per second.
     planned_per_s: Option<f64>,
     began_ns: u64,
     window_ns: u64,
@@ -119,7 +119,7 @@ impl WarmUpTracker {
         }
     }
 
-    /// Takes what happened up to `now_ns`; closes the window if it is over.
+    /// Adds the counts and response times up to `now_ns`, and closes the window if it has ended.
     pub(super) fn take(&mut self, now_ns: u64, counts: &Counts, response: &Histogram<u64>) {
         self.counts.add(counts);
         match &mut self.response {
@@ -142,7 +142,7 @@ impl WarmUpTracker {
         self.window_ns = now_ns;
     }
 
-    /// Whether the last two windows agree.
+    /// Returns whether the last two windows agree.
     pub(super) fn agrees(&self) -> bool {
         let (before, last) = match (&self.windows[..], &self.rule.before) {
             ([.., before, last], _) => (before, last),
@@ -185,7 +185,8 @@ mod tests {
         WarmUpTracker::new(rule, planned_per_s, 0)
     }
 
-    /// Feeds windows of 5 s in ticks of 1 s: records a second of 1,000 bytes, and the response time, ns.
+    /// Feeds 5 s windows in 1 s ticks. Each element gives the rate of 1,000-byte records per second and the response
+    /// time in nanoseconds.
     fn feed(warming: &mut WarmUpTracker, windows: &[(u64, u64)]) {
         for &(records_in, response_ns) in windows {
             for _ in 0..5 {
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn two_windows_in_a_row_must_agree() {
+    fn two_consecutive_windows_must_agree() {
         let mut w = warming(None);
         feed(&mut w, &[(100, 1)]);
         assert!(!w.agrees(), "one window agrees with nothing");
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_keeps_the_rate_must_also_agree_in_its_median() {
+    fn median_latency_must_also_agree_if_the_broker_sustains_the_rate() {
         let mut w = warming(Some(100.0));
         feed(&mut w, &[(100, 9_000_000), (100, 3_000_000)]);
         assert!(!w.agrees(), "the rate says nothing: it is the plan's");
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn one_window_is_enough_where_it_agrees_with_what_was_measured_before() {
+    fn one_window_suffices_if_it_agrees_with_an_earlier_run() {
         let before = WarmWindow {
             start: Duration::ZERO,
             length: Duration::from_secs(30),
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_not_agreement() {
+    fn windows_without_records_do_not_end_the_warm_up() {
         let mut w = warming(None);
         feed(&mut w, &[(0, 1), (0, 1)]);
         assert!(!w.agrees());

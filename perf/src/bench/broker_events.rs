@@ -1,23 +1,24 @@
-//! When the broker did what may show in latency: its counters, looked at once a second while the window is measured.
+//! Records broker events that can affect latency, by polling the broker's counters once a second during the
+//! measurement.
 
 use std::time::{Duration, Instant};
 
 use crate::admin;
 use crate::report::stages::{BrokerEvent, BrokerEventKind};
 
-/// How often the broker is asked, which it hardly notices.
+/// Polling interval, long enough not to affect the broker.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// A look that comes this much early counts: the watcher turns four times a second.
+/// How early a poll may happen. `tick` is only called four times a second, so it rarely hits the exact time.
 const EARLY: Duration = Duration::from_millis(130);
 
-/// An hour of every kind. Beyond it, the resolution is halved.
+/// The maximum number of event marks, enough for an hour of every event kind. Beyond that, the resolution is halved.
 const MARKS_MAX: usize = 5 * 3_600;
 
-/// Counters of all cores together, by kind.
+/// Event counters by kind, summed over all cores.
 type Counts = [f64; BrokerEventKind::ALL.len()];
 
-/// A window under way.
+/// Collects broker events during a measurement.
 #[derive(Debug)]
 pub(super) struct BrokerEventSampler {
     address: String,
@@ -29,7 +30,7 @@ pub(super) struct BrokerEventSampler {
 }
 
 impl BrokerEventSampler {
-    /// Begins at the admin endpoint `address`; `None` if it does not answer.
+    /// Starts sampling the admin endpoint at `address`. Returns `None` if it does not respond.
     pub(super) fn start(address: &str) -> Option<BrokerEventSampler> {
         let counts = counts(&admin::get(address, "/metrics").ok()?);
         let began = Instant::now();
@@ -43,21 +44,21 @@ impl BrokerEventSampler {
         })
     }
 
-    /// Looks, if it is time.
+    /// Polls the counters if a poll is due.
     pub(super) fn tick(&mut self) {
         if self.began.elapsed() + EARLY >= self.last + self.period {
             self.look();
         }
     }
 
-    /// The last look, and everything that was seen.
+    /// Polls one last time and returns all recorded events.
     pub(super) fn finish(mut self) -> Vec<BrokerEvent> {
         self.look();
         self.found
     }
 
     fn look(&mut self) {
-        // One that does not answer once is asked again: what it did meanwhile is seen then.
+        // Skip a failed poll. The counters are cumulative, so the next poll sees the missed events.
         let Ok(page) = admin::get(&self.address, "/metrics") else { return };
         self.take(self.began.elapsed(), counts(&page));
     }
@@ -94,7 +95,7 @@ impl BrokerEventSampler {
     }
 }
 
-/// What a page of metrics says.
+/// Extracts the event counters from a metrics page.
 fn counts(page: &str) -> Counts {
     let sum = |name: &str, with: &str| -> f64 {
         let samples =
@@ -124,7 +125,7 @@ mod tests {
         ringlog_request_seconds_count{core=\"0\",api=\"produce\",stage=\"flush\"} 92\n";
 
     #[test]
-    fn counters_of_all_cores_are_read_and_their_rise_is_a_mark() {
+    fn counters_are_summed_over_cores_and_an_increase_records_an_event() {
         let before = counts(PAGE);
         assert_eq!(before, [5.0, 7.0, 0.0, 0.0, 2.0]);
         let mut marking = BrokerEventSampler {

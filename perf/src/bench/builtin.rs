@@ -1,4 +1,4 @@
-//! The files of `perf` that the binary carries, so that it runs its loads and comparisons anywhere.
+//! Files from `perf` that are embedded in the binary, so that workloads and comparisons run without a checkout.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ macro_rules! files {
     ($($path:literal)*) => { &[$(($path, include_str!(concat!("../../", $path)))),*] };
 }
 
-/// Path below `perf` and text, sorted by path.
+/// Each file's path relative to `perf` and its contents, sorted by path.
 const FILES: &[(&str, &str)] = files! {
     "peers/kafka.toml"
     "peers/kafka/log4j2.xml"
@@ -57,13 +57,13 @@ const FILES: &[(&str, &str)] = files! {
     "workloads/typical.toml"
 };
 
-/// The workloads: name and text.
+/// Returns the name and contents of each built-in workload.
 pub(super) fn workloads() -> impl Iterator<Item = (&'static str, &'static str)> {
     let name = |path: &'static str| path.strip_prefix("workloads/")?.strip_suffix(".toml");
     FILES.iter().filter_map(move |(path, text)| Some((name(path)?, *text)))
 }
 
-/// The workload that a path means which is no file here: a bare name, or its place in a checkout.
+/// Looks up a built-in workload by its bare name or its path in a checkout. Returns its name and contents.
 pub(crate) fn workload(path: &Path) -> Option<(&'static str, &'static str)> {
     let path = path.to_str()?;
     let name =
@@ -71,11 +71,11 @@ pub(crate) fn workload(path: &Path) -> Option<(&'static str, &'static str)> {
     workloads().find(|(known, _)| *known == name)
 }
 
-/// The folder with `versus.toml`, `peers` and `workloads`: the one named, that of a checkout, or what the binary carries,
-/// written out.
+/// Returns the directory that contains `versus.toml`, `peers` and `workloads`: `named` if given, otherwise `perf` in
+/// a checkout, otherwise a directory to which the embedded files are extracted.
 ///
 /// # Errors
-/// Files that cannot be written.
+/// If the embedded files cannot be written.
 pub(crate) fn lab(named: Option<&PathBuf>) -> anyhow::Result<PathBuf> {
     let checkout = PathBuf::from("perf");
     if let Some(dir) = named {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_binary_carries_every_workload_and_every_peer() {
+    fn binary_embeds_every_workload_and_peer_definition() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut found = vec!["versus.toml".to_string()];
         ["peers", "workloads"].into_iter().for_each(|below| files(dir, below, &mut found));
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_workload_is_found_by_its_name_and_by_its_place_in_a_checkout() {
+    fn workload_is_found_by_name_and_by_checkout_path() {
         for path in ["tail-20k", "perf/workloads/tail-20k.toml"] {
             assert_eq!(workload(Path::new(path)).map(|(name, _)| name), Some("tail-20k"), "{path}");
         }

@@ -1,4 +1,4 @@
-//! A key and its self-signed certificate for a broker that the lab starts on the loopback.
+//! Generates a key and a self-signed certificate for a local benchmark broker.
 
 use std::io::Write;
 use std::path::Path;
@@ -6,12 +6,13 @@ use std::path::Path;
 use anyhow::Context;
 use tempfile::NamedTempFile;
 
-/// One PEM file, the broker's key store and the load's trust store. Only its owner can read it, and it goes with this value.
+/// A PEM file that serves as the broker's key store and the clients' trust store. Only its owner can read it, and it
+/// is deleted on drop.
 #[derive(Debug)]
 pub(crate) struct Certificate(NamedTempFile);
 
 impl Certificate {
-    /// A new one for 127.0.0.1.
+    /// Generates a certificate for 127.0.0.1.
     pub(crate) fn new() -> anyhow::Result<Certificate> {
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])
             .context("cannot make a certificate")?;
@@ -25,7 +26,7 @@ impl Certificate {
         self.0.path()
     }
 
-    /// The setting of a client that trusts it.
+    /// Returns the client setting that trusts this certificate.
     pub(crate) fn trust(&self) -> String {
         format!("ssl.ca.location={}", self.path().display())
     }

@@ -1,4 +1,4 @@
-//! The broker that a bench starts for itself: this very binary, `serve`, as a second process.
+//! Manages the local broker of a benchmark, which runs `ringlog serve` as a child process.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,45 +17,46 @@ use rustix::thread::{sched_getaffinity, sched_setaffinity};
 use crate::bench::certificate::Certificate;
 use crate::process::{end_within, last_words, signal};
 
-/// How long a broker may take to say that it is ready.
+/// Timeout for a broker to print its `ready` line.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often one that is not ready is looked at.
+/// Polling interval while waiting for a broker to become ready.
 const READY_LOOK: Duration = Duration::from_millis(1);
 
 /// How long a broker may take to stop before it is killed. As in the packaged service, this covers copying the default
 /// journal backlog on a slow disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Kernel clock ticks a second in `/proc/stat` and `/proc/PID/stat`: fixed in the kernel's interface.
+/// Clock ticks per second in `/proc/stat` and `/proc/PID/stat`. The kernel ABI fixes this value.
 pub(super) const TICKS_PER_S: f64 = 100.0;
 
 /// A running broker process.
 #[derive(Debug)]
 pub struct BrokerProcess {
     child: Child,
-    /// By us: then it need not end well.
+    /// Whether the benchmark killed the broker, in which case an unsuccessful exit is expected.
     killed: bool,
-    /// `host:port`, as it said itself.
+    /// The client `host:port` from the broker's `ready` line.
     pub address: String,
     /// `host:port` of its admin endpoint.
     pub admin: Option<String>,
-    /// From start to the `ready` line.
+    /// Time from process start to the `ready` line.
     pub ready: Duration,
     log: PathBuf,
 }
 
-/// What the kernel knows of a process, or of several together.
+/// CPU and memory usage of a process, or the sum over several.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct ResourceUsage {
-    /// User and system time since it began, seconds.
+    /// User and system CPU time since the process started, in seconds.
     pub cpu_seconds: f64,
-    /// Resident memory now, bytes. The kernel's own peak is that of all loads since the process began.
+    /// Current resident memory in bytes. The kernel's peak value is not used, because it includes earlier loads on
+    /// the same process.
     pub rss_bytes: u64,
 }
 
 impl ResourceUsage {
-    /// What process `pid` used so far; zero if there is none.
+    /// Returns the usage of process `pid` so far, or zero if it does not exist.
     #[must_use]
     pub fn of(pid: u32) -> ResourceUsage {
         let read = |file| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
@@ -73,14 +74,13 @@ impl std::iter::Sum for ResourceUsage {
 }
 
 impl BrokerProcess {
-    /// Starts `ringlog serve` on a free port and waits for its `ready` line. All that it prints goes
-    /// to `log`.
+    /// Starts `ringlog serve` on a free port and waits for its `ready` line. All its output goes to `log`.
     pub fn start(data: &Path, cores: &str, sets: &[String], log: &Path) -> anyhow::Result<BrokerProcess> {
         let exe = std::env::current_exe().context("cannot locate the ringlog executable")?;
         BrokerProcess::start_other(&exe, data, cores, sets, log)
     }
 
-    /// The same with another binary of ringlog.
+    /// Like [`BrokerProcess::start`], but runs the Ringlog binary at `exe`.
     pub fn start_other(
         exe: &Path,
         data: &Path,
@@ -91,7 +91,7 @@ impl BrokerProcess {
         Ok(all_ready(vec![BrokerProcess::launch(exe, data, cores, sets, None, log)?])?.remove(0))
     }
 
-    /// Starts it without waiting: brokers of one cluster are ready together.
+    /// Starts a broker without waiting for it, because the brokers of a cluster only become ready together.
     pub(super) fn launch(
         exe: &Path,
         data: &Path,
@@ -111,16 +111,17 @@ impl BrokerProcess {
                 .arg(format!("ssl.keystore.location={}", certificate.path().display())),
         };
         command.arg("--data").arg(data);
-        // First: what the user sets comes later and counts.
+        // The default comes first, so that the user's settings override it.
         for set in std::iter::once("admin.listen=127.0.0.1:0").chain(sets.iter().map(String::as_str)) {
             command.args(["--set", set]);
         }
         let mut child = command
-            // Held by us: whatever ends this process ends it too, and then the broker stops.
+            // The pipe closes however this process exits, which makes the broker stop.
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log_file.try_clone()?)
-            // A Ctrl-C at the terminal is for the bench, which then stops the broker in order.
+            // Use a separate process group, so that Ctrl-C reaches only the benchmark, which then stops the broker
+            // gracefully.
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start the broker {}", exe.display()))?;
@@ -138,19 +139,19 @@ impl BrokerProcess {
         Ok(StartingBroker { broker, begun, found })
     }
 
-    /// All that it printed so far.
+    /// Returns the broker's output so far.
     #[must_use]
     pub fn said(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Its process id.
+    /// Returns the broker's process ID.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// The CPU of each of its cores, in their order; none of a core that the kernel places.
+    /// Returns the CPU that each broker core is pinned to, in core order. Unpinned cores are omitted.
     #[must_use]
     pub fn cpus(&self) -> Vec<u32> {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).into_iter().flatten().flatten();
@@ -174,24 +175,24 @@ impl BrokerProcess {
         }
     }
 
-    /// Ends it at once, as a crash does.
+    /// Kills the broker with SIGKILL, to simulate a crash.
     pub(super) fn kill(&mut self) {
         self.killed = true;
         signal(&self.child, Signal::KILL);
     }
 
-    /// Asks it to drain and waits for its end; kills it if it takes too long.
+    /// Shuts the broker down gracefully and waits for it to exit. Kills it after a timeout.
     pub fn stop(self) -> anyhow::Result<()> {
         self.drain();
         self.end()
     }
 
-    /// Asks it to drain.
+    /// Sends SIGTERM to start a graceful shutdown.
     pub(super) fn drain(&self) {
         signal(&self.child, Signal::TERM);
     }
 
-    /// Waits for the end of one that was asked to drain; kills it if it takes too long.
+    /// Waits for the broker to exit after `drain`. Kills it after a timeout.
     pub(super) fn end(mut self) -> anyhow::Result<()> {
         match end_within(&mut self.child, STOP_TIMEOUT)? {
             Some(status) if status.success() || self.killed => Ok(()),
@@ -209,11 +210,11 @@ pub(super) struct StartingBroker {
     found: mpsc::Receiver<ReadyLine>,
 }
 
-/// What a `ready` line says: where clients get in, where the admin endpoint is, and when it was said.
+/// The client address and admin address from a `ready` line, and the time when it was printed.
 type ReadyLine = (String, Option<String>, Instant);
 
 impl StartingBroker {
-    /// Whether it said by now that it is ready.
+    /// Returns whether the broker has printed its `ready` line.
     fn is_ready(&mut self, deadline: Instant) -> anyhow::Result<bool> {
         let broker = &mut self.broker;
         if !broker.address.is_empty() {
@@ -235,10 +236,10 @@ impl StartingBroker {
     }
 }
 
-/// Waits until all of them are ready.
+/// Waits until all brokers are ready.
 ///
 /// # Errors
-/// [`BrokerStartError`] of the first that ended, for which the others may wait.
+/// Returns the [`BrokerStartError`] of the first broker that exits, because the others may be waiting for it.
 pub(super) fn all_ready(mut starting: Vec<StartingBroker>) -> anyhow::Result<Vec<BrokerProcess>> {
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {
@@ -262,10 +263,10 @@ impl Drop for BrokerProcess {
     }
 }
 
-/// What a binary of ringlog calls itself: `ringlog 0.1.0`.
+/// Returns the `--version` output of a Ringlog binary, such as `ringlog 0.1.0`.
 ///
 /// # Errors
-/// A file that is no ringlog.
+/// If `exe` cannot be run or is not a Ringlog binary.
 pub fn version_of(exe: &Path) -> anyhow::Result<String> {
     let output = Command::new(exe).arg("--version").stdin(Stdio::null()).output();
     let output = output.with_context(|| format!("cannot start {}", exe.display()))?;
@@ -274,13 +275,13 @@ pub fn version_of(exe: &Path) -> anyhow::Result<String> {
     Ok(said)
 }
 
-/// A broker that ended, or said nothing, instead of being ready.
+/// Error returned when a broker exits or times out before it is ready.
 #[derive(Debug, thiserror::Error)]
 #[error("the broker did not start: {said}")]
 pub struct BrokerStartError {
-    /// Its exit code, if it ended by itself.
+    /// The broker's exit code, if it exited by itself.
     pub code: Option<i32>,
-    /// The last line that it printed.
+    /// The last line of the broker's output.
     pub said: String,
 }
 
@@ -296,9 +297,9 @@ fn forward(from: impl BufRead, mut log: File, tell: &mpsc::Sender<ReadyLine>) {
     }
 }
 
-/// Reads `/proc/PID/stat` and `/proc/PID/status`; zero where they say nothing.
+/// Parses the contents of `/proc/PID/stat` and `/proc/PID/status`. Missing values are zero.
 fn usage(stat: &str, status: &str) -> ResourceUsage {
-    // The name may hold spaces and brackets; the fields start after the last bracket, with number 3.
+    // The process name may contain spaces and parentheses, so skip to the last `)`. Field 3 comes next.
     let fields = stat.rsplit_once(')').map(|(_, rest)| rest.split_ascii_whitespace()).into_iter().flatten();
     let ticks: f64 = fields.skip(11).take(2).filter_map(|t| t.parse::<f64>().ok()).sum();
     let resident_kib = status
@@ -314,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_account_of_a_process_is_read() {
+    fn resource_usage_is_parsed_from_proc_files() {
         let stat = "41 (ring) log) S 1 41 41 0 -1 4194560 900 0 0 0 250 150 0 0 20 0 3 0 77 1 2";
         let got = usage(stat, "Name:\tringlog\nVmHWM:\t   4096 kB\nVmRSS:\t 2048 kB\n");
         assert_eq!(got, ResourceUsage { cpu_seconds: 4.0, rss_bytes: 2 << 20 });

@@ -1,4 +1,4 @@
-//! Several brokers of our own (`--nodes`): what each is told, and the one that is killed (`--kill-one`).
+//! Configures a local cluster (`--nodes`) and kills one of its brokers (`--kill-one`).
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -17,13 +17,13 @@ use crate::exit::{UsageError, sentence};
 use crate::report::cluster::{Cluster, KilledBroker};
 use crate::report::data::BrokerFacts;
 
-/// Settings of a broker that `--nodes` chooses.
+/// Broker settings that `--nodes` sets, and that the user may not override.
 const OURS: [&str; 3] = ["node.id", "interbroker.listen", "controller.quorum.voters"];
 
-/// Whether brokers and load go together.
+/// Checks that the cluster options are compatible with the load.
 ///
 /// # Errors
-/// What does not, with the way out.
+/// If they conflict. The message suggests a fix.
 pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), UsageError> {
     let ResolvedLoad { plan, nodes, kill_one, .. } = settled;
     let (nodes, replicas) = (*nodes, plan.replication);
@@ -65,22 +65,23 @@ pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), Usag
     }
 }
 
-/// Settings of each broker, `NAME=VALUE`, none where there is one. The ports were free a moment ago.
+/// Returns each broker's cluster settings as `NAME=VALUE`. A single broker needs none. The chosen ports are free now,
+/// but are not reserved.
 ///
 /// # Errors
-/// No free port.
+/// If no port is free.
 pub(super) fn settings(nodes: usize) -> anyhow::Result<Vec<Vec<String>>> {
     if nodes == 1 {
         return Ok(vec![Vec::new()]);
     }
-    // All are held until all are known, or two might be the same.
+    // Keep all listeners open until every port is known, so that no port is chosen twice.
     let held: Result<Vec<TcpListener>, _> = (0..nodes).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
     let places: Result<Vec<String>, _> =
         held.and_then(|held| held.iter().map(|port| port.local_addr().map(|at| at.to_string())).collect());
     let places = places.context("cannot find free ports for the inter-broker listeners")?;
     let voters: Vec<String> = (1..).zip(&places).map(|(id, at)| format!("{id}@{at}")).collect();
     let voters = voters.join(",");
-    // Brokers with logins or ACLs need it on loopback too.
+    // Brokers with authentication or ACLs need the inter-broker secret even on loopback.
     let secret = format!("interbroker.secret={}", uuid::Uuid::new_v4());
     let of = |(id, at): (usize, &String)| {
         OURS.into_iter()
@@ -92,28 +93,28 @@ pub(super) fn settings(nodes: usize) -> anyhow::Result<Vec<Vec<String>>> {
     Ok((1..).zip(&places).map(of).collect())
 }
 
-/// What a report says of several brokers; `None` of one.
+/// Returns the cluster section of the report, or `None` for a single broker.
 pub(super) fn facts(settled: &ResolvedLoad, broker: &BrokerFacts, cpus_of_all: u32) -> Option<Cluster> {
     let generator = &settled.plan.cpus;
     let pinned: BTreeSet<u32> =
         broker.cores.iter().copied().chain(generator.iter().map(|cpu| *cpu as u32)).collect();
-    // Without a CPU of its own the generator may be on any.
+    // An unpinned generator can run on any CPU.
     let cpus = if generator.is_empty() { cpus_of_all } else { pinned.len() as u32 };
     let replicas = u32::from(settled.plan.replication.unsigned_abs());
     let brokers = settled.nodes as u32;
     (brokers > 1).then_some(Cluster { brokers, replicas, cpus, replication: None })
 }
 
-/// Kills a broker half-way through the window.
+/// Kills a broker halfway through the measurement.
 #[derive(Debug)]
 pub(super) struct Killer<'a> {
     pub(super) plan: &'a Plan,
-    /// Whether it tried, and whom it killed.
+    /// `None` until the kill is attempted. Then holds the killed broker, or `Some(None)` if the attempt failed.
     pub(super) done: Option<Option<KilledBroker>>,
 }
 
 impl Killer<'_> {
-    /// Looks whether it is time.
+    /// Kills a broker if the measurement has reached its midpoint and no kill has been attempted yet.
     pub(super) fn look(&mut self, progress: &Progress, target: &mut Target) {
         let due = progress.phase == Phase::Measure && progress.elapsed * 2 >= progress.length;
         if due && self.done.is_none() {
@@ -133,7 +134,7 @@ impl Killer<'_> {
     }
 }
 
-/// Who leads most partitions, and how many; of equals the one with the lowest id.
+/// Returns the broker that leads the most partitions, and their number. Ties go to the lowest ID.
 fn leads_most(leaders: &[i32]) -> Option<(i32, u32)> {
     let led = |node: i32| leaders.iter().filter(|leader| **leader == node).count() as u32;
     let most = leaders.iter().copied().max_by_key(|node| (led(*node), std::cmp::Reverse(*node)))?;
@@ -146,14 +147,14 @@ mod tests {
     use super::super::workload::parse;
     use super::*;
 
-    /// What is said of a load, with these brokers named besides.
+    /// Returns the error from `check` for a workload and `args`, or an empty string if they are valid.
     fn said(load: &str, args: &BenchArgs) -> String {
         let settled = settle(&parse(load).expect("a workload"), &Default::default(), String::new());
         check(&settled, args).map_or_else(|why| why.to_string(), |()| String::new())
     }
 
     #[test]
-    fn what_makes_no_sense_together_is_refused_with_the_way_out() {
+    fn conflicting_cluster_options_are_rejected_with_a_fix() {
         let own = BenchArgs::default();
         for good in ["", "nodes = 1", "nodes = 3\nkill-one = true", "nodes = 5\nreplication-factor = 5"] {
             assert_eq!(said(good, &own), "", "{good}");
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn each_broker_knows_all_of_them_and_a_single_one_nobody() {
+    fn cluster_brokers_list_all_voters_and_a_single_broker_gets_no_settings() {
         assert_eq!(settings(1).expect("no ports"), [[""; 0]]);
         let all = settings(3).expect("free ports");
         let value = |node: usize, at: usize| all[node][at].split_once('=').expect("a setting").1;
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_that_leads_most_is_killed() {
+    fn broker_with_the_most_leaderships_is_killed() {
         assert_eq!(leads_most(&[3, 1, 2, 3, 2]), Some((2, 2)));
         assert_eq!(leads_most(&[]), None);
     }

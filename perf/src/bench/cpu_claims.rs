@@ -13,7 +13,8 @@ use rustix::fs::{Mode, OFlags};
 
 use super::BenchArgs;
 
-/// Not `$TMPDIR`: all users and network namespaces of a machine must see the same files.
+/// The directory of the lock files. It is not `$TMPDIR`, because all users and network namespaces of a machine must
+/// see the same files.
 const LOCK_DIR: &str = "/tmp";
 
 /// The CPUs of one run.
@@ -27,7 +28,7 @@ pub(super) struct CpuPlacement {
 
 #[derive(Debug)]
 enum CpuClaim {
-    /// There is no lock if the file cannot be opened.
+    /// This process has claimed the CPU. There is no lock if the lock file cannot be opened.
     Held {
         _lock: Option<File>,
     },
@@ -104,7 +105,7 @@ impl CpuClaims {
     }
 }
 
-/// The file may belong to another user, so it is never written and a symbolic link is not followed.
+/// Opens a lock file. It may belong to another user, so it is never written and a symbolic link is not followed.
 fn open_lock(path: &Path) -> Option<File> {
     let _ = File::create_new(path).and_then(|file| file.set_permissions(Permissions::from_mode(0o444)));
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;

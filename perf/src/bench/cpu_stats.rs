@@ -1,44 +1,44 @@
-//! What else the machine did while the load ran: CPU time that its host took away, and that others on it used.
+//! Measures CPU interference during a run: steal time, and CPU time used by other processes.
 
 use std::fs::read_to_string;
 
 use super::child::{ResourceUsage, TICKS_PER_S};
 
-/// CPU time since the machine started, all CPUs together, and of this process.
+/// Cumulative CPU time of the whole machine and of this process.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CpuSnapshot {
     cpus: CpuTimes,
     own_seconds: f64,
 }
 
-/// The first line of `/proc/stat`, seconds.
+/// The totals from the first line of `/proc/stat`, in seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct CpuTimes {
-    /// Somebody ran.
+    /// Time spent running user or kernel code.
     busy: f64,
-    /// Nobody did.
+    /// Idle time, including I/O wait.
     idle: f64,
-    /// Somebody would have run, but the host gave the CPU to another machine.
+    /// Steal time: a task was runnable, but the hypervisor gave the CPU to another machine.
     stolen: f64,
 }
 
-/// Shares of all CPU time of the window, 0 to 1.
+/// Fractions (0 to 1) of the total CPU time during the measurement.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct CpuInterference {
-    /// Taken by the host.
+    /// Time taken by the hypervisor.
     pub(super) steal: f64,
-    /// Used neither by broker nor generator: other programs, and the kernel's own threads.
+    /// Time used by other programs and kernel threads, excluding the broker and the generator.
     pub(super) others: f64,
 }
 
 impl CpuSnapshot {
-    /// Looks now; `None` where the kernel does not tell.
+    /// Takes a snapshot. Returns `None` if `/proc/stat` cannot be read.
     pub(super) fn now() -> Option<CpuSnapshot> {
         let cpus = cpus(&read_to_string("/proc/stat").ok()?)?;
         Some(CpuSnapshot { cpus, own_seconds: ResourceUsage::of(std::process::id()).cpu_seconds })
     }
 
-    /// What happened since `start`, of which the broker used `broker_seconds`.
+    /// Returns the interference since `start`. `broker_seconds` is the broker's CPU time in that period.
     pub(super) fn since(&self, start: &CpuSnapshot, broker_seconds: f64) -> Option<CpuInterference> {
         let since = |of: fn(&CpuTimes) -> f64| (of(&self.cpus) - of(&start.cpus)).max(0.0);
         let (busy, stolen) = (since(|c| c.busy), since(|c| c.stolen));
@@ -48,7 +48,7 @@ impl CpuSnapshot {
     }
 }
 
-/// user, nice, system, idle, iowait, irq, softirq, steal; what a guest used is part of user.
+/// Parses the first line of `/proc/stat`. Guest time is already included in `user`.
 fn cpus(stat: &str) -> Option<CpuTimes> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let ticks: Vec<f64> = line.split_ascii_whitespace().map_while(|n| n.parse().ok()).collect();
@@ -69,10 +69,10 @@ mod tests {
     }
 
     #[test]
-    fn what_neither_broker_nor_generator_used_is_others() {
+    fn cpu_time_not_used_by_broker_or_generator_counts_as_others() {
         let start = look("cpu  100 0 100 1000 0 0 0 0 0 0\ncpu0 1 2 3\n", 1.0);
         let end = look("cpu  500 0 300 1300 0 50 50 100 0 0\n", 4.0);
-        // Of 11 s of CPU 7 were busy: 3 of the generator's, 2 of the broker's. The host took 1.
+        // Of 11 s of CPU time, 1 s was stolen and 7 s were busy: 3 s in the generator and 2 s in the broker.
         let others = end.since(&start, 2.0).expect("time passed");
         assert!((others.steal - 1.0 / 11.0).abs() < 1e-9, "{others:?}");
         assert!((others.others - 2.0 / 11.0).abs() < 1e-9, "{others:?}");

@@ -181,7 +181,7 @@ fn push_option(words: &mut Vec<String>, name: &str, value: &str) {
     }
 }
 
-/// The command line of this process, without its secrets.
+/// Returns this process's command line, with secrets redacted.
 pub(super) fn as_typed() -> String {
     std::env::args_os().map(|word| quoted(&redacted(&word.to_string_lossy()))).collect::<Vec<_>>().join(" ")
 }

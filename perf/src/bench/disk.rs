@@ -17,7 +17,7 @@ use crate::report::{terminal, units};
 /// The default of `--min-free`. It covers what a fast disk writes between two checks and while the run stops.
 pub const MARGIN_BYTES: u64 = 2 << 30;
 
-/// tmpfs and ramfs, from linux/magic.h.
+/// The magic numbers of tmpfs and ramfs, from linux/magic.h.
 const MEMORY_FILE_SYSTEMS: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Why a run cannot start on a disk.
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_not_a_disk() {
+    fn tmpfs_is_rejected_as_a_data_directory() {
         let refusal = check(Path::new("/dev/shm"), 1).expect_err("tmpfs");
         assert!(refusal.to_string().contains("in memory"), "{refusal}");
     }

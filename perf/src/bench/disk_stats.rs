@@ -1,5 +1,4 @@
-//! The disk while the load runs: the kernel's counters, looked at when the window begins, once an interval, and when it
-//! ends.
+//! Samples the kernel's disk counters at the start of the measurement, once per interval and at the end.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,10 +10,10 @@ use crate::report::data::{INTERVALS_MAX, interval_length};
 use crate::report::disk::{DiskInterval, DiskUse, DiskWork};
 use crate::report::machine;
 
-/// Bytes of a sector in `/sys/block/*/stat`, whatever the device says.
+/// Sector size in `/sys/block/*/stat`, regardless of the device's actual sector size.
 const SECTOR_BYTES: u64 = 512;
 
-/// A look that comes this long before an interval is over closes it all the same: looks come four times a second.
+/// How early an interval may be closed. `tick` is only called four times a second, so it rarely hits the exact time.
 const EARLY: Duration = Duration::from_millis(120);
 
 /// The monitored disks, reported as one device, and the processes whose I/O is counted separately.
@@ -25,7 +24,7 @@ pub(super) struct MonitoredDisk {
     pids: Vec<u32>,
 }
 
-/// Everything since the machine and the process began.
+/// Cumulative I/O counters since the machine and the process started.
 #[derive(Debug, Clone, Copy)]
 struct DiskSnapshot {
     at: Instant,
@@ -33,7 +32,8 @@ struct DiskSnapshot {
     io: Option<(u64, u64)>,
 }
 
-/// `/sys/block/*/stat`, from linux/Documentation/block/stat.rst; times in milliseconds.
+/// The fields of `/sys/block/*/stat`, as described in Linux's `Documentation/block/stat.rst`. Times are in
+/// milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Counters {
@@ -44,13 +44,13 @@ struct Counters {
     written_sectors: u64,
     write_ms: u64,
     busy_ms: u64,
-    /// Milliseconds of all requests together.
+    /// Total time that all requests have waited, in milliseconds.
     waited_ms: u64,
     flushes: u64,
     flush_ms: u64,
 }
 
-/// A window under way.
+/// Collects disk statistics during a measurement.
 #[derive(Debug, Clone)]
 pub(super) struct DiskSampler {
     device: MonitoredDisk,
@@ -103,7 +103,7 @@ impl MonitoredDisk {
         (!blocks.is_empty() && !pids.is_empty()).then(|| MonitoredDisk { stats, name: names.join("+"), pids })
     }
 
-    /// Begins to watch a window of this length.
+    /// Starts sampling for a measurement of length `window`.
     pub(super) fn watch(self, window: Duration) -> Option<DiskSampler> {
         let start = self.look()?;
         let length = interval_length(window);
@@ -122,7 +122,7 @@ impl MonitoredDisk {
 }
 
 impl DiskSampler {
-    /// Looks, if an interval is over.
+    /// Takes a sample if the current interval has ended.
     pub(super) fn tick(&mut self) {
         if self.last.at.elapsed() + EARLY >= self.length && self.intervals.len() < INTERVALS_MAX {
             self.close();
@@ -139,9 +139,10 @@ impl DiskSampler {
         self.last = now;
     }
 
-    /// Looks a last time.
+    /// Takes a final sample and returns the results.
     pub(super) fn finish(mut self) -> DiskUse {
-        // What is left of an interval counts if it is half of one, or all there is: of a window that is short, or was seen late.
+        // Keep the final partial interval if it is at least half complete, or if it is the only one because the
+        // measurement was short or sampling started late.
         let counts = self.intervals.is_empty() || self.last.at.elapsed() * 2 >= self.length;
         if counts && self.intervals.len() < INTERVALS_MAX {
             self.close();
@@ -161,7 +162,8 @@ impl DiskSampler {
     }
 }
 
-/// What happened between two looks that lie `passed` apart. Counters wrap after weeks; a window that saw it shows nothing.
+/// Returns the disk activity between two samples taken `passed` apart. A counter that wrapped around, which takes
+/// weeks, yields zero.
 fn work(start: &Counters, end: &Counters, passed: Duration) -> DiskWork {
     let since = |of: fn(&Counters) -> u64| of(end).saturating_sub(of(start));
     let mean_us = |ms: u64, count: u64| (count > 0).then(|| ms as f64 * 1e3 / count as f64);
@@ -198,7 +200,7 @@ fn combined(disks: &[Counters]) -> Counters {
     }
 }
 
-/// Kernels before 5.5 do not count flushes.
+/// Parses `/sys/block/*/stat`. Kernels before 5.5 do not count flushes.
 fn counters(stat: &str) -> Option<Counters> {
     let fields: Vec<u64> = stat.split_ascii_whitespace().map_while(|field| field.parse().ok()).collect();
     let field = |index: usize| fields.get(index).copied();
@@ -216,7 +218,7 @@ fn counters(stat: &str) -> Option<Counters> {
     })
 }
 
-/// Bytes read and written of `/proc/PID/io`.
+/// Returns the bytes read and written from the contents of `/proc/PID/io`.
 fn process_io(io: &str) -> Option<(u64, u64)> {
     let of = |name: &str| io.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     Some((of("read_bytes:")?, of("write_bytes:")?))
@@ -230,7 +232,7 @@ mod tests {
     const AFTER: &str = "   10 1 80 5 300 2 5696 250 3 540 2055 0 0 0 0 70 60\n";
 
     #[test]
-    fn the_kernels_counters_become_what_the_disk_did() {
+    fn disk_activity_is_computed_from_kernel_counters() {
         let (start, end) = (counters(BEFORE).expect("counters"), counters(AFTER).expect("counters"));
         let did = work(&start, &end, Duration::from_secs(1));
         assert_eq!((did.reads, did.writes, did.flushes), (0, 200, 50));
@@ -249,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_processs_bytes_are_read() {
+    fn process_io_bytes_are_parsed() {
         let io = "rchar: 9\nwchar: 9\nsyscr: 1\nsyscw: 1\nread_bytes: 4096\nwrite_bytes: 81920\ncancelled_write_bytes: 0\n";
         assert_eq!(process_io(io), Some((4_096, 81_920)));
         assert_eq!(process_io(""), None);

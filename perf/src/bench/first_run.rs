@@ -19,7 +19,7 @@ mod tests {
     use crate::report::sample;
 
     #[test]
-    fn only_steal_time_is_excused() {
+    fn first_run_tolerates_only_steal_time() {
         let mut run = sample::run(0);
         run.document.validity.steal_share = Some(0.08);
         run.document.validity.reasons = vec!["steal".to_string()];

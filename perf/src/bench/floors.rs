@@ -1,4 +1,4 @@
-//! `ringlog bench floors`: what this machine can do, without a broker.
+//! Implements `ringlog bench floors`, which measures the machine's hardware limits (*floors*) without a broker.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use crate::report::data::{Floors, FloorsSource};
 use crate::report::{machine, terminal, units};
 use crate::{default_dirs, exit};
 
-/// `ringlog bench floors`
+/// Arguments of `ringlog bench floors`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct FloorsArgs {
     /// Directory for temporary files, on the disk that the broker would use [default: same as `ringlog bench`]
@@ -43,10 +43,10 @@ pub struct FloorsArgs {
     pub quick: bool,
 }
 
-/// Measures every floor once.
+/// Measures every hardware limit once.
 ///
 /// # Errors
-/// No room, no direct I/O, or whatever the system says.
+/// If the disk lacks free space or direct I/O, or a system call fails.
 pub fn run(args: &FloorsArgs) -> anyhow::Result<u8> {
     if !(args.rate.is_finite() && args.rate > 0.0) {
         return Err(exit::UsageError::new("--rate must be a positive number of records per second").into());
@@ -76,7 +76,7 @@ pub fn run(args: &FloorsArgs) -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// Checks the disk, then prepares a session below `data`.
+/// Checks the disk, then creates a measurement session in `data`.
 fn measure_into(
     data: &std::path::Path,
     specs: Vec<floors::FloorSpec>,
@@ -89,7 +89,7 @@ fn measure_into(
         .with_context(|| format!("cannot prepare direct I/O in {}", data.display()))
 }
 
-/// What is measured now, on standard error.
+/// Prints the name of the current measurement to standard error.
 fn tell(label: &str) {
     eprintln!("floor   {label}");
 }
@@ -107,7 +107,7 @@ fn print(args: &FloorsArgs, measured: &Floors, cores: Cores) {
     print!("{}", floors::table(measured));
 }
 
-/// The machine in one line, as above every table.
+/// Returns the one-line machine description that is printed above every table.
 pub(super) fn machine_line(machine: &crate::report::data::MachineFingerprint) -> String {
     format!(
         "host    {} × {} · {} · {} · {} {} · hw-id {}",

@@ -1,4 +1,4 @@
-//! A limit on a percentile: `p99.9=5ms`.
+//! Parses a latency limit on a percentile, such as `p99.9=5ms`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,17 +9,17 @@ use super::quantity::DurationArg;
 use crate::report::curve::CurveLimit;
 use crate::report::percentile::Percentile;
 
-/// The most that a percentile of the response time may be.
+/// An upper bound on a response time percentile.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct LatencyLimit {
     /// The percentile.
     pub percentile: Percentile,
-    /// Microseconds.
+    /// The limit in microseconds.
     pub us: f64,
 }
 
 impl LatencyLimit {
-    /// The same as `curve.json` has it.
+    /// Converts the limit to its representation in `curve.json`.
     #[must_use]
     pub fn facts(self) -> CurveLimit {
         CurveLimit { percentile: self.percentile.key(), label: self.to_string(), us: self.us }
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_any_percentile_and_a_time() {
+    fn limit_parses_any_percentile_and_a_duration() {
         let limit: LatencyLimit = "p99.9=5ms".parse().expect("a limit");
         assert_eq!((limit.percentile.quantile(), limit.us), (0.999, 5_000.0));
         assert_eq!("p95=5ms".parse::<LatencyLimit>().expect("a limit").to_string(), "p95 ≤ 5 ms");

@@ -284,21 +284,21 @@ impl fmt::Display for GroupProtocolArg {
 pub const PACES: [&str; 4] = ["rate", "mb-rate", "rate-of-max", "rate-plan"];
 
 impl LoadOptions {
-    /// Whether one of [`PACES`] is set.
+    /// Returns whether any of the rate options in [`PACES`] is set.
     #[must_use]
     pub fn is_paced(&self) -> bool {
         let LoadOptions { rate, mb_rate, rate_of_max, rate_plan, .. } = self;
         rate.is_some() || mb_rate.is_some() || rate_of_max.is_some() || rate_plan.is_some()
     }
 
-    /// The same without any of [`PACES`].
+    /// Returns these options with all rate options in [`PACES`] cleared.
     #[must_use]
     pub fn unpaced(self) -> LoadOptions {
         LoadOptions { rate: None, mb_rate: None, rate_of_max: None, rate_plan: None, ..self }
     }
 }
 
-/// `kafka-producer-perf-test` says -1 where we say 0.
+/// Parses a rate. -1, which means unlimited in `kafka-producer-perf-test`, becomes 0.
 fn rate(text: &str) -> Result<f64, ParseFloatError> {
     text.parse().map(|rate| if rate == -1.0 { 0.0 } else { rate })
 }
@@ -310,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_words_of_kafkas_perf_test_mean_the_same() {
+    fn kafka_producer_perf_test_options_are_accepted() {
         let line = ["bench", "--throughput", "-1", "--acks", "-1"];
         let matches = LoadOptions::augment_args(Command::new("bench")).get_matches_from(line);
         let knobs = LoadOptions::from_arg_matches(&matches).expect("knobs");

@@ -166,10 +166,10 @@ pub enum BenchCommand {
 }
 
 impl Bench {
-    /// Reads a command line, from the word `bench` on.
+    /// Parses a command line that starts with `bench`.
     ///
     /// # Errors
-    /// What the command does not take.
+    /// If the arguments are invalid.
     pub(crate) fn parse<T: Into<OsString> + Clone>(
         line: impl IntoIterator<Item = T>,
     ) -> Result<Bench, clap::Error> {
@@ -178,10 +178,10 @@ impl Bench {
     }
 }
 
-/// Answers a bench; returns its exit code. `known` are the settings of the broker that the binary carries.
+/// Runs a `ringlog bench` command and returns its exit code. `known` validates settings for this binary's broker.
 ///
 /// # Errors
-/// Whatever kept it from starting, or its report from being written.
+/// If the benchmark cannot start or its report cannot be written.
 pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     match &bench.question {
         None if workload::asks_for_search(&bench.args)? => {

@@ -1,5 +1,5 @@
-//! `ringlog bench noise`: one load again and again, each time on a new broker of our own, and how far these equal runs come
-//! to lie apart: the A/A noise floor, below which no comparison on this machine finds anything.
+//! Implements `ringlog bench noise`, which repeats one load on fresh local brokers and measures how much the runs
+//! differ. Comparisons on this machine ignore changes below the resulting A/A noise floor.
 
 use std::path::PathBuf;
 
@@ -16,13 +16,13 @@ use crate::exit;
 use crate::report::json::RunReport;
 use crate::report::{terminal, validity};
 
-/// Runs that do not count before it is asked whether there is any use in going on.
+/// Minimum number of unusable runs before the command may give up.
 const MISSED_MIN: usize = 2;
 
-/// `ringlog bench noise`
+/// Arguments of `ringlog bench noise`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct NoiseArgs {
-    /// The load.
+    /// The benchmark options that define the load.
     #[command(flatten)]
     pub bench: BenchArgs,
     /// Number of valid runs to collect; at least 10
@@ -39,11 +39,11 @@ pub struct NoiseArgs {
     pub store: Option<PathBuf>,
 }
 
-/// Measures and keeps the noise floor of this load; returns the exit code. Runs that do not count are made again, unless half
-/// of all do not.
+/// Measures and stores the noise floor of a load, and returns the exit code. Unusable runs are repeated, unless they
+/// make up half of all runs.
 ///
 /// # Errors
-/// Whatever kept a load from starting, or a floor from being kept.
+/// If a run cannot start or the noise floor cannot be stored.
 pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
     if args.bench.floors.is_some() {
         bail!(exit::UsageError::new(
@@ -78,7 +78,7 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// Why there is no floor, and what to do.
+/// Returns a message that explains why no noise floor was measured and what to do next.
 fn given_up(last: &RunReport, missed: usize, runs: usize) -> String {
     let reason = last.validity.reasons.first().map_or("no reason given", String::as_str);
     let mut next = validity::rest(last).map(|rest| rest.next).unwrap_or_default();

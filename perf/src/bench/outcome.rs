@@ -39,7 +39,7 @@ pub(super) fn fill(report: &mut RunReport, outcome: &Outcome, plan: &Plan) {
     }
 }
 
-/// Threads share no work, so one saturated thread is enough to limit the load.
+/// Whether any generator thread is saturated. Threads share no work, so one is enough to limit the load.
 fn is_saturated(outcome: &Outcome) -> bool {
     outcome.threads.iter().any(|thread| thread.busy_share >= SATURATED_SHARE)
 }
@@ -65,7 +65,7 @@ fn consumer_groups(outcome: &Outcome, plan: &Plan) -> Option<ConsumerGroups> {
     })
 }
 
-/// The warm-up as reports have it.
+/// Returns the warm-up section of the report.
 pub(super) fn warm_up(outcome: &Outcome, plan: &Plan) -> Option<data::WarmUpFacts> {
     let warm_up = outcome.warm_up.as_ref()?;
     let window = |w: &WarmWindow| data::WarmWindowFacts {
@@ -112,7 +112,7 @@ pub(super) fn transactions(outcome: &Outcome, plan: &Plan) -> Option<Transaction
         retries: commits.retries,
         commit_us: Percentiles::of(Some(&commits.commit)),
         pause_us: Percentiles::of(Some(&commits.pause)),
-        // The first pause may have begun before the window.
+        // Cap at 1, because the first pause may have begun before the measurement.
         pause_share: (paused_s / wall_s / plan.producers as f64).min(1.0),
     })
 }
@@ -128,7 +128,7 @@ pub(super) fn data_check(outcome: &Outcome) -> Check {
     }
 }
 
-/// What clients saw of partitions that lost their leader, and who was killed.
+/// Returns the failover section of the report: the effect of leader loss on clients, and the killed broker.
 pub(super) fn failover(outcome: &Outcome, killed: Option<KilledBroker>) -> Option<Failover> {
     let seen = outcome.failover;
     (seen.is_some() || killed.is_some()).then(|| Failover {
@@ -139,7 +139,7 @@ pub(super) fn failover(outcome: &Outcome, killed: Option<KilledBroker>) -> Optio
     })
 }
 
-/// Whether the figures describe the broker.
+/// Determines whether the run is valid, meaning that its results reflect the broker's performance.
 pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterference>) -> Validity {
     let counts = outcome.measured.counts;
     let late_share = if counts.sends == 0 { 0.0 } else { counts.late_sends as f64 / counts.sends as f64 };

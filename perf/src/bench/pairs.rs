@@ -1,5 +1,5 @@
-//! `ringlog bench compare A B`: two settings, two binaries or two brokers under the same load, in turns, and the verdict that
-//! `ringlog report compare` gives.
+//! Implements `ringlog bench compare A B`, which runs the same load alternately on two settings, binaries or brokers.
+//! It gives the same verdict as `ringlog report compare`.
 
 use std::path::{Path, PathBuf};
 
@@ -17,10 +17,11 @@ use crate::exit;
 use crate::report::terminal::{self, Screen};
 use crate::report::{calendar, folder, machine, page, units, validity};
 
-/// What a run takes beside its warm-up and window: start, topic, read-back, stop and a disk that comes to rest. Seconds.
+/// Estimated overhead per run in seconds, beyond warm-up and measurement: startup, topic creation, read-back,
+/// shutdown and waiting for an idle disk.
 const AROUND_A_RUN_S: f64 = 4.0;
 
-/// Below the help.
+/// Text printed after the options in `--help`.
 pub(super) const AFTER: &str = "\
 A is the baseline and B is the candidate. Quote a side that has several settings:
   ringlog bench compare partitions=6 partitions=600             load, topic or broker settings
@@ -31,7 +32,7 @@ A single argument is compared with `default`. Flags such as --workload and --rat
 
 Exit codes: 0 no regression · 5 a data check failed · 6 no verdict · 10 B is slower";
 
-/// `ringlog bench compare`
+/// Arguments of `ringlog bench compare`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct CompareArgs {
     /// Baseline (A) and candidate (B): NAME=VALUE, a ringlog binary, HOST:PORT, or `default`
@@ -63,10 +64,10 @@ pub struct CompareArgs {
     pub bench: BenchArgs,
 }
 
-/// Runs both sides in turns and judges them; returns the exit code of `ringlog report compare`.
+/// Runs both sides alternately and compares them. Returns the same exit code as `ringlog report compare`.
 ///
 /// # Errors
-/// Sides that are none, or whatever kept a load from running.
+/// If a side is invalid or a run fails.
 pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     if args.bench.floors.is_some() {
         bail!(exit::UsageError::new(
@@ -96,7 +97,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     let mut series = Series::start(crate::default_dirs::split(&args.bench.data)[0], args.quiet_max)?;
     let mut taken = 0;
     for pair in 0..args.pairs {
-        // A B B A …: whatever drifts meets both sides alike.
+        // Run in the order A B B A, so that drift affects both sides equally.
         for side in if pair % 2 == 0 { [0, 1] } else { [1, 0] } {
             let word = format!(" of {} {}", 2 * args.pairs, ["A", "B"][side]);
             let (document, code) = series.run(&mut sessions[side], &loads[side].knobs, &word)?;
@@ -118,7 +119,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     Ok(code)
 }
 
-/// The sides as typed: one alone is held against nothing changed.
+/// Parses the two sides. If only one is given, it is compared with the unmodified load.
 fn sides(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<[SideOverrides; 2]> {
     let words = |typed: Option<&String>, more: &[String]| -> Vec<String> {
         let typed = typed.into_iter().flat_map(|words| words.split_whitespace()).map(str::to_string);
@@ -149,7 +150,7 @@ fn announce(sides: &[SideOverrides; 2], pairs: u32, seconds: f64) {
     ));
 }
 
-/// Compares what both sides left behind, prints it and writes it beside the runs.
+/// Compares the runs of both sides, prints the result and writes it to `out`.
 fn judge(
     args: &CompareArgs,
     sides: &[SideOverrides; 2],
@@ -172,7 +173,7 @@ fn judge(
     let write = |file: &Path, text: &str| {
         std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
     };
-    // First: the page beside it links to it.
+    // Write the JSON first, because the HTML page links to it.
     write(&out.join("comparison.json"), &json)?;
     let index = out.join("index.html");
     for file in std::iter::once(&index).chain(&args.html) {

@@ -1,7 +1,7 @@
-//! `--profile`: Linux' `perf` beside the broker while the window is measured.
+//! Implements `--profile`, which runs Linux `perf` on the broker during the measurement.
 //!
-//! It samples addresses and no stacks: stacks need frame pointers or a copy of each stack, and either changes what is
-//! measured. Even so a profiled run is for looking at, not for comparing.
+//! It samples addresses but not stacks, because stacks need frame pointers or a copy of each stack, and either would
+//! distort the results. Even so, a profiled run should not be used in comparisons.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -14,19 +14,19 @@ use crate::exit::sentence;
 use crate::process::{last_words, signal};
 use crate::report::profile::{HOT_MAX, HotFunction, Profile};
 
-/// Samples a second of CPU time: not in step with anything that ticks.
+/// Samples per second of CPU time. The odd value avoids sampling in lockstep with periodic timers.
 const HERTZ: u32 = 97;
 
-/// The profiler's file, beside the report.
+/// Name of the profiler's output file in the report directory.
 const FILE: &str = "perf.data";
 
-/// A profiler that may be started.
+/// A profiler that has not been started yet.
 #[derive(Debug)]
 pub(super) struct Profiler {
     out: PathBuf,
 }
 
-/// One that runs. It is ended when the value goes.
+/// A running `perf record` process. It is stopped on drop.
 #[derive(Debug)]
 pub(super) struct RunningProfiler {
     child: Child,
@@ -34,10 +34,10 @@ pub(super) struct RunningProfiler {
 }
 
 impl Profiler {
-    /// Its file goes below `out`.
+    /// Creates a profiler that writes its output to the directory `out`.
     ///
     /// # Errors
-    /// There is no `perf` here.
+    /// If `perf` is not installed.
     pub(super) fn new(out: &Path) -> anyhow::Result<Profiler> {
         let answers = Command::new("perf").arg("--version").stdin(Stdio::null()).output();
         if !answers.is_ok_and(|output| output.status.success()) {
@@ -49,7 +49,7 @@ impl Profiler {
         Ok(Profiler { out: out.to_path_buf() })
     }
 
-    /// Samples the processes from now on; `None`, with a note, where the kernel forbids it.
+    /// Starts sampling the given processes. Prints a note and returns `None` if the kernel does not permit it.
     pub(super) fn start(&self, pids: &[u32]) -> Option<RunningProfiler> {
         let pids = pids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
         let child = Command::new("perf")
@@ -70,7 +70,7 @@ impl Profiler {
 }
 
 impl RunningProfiler {
-    /// Ends it and reads what it saw; `None`, with a note, if that was nothing.
+    /// Stops the profiler and reads its results. Prints a note and returns `None` if there are none.
     pub(super) fn finish(mut self) -> Option<Profile> {
         signal(&self.child, Signal::INT);
         let read = self.child.wait().context("cannot wait for perf").and_then(|_| self.read());
@@ -102,7 +102,8 @@ impl Drop for RunningProfiler {
     }
 }
 
-/// Lines of `perf report -t '\t'`: share, module, `[.] symbol` or `[k] symbol`.
+/// Parses the output of `perf report -t '\t'`. Each line has a percentage, a module, and `[.] symbol` or `[k]
+/// symbol`.
 fn hot(report: &str) -> Vec<HotFunction> {
     let line = |line: &str| {
         let mut columns = line.split('\t');
@@ -120,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_profilers_table_is_read() {
+    fn perf_report_output_is_parsed() {
         let report = "# comment\n\n    18.35%\t[kernel.kallsyms]\t[k] finish_task_switch.isra.0\n\
                       8.00%\tringlog          \t[.] <glommio::sys::Ring as Common>::submit\nnonsense\n";
         let hot = hot(report);

@@ -9,7 +9,7 @@ use load::{Phase, Progress};
 
 use crate::report::{LiveSample, ProgressLine, quantile};
 
-/// Rates over a shorter time are noise.
+/// The update interval of the progress bar. Rates over a shorter time are too noisy.
 const BAR_PERIOD: Duration = Duration::from_millis(100);
 
 /// The reporting interval of `kafka-producer-perf-test`.

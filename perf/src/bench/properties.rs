@@ -64,7 +64,7 @@ const PRODUCER: &[ClientProperty] = &[
     }),
 ];
 
-/// Applied in this order.
+/// The consumer properties, in the order in which they are applied.
 const CONSUMER: &[ClientProperty] = &[
     property(&["fetch.max.bytes"], "fetch-max-bytes", BYTES, limit_fetch),
     property(
@@ -119,7 +119,7 @@ impl Client {
     }
 }
 
-/// The property of either client.
+/// Finds a producer or consumer property by name.
 pub(super) fn find(name: &str) -> Option<&'static ClientProperty> {
     Client::Producer.find(name).or(Client::Consumer.find(name))
 }
@@ -153,7 +153,7 @@ fn bytes(value: &str) -> Option<Bytes> {
     value.parse().ok().map(Bytes)
 }
 
-/// librdkafka accepts fractions.
+/// Parses milliseconds, which may be fractional as in librdkafka.
 fn millis(value: &str) -> Option<DurationArg> {
     Duration::try_from_secs_f64(value.parse().ok()?).ok().map(|time| DurationArg(time / 1_000))
 }

@@ -1,4 +1,4 @@
-//! Times, byte counts and size ranges as people write them: `30s`, `16KiB`, `100..2000`.
+//! Parses human-readable durations, byte counts and size ranges, such as `30s`, `16KiB` and `100..2000`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use base::record::Codec;
 use load::plan::{Acks, Sizes, Stage, TransactionSize, WeightedSize};
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-/// A stretch of time: `30s`, `500ms`, `2m`, `1h`; a bare number is seconds.
+/// A duration such as `30s`, `500ms`, `2m` or `1h`. A bare number means seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DurationArg(pub Duration);
 
@@ -19,9 +19,9 @@ pub struct Bytes(pub u64);
 /// One size or a uniform range: `1KiB` or `100..2000`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SizeRange {
-    /// Smallest.
+    /// The smallest size.
     pub min: u64,
-    /// Largest.
+    /// The largest size.
     pub max: u64,
 }
 
@@ -38,7 +38,7 @@ pub enum ThreadsArg {
     Count(usize),
 }
 
-/// What producers wait for: `all`, `1` or `0`.
+/// A producer's `acks` setting: `all`, `1` or `0`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AcksArg(pub Acks);
 
@@ -50,20 +50,20 @@ pub struct CodecArg(pub Codec);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransactionSizeArg(pub TransactionSize);
 
-/// A share: `50%` or `0.5`.
+/// A fraction, written as `50%` or `0.5`.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Fraction(pub f64);
 
-/// Rates one after the other: `5000 for 10s, 40000 for 500ms`.
+/// A sequence of rates with their durations, such as `5000 for 10s, 40000 for 500ms`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RatePlan(pub Vec<Stage>);
 
 /// A setting: `name=value`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SettingArg {
-    /// Its name.
+    /// The setting name.
     pub name: String,
-    /// Its value.
+    /// The setting's value.
     pub value: String,
 }
 
@@ -185,7 +185,7 @@ impl FromStr for RecordSizes {
 }
 
 fn weighted_range(text: &str) -> Result<(SizeRange, f64), String> {
-    /// Keeps the weighted sum of all sizes finite.
+    /// The largest weight. It keeps the weighted sum of all sizes finite.
     const WEIGHT_MAX: f64 = 1e18;
     let (range, weight) = text
         .split_once(':')
@@ -244,7 +244,7 @@ impl FromStr for CodecArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<CodecArg, String> {
-        // Topics have another word for none.
+        // Also accept `uncompressed`, the name that the topic setting uses.
         let text = if text.eq_ignore_ascii_case("uncompressed") { "none" } else { text };
         let known = CODECS.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
         known
@@ -268,7 +268,7 @@ impl FromStr for Fraction {
     }
 }
 
-/// A bare number is records, one with a unit a time.
+/// A bare number is a record count, and a number with a unit is a duration.
 impl FromStr for TransactionSizeArg {
     type Err = String;
 
@@ -382,7 +382,7 @@ impl fmt::Display for SizeRange {
     }
 }
 
-/// In a workload file a quantity is a string, or a bare number.
+/// Deserializes a quantity from a workload file, where it is a string or a bare number.
 fn deserialize<'de, D: Deserializer<'de>, T: FromStr<Err = String>>(deserializer: D) -> Result<T, D::Error> {
     struct Text<T>(std::marker::PhantomData<T>);
     impl<T: FromStr<Err = String>> Visitor<'_> for Text<T> {
@@ -430,7 +430,7 @@ deserialize_as_text!(
     TransactionSizeArg
 );
 
-/// In a workload file settings are a table, in order of their names.
+/// Deserializes a workload file's table of settings, sorted by name.
 pub(super) fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<SettingArg>, D::Error> {
     let table = toml::Table::deserialize(deserializer)?;
     let mut pairs: Vec<SettingArg> = table
@@ -449,7 +449,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn durations_with_units_are_parsed() {
         let cases = [("30s", 30_000), ("500ms", 500), ("2m", 120_000), ("1.5s", 1_500), ("7", 7_000)];
         for (text, ms) in cases {
             assert_eq!(text.parse::<DurationArg>().map(|s| s.0.as_millis()), Ok(ms), "{text}");
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_read_as_people_write_them() {
+    fn sizes_with_units_are_parsed() {
         let cases =
             [("1024", 1024), ("16KiB", 16_384), ("16k", 16_384), ("1MB", 1_000_000), ("0.5 GiB", 1 << 29)];
         for (text, bytes) in cases {
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_rate_plans_and_settings_are_read_and_printed_as_people_write_them() {
+    fn fractions_rate_plans_and_settings_are_parsed_and_printed() {
         assert_eq!("50%".parse(), Ok(Fraction(0.5)));
         for (text, codec) in [("LZ4", Codec::Lz4), ("uncompressed", Codec::None), ("none", Codec::None)] {
             assert_eq!(text.parse(), Ok(CodecArg(codec)), "{text}");

@@ -1,8 +1,8 @@
-//! What replication takes: the same load on the same brokers with one replica, in turns with the run itself.
+//! Measures the cost of replication by running the same load on the same brokers with one replica.
 //!
-//! One turn of half the length stands before the run and one after it, so that a machine that grows slower or faster meanwhile
-//! is no cost of replication. After a broker was killed the others are not what they were: then only the first counts, and
-//! only what the run did until that moment.
+//! One baseline run of half the duration precedes the main run and another follows it, so that drift in the machine's
+//! speed is not mistaken for replication cost. Killing a broker changes the cluster, so in that case only the first
+//! baseline is used, and only the part of the main run before the kill.
 
 use std::time::Duration;
 
@@ -17,19 +17,20 @@ use crate::report::data::{Interval, Verdict};
 use crate::report::json::{Percentiles, Rates};
 use crate::report::{Run, terminal};
 
-/// The load with one replica.
+/// The baseline runs, which use the main run's load with one replica.
 #[derive(Debug)]
 pub(super) struct SingleReplicaBaseline {
     knobs: LoadOptions,
-    /// What all turns did together.
+    /// The combined measurements of all baseline runs.
     sum: Interval,
     taken: usize,
-    /// A turn whose data check failed.
+    /// The baseline run whose data check failed, if any.
     pub(super) broken: Option<String>,
 }
 
 impl SingleReplicaBaseline {
-    /// `None` where nothing is replicated while it is measured, or the rate is a share of what each side would reach.
+    /// Creates the baseline for a load. Returns `None` if the load does not produce to a replicated topic, or if it
+    /// uses `--rate-of-max`, which would give each side a different rate.
     pub(super) fn beside(settled: &ResolvedLoad, knobs: &LoadOptions) -> Option<SingleReplicaBaseline> {
         let plan = &settled.plan;
         if !settled.replicates() || !plan.mode.produces() {
@@ -39,7 +40,7 @@ impl SingleReplicaBaseline {
             terminal::note("note    the cost of replication is not measured with --rate-of-max; use --rate");
             return None;
         }
-        // Half a plan of rates is another load.
+        // A rate plan runs at full length, because its first half would be a different load.
         let halves = if plan.stages.is_empty() { 2 } else { 1 };
         let knobs = LoadOptions {
             replication_factor: Some(1),
@@ -50,7 +51,7 @@ impl SingleReplicaBaseline {
         Some(SingleReplicaBaseline { knobs, sum: Interval::default(), taken: 0, broken: None })
     }
 
-    /// One turn, whose report lies below that of the run.
+    /// Performs one baseline run, and writes its report to a subdirectory of the main report.
     pub(super) fn take(&mut self, session: &mut BenchSession) -> anyhow::Result<()> {
         self.taken += 1;
         let name = format!("one-replica-{}", self.taken);
@@ -74,7 +75,7 @@ impl SingleReplicaBaseline {
         Ok(())
     }
 
-    /// Sets both sides beside each other in the report of the run.
+    /// Adds the comparison with the baseline to the main run's report.
     pub(super) fn compare(&self, run: &mut Run) {
         let killed = run.document.failover.as_ref().and_then(|seen| seen.killed);
         let until = killed.map_or(Duration::MAX, |killed| Duration::from_secs_f64(killed.after_s));
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_replicated_at_one_rate_is_compared() {
+    fn baseline_runs_only_for_replicated_produce_loads_without_rate_of_max() {
         let turns_of = turns("nodes = 3\nduration = '30s'\nkill-one = true").expect("turns");
         assert_eq!((turns_of.knobs.replication_factor, turns_of.knobs.kill_one), (Some(1), Some(false)));
         assert_eq!(turns_of.knobs.duration, Some(DurationArg(Duration::from_secs(15))));
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happened_after_a_kill_is_no_cost_of_replication() {
+    fn intervals_after_a_kill_are_excluded_from_the_replication_cost() {
         let mut run = sample::run(7);
         let mut turns = turns("nodes = 3").expect("turns");
         turns.sum = run.intervals[0].clone();

@@ -22,22 +22,22 @@ use super::slo::Slo;
 use super::topic_profile::{self, TopicProfileArg};
 use crate::report::data::{self, LoadSettings, Origin, Setting};
 
-/// Records per second of a run that says nothing: moderate, so that any disk keeps up.
+/// Default rate in records per second, low enough for any disk.
 const RATE_DEFAULT: f64 = 20_000.0;
 
-/// Small enough to lie in a broker's memory.
+/// Preload size for hot fetches, small enough to fit in a broker's memory.
 const PRELOAD_HOT: u64 = 16 << 20;
 
-/// Larger than a broker's memory.
+/// Preload size for cold fetches, larger than a broker's memory.
 const PRELOAD_COLD: u64 = 8 << 30;
 
-/// A window of a warm-up by rule.
+/// Default window length for an adaptive warm-up.
 const WARM_WINDOW: Duration = Duration::from_secs(5);
 
-/// The longest warm-up by rule.
+/// Default maximum duration of an adaptive warm-up.
 const WARM_MAX: Duration = Duration::from_secs(120);
 
-/// Kafka's `request.timeout.ms`.
+/// How long to wait for outstanding responses. This matches Kafka's default `request.timeout.ms`.
 const ANSWERS_MAX: Duration = Duration::from_secs(30);
 
 /// Kafka's default `auto.commit.interval.ms`.
@@ -46,39 +46,42 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 /// Kafka's default `max.poll.records`.
 const MAX_POLL_RECORDS: usize = 500;
 
-/// Replicas of a topic on several brokers.
+/// Default replication factor with several brokers.
 const REPLICAS: i16 = 3;
 
-/// What a bench will do.
+/// A benchmark's effective configuration, resolved from flags, the workload file and defaults.
 #[derive(Clone, Debug)]
 pub struct ResolvedLoad {
-    /// The load.
+    /// The resolved load plan.
     pub plan: Plan,
     /// `--threads auto`: the session replaces `plan.threads` once it knows the free CPUs.
     pub threads_auto: bool,
-    /// Brokers of our own.
+    /// Number of local brokers to start.
     pub nodes: usize,
-    /// Whether one of them is killed half-way.
+    /// Whether to kill one local broker halfway through the measurement.
     pub kill_one: bool,
     /// Name of the workload.
     pub name: String,
-    /// The file that fills values, to be read into the plan.
+    /// The file that supplies record values. It still has to be loaded into the plan.
     pub payload_file: Option<PathBuf>,
-    /// The report whose window counts as the one before the first of the warm-up, to be read into the plan.
+    /// An earlier report whose measurement serves as the reference for the first warm-up window. It still has to be
+    /// loaded into the plan.
     pub warm_like: Option<PathBuf>,
-    /// Limits on figures: those of the flags and, where these name other figures, of the workload.
+    /// Service level objectives from flags and the workload. A flag overrides the workload's limit on the same
+    /// metric.
     pub slos: Vec<Slo>,
-    /// Every knob in effect.
+    /// The effective value of every option.
     pub settings: Vec<Setting>,
 }
 
 impl ResolvedLoad {
-    /// Whether each record goes to several brokers of our own.
+    /// Returns whether records are replicated across several local brokers.
     pub(super) fn replicates(&self) -> bool {
         self.nodes > 1 && self.plan.replication != 1
     }
 
-    /// How often everything lies on the disk at most: the last load may still be there when the next begins.
+    /// Returns the maximum number of copies of the data on disk. The previous run's data may still exist when the
+    /// next run starts.
     pub(super) fn copies(&self) -> u64 {
         if self.replicates() { u64::from(self.plan.replication.unsigned_abs()) + 1 } else { 1 }
     }
@@ -235,7 +238,8 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
     }
 }
 
-/// Each default timeout yields to the other timeout, so that either can be given alone.
+/// Resolves the producer's buffer size and timeouts. Each default timeout is adjusted to fit the other, so that
+/// either can be given alone.
 fn producer_limits(p: &mut OptionResolver<'_>, plan: &Plan) -> ProducerLimits {
     let defaults = ProducerLimits::for_producers(plan.producers, plan.batch_bytes);
     let buffer = p.pick("buffer-memory", |k| &k.buffer_memory, || Bytes(defaults.buffer_bytes as u64));
@@ -297,8 +301,8 @@ fn queue(p: &mut OptionResolver<'_>, mode: Mode) -> Option<QueueSettings> {
     })
 }
 
-/// A rate makes an open loop; a depth without a rate a closed one; neither, the default rate. A rate or a depth given by a
-/// flag replaces whatever rate the workload names.
+/// Resolves the pacing. A rate selects an open loop, a depth without a rate selects a closed loop, and otherwise the
+/// default rate applies. A rate or depth flag overrides any rate in the workload.
 fn pace(p: &mut OptionResolver<'_>, record_bytes: f64, window: Duration) -> (Pace, Vec<Stage>) {
     let (flags, file) = (p.flags, p.file);
     let nothing = LoadOptions::default();
@@ -335,7 +339,7 @@ fn pace(p: &mut OptionResolver<'_>, record_bytes: f64, window: Duration) -> (Pac
     (Pace::Open { records_per_s, arrivals }, stages)
 }
 
-/// The topic's settings: those of flags replace those of the workload, by name.
+/// Resolves the topic settings. A flag overrides the workload's setting of the same name.
 fn topic_configs(p: &mut OptionResolver<'_>) -> Vec<(String, String)> {
     let (flags, file) = (p.flags, p.file);
     let mut configs = Vec::new();
@@ -359,7 +363,7 @@ fn topic_configs(p: &mut OptionResolver<'_>) -> Vec<(String, String)> {
     configs
 }
 
-/// Profiles given as flags replace all of the workload's.
+/// Resolves the topic profiles. Profiles given as flags replace all of the workload's.
 fn topic_profiles(p: &mut OptionResolver<'_>) -> Vec<TopicProfileArg> {
     let (profiles, origin) = match &p.flags.topic_profile[..] {
         [] => {
@@ -375,7 +379,7 @@ fn topic_profiles(p: &mut OptionResolver<'_>) -> Vec<TopicProfileArg> {
     profiles
 }
 
-/// Limits of flags replace those of the workload on the same figure.
+/// Resolves the service level objectives. A flag overrides the workload's limit on the same metric.
 fn slos(p: &mut OptionResolver<'_>) -> Vec<Slo> {
     let (flags, file) = (p.flags, p.file);
     let replaced = |slo: &&Slo| flags.slo.iter().any(|flag| flag.key() == slo.key());
@@ -404,7 +408,7 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
             Pace::Open { records_per_s, arrivals: Arrivals::Poisson } => {
                 data::Arrivals::Poisson { records_per_s }
             }
-            // Until the maximum is known.
+            // `OfMax` is reported as a closed loop until the maximum rate has been measured.
             Pace::OfMax { .. } | Pace::Closed => data::Arrivals::Closed { depth: plan.depth as u32 },
         },
         rate_plan: (!plan.stages.is_empty()).then(|| RatePlan(plan.stages.clone()).to_string()),
@@ -446,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_says_nothing_is_an_open_loop_at_a_moderate_rate() {
+    fn default_load_is_an_open_loop_at_a_moderate_rate() {
         let settled = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_string());
         let plan = &settled.plan;
         assert_eq!(plan.check(), Ok(()));
@@ -459,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_win_over_the_workload_which_wins_over_defaults() {
+    fn flags_override_the_workload_which_overrides_defaults() {
         let file = knobs("name = 'x'\nrate = 500\npartitions = 16\nacks = 1\nrecord-size = '100..200'");
         let flags = knobs("partitions = 3");
         let settled = settle(&flags, &file, "t".to_string());
@@ -486,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_plan_has_the_mean_of_its_stages_and_a_share_waits_for_the_maximum() {
+    fn rate_plan_uses_its_mean_rate_and_rate_of_max_is_resolved_later() {
         let settled = settle(
             &knobs("rate-plan = '1000 for 10s, 4000 for 10s'\nduration = 20"),
             &knobs("rate = 5"),
@@ -504,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn topic_settings_of_flags_replace_those_of_the_workload_by_name() {
+    fn topic_config_flags_override_the_workload_by_name() {
         let file =
             knobs("relaxed = 7\n[topic-config]\n'flush.messages' = 1\n'segment.bytes' = 5\n'flush.ms' = 3");
         let flags = LoadOptions {
@@ -517,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_is_the_topics_and_wins_as_a_flag() {
+    fn promise_sets_flush_messages_and_flags_take_precedence() {
         let messages = |flags: &str, file: &str| {
             let mut configs = settle(&knobs(flags), &knobs(file), String::new()).plan.topic_configs;
             configs.retain(|(name, _)| name == "flush.messages");

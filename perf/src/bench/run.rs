@@ -28,7 +28,7 @@ pub fn run_default() -> anyhow::Result<u8> {
     run_and_conclude(&super::Bench::parse(["bench"])?.args, first_run::conclusion)
 }
 
-/// `conclude` turns the report and its exit code into the summary and the final exit code.
+/// Runs a benchmark. `conclude` turns the report and its exit code into the summary and the final exit code.
 fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) -> anyhow::Result<u8> {
     let mut session = BenchSession::open(args)?;
     let settled = session.settle(&args.knobs, None)?;

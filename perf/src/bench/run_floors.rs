@@ -1,5 +1,5 @@
-//! Around a run (`--floors`): the floors that bound its figures, right before and right after it, and
-//! the generator's own ceiling for the same load.
+//! Implements `--floors`, which measures the relevant hardware limits (*floors*) immediately before and after a run.
+//! It also measures the generator's maximum throughput (its *ceiling*) for the same load.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -20,37 +20,37 @@ use crate::report::data::{Floors, FloorsSource, GENERATOR_SHARE_MAX};
 use crate::report::floors::rounded;
 use crate::report::json::RunReport;
 
-/// Passes over the floors: before and after.
+/// Number of passes over the floors: one before the run and one after it.
 const PASSES: u64 = 2;
 
-/// Load before the ceiling counts.
+/// Warm-up before measuring the generator's maximum throughput.
 const CEILING_WARM_UP: Duration = Duration::from_millis(500);
 
-/// How long the ceiling is measured.
+/// Duration of the measurement of the generator's maximum throughput.
 const CEILING_WINDOW: Duration = Duration::from_secs(2);
 
-/// How long a broker may tidy up after the load before the floors are measured beside it.
+/// Time for the broker to finish its background work before the second pass.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// What `--floors` asks for.
+/// The source of the hardware limits that `--floors` selects.
 #[derive(Debug)]
 pub(super) enum RunFloors {
-    /// Nothing.
+    /// No floors were requested.
     Nothing,
-    /// Floors that somebody measured.
+    /// Limits loaded from a file.
     File(Floors),
-    /// Floors of this very time.
+    /// Limits measured before and after this run.
     Measured { session: Box<FloorSession>, ceiling_mb_per_s: Option<f64> },
 }
 
-/// The CPUs of broker and generator in this run.
+/// Returns the CPUs of the broker and the generator in this run.
 pub(super) fn cores(args: &BenchArgs, plan: &Plan, broker_cpus: &[usize]) -> Cores {
     let first = |list: &String| list.split([',', '-']).next().and_then(|cpu| cpu.trim().parse().ok());
     let server = args.broker_cores.as_ref().and_then(first).or(broker_cpus.first().copied());
     Cores { server, client: plan.core() }
 }
 
-/// How the null broker runs under this plan.
+/// Returns the null broker's options for `plan`.
 pub(super) fn null_options(plan: &Plan, cores: Cores) -> Options {
     Options {
         keep: plan.mode.fetches(),
@@ -61,7 +61,7 @@ pub(super) fn null_options(plan: &Plan, cores: Cores) -> Options {
 }
 
 impl RunFloors {
-    /// The first pass, and the generator's ceiling, before a broker is there.
+    /// Runs the first pass and measures the generator's maximum throughput, before the broker starts.
     pub(super) fn before(args: &BenchArgs, plan: &Plan, broker_cpus: &[usize]) -> anyhow::Result<RunFloors> {
         let Some(from) = &args.floors else { return Ok(RunFloors::Nothing) };
         if let Some(file) = from {
@@ -87,7 +87,7 @@ impl RunFloors {
         Ok(RunFloors::Measured { session, ceiling_mb_per_s })
     }
 
-    /// The second pass, while the broker is there but idle; what came of both goes into the report.
+    /// Runs the second pass while the broker is idle, and adds the results of both passes to the report.
     pub(super) fn after(self, args: &BenchArgs, report: &mut RunReport) -> anyhow::Result<()> {
         let floors = match self {
             RunFloors::Nothing => return Ok(()),
@@ -96,7 +96,7 @@ impl RunFloors {
                 std::thread::sleep(SETTLE);
                 let mut tell = |label: &str| eprintln!("floor   {label}");
                 session.pass(&mut tell).context("cannot measure the floors after the run")?;
-                // A share of the maximum has a rate only now that the load has run.
+                // With `--rate-of-max`, the actual rate is known only after the run.
                 if let (Some(_), Some(rate)) =
                     (report.load.max_records_per_s, report.load.arrivals.records_per_s())
                 {
@@ -121,11 +121,11 @@ impl RunFloors {
     }
 }
 
-/// What the generator reaches with the load of these arguments on a broker that keeps nothing, 10^6 bytes of keys and
-/// values a second, on the CPUs that they name.
+/// Measures the generator's maximum throughput for the load and CPUs in `args`, against a null broker. Returns MB/s
+/// of keys and values.
 ///
 /// # Errors
-/// A load that is not one, or cannot be run.
+/// If the load is invalid or cannot be run.
 pub(crate) fn generator_ceiling(args: &BenchArgs) -> anyhow::Result<f64> {
     let file = workload::of(args)?;
     let plan = resolve::settle(&args.knobs, &file, "ringlog-ceiling".to_string()).plan;
@@ -134,8 +134,8 @@ pub(crate) fn generator_ceiling(args: &BenchArgs) -> anyhow::Result<f64> {
     ceiling(&plan, cores(args, &plan, &usable_cpus()))
 }
 
-/// What the generator reaches with this load on a broker that keeps nothing, 10^6 bytes per second.
-/// An open loop is closed for it: the question is what could be sent, not what is.
+/// Measures the generator's maximum throughput for `plan` in MB/s, against a null broker. It always uses a closed
+/// loop, even if the plan has a fixed rate.
 fn ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
     let null = NullBroker::launch(null_options(plan, cores)).context("cannot start the null broker")?;
     let plan = Plan {

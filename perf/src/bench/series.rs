@@ -1,4 +1,4 @@
-//! Runs one after the other, each on a new broker and on a disk that has come to rest.
+//! Runs a series of benchmarks, each on a fresh broker and an idle disk.
 
 use std::path::Path;
 
@@ -12,7 +12,8 @@ use crate::report::json::RunReport;
 use crate::report::{terminal, units};
 use crate::versus::disk_idle::DiskIdleMonitor;
 
-/// Between two runs: dirty memory below this, a disk at rest and the space back.
+/// The next run waits until dirty memory is below this size, the disk is idle and the previous run's space has been
+/// freed.
 const DIRTY_MAX: u64 = 16 << 20;
 
 /// The runs of one command.
@@ -23,14 +24,14 @@ pub(super) struct Series {
 }
 
 impl Series {
-    /// Watches the disk of `data` from now on, and waits for it at most `quiet_max` between two runs.
+    /// Starts monitoring the disk that holds `data`. `quiet_max` limits the wait for an idle disk between runs.
     pub(super) fn start(data: &Path, quiet_max: DurationArg) -> anyhow::Result<Series> {
         std::fs::create_dir_all(data).with_context(|| format!("cannot create {}", data.display()))?;
         Ok(Series { watch: DiskIdleMonitor::new(data, DIRTY_MAX, quiet_max.0), runs: 0 })
     }
 
-    /// One run of the session's load, written into its folder below the session's. `word` stands before its figures.
-    /// Returns its figures and what it would exit with.
+    /// Runs the session's load once and writes the report to a subdirectory of the session's directory. `word` is
+    /// printed before the results. Returns the report and the run's exit code.
     pub(super) fn run(
         &mut self,
         session: &mut BenchSession,

@@ -33,13 +33,13 @@ use crate::report::data::{BrokerFacts, MachineFingerprint};
 use crate::report::json::RunReport;
 use crate::report::{Run, calendar, folder, machine, terminal};
 
-/// The largest file that fills values.
+/// Maximum size of the file that supplies record values.
 const PAYLOAD_FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// A benchmark command, from setup to cleanup.
 #[derive(Debug)]
 pub(super) struct BenchSession {
-    /// `set` includes the workload's broker settings.
+    /// The benchmark's arguments. Their `set` includes the workload's broker settings.
     args: BenchArgs,
     file: LoadOptions,
     machine: MachineFingerprint,
@@ -62,7 +62,7 @@ pub(super) struct BenchSession {
 }
 
 impl BenchSession {
-    /// Reads the workload and makes the report's folder.
+    /// Reads the workload and creates the report directory.
     pub(super) fn open(args: &BenchArgs) -> anyhow::Result<BenchSession> {
         raise_open_file_limit();
         let mut args = args.clone();
@@ -110,7 +110,8 @@ impl BenchSession {
         })
     }
 
-    /// Opens a session that takes turns with this one, on the same CPUs and with the same metrics endpoint.
+    /// Opens a second session whose runs alternate with this one's, on the same CPUs and with the same metrics
+    /// endpoint.
     pub(super) fn open_alternate(&self, args: BenchArgs) -> anyhow::Result<BenchSession> {
         let session = BenchSession::open(&BenchArgs { metrics_listen: None, ..args })?;
         Ok(BenchSession { cpus: Rc::clone(&self.cpus), metrics: self.metrics.clone(), ..session })
@@ -122,7 +123,7 @@ impl BenchSession {
             anyhow::bail!(exit::UsageError::new("--worker runs a single load; use --hosts for this command"));
         }
         let step = step.map(|n| format!("-{n}")).unwrap_or_default();
-        // Two runs may begin in the same second.
+        // Include the PID, because two runs may start in the same second.
         let topic = format!("ringlog-bench-{}-{}{step}", self.run_id, std::process::id());
         let mut settled = settle(knobs, &self.file, topic);
         let plan = &mut settled.plan;
@@ -176,7 +177,7 @@ impl BenchSession {
         self.cpus.place(&self.args, settled.nodes, settled.plan.threads).brokers
     }
 
-    /// Sets window and warm-up where neither flags nor the workload do.
+    /// Sets the duration and the warm-up, unless flags or the workload specify them.
     pub(super) fn default_times(&self, knobs: &mut LoadOptions, window: Duration, warm_up: Duration) {
         knobs.duration = knobs.duration.or(self.file.duration).or(Some(DurationArg(window)));
         knobs.warmup = knobs.warmup.or(self.file.warmup).or(Some(DurationArg(warm_up)));
@@ -211,12 +212,11 @@ impl BenchSession {
         }
     }
 
-    /// Where the report goes.
+    /// Returns the report directory.
     pub(super) fn out(&self) -> &Path {
         &self.out
     }
 
-    /// The name of the session.
     pub(super) fn run_id(&self) -> &str {
         &self.run_id
     }
@@ -281,7 +281,8 @@ impl BenchSession {
     }
 }
 
-/// Every producer and consumer needs a socket for each broker, and the usual soft limit is only 1,024.
+/// Raises the open file limit. Every producer and consumer needs a socket for each broker, and the usual soft limit
+/// is only 1,024.
 fn raise_open_file_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     // A run that fits within the current limit still works.

@@ -1,4 +1,4 @@
-//! One side of a comparison as people type it: settings, a binary of ringlog, a broker, or nothing but the load.
+//! Parses one side of a comparison: settings, a Ringlog binary, broker addresses, or the unmodified load.
 
 use std::path::{Path, PathBuf};
 
@@ -11,24 +11,24 @@ use super::load_options::{LoadOptions, PACES};
 use super::quantity::SettingArg;
 use crate::exit::UsageError;
 
-/// The word for a side on which nothing is changed.
+/// The name of a side that overrides nothing.
 const PLAIN: &str = "default";
 
-/// What the binary says of the settings of the broker that it carries, before there is a broker to ask.
+/// Callbacks that validate settings for this binary's broker, without starting it.
 #[derive(Clone, Copy, Debug)]
 pub struct BrokerSettingChecks {
-    /// Whether topics have a setting of this name.
+    /// Returns whether a name is a topic setting.
     pub is_of_topics: fn(&str) -> bool,
-    /// What is wrong with settings `NAME=VALUE` of a broker.
+    /// Validates broker settings of the form `NAME=VALUE`.
     pub check: fn(&[String]) -> anyhow::Result<()>,
 }
 
-/// What a side has that the load has not.
+/// The changes that one side of a comparison makes to the shared load.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct SideOverrides {
-    /// As typed.
+    /// The overrides as the user typed them.
     words: Vec<String>,
-    /// Knobs of the load, name and value.
+    /// Load options, as name and value.
     load: Vec<(String, String)>,
     topic: Vec<SettingArg>,
     broker: Vec<String>,
@@ -37,10 +37,10 @@ pub(super) struct SideOverrides {
 }
 
 impl SideOverrides {
-    /// Reads the words of a side.
+    /// Parses the arguments that define a side.
     ///
     /// # Errors
-    /// A word that is none of them, as a sentence for the user ([`UsageError`]).
+    /// Returns a [`UsageError`] if an argument is not a setting, a binary or a broker address.
     pub(super) fn read(words: &[String], known: BrokerSettingChecks) -> anyhow::Result<SideOverrides> {
         let mut side = SideOverrides { words: words.to_vec(), ..SideOverrides::default() };
         for word in words.iter().filter(|word| *word != PLAIN) {
@@ -75,16 +75,16 @@ impl SideOverrides {
         Ok(())
     }
 
-    /// What people call it.
+    /// Returns the side's display name, with secrets redacted.
     pub(super) fn name(&self) -> String {
         let words: Vec<String> = self.words.iter().map(|word| redacted(word)).collect();
         if words.is_empty() { PLAIN.to_string() } else { words.join(" ") }
     }
 
-    /// The load with what this side changes.
+    /// Returns `load` with this side's overrides applied.
     ///
     /// # Errors
-    /// A value that a setting does not take, or a setting that this side's broker cannot be given.
+    /// If a value is invalid, or a setting cannot be applied to this side's broker.
     pub(super) fn of(&self, load: &BenchArgs, known: BrokerSettingChecks) -> anyhow::Result<BenchArgs> {
         let mut args = load.clone();
         if self.load.iter().any(|(name, _)| PACES.contains(&name.as_str())) {
@@ -112,7 +112,7 @@ impl SideOverrides {
                 "{what} applies only to local brokers, not to a broker that is already running"
             )));
         }
-        // Another binary knows its settings itself.
+        // A different binary may have different settings, so it validates them itself.
         if !self.broker.is_empty() && args.broker_binary.is_none() {
             (known.check)(&self.broker).context("invalid broker setting").map_err(UsageError::because)?;
         }
@@ -141,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    /// A broker with one setting, and one of its topics.
+    /// Test stub that knows one broker setting and one topic setting.
     const KNOWN: BrokerSettingChecks = BrokerSettingChecks {
         is_of_topics: |name| name == "flush.messages",
         check: |sets| match sets.iter().find(|set| !set.starts_with("log.segment.bytes=")) {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn each_setting_goes_where_it_belongs() {
+    fn settings_are_routed_to_the_load_topic_or_broker() {
         let mut load = BenchArgs::default();
         load.knobs.rate_of_max = "50%".parse().ok();
         load.knobs.topic_config = vec!["flush.messages=1".parse().expect("a pair")];
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn binaries_and_brokers_are_recognised_and_anything_else_is_refused() {
+    fn binaries_and_brokers_are_recognized_and_other_arguments_rejected() {
         let exe = std::env::current_exe().expect("this test");
         let exe = exe.to_str().expect("utf-8");
         assert!(side(exe).expect("a file").binary.is_some());

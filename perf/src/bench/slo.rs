@@ -1,6 +1,7 @@
-//! Limits on figures: `produce.response_us.p99 < 3ms`. A limit that does not hold is exit code 99.
+//! Service level objectives (SLOs), such as `produce.response_us.p99 < 3ms`. A violation gives exit code 99.
 //!
-//! A figure is named by its path in `report.json`; its name says its unit, so the limit is written in any unit of that kind.
+//! A metric is identified by its path in `report.json`. The path implies its unit, and the limit may use any
+//! compatible unit.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +18,7 @@ use crate::report::data::{CheckVerdict, SloResult};
 use crate::report::faults::Faults;
 use crate::report::percentile::Percentile;
 
-/// Every key of a report: the list that its schema is tested against.
+/// All keys of `report.json`. The schema test checks the report against the same list.
 const KEYS: &str = include_str!("../../tests/data/report_keys.txt");
 
 type HistogramOf = for<'a> fn(&'a Run, &'a Outcome) -> Option<&'a Histogram<u64>>;
@@ -36,10 +37,10 @@ const HISTOGRAMS: [(&str, HistogramOf); 10] = [
     ("consumer_groups.lag_records", |_, outcome| Some(&outcome.groups.as_ref()?.lag)),
 ];
 
-/// These are 0 without a complete data check, which proves nothing.
+/// The data check's fault counts. They are 0 if the check was incomplete, so a 0 then proves nothing.
 const FAULT_COUNTS: [&str; 4] = ["check.lost", "check.duplicate", "check.reordered", "check.corrupt"];
 
-/// How a figure must stand to its limit.
+/// The comparison between a metric and its limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LimitOperator {
     Below,
@@ -48,7 +49,7 @@ enum LimitOperator {
     AtLeast,
 }
 
-/// Longer signs first: `<` begins `<=`.
+/// Longer operators come first, because `<` is a prefix of `<=`.
 const ORDERS: [(&str, LimitOperator); 4] = [
     ("<=", LimitOperator::AtMost),
     (">=", LimitOperator::AtLeast),
@@ -61,13 +62,13 @@ const ORDERS: [(&str, LimitOperator); 4] = [
 pub struct Slo {
     key: String,
     order: LimitOperator,
-    /// In the unit of the key.
+    /// The limit, in the metric's unit.
     limit: f64,
-    /// The limit as written.
+    /// The limit as the user wrote it.
     text: String,
 }
 
-/// What a figure counts in, as its path says.
+/// A metric's unit, derived from its path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Unit {
     Microseconds,
@@ -106,7 +107,7 @@ impl Unit {
 }
 
 impl Slo {
-    /// A limit such as `< 3ms` on the figure `key`.
+    /// Parses a limit such as `< 3ms` on the metric `key`.
     fn new(key: &str, limit: &str) -> Result<Slo, String> {
         let (key, text) = (key.trim(), limit.trim());
         let canonical =
@@ -123,7 +124,7 @@ impl Slo {
         Ok(Slo { key: key.to_string(), order, limit, text: text.to_string() })
     }
 
-    /// The path of its figure.
+    /// Returns the metric's path in `report.json`.
     #[must_use]
     pub fn key(&self) -> &str {
         &self.key
@@ -150,7 +151,7 @@ impl Slo {
         let times_records = self.key.starts_with("produce.") || self.key.starts_with("end_to_end_us.");
         let tail_share =
             split_percentile(&self.key).map_or(0.0, |(_, percentile)| 1.0 - percentile.quantile());
-        // Too few failures to fill a tenth of the tail barely move a percentile.
+        // Ignore failures that amount to less than a tenth of the tail, because they barely move the percentile.
         times_records
             && Unit::of(&self.key) == Unit::Microseconds
             && failed as f64 > outcome.measured.counts.records_in as f64 * tail_share / 10.0
@@ -175,7 +176,7 @@ impl Slo {
     }
 }
 
-/// What became of each limit.
+/// Evaluates each SLO against a run.
 pub(super) fn judge(slos: &[Slo], run: &Run, outcome: &Outcome) -> Vec<SloResult> {
     let document = serde_json::to_value(&run.document).unwrap_or_default();
     slos.iter().map(|slo| slo.judge(&document, run, outcome)).collect()
@@ -192,7 +193,7 @@ fn histogram_percentile(key: &str) -> Option<(HistogramOf, Percentile)> {
     HISTOGRAMS.iter().find(|(known, _)| *known == path).map(|(_, of)| (*of, percentile))
 }
 
-/// `produce.response_us.p99 < 3ms`, as on the command line.
+/// Parses the command-line form, such as `produce.response_us.p99 < 3ms`.
 impl FromStr for Slo {
     type Err = String;
 
@@ -210,13 +211,13 @@ impl fmt::Display for Slo {
     }
 }
 
-/// In a workload file limits are a table, in order of their keys.
+/// Deserializes a workload file's table of SLOs, sorted by key.
 pub(super) fn table<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Slo>, D::Error> {
     let limits = std::collections::BTreeMap::<String, String>::deserialize(deserializer)?;
     limits.iter().map(|(key, limit)| Slo::new(key, limit).map_err(serde::de::Error::custom)).collect()
 }
 
-/// The paths of everything in a report that has no parts and is not in a list.
+/// Returns the paths of all scalar values in a report that are not inside a list.
 fn figures() -> impl Iterator<Item = &'static str> {
     let whole =
         |key: &str| KEYS.lines().any(|k| k.strip_prefix(key).is_some_and(|rest| rest.starts_with('.')));
@@ -242,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_without_recovery_violates_a_shorter_limit_and_meets_none() {
+    fn unrecovered_fault_violates_a_shorter_recovery_limit_and_never_meets_one() {
         let mut run = crate::report::sample_distributed::run(1);
         assert!(result("faults.recovery_s < 5s", &run).held);
         let faults = run.document.faults.as_mut().unwrap();
@@ -290,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_held_against_the_report_in_the_unit_of_their_figure() {
+    fn limits_are_converted_to_the_metrics_unit_and_evaluated() {
         let document = sample::run(1).document;
         let p99_us = document.produce.response_us.and_then(|p| p.p99).expect("it is carried");
         assert!(held(&format!("produce.response_us.p99 <= {}us", p99_us.ceil())));
@@ -301,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_figure_that_does_not_exist_is_refused_with_the_one_that_was_meant() {
+    fn unknown_metric_is_rejected_with_a_suggestion() {
         let refused = |text: &str| text.parse::<Slo>().expect_err("a typo");
         assert!(refused("produce.response_us.p99x < 3ms").contains("did you mean produce.response_us.p9"));
         assert!(refused("produce.response_us.p99 < soon").contains("not a time"));

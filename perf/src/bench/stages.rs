@@ -1,4 +1,5 @@
-//! What our broker's own clocks say: its admin endpoint, looked at when the window begins and when it ends.
+//! Reads a local broker's stage latencies and CPU time from its admin endpoint, at the start and end of the
+//! measurement.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +11,23 @@ use crate::report::hlog;
 use crate::report::json::Percentiles;
 use crate::report::stages::{BrokerStages, CoreBusy, StageTime};
 
-/// Everything at one moment, since the broker began.
+/// A snapshot of the broker's cumulative metrics.
 #[derive(Debug, Default)]
 pub(super) struct BrokerMetricsSnapshot {
-    /// By API and stage, or by the name alone, all cores together.
+    /// Histograms merged over all cores, keyed by `API.STAGE` or by a plain name.
     histograms: BTreeMap<String, Histogram<u64>>,
-    /// CPU seconds and clock seconds of each core.
+    /// CPU time and wall-clock time of each core, in seconds.
     cores: BTreeMap<u16, (f64, f64)>,
-    /// API and stage, in the order in which a request goes through them.
+    /// The `API.STAGE` keys, in the order in which a request passes through the stages.
     order: Vec<String>,
-    /// The broker's memory for I/O, all cores together, bytes.
+    /// Total size of all cores' buffer pools, in bytes.
     pub(super) pool_bytes: u64,
 }
 
-/// Looks at the admin endpoint `address`.
+/// Takes a snapshot from the admin endpoint at `address`.
 ///
 /// # Errors
-/// No answer, or one that is not our broker's.
+/// If the endpoint does not respond or is not a Ringlog broker's.
 pub(super) fn look(address: &str) -> anyhow::Result<BrokerMetricsSnapshot> {
     BrokerMetricsSnapshot::parse(&admin::get(address, "/histograms")?, &admin::get(address, "/metrics")?)
 }
@@ -40,7 +41,7 @@ impl BrokerMetricsSnapshot {
         Ok(snapshot)
     }
 
-    /// Takes an interval log with tags `CORE.API.STAGE` and `CORE.NAME`.
+    /// Merges in the histograms of an HdrHistogram interval log, whose tags are `CORE.API.STAGE` or `CORE.NAME`.
     fn take_histograms(&mut self, log: &[u8]) -> anyhow::Result<()> {
         let taken = hlog::read(log, |tag, _, one| {
             let Some((_core, name)) = tag.split_once('.') else { return Ok(()) };
@@ -63,7 +64,7 @@ impl BrokerMetricsSnapshot {
                 "ringlog_core_busy_seconds_total" => self.cores.entry(core).or_default().0 = value,
                 "ringlog_core_clock_seconds_total" => self.cores.entry(core).or_default().1 = value,
                 "ringlog_pool_bytes" => self.pool_bytes += value as u64,
-                // The page counts stages in the order in which a request goes through them.
+                // The metrics page lists the stages in the order in which a request passes through them.
                 "ringlog_request_seconds_count" => {
                     self.order
                         .extend(of("api").zip(of("stage")).map(|(api, stage)| format!("{api}.{stage}")));
@@ -73,7 +74,7 @@ impl BrokerMetricsSnapshot {
         }
     }
 
-    /// What happened since `start`, an earlier look at the same broker.
+    /// Returns the difference from `start`, an earlier snapshot of the same broker.
     pub(super) fn since(&self, start: &BrokerMetricsSnapshot) -> anyhow::Result<BrokerStages> {
         let mut window_s: f64 = 0.0;
         let mut cores = Vec::new();
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_is_what_lies_between_two_looks() {
+    fn stage_results_are_the_difference_between_two_snapshots() {
         let start = looked(&[900_000], PAGE);
         let end = looked(&[900_000, 200_000, 300_000], &PAGE.replace("2.5", "3.5").replace(" 10", " 14"));
         let stages = end.since(&start).expect("a later look");

@@ -11,7 +11,7 @@ use crate::report::json::{Percentiles, Produce, Rates, RunReport};
 use crate::report::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use crate::report::units;
 
-/// Enough to show whether the slow partitions share a broker or a topic.
+/// The number of slowest partitions to report. It is enough to show whether they share a broker or a topic.
 const SLOWEST_PARTITIONS: usize = 10;
 
 /// Replaces these sections. Commands stay on the timeline, because the load does not observe them.

@@ -1,4 +1,4 @@
-//! The broker under load.
+//! Starts, inspects and stops the broker or cluster under test.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -29,18 +29,18 @@ use crate::report::folder;
 use crate::report::identity;
 use crate::scratch::{self, ScratchDir};
 
-/// A broker under load.
+/// The broker or cluster under test.
 #[derive(Debug)]
 pub(super) enum Target {
-    /// Processes of our own. Their ids are 1, 2, …
+    /// Local broker processes that the benchmark started. Their IDs count from 1.
     Own { name: String, nodes: Vec<Node> },
-    /// The generator's ceiling.
+    /// A null broker, for measuring the generator's maximum throughput.
     Null(NullBroker),
     /// `--brokers`, with `--broker-pid`, `--broker-name` and `--broker-flushes`.
     Foreign { pids: BTreeSet<u32>, name: Option<String>, flushes: bool },
 }
 
-/// A broker of our own and its data.
+/// A local broker process and its data directories.
 #[derive(Debug)]
 pub(super) struct Node {
     broker: BrokerProcess,
@@ -55,7 +55,7 @@ struct DataDir {
     scratch: Option<ScratchDir>,
 }
 
-/// Holds the data that is not kept, so that a later run can remove what a killed run left behind.
+/// The subdirectory for temporary data, so that a later run can remove the data that a killed run left behind.
 const SCRATCH_DIR: &str = "bench";
 
 impl DataDir {
@@ -75,7 +75,7 @@ impl Drop for DataDir {
     fn drop(&mut self) {
         if let Some(scratch) = self.scratch.take() {
             drop(scratch);
-            // Fails, as it should, while the parent holds anything else.
+            // Remove the parent directory if it is now empty.
             let _ = self.path.parent().map(std::fs::remove_dir);
         }
     }
@@ -123,10 +123,11 @@ impl Target {
             .copied()
             .cycle()
             .chain(std::iter::repeat(usable_cpus().first().copied().unwrap_or(0)));
-        // In this order a broker that was started ends before its data go, should the next one fail.
+        // Declared in this order so that, if a later broker fails to start, the running brokers are dropped before
+        // their data directories.
         let (mut places, mut starting) = (Vec::new(), Vec::new());
         for ((id, cpu), more) in (1..).zip(start_cpus).zip(cluster::settings(*nodes)?) {
-            // The first is called as if it were alone.
+            // The first broker's names have no suffix, as with a single broker.
             let number = if id == 1 { String::new() } else { format!("-{id}") };
             let data = parents
                 .iter()
@@ -157,7 +158,7 @@ impl Target {
         })
     }
 
-    /// Where it listens.
+    /// Returns the brokers' client addresses.
     pub(super) fn addresses(&self, args: &BenchArgs) -> Vec<String> {
         match self {
             Target::Own { nodes, .. } => nodes.iter().map(|node| node.broker.address.clone()).collect(),
@@ -166,7 +167,7 @@ impl Target {
         }
     }
 
-    /// Its processes, as far as they run here and are others than this one.
+    /// Returns the PIDs of the brokers that run as separate processes on this machine.
     pub(super) fn pids(&self) -> Vec<u32> {
         match self {
             Target::Own { nodes, .. } => nodes.iter().map(|node| node.broker.pid()).collect(),
@@ -175,13 +176,14 @@ impl Target {
         }
     }
 
-    /// What it used so far; `None` if nobody can see it. One that was killed keeps its account until it is stopped.
+    /// Returns the brokers' total resource usage so far, or `None` if no process is known. A killed broker still
+    /// counts until `stop` reaps it.
     pub(super) fn usage(&self) -> Option<child::ResourceUsage> {
         let pids = self.pids();
         (!pids.is_empty()).then(|| pids.into_iter().map(child::ResourceUsage::of).sum())
     }
 
-    /// The broker of our own, if it is alone: clocks of several do not add up.
+    /// Returns the local broker if there is exactly one. The stage timings of several brokers cannot be combined.
     fn alone(&self) -> Option<&BrokerProcess> {
         let Target::Own { nodes, .. } = self else { return None };
         let [Node { broker, .. }] = &nodes[..] else { return None };
@@ -215,7 +217,7 @@ impl Target {
         BrokerEventSampler::start(self.alone()?.admin.as_deref()?)
     }
 
-    /// Ends a broker of our own at once, as a crash does.
+    /// Kills the local broker with the given ID, to simulate a crash.
     pub(super) fn kill(&mut self, id: i32) -> anyhow::Result<()> {
         let Target::Own { nodes, .. } = self else { bail!("only local brokers can be killed") };
         let index = usize::try_from(id).ok().and_then(|id| id.checked_sub(1));
@@ -224,7 +226,7 @@ impl Target {
         Ok(())
     }
 
-    /// What is known of it.
+    /// Returns the broker description for the report.
     pub(super) fn facts(&self, address: &str) -> BrokerFacts {
         let unknown = BrokerFacts::foreign(address);
         match self {
@@ -259,8 +261,8 @@ impl Target {
         }
     }
 
-    /// What an acknowledgement means there, as the topic's effective settings say. Asked before the
-    /// topic goes.
+    /// Returns the durability of an acknowledgement, derived from the topic's effective settings. Must be called
+    /// before the topic is deleted.
     pub(super) fn durability(&self, plan: &Plan) -> DurabilityMode {
         let acks = plan.acks;
         let flush = || -> Result<(i64, i64), ClientError> {
@@ -295,7 +297,8 @@ impl Target {
         }
     }
 
-    /// Ends it: our brokers stop, all at once, for one alone may wait for the others, and their data goes.
+    /// Stops the local brokers and removes their data. All are signalled at once, because one broker's shutdown may
+    /// wait for the others.
     pub(super) fn stop(self) -> anyhow::Result<()> {
         let Target::Own { nodes, .. } = self else { return Ok(()) };
         nodes.iter().for_each(|node| node.broker.drain());
@@ -304,7 +307,7 @@ impl Target {
             drop(data);
             ended
         };
-        // Each is waited for, whatever came of the one before.
+        // Collect first, to wait for every broker even if an earlier one failed.
         let ended: Vec<anyhow::Result<()>> = nodes.into_iter().map(end).collect();
         ended.into_iter().collect()
     }

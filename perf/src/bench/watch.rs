@@ -15,7 +15,7 @@ use crate::report::data::{DiskUse, Profile};
 use crate::report::json::RunReport;
 use crate::report::stages::BrokerStages;
 
-/// What has been observed of local broker processes so far.
+/// The observations of local broker processes so far.
 #[derive(Debug, Default)]
 pub(super) struct LocalObserver {
     /// Present during the measurement window.
@@ -52,7 +52,8 @@ impl LocalObserver {
         let pids = target.pids();
         let samplers = WindowSamplers {
             cpu_seconds_at_start: target.usage().map(|usage| usage.cpu_seconds),
-            // Before the broker's metrics, which can take half a second: the disk's bytes must cover the whole window.
+            // Start this before reading the broker's metrics, which can take half a second, so that the disk counters
+            // cover the whole window.
             disk: MonitoredDisk::below(data, pids.clone()).and_then(|device| device.watch(length)),
             metrics_at_start: target.metrics(),
             backlogs_at_start: target.backlogs(),
@@ -86,14 +87,14 @@ impl LocalObserver {
     pub(super) fn window_ended(&mut self, target: &Target) {
         self.read_kernel_counters(target);
         let Some(samplers) = self.samplers.take() else { return };
-        // First, because an idle broker starts to copy its backlog at once.
+        // Read the backlogs first, because an idle broker starts to copy its backlog at once.
         let backlogs = target.backlogs().into_iter().zip(samplers.backlogs_at_start);
         self.backlog = JournalBacklog::total(backlogs.filter_map(|(end, start)| Some(end?.since(start?))));
         self.stages = samplers.metrics_at_start.and_then(|start| target.metrics()?.since(&start).ok());
         if let Some((stages, events)) = self.stages.as_mut().zip(samplers.events) {
             stages.marks = events.finish();
         }
-        // Last, because it is slow.
+        // Stop the profiler last, because that is slow.
         self.profile = samplers.profiler.and_then(RunningProfiler::finish);
     }
 

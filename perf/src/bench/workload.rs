@@ -10,19 +10,19 @@ use super::{BenchArgs, builtin, client_config, omb};
 use crate::exit::UsageError;
 use crate::text;
 
-/// The longest file that is read.
+/// Maximum size of a workload file.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// Keys of a file that are no flags.
+/// Workload file keys that have no corresponding flag.
 const FILE_ONLY: [&str; 3] = ["name", "about", "broker-config"];
 
-/// How alike two names are, 0 to 1, so that one may be meant by the other.
+/// Minimum Jaro-Winkler similarity (0 to 1) for suggesting a name.
 const ALIKE: f64 = 0.75;
 
 /// Reads a workload file.
 ///
 /// # Errors
-/// What is wrong with it, as a sentence for the user ([`UsageError`]).
+/// Returns a [`UsageError`] if the file is missing or invalid.
 pub fn read(path: &Path) -> anyhow::Result<LoadOptions> {
     let text = match builtin::workload(path) {
         Some((_, text)) if !path.exists() => text.to_string(),
@@ -37,7 +37,7 @@ pub fn read(path: &Path) -> anyhow::Result<LoadOptions> {
     Ok(knobs)
 }
 
-/// Neither a file nor one of ours.
+/// Returns the error for a workload that is neither a file nor built in.
 pub(super) fn unknown(path: &Path) -> UsageError {
     let name = path.to_string_lossy();
     let near = nearest(&name, builtin::workloads().map(|(known, _)| known));
@@ -48,7 +48,7 @@ pub(super) fn unknown(path: &Path) -> UsageError {
     ))
 }
 
-/// `ringlog bench workloads`
+/// Arguments of `ringlog bench workloads`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct WorkloadsArgs {
     /// Print this workload's file so that you can edit it: `ringlog bench workloads NAME > mine.toml`
@@ -56,10 +56,10 @@ pub struct WorkloadsArgs {
     pub name: Option<PathBuf>,
 }
 
-/// Lists the workloads, or prints one.
+/// Lists the built-in workloads, or prints one of them.
 ///
 /// # Errors
-/// A name that there is none of.
+/// If the named workload does not exist.
 pub(super) fn print(args: &WorkloadsArgs) -> anyhow::Result<()> {
     if let Some(name) = &args.name {
         let (_, text) = builtin::workload(name).ok_or_else(|| unknown(name))?;
@@ -174,7 +174,7 @@ fn read_any_format(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     }
 }
 
-/// Whether a workload of OMB's asks for the highest sustainable rate, and no flag for another.
+/// Returns whether an OMB workload requests a search for the highest sustainable rate, and no flag overrides it.
 pub(super) fn asks_for_search(args: &BenchArgs) -> anyhow::Result<bool> {
     let Some(path) = args.workload.as_deref().filter(|path| omb::is_omb(path)) else { return Ok(false) };
     let paced = args.knobs.is_paced() || args.knobs.depth.is_some();
@@ -182,7 +182,7 @@ pub(super) fn asks_for_search(args: &BenchArgs) -> anyhow::Result<bool> {
     Ok(omb.search && !paced)
 }
 
-/// Reads the text of a workload file.
+/// Parses the contents of a workload file.
 pub fn parse(text: &str) -> anyhow::Result<LoadOptions> {
     let table: toml::Table = text.parse()?;
     let known = keys();
@@ -199,7 +199,7 @@ pub fn parse(text: &str) -> anyhow::Result<LoadOptions> {
     Ok(toml::from_str(text)?)
 }
 
-/// Every key that a workload file may have.
+/// Returns all keys that a workload file may contain.
 #[must_use]
 pub fn keys() -> Vec<String> {
     let command = LoadOptions::augment_args(Command::new("workload"));
@@ -210,7 +210,7 @@ pub fn keys() -> Vec<String> {
     flags.chain(FILE_ONLY).map(str::to_string).collect()
 }
 
-/// The name that was probably meant.
+/// Returns the name most similar to `wrong`, for a "did you mean" suggestion.
 pub(super) fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     names
         .map(|name| (strsim::jaro_winkler(wrong, name), name))
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_key_is_refused_with_the_one_that_was_meant() {
+    fn unknown_key_is_rejected_with_a_suggestion() {
         let refused = |text: &str| parse(text).expect_err("a typo").to_string();
         assert_eq!(refused("record-sise = 5"), "unknown key record-sise; did you mean record-size?");
         assert_eq!(
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_topic_and_broker_are_tables() {
+    fn topic_and_broker_settings_are_parsed_from_tables() {
         let knobs = parse(
             "[topic-config]\n'retention.bytes' = 1000\n'cleanup.policy' = 'delete'\n[broker-config]\n'a.b' = true",
         );

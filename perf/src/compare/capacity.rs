@@ -15,7 +15,7 @@ use crate::report::json::RunReport;
 use crate::report::percentile::Percentile;
 use crate::report::{Run, identity, units};
 
-/// The rates of all systems together. Their histograms are held in memory.
+/// The maximum number of rates over all systems. Their histograms are held in memory.
 const POINTS_MAX: usize = 1_024;
 /// Searches never test exactly the same rates, so a system's nearest rate stands in if it is this close.
 pub const NEAREST_RATE_SHARE: f64 = 0.1;
@@ -23,47 +23,47 @@ pub const NEAREST_RATE_SHARE: f64 = 0.1;
 /// The directory of a search or curve.
 #[derive(Debug, Clone)]
 pub struct SweepInput {
-    /// Contains `curve.json`.
+    /// The directory, which contains `curve.json`.
     pub dir: PathBuf,
-    /// From `NAME=PATH`.
+    /// The name given with `NAME=PATH`, if any.
     pub name: Option<String>,
 }
 
-/// What `--json` prints, and what the page shows.
+/// A capacity comparison, as printed by `--json` and shown on the HTML page.
 #[derive(Debug, Serialize)]
 pub struct CapacityDocument {
     /// Version of this document.
     pub schema_version: u32,
     /// Always `capacity`.
     pub kind: &'static str,
-    /// In command-line order.
+    /// The systems, in command-line order.
     pub systems: Vec<SystemCapacity>,
     /// Reasons why the systems are not directly comparable.
     pub warnings: Vec<String>,
-    /// Repeats the comparison.
+    /// The command line that reproduces the comparison.
     pub command_line: String,
 }
 
 /// The results of one system.
 #[derive(Debug, Serialize)]
 pub struct SystemCapacity {
-    /// `A`, `B` and so on.
+    /// The system's label: `A`, `B` and so on.
     pub id: String,
-    /// Its name in legends and tables.
+    /// The system's name in legends and tables.
     pub name: String,
-    /// Its directory.
+    /// The directory of the system's results.
     pub path: String,
     /// The broker's product, build and address.
     pub target: String,
     /// Caveats, and what is missing.
     pub notes: Vec<String>,
-    /// Its `curve.json`.
+    /// The contents of the system's `curve.json`.
     #[serde(flatten)]
     pub sweep: CurveDocument,
     /// The histograms of each point; empty if its run cannot be read.
     #[serde(skip)]
     pub samples: Vec<LatencySet>,
-    /// One of its runs without the rate, which describes the load and the cluster.
+    /// One of the system's runs with its rate removed, which describes the load and the cluster.
     #[serde(skip)]
     setup: Option<Run>,
 }

@@ -1,4 +1,4 @@
-//! Whether runs may be compared at all, and in what their settings differ.
+//! Determines whether runs are comparable, and how their settings differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +10,9 @@ use crate::report::data::{BrokerFacts, BufferMode, CheckVerdict, DurabilityMode,
 use crate::report::json::RunReport;
 use crate::report::machine::client_hardware_id;
 
-/// Settings that are new in each run and say nothing about it.
+/// Settings that change with every run and are ignored in comparisons.
 const NEW_EACH_RUN: [&str; 4] = ["load.topic", "load.brokers", "listeners", "bench.out"];
-/// Distinct values of one setting that are listed.
+/// Maximum number of distinct values to list per setting.
 const VALUES_SHOWN_MAX: usize = 4;
 
 /// Present if an OpenMessaging workload ran with its own topics and subscriptions.
@@ -42,9 +42,9 @@ const PARTITIONER_WARNING: &str = "the producers' partitioner and buffering diff
 /// The ways in which runs are not comparable, as phrases.
 #[derive(Debug, Default)]
 pub struct Mismatches {
-    /// These prevent a verdict unless it is forced.
+    /// Mismatches that prevent a verdict unless it is forced.
     pub blocking: Vec<String>,
-    /// These only cause a warning.
+    /// Mismatches that only cause a warning.
     pub tolerated: Vec<String>,
 }
 
@@ -117,14 +117,14 @@ fn uses_local_disk(report: &RunReport) -> bool {
     report.remote.is_none() || report.broker.pid.is_some()
 }
 
-/// A phrase if acknowledgements guarantee different things in these runs.
+/// Returns a description of the mismatch if these runs differ in their durability guarantees.
 pub fn unlike_durability(runs: &[&Run]) -> Option<String> {
     let labels = distinct(runs.iter().map(|run| run.document.durability.displayed().to_string()));
     (labels.len() > 1).then(|| format!("the durability modes differ ({})", labels.join(" | ")))
 }
 
-/// What the runs of a workload must share to form one trend. The broker's version and settings may vary: their effect is
-/// what a trend shows.
+/// Returns the properties that runs of a workload must share to form one trend. The broker's version and settings may
+/// vary, because a trend exists to show their effect.
 pub(super) fn series_key(report: &RunReport) -> BTreeMap<String, String> {
     let mut key = load_fields(report);
     key.extend(setup_fields(report));
@@ -238,7 +238,7 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
     out
 }
 
-/// Values in order of their first appearance.
+/// Removes duplicates, keeping the order of first appearance.
 fn distinct(values: impl Iterator<Item = String>) -> Vec<String> {
     let mut out: Vec<String> = Vec::new();
     for value in values {
@@ -267,16 +267,16 @@ pub(super) fn run_warning(report: &RunReport) -> Option<String> {
     Some(format!("run {} {problem}; it is still included", report.run_id))
 }
 
-/// Runs whose data check failed: how fast they were does not matter.
+/// Returns the IDs of the runs whose data check failed, which makes their speed irrelevant.
 pub fn broken<'a>(runs: &[&'a Run]) -> Vec<&'a str> {
     let of = |run: &&'a Run| run.document.verdict == Verdict::DataCheckFailed;
     runs.iter().copied().filter(of).map(|run| run.document.run_id.as_str()).collect()
 }
 
-/// A name whose values differ between the sides.
+/// A setting or property whose values differ between the two sides.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
-    /// The setting or fact.
+    /// Name of the setting or property.
     pub name: String,
     /// Values of the first side.
     pub a: String,
@@ -284,7 +284,7 @@ pub struct Difference {
     pub b: String,
 }
 
-/// Settings, tool, broker and machine facts in which the sides differ.
+/// Returns the settings and the tool, broker and machine properties that differ between the sides.
 pub fn differences(a: &[Run], b: &[Run]) -> Vec<Difference> {
     let (a, b) = (facts(a), facts(b));
     let names: BTreeSet<&String> = a.keys().chain(b.keys()).collect();
@@ -306,7 +306,7 @@ pub(super) fn list_values(values: Option<&BTreeSet<String>>) -> String {
     values.iter().map(String::as_str).take(VALUES_SHOWN_MAX).chain(more).collect::<Vec<_>>().join(" | ")
 }
 
-/// Every fact of a side with the values that its runs had.
+/// Returns each setting and property of one side, with the set of values that its runs had.
 pub(super) fn facts(runs: &[Run]) -> BTreeMap<String, BTreeSet<String>> {
     let mut out: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut add = |name: String, value: String| {

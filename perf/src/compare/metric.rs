@@ -1,4 +1,4 @@
-//! The figures of a run that can be compared: each has its place in `report.json`, a unit and a way in which it improves.
+//! Defines the metrics that can be compared. Each has a path in `report.json`, a unit and a direction of improvement.
 
 use std::sync::LazyLock;
 
@@ -11,22 +11,22 @@ use crate::report::json::RunReport;
 use crate::report::percentile::Percentile;
 use crate::report::quantile::LADDER;
 
-/// A figure of a run.
+/// Defines how to compute a metric from a run's report.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct MetricSpec {
-    /// As printed.
+    /// The metric's display name.
     pub label: String,
-    /// What it counts in, after the scale.
+    /// The unit of the scaled value.
     pub unit: String,
-    /// Which way it improves.
+    /// Whether higher or lower values are better.
     pub better: BetterDirection,
-    /// Its place in `report.json`: keys with dots between them; `list[key=text,key=text]` is the first element in which each
-    /// `key` is, or contains, its `text`.
+    /// The dot-separated path in `report.json`. `list[key=text,key=text]` selects the first element in which each
+    /// `key` equals or contains its `text`.
     pub path: String,
-    /// Divided by this one.
+    /// The path of a value to divide by, if any.
     pub over: Option<String>,
-    /// And multiplied by this.
+    /// A factor to multiply the result by.
     #[serde(default = "one")]
     pub scale: f64,
 }
@@ -36,7 +36,7 @@ fn one() -> f64 {
 }
 
 impl MetricSpec {
-    /// Its value in a report; `None` where the report has none.
+    /// Returns the metric's value in `report`, or `None` if it is missing.
     pub fn of(&self, report: &Value) -> Option<f64> {
         let above = find(report, &self.path)?;
         let below = match &self.over {
@@ -47,7 +47,7 @@ impl MetricSpec {
     }
 }
 
-/// The metrics of `ringlog report compare`, by the names that are typed after `--metric`, in the order in which they are shown.
+/// The metrics of `ringlog report compare` in display order, with the names that `--metric` accepts.
 pub static METRICS: LazyLock<Vec<(&'static str, MetricSpec)>> = LazyLock::new(|| {
     const ALL: [(&str, &str, &str, &str); 20] = [
         ("throughput", "throughput in", "MB/s", "throughput.mb_per_s"),
@@ -166,11 +166,12 @@ pub fn default_primary(produces: bool) -> Vec<String> {
     names.map(str::to_string).to_vec()
 }
 
-/// A run's report as [`METRICS`] are looked up in it.
+/// Converts a run's report to the JSON in which [`METRICS`] are looked up.
 pub fn report(document: &RunReport) -> Value {
     let mut report = serde_json::to_value(document).expect("a document becomes JSON");
     report["broker"]["cpu_seconds"] = json!(document.broker_cpu_seconds());
-    // A run that only reads takes nothing in: that is no throughput of zero, and its CPU time was for what it read.
+    // A read-only run has no produce throughput, rather than a throughput of zero. Relate its CPU time to the bytes
+    // read instead.
     if let Some(read) = document.throughput_read.filter(|_| document.throughput.records == 0) {
         report["throughput"] = json!({ "bytes": read.bytes });
     }
@@ -217,7 +218,7 @@ mod tests {
     use crate::report::sample;
 
     #[test]
-    fn figures_are_found_by_path_and_divided() {
+    fn metrics_are_found_by_path_and_divided() {
         let report = json!({
             "broker": {"cpu_seconds": 3.0}, "throughput": {"bytes": 2e9, "none": null},
             "shares": [{"figure": "a", "share": 0.5}, {"figure": "b", "rows": ["x", "y"], "binding": true, "share": 0.75}],
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn every_metric_is_found_and_a_run_that_only_reads_has_no_throughput_in() {
+    fn every_metric_is_found_and_a_read_only_run_has_no_produce_throughput() {
         let mut document = sample::run(7).document;
         let measured = |document: &RunReport| -> Vec<&str> {
             let report = report(document);

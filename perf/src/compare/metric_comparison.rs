@@ -1,4 +1,4 @@
-//! One figure of two sides over their pairs, and the words for what was found.
+//! Compares one metric across paired runs, and formats the result.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,48 +6,48 @@ use super::metric::MetricSpec;
 use super::stats::{self, BetterDirection, Comparison, Finding, PAIRS_MIN};
 use crate::report::units;
 
-/// One figure of two sides, compared: a line of `metrics` in `comparison.json`, and of every table and page that holds two
-/// things against each other.
+/// The comparison of one metric between two sides. It is an element of `metrics` in `comparison.json`, and a row in
+/// comparison tables and pages.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct MetricComparison {
-    /// Name of the figure.
+    /// Name of the metric.
     pub metric: String,
-    /// As printed.
+    /// The metric's display name.
     pub label: String,
     /// Unit of `a`, `b` and `runs`.
     pub unit: String,
-    /// Which way it improves.
+    /// Whether higher or lower values are better.
     pub better: BetterDirection,
-    /// Declared up front; the others are exploratory.
+    /// Whether the metric was chosen in advance to decide the verdict. Other metrics are exploratory.
     pub primary: bool,
     /// Median over the runs of the first side.
     pub a: Option<f64>,
     /// Median over the runs of the second side.
     pub b: Option<f64>,
-    /// Ratio, interval, pairs.
+    /// The median ratio, its confidence interval and the number of pairs.
     #[serde(flatten)]
     pub comparison: Comparison,
-    /// The machine's own noise, as a share; `null` when unknown.
+    /// The machine's noise floor as a fraction, or `null` if unknown.
     pub noise_floor: Option<f64>,
-    /// The smallest change that could have been seen, as a share; `null` with too few pairs.
+    /// The smallest detectable change as a fraction, or `null` if there are too few pairs.
     pub smallest_seen: Option<f64>,
-    /// What is found.
+    /// The verdict for this metric.
     pub finding: Finding,
-    /// The figures of each pair.
+    /// The metric's values for each pair of runs.
     pub runs: Vec<(f64, f64)>,
 }
 
-/// What the ratio of a comparison says.
+/// How the ratio of a comparison is expressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RatioKind {
-    /// How the second side differs from the first: `+8.1 %`.
+    /// The change from the first side to the second, such as `+8.1 %`.
     Change,
-    /// How many times better the first side is: `×1.08`.
+    /// The factor by which the first side is better, such as `×1.08`.
     TimesBetter,
 }
 
 impl RatioKind {
-    /// The head of its column.
+    /// Returns the heading of the ratio column.
     pub fn head(self) -> &'static str {
         match self {
             Self::Change => "B / A",
@@ -55,7 +55,7 @@ impl RatioKind {
         }
     }
 
-    /// A ratio as printed.
+    /// Formats a ratio for display.
     pub fn words(self, ratio: f64) -> String {
         match self {
             Self::Change => units::change(ratio),
@@ -65,7 +65,7 @@ impl RatioKind {
 }
 
 impl MetricComparison {
-    /// How the second side differs from the first in a figure; `None` when no pair has it.
+    /// Computes the change in a metric from the first side to the second. Returns `None` if no pair has the metric.
     pub fn change(
         name: &str,
         figure: &MetricSpec,
@@ -91,26 +91,26 @@ impl MetricComparison {
         Some(found.judged(figure.better))
     }
 
-    /// With what its ratio amounts to; `better`: which way the ratio improves.
+    /// Fills in the finding and the detection limit. `better` is the direction in which the ratio improves.
     pub fn judged(self, better: BetterDirection) -> MetricComparison {
         let floor = self.noise_floor.unwrap_or(0.0);
         let smallest_seen = self.comparison.is_enough().then(|| self.comparison.smallest_seen(floor));
         MetricComparison { finding: self.comparison.finding(better, floor), smallest_seen, ..self }
     }
 
-    /// The ratio of each pair.
+    /// Returns the ratio of each pair.
     pub fn ratios(&self, says: RatioKind) -> Vec<f64> {
         let first_above = says == RatioKind::TimesBetter && self.better == BetterDirection::Higher;
         let ratio = |(a, b): &(f64, f64)| if first_above { a / b } else { b / a };
         self.runs.iter().map(ratio).filter(|ratio| ratio.is_finite() && *ratio > 0.0).collect()
     }
 
-    /// A value of this figure as people read it.
+    /// Formats a value of this metric with its unit.
     pub fn shown(&self, value: Option<f64>) -> String {
         value.map_or_else(|| "–".to_string(), |value| units::with_unit(value, &self.unit))
     }
 
-    /// The finding, and what belongs to it. Memory is not faster, it is smaller.
+    /// Describes the finding in words that suit the unit. For example, memory is "smaller" rather than "faster".
     pub fn words(&self) -> String {
         let (good, bad) = match self.unit.as_str() {
             "bytes" | "MB" => ("smaller", "larger"),

@@ -51,40 +51,41 @@ use runs::RunSet;
 use source::Source;
 use verdict::{ComparisonDocument, VerdictOptions};
 
-/// What a comparison is asked for.
+/// Options for a comparison.
 #[derive(Debug, Clone, Default)]
 pub struct CompareOptions {
-    /// Metrics that decide; empty means `throughput` and `produce_p99`, or their reading counterparts for runs that only read.
+    /// The metrics that decide the verdict. If empty, `throughput` and `produce_p99` are used, or their fetch
+    /// counterparts for read-only runs.
     pub metrics: Vec<String>,
-    /// Compare although the runs are unlike.
+    /// Whether to compare runs even if they are not comparable.
     pub force: bool,
-    /// The loads differ because that is the question.
+    /// Whether the loads differ on purpose, because that difference is being measured.
     pub deliberate: bool,
-    /// Repeats the comparison.
+    /// The command line that reproduces the comparison.
     pub command_line: String,
 }
 
-/// Why two sides are not compared.
+/// An error that prevents a comparison.
 #[derive(Debug, thiserror::Error)]
 pub enum CompareError {
-    /// The runs answer different questions.
+    /// The runs differ in ways that make them incomparable.
     #[error("these runs cannot be compared: {}; use --force to compare them anyway", .0.join("; "))]
     Unlike(Vec<String>),
-    /// Data was lost or changed: speed does not matter.
+    /// These runs lost or corrupted data, so their speed is irrelevant.
     #[error("run {} failed its data check; use --force to compare it anyway", .0.join(", "))]
     Broken(Vec<String>),
-    /// No such metric.
+    /// The requested metric does not exist.
     #[error("unknown metric `{name}`; available metrics: {}, and other percentiles such as produce_p95", names().join(", "))]
     NoMetric {
-        /// What was asked for.
+        /// The requested name.
         name: String,
     },
 }
 
-/// Compares two sides that have been read. Floors are looked for in `stores`.
+/// Compares two sets of runs. `stores` lists the directories to search for noise floors.
 ///
 /// # Errors
-/// A [`CompareError`], or a noise file that cannot be read.
+/// Returns a [`CompareError`], or an error if a noise file cannot be read.
 pub fn answer(
     a: &RunSet,
     b: &RunSet,
@@ -148,15 +149,15 @@ pub fn compare_sources(
     Ok(document)
 }
 
-/// What may be asked for.
+/// Returns the names of the predefined metrics.
 fn names() -> Vec<&'static str> {
     METRICS.iter().map(|(name, _)| *name).collect()
 }
 
-/// Whether these metrics exist.
+/// Checks that all named metrics exist.
 ///
 /// # Errors
-/// [`CompareError::NoMetric`].
+/// Returns [`CompareError::NoMetric`] for the first unknown name.
 pub fn check_metrics(names: &[String]) -> Result<(), CompareError> {
     match names
         .iter()
@@ -167,11 +168,11 @@ pub fn check_metrics(names: &[String]) -> Result<(), CompareError> {
     }
 }
 
-/// Measures the noise floor from the runs of one side, which must be equal, and keeps it in `store`; returns what to print.
-/// `disturbed`: runs count although the machine's host took CPU time.
+/// Computes the noise floor from a set of identical runs, saves it in `store` and returns the text to print. If
+/// `disturbed` is set, runs with CPU steal time are included.
 ///
 /// # Errors
-/// Runs that are unlike or too few, or a file that cannot be written.
+/// If the runs are not comparable or too few, or the file cannot be written.
 pub fn keep_noise(side: &RunSet, store: &Path, disturbed: bool) -> anyhow::Result<String> {
     let unlike = comparability::mismatches(&side.runs.iter().collect::<Vec<_>>()).blocking;
     if !unlike.is_empty() {

@@ -1,18 +1,18 @@
-//! How far apart equal runs come to lie on a machine: the A/A noise floor, kept in one file per machine.
+//! The A/A noise floor: how much identical runs differ on a machine. It is stored in one file per machine.
 //!
 //! `<hardware id>.json`, schema version 1:
 //!
-//! | key | what |
+//! | Key | Meaning |
 //! |---|---|
 //! | `schema_version` | 1 |
-//! | `hardware_id` | the machine |
-//! | `entries[]` | one per workload and durability, replaced when measured again |
-//! | `entries[].workload`, `.durability` | what ran |
-//! | `entries[].shape` | `planned`: an open loop at a rate, or `saturated`: a closed loop |
-//! | `entries[].measured_unix_ms` | start of the last run |
-//! | `entries[].runs`, `.pairs` | how many runs, and pairs of neighbours in time |
-//! | `entries[].disturbed` | runs among them from which the machine's host took CPU time |
-//! | `entries[].floors` | metric → share: 0.03 is ±3 % for a comparison of five pairs |
+//! | `hardware_id` | Identifies the machine |
+//! | `entries[]` | One per workload and durability mode, replaced when measured again |
+//! | `entries[].workload`, `.durability` | The workload's name and durability mode |
+//! | `entries[].shape` | `planned` for an open loop, `saturated` for a closed loop |
+//! | `entries[].measured_unix_ms` | Start time of the last run |
+//! | `entries[].runs`, `.pairs` | Number of runs, and of pairs of consecutive runs |
+//! | `entries[].disturbed` | Number of runs with CPU steal time |
+//! | `entries[].floors` | Noise floor per metric: 0.03 means ±3 % for a comparison of five pairs |
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -29,42 +29,42 @@ use crate::report::data::{Arrivals, DurabilityMode, Verdict};
 use crate::report::json::RunReport;
 use crate::report::validity;
 
-/// Version of the file.
+/// Schema version of the noise file.
 pub const NOISE_SCHEMA_VERSION: u32 = 1;
-/// The largest file that is read.
+/// Maximum size of a noise file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// A machine's floors.
+/// The noise floors of one machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NoiseFile {
     /// [`NOISE_SCHEMA_VERSION`].
     pub schema_version: u32,
-    /// The machine.
+    /// The hardware ID of the machine.
     pub hardware_id: String,
-    /// Per workload and durability.
+    /// One entry per workload and durability mode.
     pub entries: Vec<NoiseEntry>,
 }
 
-/// The floors of one workload.
+/// The noise floors of one workload.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NoiseEntry {
     /// Name of the workload.
     pub workload: String,
-    /// What an acknowledgement meant.
+    /// The durability mode of the runs.
     pub durability: String,
-    /// Whether it had a rate to keep.
+    /// Whether the load was an open or a closed loop.
     #[serde(default)]
     pub shape: LoadShape,
-    /// Start of the last run, milliseconds since the epoch.
+    /// Start time of the last run, in milliseconds since the Unix epoch.
     pub measured_unix_ms: u64,
-    /// Runs behind it.
+    /// Number of runs measured.
     pub runs: usize,
-    /// Those of them from which the machine's host took CPU time.
+    /// Number of runs with CPU steal time.
     #[serde(default)]
     pub disturbed: usize,
-    /// Pairs of neighbours.
+    /// Number of pairs of consecutive runs.
     pub pairs: usize,
-    /// Metric → share.
+    /// The noise floor of each metric, as a fraction.
     pub floors: BTreeMap<String, f64>,
 }
 
@@ -74,8 +74,8 @@ impl NoiseEntry {
     }
 }
 
-/// What the noise of a load is like: of one that has a rate to keep, throughput is the plan's; of one that has none,
-/// throughput is what varies.
+/// The kind of load, which determines where noise appears. Throughput is fixed in an open loop, but varies in a
+/// closed loop.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LoadShape {
@@ -87,7 +87,7 @@ pub enum LoadShape {
 }
 
 impl LoadShape {
-    /// That of a run.
+    /// Returns the shape of a run's load.
     pub fn of(document: &RunReport) -> LoadShape {
         match document.load.arrivals {
             Arrivals::Closed { .. } => LoadShape::Saturated,
@@ -103,54 +103,55 @@ impl LoadShape {
     }
 }
 
-/// The floors that a comparison uses, and where they come from.
+/// The noise floors that a comparison uses, and their origin.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Noise {
-    /// In words, for people.
+    /// A human-readable description of the origin.
     pub source: String,
-    /// Metric → share; empty when nothing is known of this machine.
+    /// The noise floor of each metric, as a fraction. Empty if the machine has not been measured.
     pub floors: BTreeMap<String, f64>,
 }
 
-/// What keeps floors from being measured or kept.
+/// An error in computing, reading or storing noise floors.
 #[derive(Debug, thiserror::Error)]
 pub enum NoiseError {
     /// Too few runs.
     #[error("{} contains {runs} valid runs; a noise floor needs {} of one workload", path.display(), 2 * PAIRS_MIN)]
     TooFew {
-        /// The folder.
+        /// The directory's path.
         path: PathBuf,
-        /// Valid runs in it.
+        /// Number of valid runs found.
         runs: usize,
     },
     /// The file cannot be read or written.
     #[error("{}: {source}", path.display())]
     File {
-        /// The file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The file is not ours.
+    /// The file is not a valid noise file.
     #[error("{} is not a noise file: {reason}", path.display())]
     NotNoise {
-        /// The file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// Why the file is invalid.
         reason: String,
     },
 }
 
-/// The file of a machine. The id comes from a report, so only its letters and digits name a file.
+/// Returns the path of a machine's noise file. The ID comes from a report and is untrusted, so only its letters and
+/// digits are used.
 pub fn path_of(store: &Path, hardware_id: &str) -> PathBuf {
     let name: String = hardware_id.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
     store.join(format!("{name}.json"))
 }
 
-/// Reads a machine's floors; `None` when there is no file.
+/// Reads a machine's noise floors. Returns `None` if it has no file.
 ///
 /// # Errors
-/// A file that cannot be read or is not one of these.
+/// If the file cannot be read or is not a noise file.
 pub fn read(store: &Path, hardware_id: &str) -> Result<Option<NoiseFile>, NoiseError> {
     let path = path_of(store, hardware_id);
     let bytes = match fs::metadata(&path) {
@@ -173,10 +174,11 @@ pub fn read(store: &Path, hardware_id: &str) -> Result<Option<NoiseFile>, NoiseE
     Ok(Some(file))
 }
 
-/// Reads a machine's floors from several folders; of two for the same workload and durability the later one counts.
+/// Reads a machine's noise floors from several directories. For each workload and durability mode, the most recent
+/// measurement wins.
 ///
 /// # Errors
-/// As [`read`].
+/// The same as for [`read`].
 pub fn read_all(stores: &[PathBuf], hardware_id: &str) -> Result<Option<NoiseFile>, NoiseError> {
     let mut all: Option<NoiseFile> = None;
     for store in stores {
@@ -195,7 +197,7 @@ pub fn read_all(stores: &[PathBuf], hardware_id: &str) -> Result<Option<NoiseFil
 }
 
 impl NoiseFile {
-    /// Takes an entry in, in place of another of the same workload and durability.
+    /// Inserts an entry, replacing any with the same workload and durability mode.
     fn put(&mut self, entry: NoiseEntry) {
         self.entries.retain(|old| !old.is_of(&entry));
         self.entries.push(entry);
@@ -203,7 +205,8 @@ impl NoiseFile {
     }
 }
 
-/// The floors for a load: its own, else the largest of each metric over the machine's loads of its shape, else over all.
+/// Selects the noise floors for a run. If its workload has none, uses each metric's largest floor among loads of the
+/// same shape, or failing that among all loads.
 pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
     let (workload, durability) = (&document.workload, &document.durability.label);
     let Some(file) = file.filter(|file| !file.entries.is_empty()) else {
@@ -242,15 +245,16 @@ pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
     }
 }
 
-/// Whether a run counts for a noise floor; `disturbed`: also one whose host took CPU time, and nothing else is wrong.
+/// Returns whether a run is usable for a noise floor. If `disturbed` is set, a run whose only problem is CPU steal
+/// time is usable too.
 pub fn counts(document: &RunReport, disturbed: bool) -> bool {
     document.verdict == Verdict::Valid || (disturbed && validity::is_only_taken(document))
 }
 
-/// Floors from the runs of one side, which are all equal: neighbours in time are paired. `disturbed` as in [`counts`].
+/// Computes noise floors from identical runs, by pairing consecutive ones. See [`counts`] for `disturbed`.
 ///
 /// # Errors
-/// Fewer than twice [`PAIRS_MIN`] valid runs.
+/// If there are fewer than twice [`PAIRS_MIN`] valid runs.
 pub fn measured(side: &RunSet, disturbed: bool) -> Result<NoiseEntry, NoiseError> {
     let runs: Vec<&RunReport> =
         side.runs.iter().map(|run| &run.document).filter(|run| counts(run, disturbed)).collect();
@@ -279,10 +283,10 @@ pub fn measured(side: &RunSet, disturbed: bool) -> Result<NoiseEntry, NoiseError
     })
 }
 
-/// Keeps an entry, in place of an older one of the same workload and durability. Returns the file's path.
+/// Saves an entry, replacing any with the same workload and durability mode. Returns the file's path.
 ///
 /// # Errors
-/// A file that cannot be read or written.
+/// If the file cannot be read or written.
 pub fn keep(store: &Path, hardware_id: &str, entry: NoiseEntry) -> Result<PathBuf, NoiseError> {
     let mut file = read(store, hardware_id)?.unwrap_or_else(|| NoiseFile {
         schema_version: NOISE_SCHEMA_VERSION,
@@ -325,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_folders_the_later_floor_of_a_workload_counts() {
+    fn most_recent_noise_floor_wins_across_directories() {
         let dir = tempfile::tempdir().expect("a directory");
         let stores = [dir.path().join("user"), dir.path().join("perf/noise")];
         let kept = |store: &Path, workload: &str, measured_unix_ms: u64, share: f64| {
@@ -346,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_is_held_against_the_noise_of_its_own_shape() {
+    fn load_uses_the_noise_floor_of_loads_with_the_same_shape() {
         let planned = sample::run(7).document;
         let mut saturated = planned.clone();
         saturated.load.arrivals = Arrivals::Closed { depth: 5 };

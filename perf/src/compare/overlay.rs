@@ -10,39 +10,39 @@ use super::stats::Finding;
 use crate::report::Run;
 use crate::report::data::CheckVerdict;
 
-/// Keeps the page below its size limit.
+/// The maximum number of sources, which keeps the page below its size limit.
 pub const SOURCES_MAX: usize = 64;
 
-/// What `--json` prints, and what the tables show.
+/// An overlay comparison, as printed by `--json` and shown in the tables.
 #[derive(Debug, Clone, Serialize)]
 pub struct OverlayDocument {
     /// Version of this document.
     pub schema_version: u32,
     /// Always `overlay`.
     pub kind: &'static str,
-    /// In command-line order.
+    /// The sources, in command-line order.
     pub sources: Vec<OverlayEntry>,
     /// Reasons why the Ringlog runs are not directly comparable.
     pub warnings: Vec<String>,
     /// For each setting that differs, the ids of the sources that have each value.
     pub differences: BTreeMap<String, BTreeMap<String, Vec<String>>>,
-    /// Repeats the comparison.
+    /// The command line that reproduces the comparison.
     pub command_line: String,
 }
 
 /// The results of one source.
 #[derive(Debug, Clone, Serialize)]
 pub struct OverlayEntry {
-    /// `A`, `B` and so on.
+    /// The source's label: `A`, `B` and so on.
     pub id: String,
-    /// Its description.
+    /// The source's description.
     #[serde(flatten)]
     pub facts: SourceFacts,
-    /// Its row below each chart that it appears in.
+    /// The source's latency summary for each operation, shown as a table row below that operation's chart.
     pub latency_us: BTreeMap<Operation, LatencySummary>,
     /// The paired test against the baseline, if both have enough comparable runs.
     pub finding: Option<Finding>,
-    /// That test's result as a sentence.
+    /// The result of the paired test, as a sentence.
     pub verdict: Option<String>,
 }
 

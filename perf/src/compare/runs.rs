@@ -1,4 +1,4 @@
-//! One side of a comparison: a run folder, or a folder of run folders.
+//! Reads one side of a comparison from a run directory, or from a directory of run directories.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,57 +7,57 @@ use crate::report::Run;
 use crate::report::data::{Interval, LatencySet};
 use crate::report::run::{self, ReadRunError};
 
-/// Runs of one side that are read.
+/// Maximum number of runs per side.
 pub const RUNS_MAX: usize = 1_000;
 
-/// The runs of one side in order of time, and all their samples merged.
+/// The runs of one side in chronological order, with their merged samples.
 #[derive(Debug, Clone)]
 pub struct RunSet {
-    /// As the user named it.
+    /// The path that the user gave.
     pub path: PathBuf,
-    /// What was asked of it, where its runs were made for a comparison.
+    /// The side's overrides, if its runs were made for a comparison.
     pub label: Option<String>,
     /// The runs; at least one. Their intervals are merged in [`RunSet::intervals`] and dropped here.
     pub runs: Vec<Run>,
-    /// Their folders.
+    /// The directory of each run.
     pub dirs: Vec<PathBuf>,
-    /// Every sample of every run.
+    /// The merged latency histograms of all runs.
     pub latency: LatencySet,
-    /// Every sample by time in the run, where the runs were cut alike; else empty.
+    /// The runs' samples merged per interval. Empty if their interval boundaries differ.
     pub intervals: Vec<Interval>,
 }
 
-/// What keeps a folder from being a side.
+/// An error in reading a set of runs.
 #[derive(Debug, thiserror::Error)]
 pub enum RunSetError {
-    /// A run folder that cannot be read.
+    /// A run directory cannot be read.
     #[error(transparent)]
     Run(#[from] ReadRunError),
-    /// The folder cannot be listed.
+    /// The directory cannot be listed.
     #[error("cannot list {}: {source}", path.display())]
     List {
-        /// The folder.
+        /// The directory's path.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Neither a run nor a folder of runs.
+    /// The directory is not a run and contains no runs.
     #[error("{} contains no run: no report.json was found in it or its subdirectories", path.display())]
     NoRun {
-        /// The folder.
+        /// The directory's path.
         path: PathBuf,
     },
-    /// More than [`RUNS_MAX`].
+    /// The directory contains more than [`RUNS_MAX`] runs.
     #[error("{} contains {found} runs; the limit is {RUNS_MAX}", path.display())]
     TooMany {
-        /// The folder.
+        /// The directory's path.
         path: PathBuf,
-        /// How many.
+        /// The number of runs found.
         found: usize,
     },
 }
 
-/// The run folders that `path` names: itself, or those right below it, sorted by name.
+/// Returns `path` if it is a run directory, and otherwise the run directories directly inside it, sorted by name.
 pub fn folders(path: &Path) -> Result<Vec<PathBuf>, RunSetError> {
     if run::is_run(path) {
         return Ok(vec![path.to_path_buf()]);
@@ -80,18 +80,18 @@ pub fn folders(path: &Path) -> Result<Vec<PathBuf>, RunSetError> {
     }
 }
 
-/// Reads the runs that `path` names, in order of time.
+/// Reads the runs at `path` in chronological order.
 ///
 /// # Errors
-/// No run, too many, or one that cannot be read.
+/// If there are no runs or too many, or a run cannot be read.
 pub fn read(path: &Path) -> Result<RunSet, RunSetError> {
     side_of(path, &folders(path)?)
 }
 
-/// Reads these run folders as one side.
+/// Reads the given run directories as one side.
 ///
 /// # Errors
-/// A run that cannot be read.
+/// If a run cannot be read.
 pub fn side_of(path: &Path, folders: &[PathBuf]) -> Result<RunSet, RunSetError> {
     let mut side = RunSet {
         path: path.to_path_buf(),
@@ -113,7 +113,8 @@ pub fn side_of(path: &Path, folders: &[PathBuf]) -> Result<RunSet, RunSetError> 
     Ok(side)
 }
 
-/// Adds a run's intervals where they are cut like those so far; otherwise there is no common time.
+/// Merges a run's intervals into `into`. If their boundaries differ, there is no common timeline and the result is
+/// empty.
 fn merge(into: &mut Vec<Interval>, run: Vec<Interval>, first: bool) {
     if first {
         *into = run;

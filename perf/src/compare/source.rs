@@ -11,7 +11,7 @@ use crate::report::data::{CheckVerdict, LatencySet, Verdict};
 use crate::report::identity;
 use crate::report::json::{Percentiles, RunReport};
 
-/// What a latency measures, in the order of the charts.
+/// The operation that a latency measures. Charts use the order of the variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Operation {
@@ -23,7 +23,7 @@ pub enum Operation {
     ProduceService,
     /// From a fetch request to its response.
     Fetch,
-    /// The file does not say.
+    /// The file does not state what it measured.
     Unknown,
 }
 
@@ -41,7 +41,7 @@ impl Operation {
         Self::TAGGED.iter().find(|(known, _)| *known == tag).map(|(_, operation)| *operation)
     }
 
-    /// The title of its chart.
+    /// Returns the title of this operation's chart.
     pub fn title(self) -> &'static str {
         match self {
             Self::ProduceResponse => "Produce response time",
@@ -52,7 +52,7 @@ impl Operation {
         }
     }
 
-    /// Its histogram, if there are samples.
+    /// Returns this operation's histogram, if there are samples.
     pub fn samples(self, set: &LatencySet) -> Option<&Histogram<u64>> {
         let histogram = match self {
             Self::ProduceResponse => &set.produce_response,
@@ -116,7 +116,7 @@ pub enum Distribution {
 }
 
 impl Distribution {
-    /// Its table row.
+    /// Returns the figures for this distribution's table row.
     pub fn summary(&self) -> LatencySummary {
         match self {
             Self::Quantiles { summary, .. } => *summary,
@@ -135,10 +135,10 @@ impl Distribution {
     }
 }
 
-/// What is known about a source. `None` means that its files do not say.
+/// The description of a data source. A field is `None` if the source's files do not provide it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct SourceFacts {
-    /// Its name in legends and tables.
+    /// The source's name in legends and tables.
     pub name: String,
     /// The file or directory.
     pub path: String,
@@ -154,7 +154,7 @@ pub struct SourceFacts {
     pub target: Option<String>,
     /// Name of the workload.
     pub workload: Option<String>,
-    /// What an acknowledgement guaranteed.
+    /// The durability mode of the acknowledgements.
     pub durability: Option<String>,
     /// Produce rate; the median of several runs.
     pub records_per_s: Option<f64>,
@@ -167,11 +167,11 @@ pub struct SourceFacts {
 /// An input that has at most one curve in each chart.
 #[derive(Debug, Clone)]
 pub struct Source {
-    /// Its description.
+    /// The source's description.
     pub facts: SourceFacts,
-    /// Its curves.
+    /// The latency distribution of each operation.
     pub latency: BTreeMap<Operation, Distribution>,
-    /// The runs behind it; `None` for an import.
+    /// The Ringlog runs that the source consists of; `None` for an import.
     pub runs: Option<RunSet>,
 }
 

@@ -1,26 +1,27 @@
-//! The statistics of a comparison: pairs of figures in, a ratio with its interval and a finding out.
+//! Statistics for comparisons: computes a ratio, its confidence interval and a finding from paired values.
 //!
-//! The unit is a pair of runs that stood next to each other in time. Of each pair the logarithm of
-//! `second / first` is taken, so that twice and half weigh the same and a drift of the machine that
-//! both runs of a pair share cancels out. The estimate is the median of these; its interval is a
-//! percentile bootstrap over pairs, [`DRAWS`] draws from a fixed seed, with the levels widened for
-//! few pairs (Hesterberg's expanded percentiles: Student's t instead of the normal quantile, and
-//! n/(n−1)). Without that widening seven equal pairs would be called different in one of eight
-//! comparisons instead of one in twenty. With five pairs no interval can be wider than their range,
-//! which holds the true median with probability 1 − 2/2⁵ = 93.75 %.
+//! Each sample is a pair of consecutive runs. It contributes the logarithm of `second / first`, so that doubling and
+//! halving have equal weight and drift that affects both runs cancels out.
+//!
+//! The estimate is the median of these log-ratios. Its interval is a percentile bootstrap over the pairs, with
+//! [`DRAWS`] draws from a fixed seed. The levels are widened for small samples with Hesterberg's expanded
+//! percentiles, which use Student's t instead of the normal quantile and a factor of n/(n−1). Without that, seven
+//! pairs of identical runs would be reported as different in one of eight comparisons instead of one in twenty. With
+//! five pairs, the interval cannot be wider than their range, which contains the true median with probability 1 −
+//! 2/2⁵ = 93.75 %.
 
 use load::random::Random;
 
-/// With fewer pairs than this nothing is judged.
+/// Minimum number of pairs for a verdict.
 pub const PAIRS_MIN: usize = 5;
 
-/// Resamples behind one interval.
+/// Number of bootstrap resamples per interval.
 pub const DRAWS: usize = 10_000;
 
-/// Seed of the resamples: the same pairs give the same interval everywhere.
+/// Fixed bootstrap seed, so that the same pairs always give the same interval.
 const SEED: u64 = 0x7269_6e67_6c6f_6721;
 
-/// Ratios beyond e^±20 count as that: a figure of zero must not swallow the others.
+/// Log-ratios are clamped to ±20, so that a value of zero does not dominate the others.
 const LOG_RATIO_MAX: f64 = 20.0;
 
 /// Two-sided 95 % quantiles of Student's t for 1 to 30 degrees of freedom.
@@ -28,50 +29,51 @@ const STUDENT_95: [f64; 30] = [
     12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160, 2.145, 2.131,
     2.120, 2.110, 2.101, 2.093, 2.086, 2.080, 2.074, 2.069, 2.064, 2.060, 2.056, 2.052, 2.048, 2.045, 2.042,
 ];
-/// The same for more: the normal quantile, a little wide below a few hundred pairs.
+/// Approximate quantile for more than 30 degrees of freedom, slightly above the normal quantile of 1.96.
 const NORMAL_95: f64 = 1.980;
 
-/// What pairs of figures say about `second / first`.
+/// The estimate of `second / first` from paired values.
 #[derive(Debug, Clone, Copy, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct Comparison {
-    /// Pairs that both figures were there for.
+    /// Number of pairs in which both values were usable.
     pub pairs: usize,
-    /// Pairs left out because a figure was missing, negative or not a number.
+    /// Number of pairs excluded because a value was missing, negative or NaN.
     pub left_out: usize,
-    /// Median of `second / first`; 1 without any pair.
+    /// Median of `second / first`, or 1 if there are no pairs.
     pub median_ratio: f64,
-    /// Lower end of the 95 % interval of that median. With fewer than [`PAIRS_MIN`] pairs: the smallest ratio seen.
+    /// Lower bound of the median's 95 % confidence interval. With fewer than [`PAIRS_MIN`] pairs, this is the
+    /// smallest ratio.
     pub low: f64,
-    /// Upper end. With fewer than [`PAIRS_MIN`] pairs: the largest ratio seen.
+    /// Upper bound of the interval. With fewer than [`PAIRS_MIN`] pairs, this is the largest ratio.
     pub high: f64,
 }
 
-/// Which way a figure improves.
+/// The direction in which a metric improves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BetterDirection {
-    /// Throughput.
+    /// Higher is better, as for throughput.
     Higher,
-    /// Latency, CPU, memory.
+    /// Lower is better, as for latency, CPU time and memory.
     Lower,
 }
 
-/// The word for a comparison.
+/// The verdict of a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Finding {
-    /// The second is better: the interval excludes 1 and the median lies beyond the noise floor.
+    /// The second side is better: the interval excludes 1 and the median change exceeds the noise floor.
     Faster,
-    /// The second is worse, by the same rule.
+    /// The second side is worse, by the same criteria.
     Slower,
-    /// Neither; [`Comparison::smallest_seen`] says what could have been found.
+    /// No change was detected. [`Comparison::smallest_seen`] gives the detection limit.
     NoChange,
-    /// Fewer than [`PAIRS_MIN`] pairs: nothing is judged.
+    /// There are fewer than [`PAIRS_MIN`] pairs, so there is no verdict.
     TooFewPairs,
 }
 
-/// Compares `(first, second)` figures of paired runs. A pair with a figure that is negative or not a
-/// number is left out and counted; a figure of zero counts as very much smaller than any other.
+/// Compares the `(first, second)` values of paired runs. Pairs with a negative or NaN value are excluded and counted.
+/// Zero is treated as much smaller than any other value.
 pub fn pairs(figures: &[(f64, f64)]) -> Comparison {
     compared(figures, DRAWS)
 }
@@ -96,13 +98,13 @@ fn compared(figures: &[(f64, f64)], draws: usize) -> Comparison {
 }
 
 impl Comparison {
-    /// True when there are pairs enough for a verdict.
+    /// Returns whether there are enough pairs for a verdict.
     pub fn is_enough(&self) -> bool {
         self.pairs >= PAIRS_MIN
     }
 
-    /// The word: a change counts only when the interval excludes 1 **and** the median lies beyond the
-    /// machine's noise floor (0.03: ±3 %; 0 when none is known).
+    /// Returns the verdict. A change counts only if the interval excludes 1 **and** the median change exceeds
+    /// `noise_floor`. That is a fraction (0.03 means ±3 %), or 0 if unknown.
     pub fn finding(&self, better: BetterDirection, noise_floor: f64) -> Finding {
         if !self.is_enough() {
             return Finding::TooFewPairs;
@@ -118,8 +120,8 @@ impl Comparison {
         }
     }
 
-    /// The smallest change that these pairs could have shown, as a share (0.03: ±3 %): the longer arm
-    /// of the interval, or the noise floor where that is larger.
+    /// Returns the smallest detectable change as a fraction (0.03 means ±3 %). It is the longer half of the
+    /// confidence interval, or the noise floor if that is larger.
     pub fn smallest_seen(&self, noise_floor: f64) -> f64 {
         let middle = self.median_ratio.ln();
         let arm = (self.high.ln() - middle).max(middle - self.low.ln());
@@ -127,9 +129,9 @@ impl Comparison {
     }
 }
 
-/// How far apart two sets of `pairs` pairs of *equal* runs come to lie, as a share: the 95th percentile of
-/// the absolute median log-ratio, over seeded draws of pairs from `figures` with either run first.
-/// `None` with fewer than [`PAIRS_MIN`] usable pairs.
+/// Estimates the noise floor of a comparison of `pairs` pairs, as a fraction, from the identical runs in `figures`.
+/// It is the 95th percentile of the absolute median log-ratio, over seeded resamples that put either run of a pair
+/// first. Returns `None` with fewer than [`PAIRS_MIN`] usable pairs.
 pub fn noise_floor(figures: &[(f64, f64)], pairs: usize) -> Option<f64> {
     let logs: Vec<f64> = figures.iter().filter_map(|(first, second)| log_ratio(*first, *second)).collect();
     if logs.len() < PAIRS_MIN || pairs == 0 {
@@ -162,19 +164,19 @@ fn log_ratio(first: f64, second: f64) -> Option<f64> {
     Some((second.ln() - first.ln()).clamp(-LOG_RATIO_MAX, LOG_RATIO_MAX))
 }
 
-/// The logarithm of one and a share.
+/// Returns `ln(1 + share)`.
 fn log_of(share: f64) -> f64 {
     share.max(0.0).ln_1p()
 }
 
-/// The median; `None` of nothing.
+/// Returns the median, or `None` if there are no values.
 pub fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
     (!values.is_empty()).then(|| middle(&values))
 }
 
-/// The median of sorted values; there is at least one.
+/// Returns the median of a sorted, non-empty slice.
 fn middle(sorted: &[f64]) -> f64 {
     let middle = sorted.len() / 2;
     if sorted.len() % 2 == 1 { sorted[middle] } else { (sorted[middle - 1] + sorted[middle]) / 2.0 }
@@ -195,19 +197,19 @@ fn interval_of_median(sorted: &[f64], draws: usize) -> (f64, f64) {
     (at_share(&medians, level), at_share(&medians, 1.0 - level))
 }
 
-/// The share of the bootstrap distribution that is cut off at each end for `n` pairs.
+/// Returns the fraction of the bootstrap distribution to exclude at each end, for `n` pairs.
 fn expanded_level(n: usize) -> f64 {
     let student = STUDENT_95.get(n.saturating_sub(2)).copied().unwrap_or(NORMAL_95);
     normal_below(-student * (n as f64 / (n as f64 - 1.0)).sqrt())
 }
 
-/// The value below which this share of the sorted values lies.
+/// Returns the quantile `share` of the sorted values.
 fn at_share(sorted: &[f64], share: f64) -> f64 {
     let last = sorted.len() - 1;
     sorted[((share * last as f64).round() as usize).min(last)]
 }
 
-/// The standard normal distribution function (Abramowitz and Stegun 26.2.17, exact to 7.5 × 10⁻⁸).
+/// The standard normal CDF (Abramowitz and Stegun 26.2.17, accurate to 7.5 × 10⁻⁸).
 fn normal_below(x: f64) -> f64 {
     const FACTORS: [f64; 5] = [0.319_381_530, -0.356_563_782, 1.781_477_937, -1.821_255_978, 1.330_274_429];
     let t = 1.0 / (1.0 + 0.231_641_9 * x.abs());
@@ -220,7 +222,7 @@ fn normal_below(x: f64) -> f64 {
 mod tests {
     use super::*;
 
-    /// Pairs whose log-ratios are `shift` plus noise of this deviation.
+    /// Generates `n` pairs whose log-ratios are `shift` plus normal noise with standard deviation `deviation`.
     fn simulated(seed: u64, n: usize, deviation: f64, shift: f64) -> Vec<(f64, f64)> {
         let mut random = Random::new(seed);
         // Both runs of a pair share a drift that is ten times the noise.
@@ -234,7 +236,7 @@ mod tests {
 
     fn share_of_changes(n: usize, shift: f64, floor: f64) -> f64 {
         const WORLDS: u64 = 300;
-        // A tenth of the draws moves an interval's end by less than its own noise.
+        // Using a tenth of the draws shifts the interval's bounds by less than their own noise.
         const FEW_DRAWS: usize = DRAWS / 10;
         let found = (0..WORLDS)
             .filter(|world| {
@@ -246,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_runs_are_rarely_called_different() {
+    fn identical_runs_are_rarely_reported_as_different() {
         for n in [5, 7, 10] {
             let share = share_of_changes(n, 0.0, 0.0);
             // Nominal 5 % (6.25 % at five pairs), plus three standard deviations of 300 trials.
@@ -258,13 +260,13 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_four_deviations_is_found() {
+    fn change_of_four_standard_deviations_is_detected() {
         assert!(share_of_changes(5, 0.08, 0.0) > 0.99);
         assert!(share_of_changes(10, 0.04, 0.0) > 0.95);
     }
 
     #[test]
-    fn the_interval_holds_the_median_and_is_the_same_each_time() {
+    fn interval_contains_the_median_and_is_deterministic() {
         let figures = simulated(3, 9, 0.05, 0.1);
         let comparison = pairs(&figures);
         assert!(comparison.low < comparison.median_ratio && comparison.median_ratio < comparison.high);
@@ -274,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn known_pairs_give_known_figures() {
+    fn known_pairs_give_the_expected_ratio_and_interval() {
         let comparison = pairs(&[(100.0, 110.0), (100.0, 120.0), (200.0, 260.0), (10.0, 14.0), (50.0, 75.0)]);
         assert!((comparison.median_ratio - 1.3).abs() < 1e-12);
         assert!((comparison.low - 1.1).abs() < 1e-12, "five pairs: the interval is their range");
@@ -291,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn few_pairs_are_not_judged() {
+    fn too_few_pairs_give_no_verdict() {
         let comparison = pairs(&[(1.0, 2.0), (1.0, 3.0), (1.0, 2.5), (1.0, 2.0)]);
         assert_eq!(comparison.finding(BetterDirection::Higher, 0.0), Finding::TooFewPairs);
         assert!((comparison.low - 2.0).abs() < 1e-12 && (comparison.high - 3.0).abs() < 1e-12);
@@ -299,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_that_cannot_be_compared_are_counted_and_zero_is_kept() {
+    fn invalid_values_are_excluded_and_counted_but_zero_is_kept() {
         let comparison = pairs(&[(1.0, f64::NAN), (-1.0, 1.0), (0.0, 0.0), (2.0, 0.0)]);
         assert_eq!((comparison.pairs, comparison.left_out), (2, 2));
         assert!(comparison.low > 0.0 && comparison.low < 1e-8);
@@ -307,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn normal_levels_are_the_tables() {
+    fn normal_cdf_matches_reference_values() {
         for (x, expected) in [(0.0, 0.5), (-1.96, 0.025), (1.0, 0.841_344_7), (-3.0, 0.001_349_9)] {
             assert!((normal_below(x) - expected).abs() < 1e-5, "{x}");
         }

@@ -1,23 +1,24 @@
-//! Compared figures as a table, for a terminal and in Markdown.
+//! Renders compared metrics as a terminal or Markdown table.
 
 use std::fmt::Write;
 
 use super::metric_comparison::{MetricComparison, RatioKind};
 use crate::report::units;
 
-/// The machine's own noise, which nobody measured for another broker.
+/// Index of the noise floor column. Comparisons with another broker omit it, because that broker's noise is not
+/// measured.
 const NOISE: usize = 5;
-/// Columns that a narrow terminal has no room for: interval and noise.
+/// The columns that a narrow terminal omits: the confidence interval and the noise floor.
 const WIDE_ONLY: [usize; 2] = [4, NOISE];
 
-/// A table of two sides.
+/// A table that compares two sides.
 #[derive(Debug, Clone, Copy)]
 pub struct Table<'a> {
-    /// What people call them.
+    /// The display names of the two sides.
     pub sides: [&'a str; 2],
-    /// What the ratios say.
+    /// How ratios are expressed.
     pub says: RatioKind,
-    /// Its lines.
+    /// The table's rows, one per metric.
     pub rows: &'a [MetricComparison],
 }
 
@@ -49,8 +50,8 @@ impl Table<'_> {
         ]
     }
 
-    /// The lines below their heads. Where they do not fit into `width` they have findings in a word, and nothing that is
-    /// [`WIDE_ONLY`]; returns whether that is so.
+    /// Renders the table for a terminal. If it is wider than `width`, shortens each finding to one word and omits the
+    /// [`WIDE_ONLY`] columns. Returns the text and whether it was shortened.
     pub fn text(&self, width: Option<usize>) -> (String, bool) {
         let mut rows: Vec<[String; 7]> =
             std::iter::once(self.heads()).chain(self.rows.iter().map(|row| self.cells(row))).collect();
@@ -66,7 +67,7 @@ impl Table<'_> {
         (aligned(&rows, |column| !WIDE_ONLY.contains(&column)), true)
     }
 
-    /// The same for a pull request.
+    /// Renders the table as Markdown, for a pull request.
     pub fn markdown(&self) -> String {
         let heads = self.heads();
         let mut out = format!("| metric | {} |\n|---|--:|--:|--:|--:|--:|---|\n", heads[1..].join(" | "));
@@ -77,7 +78,7 @@ impl Table<'_> {
     }
 }
 
-/// The columns that are `shown`, words to the left, figures to the right.
+/// Renders the columns that `shown` selects, with text aligned left and numbers aligned right.
 fn aligned(rows: &[[String; 7]], shown: impl Fn(usize) -> bool) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..7).map(width).collect();

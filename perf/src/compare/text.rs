@@ -1,4 +1,4 @@
-//! A comparison as people read it: a table for the terminal, the same in Markdown.
+//! Formats a comparison for a terminal or as Markdown.
 
 use std::fmt::Write;
 
@@ -15,7 +15,7 @@ use crate::report::quantile::LADDER;
 use crate::report::terminal::Screen;
 use crate::report::units;
 
-/// The comparison for a terminal: the whole table where it fits, else without intervals and noise.
+/// Formats the comparison for a terminal. Intervals and noise floors are omitted if they do not fit.
 pub fn terminal(document: &ComparisonDocument, screen: Screen) -> String {
     let (table, narrow) = table(document).text(screen.width);
     let mut out = head(document);
@@ -43,7 +43,7 @@ fn table(document: &ComparisonDocument) -> Table<'_> {
     Table { sides: ["A", "B"], says: RatioKind::Change, rows: &document.metrics }
 }
 
-/// A noise floor for a terminal.
+/// Formats a noise floor for a terminal.
 pub fn noise(entry: &NoiseEntry) -> String {
     let mut out = format!(
         "{} · {} · {} runs, {} consecutive pairs\n95 % of five-pair comparisons of identical runs differ \
@@ -61,7 +61,7 @@ pub fn noise(entry: &NoiseEntry) -> String {
     out
 }
 
-/// The comparison for a pull request.
+/// Formats the comparison as Markdown, for a pull request.
 pub fn markdown(document: &ComparisonDocument) -> String {
     let mut out = format!("**{}**\n\n", in_markdown(&verdict(document)));
     let head = head(document);
@@ -117,7 +117,7 @@ pub(super) fn pairs_words(document: &ComparisonDocument) -> String {
     format!("{pairs} pair{}, {order}", if pairs == 1 { "" } else { "s" })
 }
 
-/// The sentence that everything is for.
+/// Returns the one-sentence verdict, based on the primary metrics.
 pub fn verdict(document: &ComparisonDocument) -> String {
     let mut parts: Vec<String> = Vec::new();
     for row in document.primary() {
@@ -144,7 +144,7 @@ pub fn verdict(document: &ComparisonDocument) -> String {
     parts.join(" · ")
 }
 
-/// Percentiles of all samples of a side, with how many there are.
+/// Appends each side's percentiles over all its runs, with the sample counts.
 fn merged(out: &mut String, document: &ComparisonDocument) {
     type Of = fn(&MergedLatencies) -> Option<&Percentiles>;
     let rows: [(&str, Of); 3] = [

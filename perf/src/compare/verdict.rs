@@ -1,4 +1,5 @@
-//! Two sides → the document of a comparison: what `--json` prints and what table and page are made from.
+//! Builds the comparison document from two sides. `--json` prints it, and the table and the HTML page are rendered
+//! from it.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,87 +13,87 @@ use super::stats::{Finding, PAIRS_MIN};
 use crate::report::Run;
 use crate::report::json::Percentiles;
 
-/// Version of the document.
+/// Schema version of the comparison document.
 pub const COMPARISON_SCHEMA_VERSION: u32 = 1;
 
-/// A comparison with everything that it rests on.
+/// A comparison and its supporting data.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ComparisonDocument {
     /// [`COMPARISON_SCHEMA_VERSION`].
     pub schema_version: u32,
-    /// `comparison`: tells this document from a run's.
+    /// Always `comparison`. This distinguishes the document from a run's report.
     pub kind: String,
-    /// What is compared with.
+    /// The baseline side.
     pub a: SideDocument,
-    /// What is compared.
+    /// The side that is compared with the baseline.
     pub b: SideDocument,
-    /// Name of the workload (of the first run).
+    /// The first run's workload name.
     pub workload: String,
-    /// What an acknowledgement meant (in the first run).
+    /// The first run's durability mode.
     pub durability: String,
-    /// The machine (of the first run).
+    /// The first run's hardware ID.
     pub hardware_id: String,
-    /// Pairs of runs.
+    /// Number of pairs of runs.
     pub pairs: usize,
-    /// True when the runs of each pair stood next to each other in time.
+    /// Whether the two runs of each pair were consecutive.
     pub interleaved: bool,
-    /// What the machine's own noise is taken to be.
+    /// The noise floors used for the verdict.
     pub noise: Noise,
     /// One row per metric that both sides have.
     pub metrics: Vec<MetricComparison>,
-    /// The finding of the metrics declared up front, the worst first.
+    /// The worst finding among the primary metrics.
     pub finding: Finding,
-    /// What a reader must know: invalid runs, left-out runs, forced comparisons.
+    /// Warnings about invalid runs, excluded runs and forced comparisons.
     pub warnings: Vec<String>,
-    /// In what the sides differ.
+    /// The settings and properties that differ between the sides.
     pub differences: Vec<Difference>,
-    /// Repeats the comparison.
+    /// The command line that reproduces the comparison.
     pub command_line: String,
 }
 
-/// One side.
+/// One side of a comparison.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SideDocument {
-    /// As named on the command line.
+    /// The path given on the command line.
     pub path: String,
-    /// What was asked of this side, where its runs were made for the comparison: `partitions=6`.
+    /// The side's overrides, such as `partitions=6`, if its runs were made for this comparison.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
-    /// The broker (of the first run).
+    /// The first run's broker.
     pub broker: String,
-    /// The tool (of the first run).
+    /// The first run's benchmark tool version.
     pub tool_version: String,
-    /// Its runs in order of time.
+    /// The side's runs in chronological order.
     pub runs: Vec<String>,
-    /// Percentiles of all runs' samples merged.
+    /// Percentiles over the merged samples of all runs.
     pub merged: MergedLatencies,
 }
 
-/// Merged percentiles of one side, microseconds.
+/// The merged latency percentiles of one side, in microseconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct MergedLatencies {
-    /// Planned send to acknowledgement.
+    /// From the scheduled send to the acknowledgement.
     pub response_us: Option<Percentiles>,
-    /// Actual send to acknowledgement.
+    /// From the actual send to the acknowledgement.
     pub service_us: Option<Percentiles>,
-    /// Planned send to consumer.
+    /// From the scheduled send to receipt by a consumer.
     pub end_to_end_us: Option<Percentiles>,
-    /// Fetch request to its complete answer.
+    /// From a fetch request to its complete response.
     pub fetch_us: Option<Percentiles>,
 }
 
-/// What the user chose.
+/// Options for computing the verdict.
 #[derive(Debug, Clone, Default)]
 pub struct VerdictOptions {
-    /// Names of the metrics that decide; they exist.
+    /// Names of the metrics that decide the verdict. They must already be validated.
     pub primary: Vec<String>,
-    /// What a reader must know of how the runs came to be compared.
+    /// Warnings about the comparability of the runs.
     pub warnings: Vec<String>,
-    /// Repeats the comparison.
+    /// The command line that reproduces the comparison.
     pub command_line: String,
 }
 
-/// Compares two sides, pair by pair in order of time.
+/// Compares two sides, pairing their runs in chronological order.
 pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) -> ComparisonDocument {
     let mut pairs: Vec<(&Run, &Run)> = a.runs.iter().zip(&b.runs).collect();
     if excludes_partial_runs(a, b) {
@@ -138,8 +139,8 @@ fn compare_metrics(pairs: &[(&Run, &Run)], noise: &Noise, primary: &[String]) ->
     rows.collect()
 }
 
-/// The worst finding of the metrics that decide: a regression outranks a lack of pairs (or of the
-/// figure itself), which outranks the rest.
+/// Returns the worst finding among the primary metrics. A regression is worst, followed by too few pairs or a missing
+/// metric.
 fn worst(primary: &[String], rows: &[MetricComparison]) -> Finding {
     let rank = |finding: &Finding| match finding {
         Finding::Slower => 0,
@@ -153,7 +154,7 @@ fn worst(primary: &[String], rows: &[MetricComparison]) -> Finding {
     primary.iter().map(of).min_by_key(rank).unwrap_or(Finding::TooFewPairs)
 }
 
-/// No run of the comparison lies between the two of a pair.
+/// Returns whether the two runs of every pair were consecutive.
 fn is_interleaved(pairs: &[(&Run, &Run)]) -> bool {
     let mut starts: Vec<(u64, usize)> = pairs
         .iter()
@@ -218,19 +219,20 @@ fn side(side: &RunSet) -> SideDocument {
 }
 
 impl SideDocument {
-    /// What people call it.
+    /// Returns the side's display name.
     pub fn name(&self) -> &str {
         self.label.as_ref().unwrap_or(&self.path)
     }
 }
 
 impl ComparisonDocument {
-    /// The metrics declared up front.
+    /// Returns the primary metrics, which decide the verdict.
     pub fn primary(&self) -> impl Iterator<Item = &MetricComparison> {
         self.metrics.iter().filter(|row| row.primary)
     }
 
-    /// The exit code of `ringlog report compare`: 10 for a regression, 6 when nothing can be said, else 0.
+    /// Returns the exit code of `ringlog report compare`: 10 for a regression, 6 if there is no verdict, and 0
+    /// otherwise.
     pub fn exit_code(&self) -> u8 {
         match self.finding {
             Finding::Slower => crate::exit::REGRESSION,

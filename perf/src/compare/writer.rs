@@ -6,7 +6,7 @@ use console::{Alignment, measure_text_width, pad_str};
 
 use super::table::in_markdown;
 
-/// Keeps a CI comment readable. The JSON output has all notes.
+/// The maximum number of notes to print, which keeps a CI comment readable. The JSON output has all notes.
 const NOTES_MAX: usize = 100;
 
 /// The markup of printed output.

@@ -1,23 +1,24 @@
-//! Our figures beside the floors that bound them.
+//! Compares a run's results with the hardware limits (*floors*) that bound them.
 //!
-//! | load | figure | floors |
+//! | Load | Metric | Floors |
 //! |---|---|---|
-//! | closed loop, depth 1 | produce p50, p99 | durable echo; overwrite + fdatasync and a round trip, added up |
-//! | open loop | produce p50, p99, p99.9 and p99.99 over p50 | durable echo at the same rate |
-//! | closed loop, deeper | MB/s | direct write, stream to the server, saturated durable echo |
-//! | fetch | MB/s read | stream from the server; from disk: direct read too |
+//! | Closed loop, depth 1 | Produce p50, p99 | Durable echo; the sum of an overwrite with `fdatasync` and a round trip |
+//! | Open loop | Produce p50, p99, p99.9 and p99.99 over p50 | Durable echo at the same rate |
+//! | Closed loop, higher depth | MB/s | Direct write, stream to the server, saturated durable echo |
+//! | Fetch | MB/s read | Stream from the server; for reads from disk, also direct read |
 //!
-//! A latency is bound by the faster of two echoes (the server sleeps, or spins): both are programs
-//! that anybody could write. Throughput is bound by the smallest of the limits.
+//! Latency is bounded by the faster of two echo servers, one that sleeps and one that busy-polls. Both are trivial
+//! programs. Throughput is bounded by the lowest limit.
 
 use crate::report::data::{Arrivals, DurabilityMode, Floor, FloorRatio, FloorUnit, Floors};
 use crate::report::floors::rounded;
 use crate::report::json::{Percentiles, RunReport};
 
-/// A limit of one figure: in words, its rows, its value.
+/// A limit on one metric: its description, the IDs of its floor rows, and its value.
 type Limit = (String, Vec<String>, f64);
 
-/// Every figure of the run that a measured floor bounds. Flushes bind only a run that waits for them.
+/// Compares each of the run's metrics with the measured floors that bound it. Flush limits apply only if the run
+/// waited for flushes.
 #[must_use]
 pub fn shares(run: &RunReport, floors: &Floors) -> Vec<FloorRatio> {
     let flushed = matches!(run.durability.mode, DurabilityMode::Flushed { .. });
@@ -40,7 +41,8 @@ pub fn shares(run: &RunReport, floors: &Floors) -> Vec<FloorRatio> {
     found
 }
 
-/// Sets `ours` beside each limit, of which the smallest binds, and beside what bounds it less strictly.
+/// Appends the ratio of `ours` to each limit to `found`. The smallest of `limits` is marked as binding. Those in
+/// `more` are informational.
 fn beside(
     figure: &str,
     unit: FloorUnit,
@@ -68,7 +70,7 @@ fn beside(
     }
 }
 
-/// A percentile of rows with latency.
+/// Returns one limit per row in `ids`, taken from a percentile of that row's latency.
 fn of_rows(floors: &Floors, ids: &[&str], percentile: impl Fn(&Percentiles) -> Option<f64>) -> Vec<Limit> {
     let limit =
         |row: &Floor| Some((row.label.clone(), vec![row.id.clone()], percentile(row.latency_us.as_ref()?)?));
@@ -116,7 +118,8 @@ fn at_rate(ours: &Percentiles, floors: &Floors, found: &mut Vec<FloorRatio>) {
     }
 }
 
-/// The best of the rows whose id begins so: a limit is what could be had at all.
+/// Returns the highest result among the rows whose ID starts with `prefix`, because a limit is the best achievable
+/// value.
 fn best(floors: &Floors, prefix: &str) -> Option<Limit> {
     let rows = floors.rows.iter().filter(|row| row.id.starts_with(prefix));
     let best = rows.max_by(|a, b| a.value.total_cmp(&b.value))?;
@@ -125,7 +128,7 @@ fn best(floors: &Floors, prefix: &str) -> Option<Limit> {
 
 fn produced(run: &RunReport, floors: &Floors, flushed: bool, found: &mut Vec<FloorRatio>) {
     let limits = ["write_recycled_", "stream_in_"].iter().filter_map(|prefix| best(floors, prefix)).collect();
-    // Beside the limits, not one of them: a broker may keep more than one group in flight.
+    // The echo result is only informational, because a broker may have more than one flush in flight and exceed it.
     let echo = best(floors, "echo_saturated_").filter(|_| flushed).into_iter().collect();
     beside("throughput.mb_per_s", FloorUnit::MbPerS, run.throughput.mb_per_s, limits, echo, found);
 }
@@ -160,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn throughput_is_bound_by_the_smallest_of_the_best() {
+    fn throughput_is_bounded_by_the_lowest_of_each_tests_best_result() {
         use FloorUnit::MbPerS;
         let rows = vec![
             row("write_recycled_1m_d4", MbPerS, 100.0),
@@ -171,7 +174,7 @@ mod tests {
         let found = run(Arrivals::Closed { depth: 5 }, rows);
         let seen: Vec<(&str, f64, bool)> =
             found.iter().map(|s| (s.rows[0].as_str(), s.share, s.binding)).collect();
-        // The sample acknowledges 20.48 MB/s.
+        // The sample run acknowledges 20.48 MB/s.
         assert_eq!(
             seen,
             [
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn one_at_a_time_is_bound_by_the_faster_echo_and_set_beside_its_parts() {
+    fn depth_one_latency_is_bounded_by_the_faster_echo_and_compared_with_its_parts() {
         use FloorUnit::P50Us;
         let rows = vec![
             row("echo_one_sleep", P50Us, 200.0),

@@ -1,4 +1,4 @@
-//! Passes over a list of floors, in one scratch directory, merged into rows.
+//! Runs passes over a list of hardware tests in one scratch directory, and merges the results.
 
 use std::io;
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::report::data::{Floor, FloorUnit, Floors, FloorsSource};
 use crate::report::floors::rounded;
 use crate::report::json::Percentiles;
 
-/// What `passes` over these floors occupy on disk at most.
+/// Returns the maximum disk space that `passes` passes over `specs` need.
 #[must_use]
 pub fn disk_bytes(specs: &[FloorSpec], budget: Budget, passes: u64) -> u64 {
     let new = specs.iter().filter(|spec| spec.takes_new_space()).count() as u64 * passes;
@@ -28,7 +28,7 @@ pub fn disk_bytes(specs: &[FloorSpec], budget: Budget, passes: u64) -> u64 {
     (new + recycled) * budget.space_bytes
 }
 
-/// Floors being measured. Its files go with it.
+/// A series of hardware tests in progress. Its files are removed on drop.
 #[derive(Debug)]
 pub struct FloorSession {
     scratch: Scratch,
@@ -37,16 +37,16 @@ pub struct FloorSession {
     budget: Budget,
     started_unix_ms: u64,
     seconds: f64,
-    /// Samples of each floor, one a pass.
+    /// The samples of each test, one per pass.
     taken: Vec<Vec<Sample>>,
 }
 
 impl FloorSession {
-    /// Makes scratch space below `dir`, and the file that later floors write over. Floors of which
-    /// an end spins are left out where both ends share one CPU.
+    /// Creates a scratch directory in `dir` and pre-writes the file that the tests overwrite. Tests that busy-poll
+    /// are skipped if the server and the client share a CPU.
     ///
     /// # Errors
-    /// Whatever the file system says, a refusal of direct I/O included.
+    /// If a file operation fails, or direct I/O is not supported.
     pub fn prepare(
         dir: &Path,
         mut specs: Vec<FloorSpec>,
@@ -70,18 +70,18 @@ impl FloorSession {
         })
     }
 
-    /// Measures each floor once. `tell` hears the label of each before it begins.
+    /// Runs each test once. `tell` is called with each test's label before it starts.
     ///
     /// # Errors
-    /// Whatever the system refused.
+    /// If a system call fails.
     pub fn pass(&mut self, tell: &mut dyn FnMut(&str)) -> io::Result<()> {
         (0..self.specs.len()).try_for_each(|at| self.take(at, tell))
     }
 
-    /// Adds a floor that nobody could name before the load had run, and measures it `passes` times.
+    /// Adds a test whose parameters are known only after the load has run, and runs it `passes` times.
     ///
     /// # Errors
-    /// Whatever the system refused.
+    /// If a system call fails.
     pub fn add(&mut self, spec: FloorSpec, passes: u64, tell: &mut dyn FnMut(&str)) -> io::Result<()> {
         if !self.cores.are_two() && spec.spins() {
             return Ok(());
@@ -91,7 +91,7 @@ impl FloorSession {
         (0..passes).try_for_each(|_| self.take(self.specs.len() - 1, tell))
     }
 
-    /// One more sample of one floor.
+    /// Runs test number `at` once and stores its sample.
     fn take(&mut self, at: usize, tell: &mut dyn FnMut(&str)) -> io::Result<()> {
         let (begun, spec) = (Instant::now(), &self.specs[at]);
         tell(&spec.label);
@@ -102,12 +102,12 @@ impl FloorSession {
         Ok(())
     }
 
-    /// The rows over all passes.
+    /// Returns the results, merged over all passes.
     #[must_use]
     pub fn finish(self, source: FloorsSource) -> Floors {
         let core = |core: Option<usize>| core.and_then(|core| u32::try_from(core).ok());
         let mut order: Vec<(&FloorSpec, &Vec<Sample>)> = self.specs.iter().zip(&self.taken).collect();
-        // As people read them, whatever the order in which they were measured.
+        // Sort by group for display, regardless of the order of measurement.
         order.sort_by_key(|(spec, _)| spec.group as u8);
         Floors {
             source,
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn every_floor_is_measured_in_every_pass_and_nothing_is_left_behind() {
+    fn every_test_runs_in_every_pass_and_files_are_removed() {
         let dir = on_a_disk();
         let brief = std::time::Duration::from_millis(30);
         let budget = Budget {

@@ -1,4 +1,4 @@
-//! Which floors there are, and which matter for a given load.
+//! Defines the hardware tests (*floors*), and selects those relevant to a load.
 
 use load::floors::disk::{Flush, Transfer};
 use load::floors::echo::Pace as EchoPace;
@@ -13,19 +13,19 @@ use crate::report::units;
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
-/// The largest record of an echo: a group is as large.
+/// Maximum record size in an echo test, which equals the maximum size of a group commit.
 const ECHO_RECORD_BYTES_MAX: usize = MIB;
 
-/// One floor: its name, and what is done.
+/// The name and parameters of one hardware test.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FloorSpec {
-    /// Stable name.
+    /// The test's stable identifier.
     pub id: String,
-    /// What it is a limit of.
+    /// The resource that the test measures.
     pub group: FloorGroup,
-    /// In words.
+    /// The test's display name.
     pub label: String,
-    /// What its headline counts.
+    /// The unit of the test's main result.
     pub unit: FloorUnit,
     pub(super) kind: Kind,
 }
@@ -45,7 +45,7 @@ impl FloorSpec {
         FloorSpec { id, group, label, unit, kind }
     }
 
-    /// Whether it writes a file of its own, which stays until the session ends.
+    /// Returns whether the test writes a new file, which stays until the session ends.
     pub(super) fn takes_new_space(&self) -> bool {
         matches!(
             self.kind,
@@ -53,7 +53,7 @@ impl FloorSpec {
         )
     }
 
-    /// Whether it uses the file that was written before.
+    /// Returns whether the test uses the pre-written file.
     pub(super) fn needs_recycled(&self) -> bool {
         matches!(
             self.kind,
@@ -63,7 +63,7 @@ impl FloorSpec {
         )
     }
 
-    /// Whether an end of it spins, so that the other needs a CPU of its own.
+    /// Returns whether the server or client busy-polls, so that each needs its own CPU.
     pub(super) fn spins(&self) -> bool {
         match self.kind {
             Kind::RoundTrip { server, client } => server == Wait::Spin || client == Wait::Spin,
@@ -73,7 +73,7 @@ impl FloorSpec {
     }
 }
 
-/// `64k`, `1m`
+/// Formats a size compactly, such as `64k` or `1m`.
 fn short(bytes: usize) -> String {
     if bytes.is_multiple_of(MIB) { format!("{}m", bytes / MIB) } else { format!("{}k", bytes / KIB) }
 }
@@ -193,7 +193,7 @@ fn echo(record: usize, pace: EchoPace) -> FloorSpec {
     )
 }
 
-/// Every floor. The echo at a rate gets `records_per_s` records of `record_bytes`.
+/// Returns all tests. The fixed-rate echo sends `records_per_s` records of `record_bytes` bytes per second.
 #[must_use]
 pub fn all(records_per_s: f64, record_bytes: usize) -> Vec<FloorSpec> {
     let mut specs = vec![
@@ -226,7 +226,7 @@ pub fn all(records_per_s: f64, record_bytes: usize) -> Vec<FloorSpec> {
         echo(16 * KIB, EchoPace::Saturated),
         echo(256 * KIB, EchoPace::Saturated),
     ]);
-    // Last: what takes new space leaves the file system something to tidy up.
+    // Tests that allocate space run last, because they leave background work for the file system.
     for block in [256 * KIB, MIB] {
         specs.extend([1, 4].map(|depth| write(FileAllocation::Allocated, block, depth)));
         specs.push(write(FileAllocation::Extending, block, 1));
@@ -234,14 +234,14 @@ pub fn all(records_per_s: f64, record_bytes: usize) -> Vec<FloorSpec> {
     specs
 }
 
-/// Durable echo in an open loop of `records_per_s` records of `record_bytes`.
+/// Returns a durable echo test at a fixed rate of `records_per_s` records of `record_bytes` bytes.
 #[must_use]
 pub fn at_rate(records_per_s: f64, record_bytes: usize) -> FloorSpec {
     echo(record_bytes, EchoPace::Rate { records_per_s })
 }
 
-/// The floors that bound the figures of this load. Of a share of the maximum [`at_rate`] is one more, once the
-/// load has found its rate.
+/// Returns the tests that bound this load's results. With `--rate-of-max`, the caller adds [`at_rate`] once the rate
+/// is known.
 #[must_use]
 pub fn for_load(plan: &Plan) -> Vec<FloorSpec> {
     let record = plan.value_bytes_mean() as usize;
@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_floor_has_a_name_of_its_own() {
+    fn test_ids_are_unique() {
         let specs = all(20_000.0, 1_024);
         let ids: HashSet<&str> = specs.iter().map(|spec| spec.id.as_str()).collect();
         assert_eq!(ids.len(), specs.len());

@@ -1,12 +1,12 @@
-//! The terminal's view of the floors.
+//! Formats the hardware test results for a terminal.
 
 use std::fmt::Write;
 
 use crate::report::data::{FloorGroup, FloorUnit, Floors};
 use crate::report::units;
 
-/// One line a floor: its headline, then the latency of single operations in microseconds. A
-/// percentile that the samples do not carry is `-`.
+/// Formats one line per test, with its main result and its latency percentiles in microseconds. A percentile with too
+/// few samples is shown as `-`.
 #[must_use]
 pub fn table(floors: &Floors) -> String {
     let mut out = String::new();
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_row_has_a_line_under_its_group() {
+    fn table_lists_every_test_under_its_group() {
         let floors = crate::report::sample::run(1).document.floors.expect("sample floors");
         let text = table(&floors);
         assert_eq!(text.lines().count(), floors.rows.len() + 4);

@@ -16,7 +16,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// Its class in the style sheet.
+    /// Returns the CSS class for this severity.
     pub fn class(self) -> &'static str {
         match self {
             Self::Good => "good",

@@ -16,14 +16,14 @@ const ADJACENT_S: f64 = 0.001;
 /// Explains the peaks of produce latency.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Attribution {
-    /// The slowest first.
+    /// The worst intervals, slowest first.
     pub intervals: Vec<AttributedInterval>,
 }
 
 /// One latency peak.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AttributedInterval {
-    /// What the clients measured.
+    /// The latency peak that the clients measured.
     #[serde(flatten)]
     pub peak: LatencyPeak,
     /// Where the time went.
@@ -43,7 +43,7 @@ pub struct LatencyPeak {
     pub length_s: f64,
     /// From the scheduled send to the acknowledgement.
     pub response_max_us: f64,
-    /// From the actual send to the acknowledgement.
+    /// Maximum time from the actual send to the acknowledgement.
     pub service_max_us: f64,
 }
 
@@ -65,7 +65,7 @@ pub enum LatencyCause {
 }
 
 impl LatencyCause {
-    /// As displayed.
+    /// Returns the display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Queueing => "queueing",
@@ -82,7 +82,7 @@ impl LatencyPeak {
         self.start_s + self.length_s
     }
 
-    /// For example `11–12 s`.
+    /// Formats the interval's time range, such as `11–12 s`.
     pub(super) fn period(&self) -> String {
         format!("{:.0}–{:.0} s", self.start_s, self.end_s().ceil())
     }
@@ -96,8 +96,8 @@ impl LatencyPeak {
     }
 }
 
-/// Selects the slowest intervals. One that adjoins a slower one is skipped: it usually belongs to the same incident, and
-/// the brokers' samples are too coarse to tell the two apart.
+/// Selects the slowest intervals. An interval next to a slower one is skipped, because it usually belongs to the same
+/// incident and the brokers' samples are too coarse to separate them.
 pub(crate) fn worst<T: Clone>(mut intervals: Vec<T>, peak: fn(&T) -> &LatencyPeak) -> Vec<T> {
     intervals.sort_by(|a, b| peak(b).response_max_us.total_cmp(&peak(a).response_max_us));
     let is_peak =

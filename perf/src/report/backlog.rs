@@ -7,9 +7,9 @@ use super::units;
 /// Acknowledged bytes that are only in journal files, before and after the measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalBacklog {
-    /// At the start of the measurement.
+    /// The backlog at the start of the measurement.
     pub start_bytes: u64,
-    /// At its end.
+    /// The backlog at the end of the measurement.
     pub end_bytes: u64,
     /// Whether `journal.backlog_bytes` forced records to be written twice during the measurement.
     pub limit_reached: bool,
@@ -25,7 +25,8 @@ impl JournalBacklog {
         })
     }
 
-    /// What a reader of the throughput must know; empty if the run postponed nothing.
+    /// Returns warnings about how the journal backlog affects the reported throughput. Empty if the run deferred no
+    /// writes.
     pub(super) fn caveats(self) -> impl Iterator<Item = String> {
         let left = (self.end_bytes > 0).then(|| {
             format!(

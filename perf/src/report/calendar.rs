@@ -3,7 +3,7 @@
 use time::macros::format_description;
 use time::{Date, Time, UtcDateTime, UtcOffset};
 
-/// Times after the year 9999 are clamped.
+/// Converts a Unix time to UTC. Times after the year 9999 are clamped.
 fn to_utc(unix_ms: u64) -> UtcDateTime {
     UtcDateTime::from_unix_timestamp((unix_ms / 1000).cast_signed()).unwrap_or(UtcDateTime::MAX)
 }
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_cross_leap_days_and_centuries() {
+    fn dates_are_correct_across_leap_days_and_centuries() {
         assert_eq!(utc(0), "1 January 1970, 00:00:00 UTC");
         assert_eq!(utc(951_782_400_000), "29 February 2000, 00:00:00 UTC");
         assert_eq!(utc(1_709_251_199_999), "29 February 2024, 23:59:59 UTC");

@@ -1,4 +1,4 @@
-//! Several brokers of our own in a report: what replication takes, and what a broker's death did.
+//! The report sections for a local cluster: the cost of replication and the effect of a failover.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,41 +6,42 @@ use super::data::Arrivals;
 use super::json::{Percentiles, Rates, RunReport};
 use super::units;
 
-/// Several brokers on one machine.
+/// A cluster of local brokers on one machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// How many.
+    /// The number of brokers.
     pub brokers: u32,
-    /// On how many of them each record is.
+    /// The replication factor.
     pub replicas: u32,
-    /// CPUs that brokers and load had together.
+    /// Number of CPUs that the brokers and the load generator shared.
     pub cpus: u32,
-    /// The share of replication; `None` where nothing was replicated or compared.
+    /// The cost of replication, or `None` if nothing was replicated or no baseline was run.
     pub replication: Option<Replication>,
 }
 
-/// The same load on the same brokers, with each record on one of them and on several, in turns.
+/// Compares the same load on the same brokers with one replica and with several.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Replication {
-    /// With a rate: of the median response time. In a closed loop: of the throughput. Below 0 if it was better with replicas.
+    /// The cost of replication, as a fraction of the median response time in an open loop, or of the throughput in a
+    /// closed loop. Negative if the replicated run was better.
     pub share: Option<f64>,
-    /// With one replica.
+    /// The results with one replica.
     pub without: ReplicationRun,
-    /// With all of them; until a broker was killed, if one was.
+    /// The results with all replicas. If a broker was killed, they cover only the time before the kill.
     pub with: ReplicationRun,
 }
 
-/// What one side did.
+/// The results of one side of the replication comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct ReplicationRun {
-    /// What producers got acknowledged.
+    /// Acknowledged throughput.
     pub throughput: Rates,
-    /// From the planned send to the acknowledgement.
+    /// Latency from the scheduled send to the acknowledgement.
     pub response_us: Option<Percentiles>,
 }
 
 impl Replication {
-    /// Both sides and the share between them.
+    /// Computes the cost of replication from the two sides.
     pub fn of(arrivals: Arrivals, without: ReplicationRun, with: ReplicationRun) -> Replication {
         let median = |side: &ReplicationRun| side.response_us.and_then(|us| us.p50);
         let (less, more) = match arrivals {
@@ -52,31 +53,32 @@ impl Replication {
     }
 }
 
-/// Partitions that lost their leader under load.
+/// The effect of partitions losing their leader under load.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Failover {
-    /// How many.
+    /// The number of partitions that lost their leader.
     pub partitions: u32,
-    /// The longest time that a producer waited for an acknowledgement because of it, from the planned send on.
+    /// The longest response time caused by the failover, measured from the scheduled send.
     pub pause_ms: f64,
-    /// Acknowledged records that were gone when everything was read again afterwards; `None` if it was not.
+    /// Number of acknowledged records missing in the final read-back, or `None` if there was no read-back.
     pub lost: Option<u64>,
-    /// The broker that this run killed, if it did.
+    /// The broker that this run killed, if any.
     pub killed: Option<KilledBroker>,
 }
 
 /// A broker that was killed.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct KilledBroker {
-    /// Its id.
+    /// The broker's node ID.
     pub node: i32,
-    /// Partitions that it led.
+    /// Number of partitions that the broker led.
     pub led: u32,
-    /// When, from the start of the window.
+    /// Time of the kill, in seconds from the start of the measurement.
     pub after_s: f64,
 }
 
-/// What there is to say of both, a sentence a line; empty with one broker whose partitions stayed.
+/// Returns a summary of replication and failover, one sentence per element. Empty for a single broker without leader
+/// changes.
 pub fn sentences(document: &RunReport) -> Vec<String> {
     let cluster = document.cluster.as_ref();
     let replication = cluster.and_then(|cluster| Some((cluster, cluster.replication.as_ref()?)));
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn replication_takes_time_at_a_rate_and_throughput_without_one() {
+    fn replication_cost_uses_latency_in_open_loops_and_throughput_in_closed_loops() {
         let (without, with) = (side(100_000_000, 300.0), side(80_000_000, 400.0));
         let share = |arrivals| Replication::of(arrivals, without, with).share.expect("a share");
         assert!((share(Arrivals::Fixed { records_per_s: 5.0 }) - 0.25).abs() < 1e-9);
@@ -152,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_says_what_replication_takes_who_was_killed_and_what_is_missing() {
+    fn summary_reports_replication_cost_killed_broker_and_lost_records() {
         let mut document = sample::run(7).document;
         let said = sentences(&document);
         assert!(said[0].starts_with("replication overhead is 3"), "{said:?}");

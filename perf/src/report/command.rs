@@ -15,7 +15,7 @@ use crate::exit;
 use crate::report::{curve, page, run};
 use crate::versus;
 
-/// `ringlog report`
+/// Arguments of `ringlog report`.
 #[derive(Args, Clone, Debug)]
 pub struct ReportArgs {
     #[command(subcommand)]
@@ -58,10 +58,10 @@ struct PageArgs {
     dir: PathBuf,
 }
 
-/// Runs it; returns the exit code.
+/// Runs a `ringlog report` command and returns its exit code.
 ///
 /// # Errors
-/// Folders that are no runs, runs that must not be compared, files that cannot be written.
+/// If a directory is not a run, the runs are not comparable, or a file cannot be written.
 pub fn run(args: &ReportArgs) -> anyhow::Result<u8> {
     match &args.command {
         ReportCommand::Compare(args) => compare_command::run_compare(args),

@@ -127,7 +127,7 @@ impl OutputArgs {
         Ok(std::io::stdout().write_all(text.as_bytes())?)
     }
 
-    /// Tells a reader at a terminal where the charts are.
+    /// Prints the path of the HTML page, or how to request one, unless the output is JSON or Markdown.
     fn mention_page(&self) {
         match &self.html {
             _ if self.json || self.markdown => {}

@@ -30,7 +30,7 @@ impl BrokerContainer {
         Some(format!("{} {unit}", units::significant_trimmed(self.cpu_limit?)))
     }
 
-    /// For example `125 of 126 periods`.
+    /// Describes the throttling, such as `125 of 126 periods`.
     pub(super) fn throttling(&self) -> Option<String> {
         let (throttled, all) = (units::grouped(self.throttled_periods), units::grouped(self.periods));
         (self.periods > 0).then(|| format!("{throttled} of {all} periods"))

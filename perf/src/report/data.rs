@@ -17,23 +17,23 @@ pub use super::profile::Profile;
 use super::stages::BrokerStages;
 use super::units;
 
-/// The version of `report.json`. It rises when a key changes its meaning or goes away.
+/// Schema version of `report.json`. It is incremented when a key is removed or changes its meaning.
 pub const SCHEMA_VERSION: u32 = 1;
 
-/// The one word for a run.
+/// The overall verdict on a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// The figures say what they claim.
+    /// The results are trustworthy.
     Valid,
-    /// The plan was missed or requests failed: the figures do not answer the question that was asked.
+    /// The schedule was missed or requests failed, so the results do not describe the requested load.
     Invalid,
-    /// Records were lost, duplicated, reordered or changed.
+    /// Records were lost, duplicated, reordered or corrupted.
     DataCheckFailed,
 }
 
 impl Verdict {
-    /// The exit code of `ringlog bench`.
+    /// Returns the exit code of `ringlog bench` for this verdict.
     pub fn exit_code(self) -> u8 {
         match self {
             Self::Valid => 0,
@@ -42,7 +42,7 @@ impl Verdict {
         }
     }
 
-    /// As printed.
+    /// Returns the display text.
     pub fn word(self) -> &'static str {
         match self {
             Self::Valid => "VALID",
@@ -52,22 +52,22 @@ impl Verdict {
     }
 }
 
-/// One setting in effect and where its value came from.
+/// A setting's effective value and its source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setting {
     /// The setting's full name, for example `load.record_bytes` or `log.segment.bytes`.
     pub name: String,
     /// The effective value as text.
     pub value: String,
-    /// Where the value came from.
+    /// The source of the value.
     pub origin: Origin,
 }
 
-/// Where a setting's value came from, lowest precedence first.
+/// The source of a setting's value, in increasing order of precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// Built in.
+    /// The built-in default.
     Default,
     /// The workload file or the embedded workload.
     Workload,
@@ -77,14 +77,14 @@ pub enum Origin {
     Set,
     /// An environment variable.
     Environment,
-    /// A flag of its own.
+    /// A dedicated command-line flag.
     Flag,
-    /// Worked out by the tool (a free port, the plan that fits the disk).
+    /// Computed by the tool, such as a free port or a plan adjusted to fit the disk.
     Derived,
 }
 
 impl Origin {
-    /// As printed.
+    /// Returns the display text.
     pub fn word(self) -> &'static str {
         match self {
             Self::Default => "default",
@@ -98,50 +98,50 @@ impl Origin {
     }
 }
 
-/// A warm-up that lasted until two successive windows agreed.
+/// The results of an adaptive warm-up, which runs until two consecutive windows agree.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WarmUpFacts {
-    /// Why it ended.
+    /// The reason why the warm-up ended.
     pub end: WarmEnd,
-    /// Partitions that had taken no record when it ended.
+    /// Number of partitions that had received no record by the end.
     pub untouched: u64,
-    /// What the same load did on the same broker in a window measured before, which the first window was held against.
+    /// An earlier measurement of this load on this broker, with which the first window was compared.
     #[serde(default)]
     pub before: Option<WarmWindowFacts>,
-    /// Its windows, in order of time.
+    /// The windows in chronological order.
     pub windows: Vec<WarmWindowFacts>,
 }
 
 /// One window of a warm-up.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WarmWindowFacts {
-    /// From the start of the load.
+    /// Start time, in seconds from the start of the load.
     pub start_s: f64,
-    /// Length.
+    /// The length of the window in seconds.
     pub length_s: f64,
     /// Records acknowledged or read.
     pub records: u64,
-    /// Their keys and values, 10^6 bytes a second.
+    /// Throughput of keys and values, in MB/s (10^6 bytes).
     pub mb_per_s: f64,
     /// Median produce response time.
     pub p50_us: Option<f64>,
 }
 
-/// When records are sent.
+/// How producers paced their records.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "model", rename_all = "snake_case")]
 pub enum Arrivals {
-    /// Open loop, evenly spaced planned times.
+    /// An open loop with evenly spaced records.
     Fixed {
         /// Planned records per second over all producers.
         records_per_s: f64,
     },
-    /// Open loop, exponentially distributed gaps.
+    /// An open loop with exponentially distributed gaps.
     Poisson {
         /// Mean planned records per second over all producers.
         records_per_s: f64,
     },
-    /// Closed loop: the next request leaves when one of `depth` comes back.
+    /// A closed loop: a new request is sent whenever one of the `depth` in-flight requests completes.
     Closed {
         /// Requests in flight per producer.
         depth: u32,
@@ -149,7 +149,7 @@ pub enum Arrivals {
 }
 
 impl Arrivals {
-    /// What an open loop planned, over all producers.
+    /// Returns the planned rate of an open loop, over all producers.
     pub fn records_per_s(self) -> Option<f64> {
         match self {
             Self::Fixed { records_per_s } | Self::Poisson { records_per_s } => Some(records_per_s),
@@ -157,7 +157,7 @@ impl Arrivals {
         }
     }
 
-    /// As printed.
+    /// Returns the display text.
     pub fn label(self) -> String {
         match self {
             Self::Fixed { records_per_s } => {
@@ -171,18 +171,18 @@ impl Arrivals {
     }
 }
 
-/// The settings that decide what was measured.
+/// The settings that define the load.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LoadSettings {
-    /// When records are sent.
+    /// How producers paced their records.
     pub arrivals: Arrivals,
-    /// Bytes of one record's value (the mean where sizes vary).
+    /// Value size in bytes, or the mean if sizes vary.
     pub record_bytes: u64,
     /// Target size of a record batch.
     pub batch_bytes: u64,
     /// How long a producer may wait to fill a batch, in milliseconds.
     pub linger_ms: f64,
-    /// What was added to each round trip between the load and the broker, in milliseconds.
+    /// Simulated network latency added to each round trip, in milliseconds.
     #[serde(default)]
     pub rtt_ms: f64,
     /// The number of topics.
@@ -193,33 +193,33 @@ pub struct LoadSettings {
     /// Partitions of all topics. `None` without topic profiles.
     #[serde(default)]
     pub total_partitions: Option<u32>,
-    /// Producer connections.
+    /// Number of producers.
     pub producers: u32,
-    /// Consumers of each group.
+    /// Number of consumers per group.
     pub consumers: u32,
-    /// Groups of consumers; each reads everything.
+    /// Number of consumer groups. Each group reads all records.
     pub groups: u32,
-    /// Distinct keys; 0: records have none.
+    /// Number of distinct keys, or 0 for records without keys.
     pub keys: u64,
-    /// Records of a producer that were due at the same moment.
+    /// Number of records that each producer scheduled at the same instant.
     pub batch_records: u32,
-    /// The rates that followed each other, as written in the workload.
+    /// The sequence of rates, in the workload file's syntax.
     pub rate_plan: Option<String>,
-    /// The rate of the closed loop that was run first, where the rate is a share of it.
+    /// With `--rate-of-max`, the maximum rate that the initial closed loop measured.
     pub max_records_per_s: Option<f64>,
-    /// What the producers wait for.
+    /// The producers' `acks` setting.
     pub acks: Acks,
-    /// `none`, `gzip`, `snappy`, `lz4` or `zstd`.
+    /// The compression codec: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     pub compression: String,
     /// Whether producers are idempotent.
     pub idempotence: bool,
-    /// When producers commit: a number of records, or a time with its unit. `None` without transactions.
+    /// The transaction size, as a record count or a duration with its unit. `None` without transactions.
     #[serde(default)]
     pub transaction: Option<String>,
-    /// `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`; `None` for plain text without a login.
+    /// The security protocol: `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`. `None` for unauthenticated plaintext.
     #[serde(default)]
     pub security: Option<String>,
-    /// Seed of arrivals, sizes, keys and payloads.
+    /// Random seed for arrivals, sizes, keys and payloads.
     pub seed: u64,
 }
 
@@ -228,7 +228,7 @@ fn one_topic() -> u32 {
 }
 
 impl LoadSettings {
-    /// `6 partitions`, or `20 topics × 6 partitions`.
+    /// Describes the topic layout, such as `6 partitions` or `20 topics × 6 partitions`.
     #[must_use]
     pub fn layout(&self) -> String {
         let partitions = units::counted(self.total_partitions.unwrap_or(self.partitions).into(), "partition");
@@ -241,7 +241,8 @@ impl LoadSettings {
         }
     }
 
-    /// Transactions and security for a line of words, each behind ` · `; empty for a load without them.
+    /// Returns the transaction and security settings as a suffix for a summary line, each preceded by ` · `. Empty if
+    /// the load uses neither.
     #[must_use]
     pub fn extras(&self) -> String {
         let unit = |size: &str| if size.ends_with(char::is_alphabetic) { "" } else { " records" };
@@ -251,18 +252,18 @@ impl LoadSettings {
     }
 }
 
-/// What an acknowledgement meant.
+/// The durability that an acknowledgement guaranteed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "mode", rename_all = "snake_case")]
 pub enum DurabilityMode {
-    /// On disk: written and flushed before the acknowledgement.
+    /// Records were written and flushed to disk before the acknowledgement.
     Flushed {
-        /// What the producers waited for.
+        /// The producers' `acks` setting.
         acks: Acks,
     },
     /// Written to the page cache or device without a flush per acknowledgement.
     Relaxed {
-        /// What the producers waited for.
+        /// The producers' `acks` setting.
         acks: Acks,
         /// Effective `flush.messages`.
         flush_messages: i64,
@@ -271,12 +272,13 @@ pub enum DurabilityMode {
     },
     /// The broker did not report its flush settings.
     Unknown {
-        /// What the producers waited for.
+        /// The producers' `acks` setting.
         acks: Acks,
     },
 }
 
-/// Saved reports and noise floors are matched by a label that ends with this, although it is true only of Ringlog.
+/// The suffix of the durability label by which saved reports and noise floors are matched. It is stored for every
+/// broker, although it is true only of Ringlog.
 const FLUSH_METHOD: &str = " (fdatasync per group)";
 
 /// A stored durability label as pages and summaries show it, for any broker.
@@ -307,20 +309,20 @@ impl DurabilityMode {
     }
 }
 
-/// Whether the broker's buffers were registered with the kernel's rings.
+/// Whether the broker's buffers were registered with io_uring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BufferMode {
-    /// Registered: the kernel pinned them once.
+    /// The buffers were registered, so the kernel pinned them only once.
     Registered,
     /// Not registered: the memlock limit is too small, or the broker uses epoll.
     Unregistered,
-    /// Not our broker.
+    /// Unknown, because the benchmark did not start the broker.
     Unknown,
 }
 
 impl BufferMode {
-    /// As printed.
+    /// Returns the display text.
     pub fn word(self) -> &'static str {
         match self {
             Self::Registered => "registered",
@@ -330,30 +332,30 @@ impl BufferMode {
     }
 }
 
-/// The broker under load, as far as it could be seen.
+/// The available information about the broker under test.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BrokerFacts {
     /// Name and version, for example `ringlog 0.1.0`, or `unknown`.
     pub name: String,
     /// Bootstrap address.
     pub address: String,
-    /// Process id when the broker is a child of this run.
+    /// The process ID, if this run started the broker.
     pub pid: Option<u32>,
-    /// Cores that it was pinned to.
+    /// The CPUs that the broker was pinned to.
     pub cores: Vec<u32>,
-    /// User and system CPU seconds within the measured window.
+    /// User and system CPU time during the measurement, in seconds.
     pub cpu_seconds: Option<f64>,
     /// Highest resident memory seen, in bytes.
     pub rss_bytes_max: Option<u64>,
     /// Configured buffer pool, in bytes.
     pub pool_bytes: Option<u64>,
-    /// Whether its buffers were registered.
+    /// Whether the broker's buffers were registered with io_uring.
     pub buffers: BufferMode,
     /// The I/O backend of a local broker, such as `io_uring` or `epoll`.
     pub io_backend: Option<String>,
     /// Time from start to the `ready` line, in milliseconds.
     pub ready_ms: Option<f64>,
-    /// What its own clocks said of the window; `None` unless it has an admin endpoint that we know.
+    /// The broker's internal stage timings during the measurement. `None` unless its admin endpoint is known.
     pub stages: Option<BrokerStages>,
     /// The journal backlog, summed over the brokers that reported one.
     pub backlog: Option<JournalBacklog>,
@@ -379,7 +381,7 @@ impl BrokerFacts {
         if self.uses_epoll() { "unregistered" } else { self.buffers.word() }
     }
 
-    /// What is known of a broker that this run did not start.
+    /// Creates the description of a broker that this run did not start.
     pub fn foreign(address: impl Into<String>) -> Self {
         Self {
             name: Self::UNKNOWN.to_string(),
@@ -399,27 +401,27 @@ impl BrokerFacts {
     }
 }
 
-/// The machine, as far as it can change a figure. Filled by [`super::machine::fingerprint`].
+/// The machine properties that can affect results. Created by [`super::machine::fingerprint`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MachineFingerprint {
-    /// Eight hexadecimal digits over what must be equal for two runs to be comparable.
+    /// An eight-digit hexadecimal hash of the properties that must match for two runs to be comparable.
     pub hardware_id: String,
     /// Processor name.
     pub cpu_model: String,
-    /// Processors online.
+    /// Number of online CPUs.
     pub cores: u32,
     /// Main memory in bytes.
     pub memory_bytes: u64,
     /// Kernel release and architecture.
     pub kernel: String,
-    /// Distribution.
+    /// Name of the operating system distribution.
     pub os: String,
     /// File system type of the data directory.
     pub filesystem: String,
-    /// Device below the data directory.
+    /// The block device that holds the data directory.
     pub device: String,
-    /// The device's model, when it has one.
+    /// The device's model, if known.
     pub device_model: String,
     /// I/O scheduler of the device.
     pub scheduler: String,
@@ -433,49 +435,49 @@ pub struct MachineFingerprint {
     pub mount_options: String,
     /// Kernel clock source.
     pub clocksource: String,
-    /// Memlock limit in bytes; `None` is unlimited.
+    /// Memlock limit in bytes, or `None` if unlimited.
     pub memlock_bytes: Option<u64>,
-    /// CPU frequency governor, when there is one.
+    /// CPU frequency governor, if any.
     pub governor: String,
     /// Kernel command line.
     pub kernel_command_line: String,
 }
 
 impl MachineFingerprint {
-    /// `8 CPUs, 32 GiB`.
+    /// Describes the machine's size, such as `8 CPUs, 32 GiB`.
     pub(super) fn size(&self) -> String {
         format!("{}, {}", units::counted(self.cores.into(), "CPU"), units::bytes(self.memory_bytes))
     }
 }
 
-/// One limit and whether it held.
+/// The result of one service level objective.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SloResult {
-    /// The figure, as its path in `report.json`.
+    /// The metric's path in `report.json`.
     pub key: String,
     /// The limit as written, for example `< 3ms`.
     pub limit: String,
-    /// The figure in its own unit; `None`: not measured, or refused for want of samples.
+    /// The metric's value in its own unit. `None` if it was not measured or has too few samples.
     pub value: Option<f64>,
-    /// Whether it kept the limit. False if the figure was not measured or the run is partial.
+    /// Whether the limit was met. False if the figure was not measured or the run is partial.
     pub held: bool,
 }
 
-/// The word for a data check.
+/// The verdict of the data check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckVerdict {
     /// Every acknowledged record was read back once, in order, byte for byte.
     Passed,
-    /// Some record was lost, duplicated, reordered or changed.
+    /// At least one record was lost, duplicated, reordered or corrupted.
     Failed,
     /// Nothing was read back, or only a part could be verified and that part had no fault.
     #[default]
     NotChecked,
 }
 
-/// From this share of the generator's own ceiling on, a run is marked.
+/// A run is marked as generator-bound if it reaches this fraction of the generator's maximum throughput.
 pub const GENERATOR_SHARE_MAX: f64 = 0.5;
 
-/// From this share of all CPU time on, used neither by broker nor generator, a run is marked.
+/// A run is flagged if processes other than the broker and the generator use at least this fraction of all CPU time.
 pub const OTHERS_SHARE_MAX: f64 = 0.25;

@@ -1,44 +1,44 @@
-//! What the disk did in the measured window, by the kernel's own counters.
+//! Disk activity during the measurement, from kernel counters.
 //!
-//! Two sources that answer different questions: the whole disk's (`/sys/block/*/stat`: requests, their times, how many
-//! waited at once, other programs included), and the broker process's (`/proc/PID/io`: bytes that it caused). A broker that
-//! writes to the page cache causes them when it makes pages dirty; the disk sees them when the kernel writes them out.
+//! There are two sources. `/sys/block/*/stat` covers the whole disk, including other programs, and gives requests,
+//! their latency and the queue depth. `/proc/PID/io` gives the bytes attributed to the broker process. For writes to
+//! the page cache, the process is charged when it dirties a page, while the disk counts it at writeback.
 
 use serde::{Deserialize, Serialize};
 
-/// The disk below the data directory.
+/// The activity of the disk that holds the data directory.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DiskUse {
-    /// Its name in `/sys/block`.
+    /// The device's name in `/sys/block`.
     pub device: String,
-    /// Between the first look and the last.
+    /// Seconds between the first and the last sample.
     pub window_s: f64,
-    /// The whole disk.
+    /// Totals for the whole disk.
     #[serde(flatten)]
     pub total: DiskWork,
-    /// Bytes that the broker's process read from the disk; `None` where the kernel does not tell.
+    /// Bytes that the broker process read from disk, or `None` if the kernel does not report them.
     pub broker_read_bytes: Option<u64>,
-    /// Bytes that it wrote there, or will have.
+    /// Bytes that the broker process wrote, including dirty pages that await writeback.
     pub broker_written_bytes: Option<u64>,
-    /// The latter over the bytes of keys and values that were acknowledged; `None` when nothing was.
+    /// `broker_written_bytes` divided by the acknowledged key and value bytes. `None` if nothing was acknowledged.
     pub write_amplification: Option<f64>,
-    /// The whole disk over time.
+    /// The whole disk's activity per interval.
     pub intervals: Vec<DiskInterval>,
 }
 
-/// One look to the next.
+/// Disk activity between two consecutive samples.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DiskInterval {
-    /// From the start of the window.
+    /// Start time, in seconds from the start of the measurement.
     pub start_s: f64,
-    /// Length.
+    /// The length of the interval in seconds.
     pub length_s: f64,
-    /// What the disk did.
+    /// The disk's activity in this interval.
     #[serde(flatten)]
     pub work: DiskWork,
 }
 
-/// What a disk did in some time.
+/// A disk's activity over a period of time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct DiskWork {
     /// Bytes read.
@@ -49,22 +49,22 @@ pub struct DiskWork {
     pub reads: u64,
     /// Write requests completed.
     pub writes: u64,
-    /// Flushes of the disk's cache completed.
+    /// Cache flush requests completed.
     pub flushes: u64,
-    /// Mean time of a read, queueing in the kernel included.
+    /// Mean read latency, including queueing in the kernel.
     pub read_us: Option<f64>,
-    /// Mean time of a write.
+    /// Mean write latency.
     pub write_us: Option<f64>,
-    /// Mean time of a flush.
+    /// Mean flush latency.
     pub flush_us: Option<f64>,
-    /// Requests under way at once, in the mean.
+    /// Mean number of requests in flight.
     pub queue_depth: f64,
-    /// Share of the time in which at least one was under way.
+    /// Fraction of the time during which at least one request was in flight.
     pub busy_share: f64,
 }
 
 impl DiskUse {
-    /// The same beside the bytes of keys and values that were acknowledged meanwhile.
+    /// Computes the write amplification from the acknowledged key and value bytes.
     #[must_use]
     pub fn beside(mut self, acked_bytes: u64) -> Self {
         let written = self.broker_written_bytes.filter(|_| acked_bytes > 0);
@@ -74,18 +74,18 @@ impl DiskUse {
 }
 
 impl DiskInterval {
-    /// 10^6 bytes written a second.
+    /// Returns the write throughput in MB/s (10^6 bytes).
     pub fn written_mb_per_s(&self) -> f64 {
         per_s(self.work.written_bytes, self.length_s) / 1e6
     }
 
-    /// 10^6 bytes read a second.
+    /// Returns the read throughput in MB/s (10^6 bytes).
     pub fn read_mb_per_s(&self) -> f64 {
         per_s(self.work.read_bytes, self.length_s) / 1e6
     }
 }
 
-/// `count` over `seconds`.
+/// Returns `count / seconds`, or 0 for an empty period.
 pub fn per_s(count: u64, seconds: f64) -> f64 {
     if seconds > 0.0 { count as f64 / seconds } else { 0.0 }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What an event marks.
+/// The kind of a timeline event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
@@ -17,7 +17,7 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// As displayed.
+    /// Returns the display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Command => "command",
@@ -31,9 +31,9 @@ impl EventKind {
 /// One mark on the timeline.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TimelineEvent {
-    /// What happened.
+    /// The kind of event.
     pub kind: EventKind,
-    /// From the start of the window.
+    /// Start time, in seconds from the start of the measurement.
     pub start_s: f64,
     /// Zero if the event has no duration.
     pub length_s: f64,

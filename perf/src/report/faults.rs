@@ -12,11 +12,11 @@ use super::units;
 pub struct Faults {
     /// The time before the first command.
     pub before: Option<FaultPeriod>,
-    /// What counts as recovered; `None` if no load preceded the first command.
+    /// The range that counts as recovered. `None` if no load preceded the first fault command.
     pub normal: Option<NormalRange>,
     /// The longest recovery; `None` unless the load recovered from every command.
     pub recovery_s: Option<f64>,
-    /// In order of time.
+    /// The commands, in chronological order.
     pub commands: Vec<FaultCommand>,
 }
 
@@ -36,7 +36,7 @@ pub struct NormalRange {
 /// One command. Times count from the start of the measurement.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FaultCommand {
-    /// For display only.
+    /// The command's text, for display only.
     pub command: String,
     /// The scheduled start.
     pub at_s: f64,
@@ -44,9 +44,9 @@ pub struct FaultCommand {
     pub started_s: Option<f64>,
     /// How long it ran; `None` until it exits.
     pub took_s: Option<f64>,
-    /// As a shell reports it; `None` until it exits.
+    /// The exit code as a shell reports it; `None` until the command exits.
     pub exit_code: Option<i32>,
-    /// Its effect on the load.
+    /// The command's effect on the load.
     #[serde(flatten)]
     pub effect: FaultEffect,
 }
@@ -54,9 +54,9 @@ pub struct FaultCommand {
 /// The load from one command to the next.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct FaultEffect {
-    /// Up to the end of the disturbance; `None` if there was none.
+    /// The period up to the end of the disturbance; `None` if there was no disturbance.
     pub during: Option<FaultPeriod>,
-    /// The rest; `None` if the disturbance did not end.
+    /// The period after the disturbance; `None` if the disturbance did not end.
     pub after: Option<FaultPeriod>,
     /// From the command's start until the load was normal again.
     pub recovery_s: Option<f64>,
@@ -67,7 +67,7 @@ pub struct FaultEffect {
 pub struct FaultPeriod {
     /// From the start of the measurement.
     pub start_s: f64,
-    /// Length.
+    /// The length of the period in seconds.
     pub length_s: f64,
     /// Acknowledged records.
     pub records_per_s: f64,
@@ -94,7 +94,7 @@ impl From<&Interval> for FaultPeriod {
 }
 
 impl FaultPeriod {
-    /// For example `60–63 s`.
+    /// Formats the period's time range, such as `60–63 s`.
     pub(super) fn span(&self) -> String {
         format!("{:.0}–{:.0} s", self.start_s, self.start_s + self.length_s)
     }
@@ -137,7 +137,7 @@ impl NormalRange {
 }
 
 impl FaultCommand {
-    /// Its mark on the timeline, if it was run.
+    /// Returns the command's mark on the timeline, if it was run.
     pub(crate) fn event(&self) -> Option<TimelineEvent> {
         let (start_s, length_s) = (self.started_s?, self.took_s.unwrap_or(0.0));
         Some(TimelineEvent { kind: EventKind::Command, start_s, length_s, label: self.command.clone() })
@@ -152,7 +152,7 @@ impl FaultCommand {
         }
     }
 
-    /// Its effect on the load, in words.
+    /// Describes the command's effect on the load.
     pub(super) fn recovery(&self) -> String {
         let FaultEffect { during, after, recovery_s } = self.effect;
         match (during, after, recovery_s) {

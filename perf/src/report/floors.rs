@@ -1,50 +1,50 @@
-//! What this machine could do at the time of the run, and how near the run came to it.
+//! The machine's hardware limits at the time of a run, and how close the run came to them.
 //!
-//! A *floor* is a physical limit measured by plain system calls, without a broker: nothing durable
-//! can be faster than the disk, the loopback and the processor below it. A *share* sets one figure
-//! of the run beside the floor that bounds it.
+//! A *floor* is a hardware limit, measured with plain system calls and no broker. No durable broker can be faster
+//! than the disk, the loopback interface and the CPU that it runs on. A *share* compares one of the run's metrics
+//! with the floor that bounds it.
 
 use serde::{Deserialize, Serialize};
 
 use super::json::Percentiles;
 
-/// The floors of one machine at one time.
+/// The measured hardware limits (*floors*) of one machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Floors {
-    /// Whether they were measured around the run or taken from a file.
+    /// Whether the limits were measured or loaded from a file.
     pub source: FloorsSource,
-    /// When the first pass began, milliseconds since the epoch.
+    /// Start time of the first pass, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
-    /// How long measuring took, all passes.
+    /// Total duration of all passes.
     pub seconds: f64,
-    /// CPU of whatever stood for the broker.
+    /// The CPU of the test server, which represents the broker.
     pub server_core: Option<u32>,
-    /// CPU of whatever stood for the generator.
+    /// The CPU of the test client, which represents the load generator.
     pub client_core: Option<u32>,
-    /// One row per floor, grouped: disk, network, processor, echo.
+    /// One row per hardware test, in the group order disk, network, processor, echo.
     pub rows: Vec<Floor>,
 }
 
 impl Floors {
-    /// The row of that id.
+    /// Returns the row with the given ID.
     pub fn row(&self, id: &str) -> Option<&Floor> {
         self.rows.iter().find(|row| row.id == id)
     }
 }
 
-/// Where floors come from.
+/// The source of the hardware limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FloorsSource {
-    /// By themselves, without a run (`ringlog bench floors`).
+    /// Measured without a run, by `ringlog bench floors`.
     Alone,
-    /// Right before and right after the run, in the same process.
+    /// Measured immediately before and after the run, in the same process.
     AroundTheRun,
-    /// From a file that the user named.
+    /// Loaded from a file that the user specified.
     File,
 }
 
-/// What a floor is a limit of.
+/// The resource that a hardware test measures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FloorGroup {
@@ -52,28 +52,29 @@ pub enum FloorGroup {
     Disk,
     /// TCP over loopback.
     Network,
-    /// Checksum, copy and cipher on one core.
+    /// Checksums, copies and encryption on one core.
     Processor,
-    /// Receive, write, flush, reply.
+    /// A minimal durable server that receives, writes, flushes and replies.
     Echo,
 }
 
-/// What a floor's headline counts.
+/// The unit of a hardware test's main result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FloorUnit {
-    /// Megabytes (10^6 bytes) per second; more is better.
+    /// Megabytes (10^6 bytes) per second. Higher is better.
     #[serde(rename = "MB/s")]
     MbPerS,
-    /// Median, or in shares another percentile, in microseconds; less is better.
+    /// Latency in microseconds. This is the median, except that a `FloorRatio` may use another percentile. Lower is
+    /// better.
     #[serde(rename = "us")]
     P50Us,
-    /// One latency over another, of shares only; less is better.
+    /// The ratio of two latencies, used only in a `FloorRatio`. Lower is better.
     #[serde(rename = "ratio")]
     Ratio,
 }
 
 impl FloorUnit {
-    /// As printed.
+    /// Returns the display text.
     pub fn word(self) -> &'static str {
         match self {
             Self::MbPerS => "MB/s",
@@ -83,59 +84,59 @@ impl FloorUnit {
     }
 }
 
-/// One measured limit.
+/// One measured hardware limit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Floor {
     /// Stable name, for example `overwrite_fdatasync_4k`.
     pub id: String,
-    /// What it is a limit of.
+    /// The resource that the test measures.
     pub group: FloorGroup,
-    /// What was done, in words.
+    /// A human-readable description of the test.
     pub label: String,
-    /// What `value` and `passes` count.
+    /// The unit of `value` and `passes`.
     pub unit: FloorUnit,
-    /// The headline over all passes: bytes over time, or the median of the merged histogram.
+    /// The main result over all passes: the throughput, or the median of the merged latency histogram.
     pub value: f64,
-    /// The headline of each pass in order of time: how far the machine itself moved.
+    /// The result of each pass in chronological order, which shows how much the machine varied.
     pub passes: Vec<f64>,
-    /// Operations done.
+    /// Number of operations performed.
     pub operations: u64,
-    /// Bytes moved.
+    /// The number of bytes transferred.
     pub bytes: u64,
-    /// Time taken.
+    /// The elapsed time in seconds.
     pub wall_s: f64,
-    /// Latency of one operation, where one was taken.
+    /// Per-operation latency, if the test records it.
     pub latency_us: Option<Percentiles>,
-    /// p99.99 over p50, where the samples carry both: how flat the limit itself is.
+    /// p99.99 divided by p50, if there are enough samples for both. It shows the hardware's own tail latency.
     pub tail_ratio: Option<f64>,
 }
 
-/// One figure of the run beside the floor that bounds it.
+/// A comparison of one of the run's metrics with a hardware limit that bounds it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FloorRatio {
-    /// Key of the figure in `report.json`, for example `produce.response_us.p50`.
+    /// The metric's key in `report.json`, for example `produce.response_us.p50`.
     pub figure: String,
-    /// The floor in words, for example `durable echo, depth 1`.
+    /// A description of the limit, for example `durable echo, depth 1`.
     pub floor: String,
-    /// Ids of the rows that the floor is made of.
+    /// IDs of the floor rows from which the limit is derived.
     pub rows: Vec<String>,
     /// Unit of both values.
     pub unit: FloorUnit,
     /// The run's value.
     pub ours: f64,
-    /// The floor's value.
+    /// The limit's value.
     pub limit: f64,
-    /// Ours over the floor's: 1.2 means 20 % above it.
+    /// The run's value divided by the limit. 1.2 means 20 % above it.
     pub ratio: f64,
-    /// How much of what the machine could do was reached, 0 to 1: the ratio for throughput, its
-    /// inverse for latency.
+    /// The fraction (0 to 1) of the hardware's capability that the run reached. It equals `ratio` for throughput, and
+    /// its inverse for latency.
     pub share: f64,
-    /// Whether this floor is the one that binds the figure: the tightest of those that apply.
+    /// Whether this is the tightest of the limits on the metric.
     pub binding: bool,
 }
 
-/// Three decimals: nanoseconds of a microsecond, a kilobyte of a megabyte. More would be noise, and
-/// short decimals read back as they were written.
+/// Rounds to three decimals, which is nanosecond precision for microseconds and kilobyte precision for megabytes.
+/// More digits would be noise, and short decimals survive a round trip through text.
 pub fn rounded(value: f64) -> f64 {
     (value * 1e3).round() / 1e3
 }

@@ -43,7 +43,7 @@ pub struct WorkerFacts {
     pub host: String,
     /// Whether its final result is missing.
     pub lost: bool,
-    /// Its hardware.
+    /// The worker's hardware.
     pub machine: Option<MachineFingerprint>,
     /// Records acknowledged per second during the measurement.
     pub records_per_s: f64,

@@ -1,6 +1,6 @@
-//! The run's histograms in the formats of the HdrHistogram tools.
+//! Reads and writes a run's histograms in the formats of the HdrHistogram tools.
 //!
-//! `latency.hlog` is an interval log, format version 1.3, one line per interval and operation:
+//! `latency.hlog` is an interval log in format version 1.3, with one line per interval and operation:
 //!
 //! ```text
 //! #[Histogram log format version 1.3]
@@ -10,15 +10,15 @@
 //! Tag=produce.response,0.000,1.000,4.603,HISTFAAA…
 //! ```
 //!
-//! | column | what |
+//! | Column | Contents |
 //! |---|---|
-//! | tag | `produce.response`, `produce.service`, `end_to_end` or `fetch` |
-//! | start | seconds after the base time |
-//! | length | seconds |
-//! | max | largest sample of the interval in milliseconds |
-//! | payload | base64 of a V2 histogram under zlib, values in nanoseconds |
+//! | Tag | `produce.response`, `produce.service`, `end_to_end` or `fetch` |
+//! | Start | Seconds after the base time |
+//! | Length | Seconds |
+//! | Max | The interval's largest sample, in milliseconds |
+//! | Payload | A zlib-compressed V2 histogram of nanoseconds, in base64 |
 //!
-//! `<tag>.hgrm` is the percentile text of the whole window, values in milliseconds.
+//! `<tag>.hgrm` is the percentile distribution of the whole measurement, in milliseconds.
 
 use std::fmt::Write as _;
 use std::io::{self, Cursor};
@@ -34,13 +34,13 @@ use hdrhistogram::serialization::{Deserializer, V2DeflateSerializer};
 use super::Run;
 use super::data::LatencySet;
 
-/// Nanoseconds in the unit of the max column and of the percentile text: a millisecond.
+/// Converts nanoseconds to milliseconds, the unit of the max column and of `.hgrm` files.
 const VALUE_DIVISOR: f64 = 1e6;
 
-/// Steps per halving of the distance to 100 % in the percentile text, as the Java tools print it.
+/// Number of lines in an `.hgrm` file per halving of the distance to 100 %, as in the Java tools.
 const TICKS_PER_HALF_DISTANCE: u32 = 5;
 
-/// The operations in the order in which they are written, with their tags.
+/// Returns each operation's tag and histogram, in the order in which they are written.
 pub fn tagged(set: &LatencySet) -> [(&'static str, Option<&Histogram<u64>>); 4] {
     [
         ("produce.response", set.produce_response.as_ref()),
@@ -50,7 +50,7 @@ pub fn tagged(set: &LatencySet) -> [(&'static str, Option<&Histogram<u64>>); 4] 
     ]
 }
 
-/// The interval log.
+/// Encodes a run's histograms as an interval log.
 pub fn interval_log(run: &Run) -> io::Result<Vec<u8>> {
     let start = run.document.started_unix_ms as f64 / 1e3;
     let mut log = format!(
@@ -76,11 +76,11 @@ pub fn interval_log(run: &Run) -> io::Result<Vec<u8>> {
     Ok(log)
 }
 
-/// Reads an interval log of ours or of our broker's: tag, start and samples of each entry go to `take`. Entries without a
-/// tag are passed over.
+/// Parses an interval log written by the benchmark or the broker, and calls `take` with each entry's tag, start time
+/// and histogram. Entries without a tag are skipped.
 ///
 /// # Errors
-/// Which entry cannot be read or taken, from 1, and why.
+/// Returns the 1-based number of the entry that could not be parsed or that `take` rejected, and the reason.
 pub fn read(
     log: &[u8],
     mut take: impl FnMut(&str, Duration, &Histogram<u64>) -> Result<(), String>,
@@ -98,7 +98,7 @@ pub fn read(
     Ok(())
 }
 
-/// The percentile text of one histogram, in milliseconds.
+/// Formats a histogram as an `.hgrm` percentile distribution, in milliseconds.
 pub fn percentile_text(histogram: &Histogram<u64>) -> String {
     let mut out =
         format!("{:>12} {:>14} {:>10} {:>14}\n\n", "Value", "Percentile", "TotalCount", "1/(1-Percentile)");

@@ -1,8 +1,8 @@
 //! `report.json`: the versioned results of a run. `docs/reference/report-schema.md` describes each key.
 //!
-//! Latencies are microseconds with the nanoseconds as decimals; a percentile that the samples do
-//! not carry is `null`. [`RunReport`] is also what terminal and page take their figures from, so they
-//! cannot differ; [`Run`](super::Run) has the samples behind it.
+//! Latencies are in microseconds with nanosecond precision. A percentile with too few samples is `null`. The terminal
+//! summary and the HTML page both take their values from [`RunReport`], so they cannot disagree. [`Run`](super::Run)
+//! holds the underlying samples.
 
 use std::time::Duration;
 
@@ -29,24 +29,24 @@ use super::remote::RemoteCluster;
 use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use super::units;
 
-/// The whole document.
+/// The contents of `report.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RunReport {
     /// [`SCHEMA_VERSION`](super::data::SCHEMA_VERSION) of the writer.
     pub schema_version: u32,
-    /// Names the run folder, for example `20261122-071200-7f3c`.
+    /// The run's ID, which is also its directory name, for example `20261122-071200-7f3c`.
     pub run_id: String,
     /// Version and commit of the tool, for example `0.1.0 (a1b2c3d)`.
     pub tool_version: String,
     /// Name of the workload.
     pub workload: String,
-    /// Start of the measured window, milliseconds since the epoch.
+    /// Start of the measurement, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
-    /// Planned length of the window; what was measured is in [`Rates::wall_s`].
+    /// Planned duration of the measurement. [`Rates::wall_s`] has the actual duration.
     pub duration_s: f64,
-    /// Load that ran before the window and counts in no figure.
+    /// Duration of the warm-up, which is excluded from the measurements.
     pub warm_up_s: f64,
-    /// Its windows, where a rule ended it.
+    /// Details of the warm-up, if it was adaptive.
     pub warm_up: Option<WarmUpFacts>,
     /// Whether the figures cover only a part of the planned run.
     pub partial: bool,
@@ -55,27 +55,27 @@ pub struct RunReport {
     pub partial_reasons: Vec<String>,
     /// `valid`, `invalid` or `data_check_failed`.
     pub verdict: Verdict,
-    /// The command that repeats the run.
+    /// The command line that reproduces the run.
     pub command_line: String,
-    /// What an acknowledgement meant.
+    /// The durability that an acknowledgement guaranteed.
     pub durability: Durability,
-    /// The settings that decide what was measured.
+    /// The settings that define the load.
     pub load: LoadSettings,
-    /// What producers got acknowledged in the window (with `acks=0`: what they sent).
+    /// Acknowledged throughput, or sent throughput if `acks=0`.
     pub throughput: Rates,
-    /// What consumers read in it; `None` without consumers.
+    /// Consumer throughput, or `None` without consumers.
     pub throughput_read: Option<Rates>,
-    /// What catch-up readers read, which `throughput_read` leaves out.
+    /// Throughput of the catch-up consumers, which `throughput_read` excludes.
     pub catch_up: Option<Rates>,
-    /// What making the topic ready took.
+    /// The time taken to prepare the topic.
     pub setup: SetupTimes,
-    /// Limits and whether they held.
+    /// The result of each service level objective.
     pub slo: Vec<SloResult>,
     /// Produce latency.
     pub produce: Produce,
-    /// Planned send to the consumer that has the record.
+    /// Latency from the scheduled send to receipt by a consumer.
     pub end_to_end_us: Option<Percentiles>,
-    /// Fetch request to its complete answer.
+    /// Latency from a fetch request to its complete response.
     pub fetch_us: Option<Percentiles>,
     /// Load and latency by partition leader.
     #[serde(default)]
@@ -89,7 +89,7 @@ pub struct RunReport {
     /// The marks on the timeline, in order of time.
     #[serde(default)]
     pub events: Vec<TimelineEvent>,
-    /// What was committed, and what that cost; `None` without transactions.
+    /// Transaction throughput and latency, or `None` without transactions.
     #[serde(default)]
     pub transactions: Option<Transactions>,
     /// Commits, lag and rebalances; `None` unless consumers joined groups.
@@ -107,38 +107,38 @@ pub struct RunReport {
     /// The causes of the worst intervals; `None` unless Ringlog brokers acknowledged records.
     #[serde(default)]
     pub attribution: Option<Attribution>,
-    /// The data check.
+    /// The results of the data check.
     pub check: Check,
-    /// Whether the generator kept its plan.
+    /// Whether the run followed its schedule, and is therefore valid.
     pub validity: Validity,
-    /// Several brokers of our own, and what replication takes; `None` with one.
+    /// The local cluster and its replication cost, or `None` for a single broker.
     #[serde(default)]
     pub cluster: Option<Cluster>,
     /// The commands of `--at` and their effects; `None` without any.
     #[serde(default)]
     pub faults: Option<Faults>,
-    /// Partitions that lost their leader under load; `None` if all kept it.
+    /// The effect of leader loss during the run, or `None` if no partition lost its leader.
     #[serde(default)]
     pub failover: Option<Failover>,
-    /// What the machine could do at that time; `None` when it was not measured.
+    /// The machine's hardware limits, or `None` if they were not measured.
     #[serde(default)]
     pub floors: Option<Floors>,
-    /// Figures of this run beside the floors that bound them; empty without floors.
+    /// This run's metrics compared with the hardware limits. Empty without `floors`.
     #[serde(default)]
     pub share_of_floor: Vec<FloorRatio>,
-    /// Where the broker's CPU time went; `None` unless asked for.
+    /// The broker's CPU profile, or `None` unless it was requested.
     #[serde(default)]
     pub profile: Option<Profile>,
-    /// What the disk did; `None` when nobody watched it.
+    /// Disk activity, or `None` if the disk was not monitored.
     #[serde(default)]
     pub disk: Option<DiskUse>,
-    /// The broker under load.
+    /// The broker under test.
     pub broker: BrokerFacts,
-    /// Where it ran.
+    /// The machine that ran the benchmark.
     pub machine: MachineFingerprint,
-    /// Every setting with its origin.
+    /// Every effective setting and its source.
     pub settings: Vec<Setting>,
-    /// The window cut into intervals.
+    /// The results per interval.
     pub intervals: Vec<IntervalDocument>,
 }
 
@@ -154,7 +154,7 @@ impl RunReport {
         self.broker.cpu_seconds.or_else(|| remote?.brokers.iter().map(|broker| broker.cpu_seconds).sum())
     }
 
-    /// What a passed data check proves about the records that were read. Share groups have no order.
+    /// Describes what a passed data check guarantees. For share groups, that excludes ordering.
     pub(super) fn verified_property(&self) -> &'static str {
         if self.share_groups.is_some() { "accepted unchanged" } else { "read back in order and unchanged" }
     }
@@ -187,38 +187,39 @@ impl RunReport {
     }
 }
 
-/// Transactions whose commits were answered within the window.
+/// Statistics of the transactions whose commit completed during the measurement.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Transactions {
-    /// 1, or 2 for that of KIP-890.
+    /// The transaction protocol version: 1, or 2 for KIP-890.
     pub protocol: u8,
-    /// How many.
+    /// The number of committed transactions.
     pub commits: u64,
-    /// The same over the window's wall clock.
+    /// Commits per second of wall-clock time.
     pub commits_per_s: f64,
-    /// Records in them.
+    /// Number of committed records.
     pub records: u64,
-    /// The same over the window's wall clock.
+    /// Committed records per second of wall-clock time.
     pub records_per_s: f64,
-    /// Requests that were sent again, mostly because the transaction before was not complete yet.
+    /// Number of retried requests, mostly because the previous transaction had not completed yet.
     pub retries: u64,
-    /// From EndTxn to its answer.
+    /// Latency from EndTxn to its response.
     pub commit_us: Option<Percentiles>,
-    /// From the moment that a transaction takes no more records to that answer: what `commitTransaction` takes.
+    /// Time from when a transaction stops accepting records to the EndTxn response. This corresponds to the duration
+    /// of `commitTransaction`.
     pub pause_us: Option<Percentiles>,
-    /// The share of their time that producers spent in these pauses, 0 to 1.
+    /// Fraction (0 to 1) of the producers' time spent in these pauses.
     pub pause_share: f64,
 }
 
 impl Transactions {
-    /// Its latencies: name, figures and meaning.
+    /// Returns the name, percentiles and description of each transaction latency.
     pub fn rows(&self) -> impl Iterator<Item = (&'static str, Percentiles, &'static str)> {
         let rows =
             [("commit", self.commit_us, "EndTxn→committed"), ("pause", self.pause_us, "full→committed")];
         rows.into_iter().filter_map(|(name, figures, meaning)| Some((name, figures?, meaning)))
     }
 
-    /// The rest in one line.
+    /// Summarizes the statistics other than latencies in one line.
     #[must_use]
     pub fn sentence(&self) -> String {
         format!(
@@ -233,12 +234,12 @@ impl Transactions {
     }
 }
 
-/// What an acknowledgement meant, and its sentence.
+/// A durability mode and its human-readable description.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Durability {
     /// Identifies the mode in comparisons and noise floors.
     pub label: String,
-    /// `mode`, `acks` and what belongs to the mode.
+    /// The `mode`, `acks` and mode-specific fields.
     #[serde(flatten)]
     pub mode: DurabilityMode,
 }
@@ -256,14 +257,14 @@ impl From<DurabilityMode> for Durability {
     }
 }
 
-/// Work over wall clock. Rates are computed, never averaged.
+/// Throughput, computed from totals and wall-clock time rather than averaged over intervals.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct Rates {
-    /// Records.
+    /// The number of records.
     pub records: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
-    /// Wall clock.
+    /// The elapsed wall-clock time in seconds.
     pub wall_s: f64,
     /// `records / wall_s`.
     pub records_per_s: f64,
@@ -274,7 +275,8 @@ pub struct Rates {
 }
 
 impl Rates {
-    /// Of so many records with so many bytes of keys and values; 0 a second for an empty window.
+    /// Computes the rates from a record count, the bytes of keys and values, and a duration. A zero duration gives
+    /// rates of zero.
     pub fn of(records: u64, bytes: u64, wall: Duration) -> Self {
         let wall_s = wall.as_secs_f64();
         let per_s = |amount: u64| if wall_s > 0.0 { amount as f64 / wall_s } else { 0.0 };
@@ -289,17 +291,17 @@ impl Rates {
     }
 }
 
-/// Produce latency from both starting points.
+/// Produce latency, as response time and service time.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Produce {
-    /// From the planned send.
+    /// From the scheduled send to the acknowledgement.
     pub response_us: Option<Percentiles>,
-    /// From the actual send.
+    /// From the actual send to the acknowledgement.
     pub service_us: Option<Percentiles>,
 }
 
 impl Produce {
-    /// Out of the samples.
+    /// Computes the percentiles from the latency histograms.
     pub fn of(latency: &LatencySet) -> Self {
         Self {
             response_us: Percentiles::of(latency.produce_response.as_ref()),
@@ -308,10 +310,10 @@ impl Produce {
     }
 }
 
-/// One histogram in figures, microseconds.
+/// Summary statistics of a histogram. Latencies are in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Percentiles {
-    /// Samples.
+    /// The number of samples.
     pub count: u64,
     /// Mean.
     pub mean: f64,
@@ -332,12 +334,12 @@ pub struct Percentiles {
 }
 
 impl Percentiles {
-    /// Of nanoseconds, in microseconds. `None` for an empty or absent histogram.
+    /// Summarizes a histogram of nanoseconds in microseconds. Returns `None` for an empty or absent histogram.
     pub fn of(histogram: Option<&Histogram<u64>>) -> Option<Self> {
         Self::in_units(histogram, 1e3)
     }
 
-    /// Of any values, as they are. `None` for an empty or absent histogram.
+    /// Summarizes a histogram without unit conversion. Returns `None` for an empty or absent histogram.
     pub fn plain(histogram: Option<&Histogram<u64>>) -> Option<Self> {
         Self::in_units(histogram, 1.0)
     }
@@ -359,13 +361,13 @@ impl Percentiles {
         })
     }
 
-    /// The percentiles in the order of [`LADDER`].
+    /// Returns the percentiles in the order of [`LADDER`].
     pub fn ladder(&self) -> [Option<f64>; LADDER.len()] {
         [self.p50, self.p90, self.p99, self.p999, self.p9999]
     }
 }
 
-/// What the data check found.
+/// The results of the data check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
     /// `passed`, `failed` or `not_checked`.
@@ -374,7 +376,7 @@ pub struct Check {
     pub sent: u64,
     /// Records acknowledged.
     pub acked: u64,
-    /// What became of them.
+    /// The counts of records read, lost, duplicated and so on.
     #[serde(flatten)]
     pub found: DataCheckCounts,
 }
@@ -401,14 +403,14 @@ impl Check {
     }
 }
 
-/// Whether the run counts.
+/// Whether a run is valid, and the supporting evidence.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Validity {
-    /// `reasons` is empty.
+    /// True if `reasons` is empty.
     pub valid: bool,
-    /// Share of sends that left later than planned by more than the allowance, 0 to 1.
+    /// Fraction (0 to 1) of sends that were later than the allowed delay after their scheduled time.
     pub late_share: f64,
-    /// Achieved over planned rate; 1 in a closed loop.
+    /// The achieved rate divided by the planned rate, or 1 in a closed loop.
     pub achieved_share: f64,
     /// The rate is off by more than the tolerance only because of records in flight at the edges of the measurement.
     #[serde(default)]
@@ -416,33 +418,33 @@ pub struct Validity {
     /// Records that were rejected or received no response, over the planned records; 0 in a closed loop.
     #[serde(default)]
     pub failed_share: f64,
-    /// What the generator reached on a broker that keeps nothing, same load, same cores, 10^6 bytes
-    /// of keys and values per second; `None` when it was not measured.
+    /// The generator's maximum throughput in MB/s of keys and values, measured against a null broker with the same
+    /// load and CPUs. `None` if it was not measured.
     #[serde(default)]
     pub generator_ceiling_mb_per_s: Option<f64>,
-    /// The run's throughput over that ceiling.
+    /// The run's throughput as a fraction of the generator's maximum.
     #[serde(default)]
     pub generator_ceiling_share: Option<f64>,
-    /// The share is [`GENERATOR_SHARE_MAX`](super::data::GENERATOR_SHARE_MAX) or more: the figure says as much about
-    /// the generator as about the broker. Never set on a run whose denominator the ceiling is.
+    /// Whether `generator_ceiling_share` is at least [`GENERATOR_SHARE_MAX`](super::data::GENERATOR_SHARE_MAX), so
+    /// that the generator may have limited the results. Never set with `--share-of-limit`.
     #[serde(default)]
     pub generator_bound: bool,
-    /// CPU time of the window that the machine's host gave to others, over all of it; `None` when nobody looked.
+    /// Fraction of all CPU time that the hypervisor took during the measurement, or `None` if it was not monitored.
     #[serde(default)]
     pub steal_share: Option<f64>,
-    /// CPU time that neither broker nor generator used: other programs, and the kernel's own threads.
+    /// Fraction of all CPU time used by other programs and kernel threads, excluding the broker and the generator.
     #[serde(default)]
     pub others_share: Option<f64>,
-    /// Why the run does not count; empty for a valid run. One sentence each.
+    /// The reasons why the run is invalid, one sentence each. Empty for a valid run.
     pub reasons: Vec<String>,
 }
 
-/// One interval.
+/// The results of one interval.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct IntervalDocument {
-    /// From the start of the window.
+    /// Start time, in seconds from the start of the measurement.
     pub start_s: f64,
-    /// Length.
+    /// The length of the interval in seconds.
     pub length_s: f64,
     /// Records acknowledged.
     pub records_in: u64,

@@ -6,7 +6,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::units;
 
-/// What the line shows, about once a second.
+/// The values on the progress line, updated about once a second.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct LiveSample {
     /// Time since the phase began.
@@ -19,14 +19,14 @@ pub struct LiveSample {
     pub records_out_per_s: f64,
     /// Acknowledged records that no consumer has read yet.
     pub lag_records: u64,
-    /// p99 of the produce response time in the last interval, in nanoseconds, when carried.
+    /// p99 produce response time of the last interval in nanoseconds, if it has enough samples.
     pub p99_ns: Option<u64>,
-    /// Share of late sends so far, 0 to 1.
+    /// Fraction of sends so far that were late, from 0 to 1.
     pub late_share: f64,
 }
 
 impl LiveSample {
-    /// The text beside the bar.
+    /// Formats the text next to the progress bar.
     pub fn line(&self) -> String {
         let p99 = self.p99_ns.map_or_else(|| "-".to_string(), units::latency);
         // The most important figures come first, because a narrow terminal truncates the line.
@@ -46,14 +46,14 @@ impl LiveSample {
     }
 }
 
-/// The moving line of one phase (warm-up or measurement).
+/// The progress line of one phase (warm-up or measurement).
 #[derive(Debug)]
 pub struct ProgressLine {
     bar: ProgressBar,
 }
 
 impl ProgressLine {
-    /// Starts the line for a phase of this length. Quiet when standard error is not a terminal.
+    /// Starts the progress line for a phase of the given length. It is hidden if standard error is not a terminal.
     pub fn start(phase: &'static str, length: Duration) -> Self {
         let target = ProgressDrawTarget::stderr_with_hz(10);
         let bar = ProgressBar::with_draw_target(Some(millis(length)), target);
@@ -65,7 +65,7 @@ impl ProgressLine {
         Self { bar }
     }
 
-    /// Shows a sample.
+    /// Updates the progress line.
     pub fn update(&self, sample: &LiveSample) {
         self.bar.set_position(millis(sample.elapsed).min(self.bar.length().unwrap_or(0)));
         self.bar.set_message(sample.line());
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_names_every_unit() {
+    fn progress_line_shows_all_units() {
         let sample = LiveSample {
             elapsed: Duration::from_secs(12),
             bytes_in_per_s: 20_480_000.0,
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_fits_eighty_columns() {
+    fn progress_line_fits_eighty_columns() {
         let sample = LiveSample {
             elapsed: Duration::from_secs(3_600),
             bytes_in_per_s: 1_234e6,
@@ -113,7 +113,7 @@ mod tests {
             p99_ns: Some(123_456_789),
             late_share: 0.0,
         };
-        // Phase, time and bar take 21 with their gaps.
+        // The phase, time and bar take 21 columns, including spacing.
         for late_share in [0.0, 0.263] {
             let line = LiveSample { late_share, ..sample }.line();
             assert!(line.chars().count() <= 80 - 21, "{line}");

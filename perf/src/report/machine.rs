@@ -1,5 +1,5 @@
-//! The machine's fingerprint, read from `/proc` and `/sys`. What cannot be read is left empty: a
-//! missing fact must not stop a run.
+//! Reads the machine's fingerprint from `/proc` and `/sys`. Unreadable values are left empty, so that they cannot
+//! stop a run.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -10,7 +10,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::data::MachineFingerprint;
 
-/// Describes this machine and the disk below `data_dir` (or below its nearest existing parent).
+/// Describes this machine and the disk that holds `data_dir`, or its nearest existing parent.
 pub fn fingerprint(data_dir: &Path) -> MachineFingerprint {
     let mount = nearest_existing(data_dir).and_then(|dir| Mount::of(&dir)).unwrap_or_default();
     let block = mount.block_dir();
@@ -41,7 +41,7 @@ pub fn fingerprint(data_dir: &Path) -> MachineFingerprint {
     machine
 }
 
-/// The kernel's part of its command line: which program comes first, and with what, is no setting of the kernel.
+/// Removes the init program and its arguments from a kernel command line, because they are not kernel settings.
 fn kernels_own(line: &str) -> String {
     let own = line.split(" -- ").next().unwrap_or_default().split(' ');
     own.filter(|word| !word.starts_with("init=") && !word.starts_with("rdinit="))
@@ -49,13 +49,13 @@ fn kernels_own(line: &str) -> String {
         .join(" ")
 }
 
-/// The folder under `/sys` of the whole disk below `dir`, if it is one.
+/// Returns the sysfs directory of the whole disk that holds `dir`, if it is on a block device.
 pub fn block_dir(dir: &Path) -> Option<PathBuf> {
     nearest_existing(dir).and_then(|dir| Mount::of(&dir))?.block_dir()
 }
 
-/// Equal for two runs that may be compared: processor, cores, memory to the GiB, file system, device.
-/// Kernel and settings are left out on purpose: their effect is what comparisons are for.
+/// Hashes the properties that comparable runs must share: CPU model, core count, memory in GiB, file system and
+/// device. The kernel and settings are excluded, so that their effect can be compared.
 fn hardware_id(machine: &MachineFingerprint) -> String {
     let facts = format!(
         "{}|{}|{}|{}|{}|{}",
@@ -66,7 +66,7 @@ fn hardware_id(machine: &MachineFingerprint) -> String {
         machine.device,
         machine.device_model
     );
-    // FNV-1a: stable over versions and machines, which the standard hasher does not promise.
+    // Use FNV-1a, because the standard hasher is not guaranteed to be stable across versions and machines.
     let hash = facts.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
@@ -79,7 +79,7 @@ pub(crate) fn client_hardware_id(machine: &MachineFingerprint) -> String {
     hardware_id(&MachineFingerprint { cpu_model, cores, memory_bytes, ..MachineFingerprint::default() })
 }
 
-/// The mount that a directory lives on.
+/// The mount that contains a directory.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Mount {
     device_number: String,
@@ -100,7 +100,7 @@ impl Mount {
         })
     }
 
-    /// `36 35 98:0 /root /point options shared:1 - type source superoptions`
+    /// Parses `mountinfo` lines such as `36 35 98:0 /root /point options shared:1 - type source superoptions`.
     fn parse(table: &str) -> impl Iterator<Item = Self> {
         table.lines().filter_map(|line| {
             let (left, right) = line.split_once(" - ")?;
@@ -124,7 +124,8 @@ impl Mount {
         })
     }
 
-    /// The whole disk's folder under `/sys`: a partition's parent has the queue.
+    /// Returns the whole disk's sysfs directory. For a partition, that is the parent directory, which has the `queue`
+    /// entry.
     fn block_dir(&self) -> Option<PathBuf> {
         let dir = fs::canonicalize(Path::new("/sys/dev/block").join(&self.device_number)).ok()?;
         if dir.join("queue").is_dir() { Some(dir) } else { dir.parent().map(Path::to_path_buf) }
@@ -145,7 +146,7 @@ fn line(path: impl AsRef<Path>) -> String {
 }
 
 fn cpu_model(cpuinfo: &str) -> String {
-    // x86 has "model name"; ARM kernels name the part only by number.
+    // x86 kernels report "model name", while ARM kernels give only a part number.
     ["model name", "Model", "CPU part"].iter().find_map(|key| field(cpuinfo, key)).unwrap_or_default()
 }
 
@@ -167,7 +168,7 @@ fn os_name(os_release: &str) -> String {
     name.unwrap_or_default().trim_matches('"').to_string()
 }
 
-/// `none [mq-deadline] bfq` → `mq-deadline`
+/// Returns the selected choice of a sysfs setting: `none [mq-deadline] bfq` gives `mq-deadline`.
 fn bracketed(choices: &str) -> String {
     let chosen = choices.split_once('[').and_then(|(_, rest)| rest.split_once(']'));
     chosen.map_or(choices, |(chosen, _)| chosen).to_string()
@@ -178,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_machine_has_a_name_and_a_disk() {
+    fn fingerprint_describes_this_machine_and_its_disk() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let machine = fingerprint(&dir.path().join("not/yet/there"));
         assert!(machine.cores >= 1);
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn kernel_tables_are_read() {
+    fn proc_and_sys_formats_are_parsed() {
         assert_eq!(listed("0-1,8"), [0, 1, 8]);
         assert!(listed("7-2").is_empty());
         assert_eq!(memory_bytes("MemTotal:       24684084 kB\nMemFree: 1 kB\n"), 24_684_084 * 1024);

@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 
 use super::quantile::{PercentileSpec, SAMPLES_BEYOND_MIN, value_ns};
 
-/// The highest percentile with this many decimals already needs a billion samples.
+/// The maximum number of decimals. The highest percentile with this many already needs a billion samples.
 const DECIMALS_MAX: usize = 6;
 const UNITS_PER_PERCENT: u64 = 10_u64.pow(DECIMALS_MAX as u32);
 const UNITS_MAX: u64 = 100 * UNITS_PER_PERCENT;
@@ -17,7 +17,7 @@ const UNITS_MAX: u64 = 100 * UNITS_PER_PERCENT;
 pub struct Percentile(u64);
 
 impl Percentile {
-    /// As a fraction: 0.999 for p99.9.
+    /// Returns the percentile as a fraction: 0.999 for p99.9.
     pub fn quantile(self) -> f64 {
         self.0 as f64 / UNITS_MAX as f64
     }

@@ -1,28 +1,28 @@
-//! Where the broker's CPU time went, as a sampling profiler saw it.
+//! The broker's CPU profile, from a sampling profiler.
 
 use serde::{Deserialize, Serialize};
 
-/// Functions that are kept.
+/// Maximum number of functions to keep.
 pub const HOT_MAX: usize = 30;
 
-/// Samples of the broker's threads within the window.
+/// A CPU profile of the broker's threads during the measurement.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Profile {
-    /// Samples a second of CPU time.
+    /// Samples per second of CPU time.
     pub hertz: u32,
-    /// The profiler's own file, beside the report.
+    /// Name of the profiler's output file in the report directory.
     pub file: String,
-    /// The functions that took most, at most [`HOT_MAX`], in order.
+    /// Up to [`HOT_MAX`] functions with the most samples, in descending order.
     pub hot: Vec<HotFunction>,
 }
 
-/// One function of one module.
+/// One function in a CPU profile.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct HotFunction {
-    /// Of all samples, 0 to 1; what it called not included.
+    /// The function's fraction (0 to 1) of all samples, excluding its callees.
     pub share: f64,
-    /// The program, the library, or the kernel.
+    /// The executable, library or kernel that contains the function.
     pub module: String,
-    /// Its name.
+    /// The symbol name.
     pub symbol: String,
 }

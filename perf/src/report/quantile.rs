@@ -1,26 +1,26 @@
-//! Percentiles, and the rule by which they are refused.
+//! Percentiles, and the minimum number of samples for reporting them.
 //!
-//! A percentile is carried only when at least [`SAMPLES_BEYOND_MIN`] samples lie beyond it:
-//! p99 needs 1,000 samples, p99.99 needs 100,000. Below that it says more about one sample than
-//! about the broker, so tables print `-`, `report.json` has `null` and the curve a hollow point.
+//! A percentile is reported (*carried*) only if at least [`SAMPLES_BEYOND_MIN`] samples lie beyond it, so p99 needs
+//! 1,000 samples and p99.99 needs 100,000. With fewer, it would reflect single samples rather than the broker. Tables
+//! then print `-`, `report.json` has `null` and the curve shows a hollow point.
 
 use hdrhistogram::Histogram;
 
-/// Samples that must lie beyond a percentile before it is printed.
+/// Minimum number of samples beyond a percentile for it to be reported.
 pub const SAMPLES_BEYOND_MIN: u64 = 10;
 
-/// One percentile of the ladder that every output shows.
+/// One of the standard percentiles that every output shows.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct PercentileSpec {
-    /// As printed: `p99.9`.
+    /// The display name, such as `p99.9`.
     pub label: &'static str,
-    /// As a fraction: 0.999.
+    /// The quantile as a fraction, such as 0.999.
     pub quantile: f64,
-    /// One sample in this many lies beyond: 1,000 for p99.9.
+    /// One in this many samples lies beyond the percentile, such as 1,000 for p99.9.
     pub one_in: u64,
 }
 
-/// p50 to p99.99.
+/// The standard percentiles, from p50 to p99.99.
 pub const LADDER: [PercentileSpec; 5] = [
     PercentileSpec { label: "p50", quantile: 0.5, one_in: 2 },
     PercentileSpec { label: "p90", quantile: 0.9, one_in: 10 },
@@ -34,17 +34,18 @@ pub const P50: PercentileSpec = LADDER[0];
 /// 99th percentile.
 pub const P99: PercentileSpec = LADDER[2];
 
-/// True when this many samples carry the percentile beyond which one sample in `one_in` lies.
+/// Returns whether `samples` samples are enough to report the percentile that one in `one_in` samples exceeds.
 pub fn is_carried(samples: u64, one_in: u64) -> bool {
     samples >= one_in.saturating_mul(SAMPLES_BEYOND_MIN)
 }
 
-/// The percentile in nanoseconds, or `None` when the samples do not carry it.
+/// Returns the percentile in nanoseconds, or `None` if there are too few samples.
 pub fn carried_ns(histogram: &Histogram<u64>, rung: PercentileSpec) -> Option<u64> {
     is_carried(histogram.len(), rung.one_in).then(|| value_ns(histogram, rung.quantile))
 }
 
-/// The value at a quantile in nanoseconds, whether carried or not, never above the largest sample.
+/// Returns the value at a quantile in nanoseconds, regardless of the sample count. It never exceeds the largest
+/// sample.
 pub fn value_ns(histogram: &Histogram<u64>, quantile: f64) -> u64 {
     histogram.value_at_quantile(quantile).min(histogram.max())
 }
@@ -66,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_histogram_carries_nothing() {
+    fn empty_histogram_has_no_percentiles() {
         assert!(LADDER.iter().all(|rung| carried_ns(&latency_histogram(), *rung).is_none()));
     }
 

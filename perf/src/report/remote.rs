@@ -18,7 +18,7 @@ pub struct RemoteCluster {
     pub topic: TopicDurability,
     /// The brokers, by id.
     pub brokers: Vec<RemoteBroker>,
-    /// What could not be learned about the cluster, and why.
+    /// Notes on cluster information that could not be obtained.
     pub notes: Vec<String>,
 }
 
@@ -41,7 +41,7 @@ pub struct TopicDurability {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RemoteBroker {
-    /// Its node id.
+    /// The broker's node ID.
     pub id: i32,
     /// Its advertised address.
     pub address: String,
@@ -51,7 +51,7 @@ pub struct RemoteBroker {
     pub version: Option<String>,
     /// Its I/O backend, such as `io_uring` or `epoll`.
     pub io_backend: Option<String>,
-    /// Its hardware.
+    /// The broker's hardware.
     pub machine: Option<MachineFingerprint>,
     /// CPU time of its process during the measurement.
     pub cpu_seconds: Option<f64>,
@@ -63,7 +63,7 @@ pub struct RemoteBroker {
     pub backlog: Option<JournalBacklog>,
     /// The disk that holds its data directory.
     pub disk: Option<DiskUse>,
-    /// What is missing, and why.
+    /// A note on broker information that could not be obtained.
     pub note: Option<String>,
 }
 
@@ -122,8 +122,8 @@ impl RemoteBroker {
 }
 
 impl RemoteCluster {
-    /// What an acknowledgement means under the topic settings. Without `flush.messages` it is unknown: brokers that
-    /// lack the setting have flush rules of their own.
+    /// Derives the durability mode from the topic settings. Without `flush.messages` it is unknown, because brokers
+    /// that lack that setting have their own flush rules.
     pub fn durability(&self, acks: Acks) -> DurabilityMode {
         let flush_ms = self.topic.flush_ms.unwrap_or(i64::MAX);
         // Kafka applies flush.ms in a background task, so there even 0 does not delay the acknowledgement.

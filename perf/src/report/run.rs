@@ -1,5 +1,5 @@
-//! A run, and the folder that it is kept in: `report.json` for the figures, `latency.hlog` for the samples behind
-//! them. What the two say about the number of samples must agree, else the folder is not one run.
+//! Reads and writes a run's directory, which has the results in `report.json` and the samples in `latency.hlog`.
+//! Their sample counts must match, or the files are not from the same run.
 
 use std::fs;
 use std::io;
@@ -13,27 +13,27 @@ use super::hlog::{self, tagged};
 use super::json::{IntervalDocument, Percentiles, Produce, RunReport};
 use super::{folder, page};
 
-/// The largest `report.json` that is read.
+/// Maximum size of a `report.json` file.
 const REPORT_BYTES_MAX: u64 = 64 << 20;
-/// The largest `latency.hlog` that is read.
+/// Maximum size of a `latency.hlog` file.
 const HLOG_BYTES_MAX: u64 = 512 << 20;
-/// Starts in the log have three decimals: closer than this is the same interval.
+/// Tolerance for matching a log entry to an interval, because the log rounds start times to milliseconds.
 const START_TOLERANCE: Duration = Duration::from_millis(2);
 
-/// One run: what is known of it, and the samples that its figures come from.
+/// A run's report and its latency samples.
 #[derive(Debug, Clone)]
 pub struct Run {
-    /// Everything that the outputs say.
+    /// The report, from which all outputs are rendered.
     pub document: RunReport,
-    /// Latency over the whole window.
+    /// Latency histograms for the whole measurement.
     pub latency: LatencySet,
-    /// The window cut into intervals, in order of time.
+    /// The measurement's intervals in chronological order.
     pub intervals: Vec<Interval>,
 }
 
 impl Run {
-    /// Fills in what follows from the rest: percentiles and intervals from the samples, the words from counts and reasons. A
-    /// failed data check outranks a late generator.
+    /// Computes the report's derived fields: percentiles and intervals from the samples, and verdicts from the counts
+    /// and reasons. A failed data check takes precedence over an invalid run.
     #[must_use]
     pub fn concluded(mut self) -> Run {
         let RunReport { check, validity, .. } = &mut self.document;
@@ -64,11 +64,11 @@ impl Run {
         folder::claim(dir, "latency.hlog").map(drop)
     }
 
-    /// Writes its files into `dir`, which is created when missing: `report.json`, `index.html`,
-    /// `latency.hlog` and one `.hgrm` per operation that has samples.
+    /// Writes `report.json`, `index.html`, `latency.hlog` and one `.hgrm` file per measured operation to `dir`,
+    /// creating it if needed.
     ///
     /// # Errors
-    /// What the file system says.
+    /// If a file cannot be written.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         fs::create_dir_all(dir)?;
         Run::claim_files(dir)?;
@@ -90,57 +90,57 @@ impl Run {
     }
 }
 
-/// What keeps a folder from being read as a run.
+/// An error in reading a run's directory.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadRunError {
-    /// No such file, or no permission.
+    /// A file is missing or cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Read {
-        /// The file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A file that is larger than any run's.
+    /// A file exceeds the size limit.
     #[error("{} is {bytes} bytes; the limit is {max}", path.display())]
     TooLarge {
-        /// The file.
+        /// The file's path.
         path: PathBuf,
-        /// Its size.
+        /// The file's size.
         bytes: u64,
-        /// The bound.
+        /// The size limit.
         max: u64,
     },
-    /// Not a `report.json` of ours.
+    /// `report.json` is not a Ringlog report.
     #[error("{} is not a Ringlog report: {source}", path.display())]
     NotAReport {
-        /// The file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The underlying JSON error.
         source: serde_json::Error,
     },
-    /// A report of another schema.
+    /// The report has a different schema version.
     #[error("{} has schema version {found}; this program reads {SCHEMA_VERSION}", path.display())]
     Schema {
-        /// The file.
+        /// The file's path.
         path: PathBuf,
-        /// Its version.
+        /// The schema version found in the file.
         found: u32,
     },
-    /// A line of the interval log that cannot be read.
+    /// An entry of the interval log cannot be parsed.
     #[error("{}: entry {entry} is not an interval histogram: {reason}", path.display())]
     Log {
-        /// The file.
+        /// The file's path.
         path: PathBuf,
-        /// Which entry, from 1.
+        /// The 1-based number of the entry.
         entry: usize,
-        /// Why.
+        /// Why the entry is invalid.
         reason: String,
     },
-    /// The log holds other samples than the report counts.
+    /// The interval log and the report have different sample counts.
     #[error("{}: latency.hlog has {in_log} samples of {tag}, but report.json counts {in_report}", dir.display())]
     Disagree {
-        /// The run folder.
+        /// The run's directory.
         dir: PathBuf,
         /// The operation.
         tag: &'static str,
@@ -151,15 +151,15 @@ pub enum ReadRunError {
     },
 }
 
-/// True when the folder holds a run.
+/// Returns whether `dir` contains a run.
 pub fn is_run(dir: &Path) -> bool {
     folder::current(dir, "report.json").is_file()
 }
 
-/// Reads a run folder.
+/// Reads a run from its directory.
 ///
 /// # Errors
-/// A missing, oversized or foreign file, a damaged log entry, or files that do not belong together.
+/// If a file is missing, too large or invalid, or if the files are from different runs.
 pub fn read(dir: &Path) -> Result<Run, ReadRunError> {
     match read_once(dir) {
         // A running benchmark may have replaced the files between the two reads.
@@ -201,7 +201,7 @@ fn read_once(dir: &Path) -> Result<Run, ReadRunError> {
     Ok(run)
 }
 
-/// A duration that a document claims; what is none counts as zero.
+/// Converts seconds from a report to a `Duration`. Invalid values become zero.
 fn seconds(value: f64) -> Duration {
     Duration::try_from_secs_f64(value).unwrap_or_default()
 }
@@ -215,8 +215,8 @@ fn bytes(path: &Path, max: u64) -> Result<Vec<u8>, ReadRunError> {
     fs::read(path).map_err(failed)
 }
 
-/// Adds the log's histograms to their intervals and to the whole, which is returned. Tags of a later
-/// version are passed over.
+/// Adds the log's histograms to their intervals, and returns their merged total. Unknown tags from newer versions are
+/// skipped.
 fn add_log(log: &[u8], intervals: &mut [Interval]) -> Result<LatencySet, (usize, String)> {
     let mut whole = LatencySet::default();
     hlog::read(log, |tag, start, histogram| {

@@ -1,5 +1,5 @@
-//! A made-up run, the same for the same seed: what outputs are tested with, and how the page can
-//! be looked at without a broker (`cargo run --example sample_report -- DIR`).
+//! Generates a deterministic synthetic run, for testing the outputs and for previewing the page without a broker
+//! (`cargo run --example sample_report -- DIR`).
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -23,7 +23,7 @@ use super::profile::{HotFunction, Profile};
 use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, StageTime};
 use super::{Run, calendar, data};
 
-/// Seconds in the made-up run.
+/// Duration of the synthetic run in seconds.
 const SECONDS: u64 = 30;
 /// Records per second.
 const RATE: u64 = 20_000;
@@ -32,7 +32,7 @@ const RECORD_BYTES: u64 = 1_024;
 /// Start: 22 November 2026, 07:12:30 UTC.
 const STARTED_UNIX_MS: u64 = 1_795_331_550_000;
 
-/// Two windows that agree.
+/// Returns a warm-up with two windows that agree.
 fn warm_up() -> data::WarmUpFacts {
     let window = |start_s, records, p50_us| data::WarmWindowFacts {
         start_s,
@@ -49,7 +49,7 @@ fn warm_up() -> data::WarmUpFacts {
     }
 }
 
-/// Times as they often spread about their median.
+/// Returns plausible latency percentiles around the median `p50`.
 pub(super) fn spread(p50: f64, count: u64) -> Percentiles {
     Percentiles {
         count,
@@ -64,7 +64,7 @@ pub(super) fn spread(p50: f64, count: u64) -> Percentiles {
     }
 }
 
-/// What the broker's clocks would say of such a run.
+/// Returns synthetic broker stage timings.
 fn stages() -> BrokerStages {
     let time = |api: &str, stage: &str, p50| StageTime {
         api: api.to_string(),
@@ -94,7 +94,7 @@ fn stages() -> BrokerStages {
     }
 }
 
-/// What its broker would have done when: the stall of the run is a slow flush.
+/// Returns synthetic broker events. A slow flush coincides with the run's stall.
 fn marks() -> Vec<BrokerEvent> {
     let mark =
         |kind, second: u32, count| BrokerEvent { kind, start_s: f64::from(second), length_s: 1.0, count };
@@ -106,15 +106,15 @@ fn marks() -> Vec<BrokerEvent> {
     all
 }
 
-/// A durable run of thirty seconds with one stall, a slow checkpoint and a valid verdict.
+/// Returns a valid, durable 30-second run with one stall and one slow checkpoint.
 pub fn run(seed: u64) -> Run {
-    // It is made of 600,000 requests, and tests begin with the same one again and again.
+    // Cache by seed, because a run has 600,000 samples and many tests use the same one.
     static MADE: Mutex<BTreeMap<u64, Run>> = Mutex::new(BTreeMap::new());
     let mut made = MADE.lock().unwrap_or_else(PoisonError::into_inner);
     made.entry(seed).or_insert_with(|| slowed(seed, 1.0)).clone()
 }
 
-/// The same of a broker that takes `slowness` times as long.
+/// Like [`run`], but with latencies multiplied by `slowness`.
 pub fn slowed(seed: u64, slowness: f64) -> Run {
     let mut random = Random::new(seed);
     let intervals: Vec<Interval> =
@@ -211,7 +211,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
     Run { document, latency, intervals }.concluded()
 }
 
-/// Three brokers, a third of whose response time is replication.
+/// Returns a three-broker cluster in which replication accounts for a third of the response time.
 fn cluster(records: u64) -> Cluster {
     let side = |p50: f64| cluster::ReplicationRun {
         throughput: Rates::of(records / 2, records / 2 * RECORD_BYTES, Duration::from_secs(SECONDS / 2)),
@@ -222,7 +222,7 @@ fn cluster(records: u64) -> Cluster {
     Cluster { brokers: 3, replicas: 3, cpus: 2, replication }
 }
 
-/// Four producers that commit ten times a second.
+/// Returns the statistics of four producers that each commit ten times a second.
 fn transactions(records: u64) -> Transactions {
     let commits = 40 * SECONDS;
     Transactions {
@@ -238,13 +238,13 @@ fn transactions(records: u64) -> Transactions {
     }
 }
 
-/// One of them dies, and the others take over.
+/// Returns a failover in which one broker is killed halfway through the run.
 fn failover() -> Failover {
     let killed = Some(KilledBroker { node: 2, led: 2, after_s: (SECONDS / 2) as f64 });
     Failover { partitions: 2, pause_ms: 812.4, lost: Some(0), killed }
 }
 
-/// What a profiler would say.
+/// Returns a synthetic CPU profile.
 fn profile() -> Profile {
     let hot = |share, module: &str, symbol: &str| HotFunction {
         share,
@@ -263,7 +263,7 @@ fn profile() -> Profile {
     }
 }
 
-/// A disk that writes a little more than the records, with the stall and the slow checkpoint of the made-up run.
+/// Returns disk statistics with slight write amplification, which reflect the run's stall and slow checkpoint.
 fn disk(records: u64) -> DiskUse {
     let second = |second: u64| {
         let slow = if (20..=22).contains(&second) { 1.6 } else { 1.0 };
@@ -302,7 +302,7 @@ fn disk(records: u64) -> DiskUse {
     }
 }
 
-/// Made-up limits of the made-up machine.
+/// Returns synthetic hardware limits.
 fn floors() -> Floors {
     let row = |id: &str, group, label: &str, unit, value: f64| Floor {
         id: id.to_string(),
@@ -364,7 +364,7 @@ fn shares() -> Vec<FloorRatio> {
 }
 
 fn interval(random: &mut Random, second: u64, slowness: f64) -> Interval {
-    // Second 11 has a stall whose backlog drains in the next one; 20 to 22 a slow checkpoint.
+    // Second 11 has a stall whose backlog drains in second 12. Seconds 20 to 22 have a slow checkpoint.
     let stalled = second == 11;
     let slow = if (20..=22).contains(&second) { 1.6 } else { 1.0 };
     let records_in = if stalled { RATE - 1_900 } else { RATE + if second == 12 { 1_900 } else { 0 } };

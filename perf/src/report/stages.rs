@@ -1,51 +1,51 @@
-//! What the broker's own clocks say of the measured window.
+//! The broker's internal timings and events during the measurement.
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use super::json::Percentiles;
 
-/// Times of each stage, sizes of flushes, and how busy the cores were, between two looks at the broker's
-/// admin endpoint: at the start of the window and at its end.
+/// Stage latencies, flush sizes and CPU use per core, computed from snapshots of the broker's admin endpoint at the
+/// start and end of the measurement.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BrokerStages {
-    /// Between the two looks.
+    /// Seconds between the two snapshots.
     pub window_s: f64,
-    /// All cores together; stages that never happened are absent.
+    /// The latency of each stage, merged over all cores. Stages without samples are omitted.
     pub time_us: Vec<StageTime>,
-    /// Bytes of each flushed journal frame.
+    /// Size in bytes of each flushed journal frame.
     pub flush_bytes: Option<Percentiles>,
-    /// Replies that each durable frame released.
+    /// Number of acknowledgements released by each durable journal frame.
     pub acks_per_flush: Option<Percentiles>,
-    /// Core by core.
+    /// CPU use of each core.
     pub cores: Vec<CoreBusy>,
-    /// What it did when, in order of time; a second in which a kind of work did not happen has none of it.
+    /// The broker's events in chronological order. Seconds without events have no entry.
     #[serde(default)]
     pub marks: Vec<BrokerEvent>,
 }
 
-/// Work that may show in latency.
+/// A kind of broker event that can affect latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BrokerEventKind {
-    /// A segment was closed and the next begun.
+    /// A segment was rolled.
     SegmentRolled,
-    /// A checkpoint was taken.
+    /// A checkpoint was written.
     Checkpoint,
-    /// Retention or DeleteRecords took a segment out of its log.
+    /// Retention or DeleteRecords removed a segment.
     Retention,
-    /// A round of compaction ended.
+    /// A compaction pass finished.
     Compaction,
     /// A flush took longer than 10 ms.
     SlowFlush,
 }
 
 impl BrokerEventKind {
-    /// All of them, in the order in which they are drawn.
+    /// All kinds, in display order.
     pub const ALL: [BrokerEventKind; 5] =
         [Self::SegmentRolled, Self::Checkpoint, Self::Retention, Self::Compaction, Self::SlowFlush];
 
-    /// As drawn.
+    /// Returns the name shown in charts.
     pub fn word(self) -> &'static str {
         match self {
             Self::SegmentRolled => "segment roll",
@@ -57,42 +57,42 @@ impl BrokerEventKind {
     }
 }
 
-/// Work of one kind between two looks at the broker's counters.
+/// The events of one kind between two polls of the broker's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct BrokerEvent {
-    /// Which.
+    /// The kind of work.
     pub kind: BrokerEventKind,
-    /// From the start of the window to the earlier look, seconds.
+    /// Time of the earlier poll, in seconds from the start of the measurement.
     pub start_s: f64,
-    /// Between the looks, seconds.
+    /// Seconds between the two polls.
     pub length_s: f64,
-    /// How often it happened.
+    /// Number of events.
     pub count: u64,
 }
 
-/// One stage of one API, microseconds.
+/// The latency of one stage of one API, in microseconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StageTime {
     /// `produce` or `fetch`.
     pub api: String,
-    /// As the broker's table of stages has it.
+    /// The broker's name for the stage.
     pub stage: String,
-    /// The figures.
+    /// The stage's latency percentiles.
     #[serde(flatten)]
     pub figures: Percentiles,
 }
 
-/// One core.
+/// The CPU utilization of one core.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct CoreBusy {
-    /// Which, from 0.
+    /// The core's index, from 0.
     pub core: u16,
-    /// CPU time of its thread over the time that passed, 0 to 1.
+    /// The core thread's CPU time as a fraction (0 to 1) of the elapsed time.
     pub busy_share: f64,
 }
 
 impl StageTime {
-    /// The figures of a histogram of nanoseconds; `None` if it is empty.
+    /// Summarizes a histogram of nanoseconds. Returns `None` if it is empty.
     pub fn of(api: &str, stage: &str, nanos: &Histogram<u64>) -> Option<StageTime> {
         let figures = Percentiles::of(Some(nanos))?;
         Some(StageTime { api: api.to_string(), stage: stage.to_string(), figures })

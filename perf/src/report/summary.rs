@@ -1,4 +1,4 @@
-//! What `ringlog bench` prints when a run ends.
+//! Formats the summary that `ringlog bench` prints at the end of a run.
 
 use std::fmt::Write;
 
@@ -24,9 +24,9 @@ pub fn print_summary(run: &Run) {
     terminal::print(&summary(run));
 }
 
-/// The table of percentiles, the data check with the verdict, throughput, and one line in the form
-/// of `kafka-producer-perf-test`, so that figures can be set beside older ones. A percentile that
-/// the samples do not carry is `-`.
+/// Formats the percentile table, the data check, the verdict and the throughput. Adds a line in the format of
+/// `kafka-producer-perf-test`, for comparison with that tool's results. A percentile with too few samples is shown as
+/// `-`.
 pub fn summary(run: &Run) -> String {
     let mut out = figures(run);
     let document = &run.document;
@@ -123,7 +123,7 @@ fn table(out: &mut String, latency: &LatencySet) {
     }
 }
 
-/// The same load with one replica, beside the rows above.
+/// Appends the latency row of the single-replica baseline.
 fn one_replica(out: &mut String, document: &RunReport) {
     let both = document.cluster.as_ref().and_then(|cluster| cluster.replication.as_ref());
     let Some(figures) = both.and_then(|both| both.without.response_us) else { return };
@@ -311,7 +311,7 @@ fn verdict(out: &mut String, document: &RunReport) {
     }
 }
 
-/// Our figures beside the floors of the same run; `*` marks the floor that binds.
+/// Appends the run's ratios to the hardware limits. `*` marks the tightest limit.
 fn shares(out: &mut String, document: &RunReport) {
     for share in &document.share_of_floor {
         let _ = writeln!(
@@ -326,7 +326,7 @@ fn shares(out: &mut String, document: &RunReport) {
             if share.binding { " *" } else { "" },
         );
     }
-    // Nothing beats what bounds it: something else had the machine while the floor was measured.
+    // A run cannot beat a true limit, so other activity must have disturbed the limit's measurement.
     if document.share_of_floor.iter().any(|share| share.binding && share.share > 1.0) {
         let _ = writeln!(
             out,
@@ -335,7 +335,8 @@ fn shares(out: &mut String, document: &RunReport) {
     }
 }
 
-/// `MB` in this line is 2^20 bytes, as in Kafka's tool. Its latency counts from the planned send.
+/// Appends the `kafka-producer-perf-test` line. As in that tool, `MB` means 2^20 bytes. Latency is measured from the
+/// scheduled send.
 fn perf_test_line(out: &mut String, run: &Run) {
     let produced = &run.document.throughput;
     let _ = write!(

@@ -6,7 +6,7 @@ use super::data::Interval;
 use super::json::{Percentiles, Produce, Rates};
 use super::units;
 
-/// What clients measured on the partitions that one broker led.
+/// The clients' measurements for the partitions that one broker led.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BrokerLoad {
     /// The node ID.
@@ -50,20 +50,20 @@ impl SlowPartition {
 /// Records that were acknowledged but not yet read, summed over partitions and averaged over groups.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ConsumerLag {
-    /// At the start of the window.
+    /// The lag at the start of the window.
     pub start_records: u64,
-    /// At its end.
+    /// The lag at the end of the window.
     pub end_records: u64,
     /// The highest of `points`.
     pub max_records: u64,
-    /// At the start of the window and the end of each interval.
+    /// The lag at the start of the window and at the end of each interval.
     pub points: Vec<LagPoint>,
 }
 
 /// The consumer lag at one time.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct LagPoint {
-    /// From the start of the window.
+    /// Time in seconds from the start of the measurement.
     pub at_s: f64,
     /// The lag.
     pub records: u64,
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lag_is_the_mean_over_groups_and_a_late_acknowledgement_leaves_no_trace() {
+    fn lag_is_the_mean_over_groups_and_ignores_late_acknowledgements() {
         let intervals = [(100, 0, 0), (0, 150, -50), (0, 60, 0), (20, 0, 0), (3, 0, 0)].map(
             |(records_in, records_out, lag_correction)| Interval {
                 counts: Counts { records_in, records_out, lag_correction, ..Counts::default() },

@@ -1,4 +1,4 @@
-//! Text on a terminal: lines end between words, verdicts have colours. In pipes and files it stays as it is.
+//! Wraps lines at word boundaries and colours verdicts on a terminal. Output to pipes and files is unchanged.
 
 use std::io;
 
@@ -7,15 +7,15 @@ use console::Term;
 
 use crate::color::{VerdictStyle, in_colour};
 
-/// Continued lines begin this far in, or where the line's second column does.
+/// Indentation of continuation lines, unless they align with the line's second column.
 const INDENT: usize = 4;
-/// A label such as `load    ` ends here at the latest.
+/// Maximum width of a leading label such as `load    `.
 const LABEL_MAX: usize = 12;
 
-/// How commands begin that a reader may copy.
+/// The prefix of command lines, which are never wrapped so that they can be copied.
 const COMMAND: &str = "ringlog bench ";
 
-/// Verdict words and how they look; a word that contains another comes first.
+/// Verdict words and their styles. A word that contains another must come first.
 const VERDICTS: [(&str, VerdictStyle); 13] = [
     ("DATA CHECK FAILED", VerdictStyle::Bad),
     ("INVALID", VerdictStyle::Bad),
@@ -32,35 +32,35 @@ const VERDICTS: [(&str, VerdictStyle); 13] = [
     ("no verdict", VerdictStyle::Doubtful),
 ];
 
-/// Where text goes.
+/// The capabilities of an output stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Screen {
-    /// Characters in a line; `None` where nobody looks.
+    /// Terminal width in characters, or `None` if the output is not a terminal.
     pub width: Option<usize>,
-    /// Whether colours are wanted there.
+    /// Whether to use colours.
     pub colours: bool,
 }
 
 impl Screen {
-    /// Standard output.
+    /// Returns the capabilities of standard output.
     pub fn output() -> Screen {
         Screen::of(&Term::stdout(), AutoStream::choice(&io::stdout()))
     }
 
-    /// Standard error.
+    /// Returns the capabilities of standard error.
     pub fn error() -> Screen {
         Screen::of(&Term::stderr(), AutoStream::choice(&io::stderr()))
     }
 
     fn of(term: &Term, choice: ColorChoice) -> Screen {
-        // `size` is 80 columns where the terminal does not say.
+        // `size` defaults to 80 columns if the terminal does not report its width.
         Screen {
             width: term.is_term().then(|| usize::from(term.size().1).max(40)),
             colours: choice != ColorChoice::Never,
         }
     }
 
-    /// The text as it is written there.
+    /// Wraps and colours `text` for this output.
     pub fn shown(self, text: &str) -> String {
         let fitted = self.width.map_or_else(|| text.to_string(), |width| fitted(text, width));
         if self.colours { painted(&fitted) } else { fitted }
@@ -77,12 +77,12 @@ pub fn note(line: &str) {
     eprintln!("{}", Screen::error().shown(line));
 }
 
-/// Breaks lines that are too long between their words.
+/// Wraps lines longer than `width` at word boundaries.
 fn fitted(text: &str, width: usize) -> String {
     let mut out = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         let (mut rest, end) = line.strip_suffix('\n').map_or((line, ""), |line| (line, "\n"));
-        // A command is there to be copied: the terminal itself joins what it broke.
+        // Leave commands to the terminal's soft wrapping, so that they can be copied as one line.
         if rest.trim_start().starts_with(COMMAND) {
             out.push_str(line);
             continue;
@@ -103,7 +103,8 @@ fn fitted(text: &str, width: usize) -> String {
     out
 }
 
-/// Where the last word that fits ends: the byte of a space, behind some text. The first gap of all if no word fits.
+/// Returns the byte position of the last space within `room` characters, ignoring leading spaces. If no word fits,
+/// returns that of the first space.
 fn last_gap(line: &str, room: usize) -> Option<usize> {
     let start = line.len() - line.trim_start().len();
     let gaps = || line.char_indices().enumerate().filter(|(_, (at, c))| *c == ' ' && *at > start);
@@ -118,7 +119,7 @@ fn indent(line: &str) -> usize {
     column.filter(|column| *column <= LABEL_MAX).unwrap_or(start + INDENT)
 }
 
-/// Colours verdict words that stand by themselves.
+/// Colours the verdicts that appear as whole words.
 fn painted(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -149,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_lines_end_between_words_and_go_on_below_their_second_column() {
+    fn long_lines_wrap_between_words_and_align_with_their_second_column() {
         let line =
             "load    open loop, 20000 records/s · 1 KiB · 6 partitions · 4 producers · acks=all\nshort\n";
         let text = fitted(line, 40);
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn verdicts_have_colours_and_words_that_contain_them_do_not() {
+    fn verdicts_are_coloured_only_as_whole_words() {
         assert_eq!(painted("run VALID\n"), format!("run {}\n", in_colour(VerdictStyle::Good, "VALID")));
         assert_eq!(painted("INVALID"), in_colour(VerdictStyle::Bad, "INVALID"));
         assert_eq!(painted("runs/VALID-1 INVALIDATED"), "runs/VALID-1 INVALIDATED");

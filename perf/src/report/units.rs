@@ -1,6 +1,6 @@
-//! Numbers as people read them: three significant digits and a unit that fits.
+//! Formats numbers for display, with three significant digits and a suitable unit.
 
-/// Three significant digits, without an exponent: `0.412`, `4.12`, `41.2`, `412`, `4123`.
+/// Formats a value with three significant digits and no exponent: `0.412`, `4.12`, `41.2`, `412`, `4123`.
 pub fn significant(value: f64) -> String {
     let magnitude = value.abs();
     if magnitude >= 99.95 || magnitude == 0.0 {
@@ -14,13 +14,13 @@ pub fn significant(value: f64) -> String {
     }
 }
 
-/// [`significant`] without trailing zeros, for axes: `0`, `12.5`, `20`.
+/// Like [`significant`], but without trailing zeros, for axis labels: `0`, `12.5`, `20`.
 pub fn significant_trimmed(value: f64) -> String {
     let text = significant(value);
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_string() } else { text }
 }
 
-/// A latency in nanoseconds: `412 ns`, `41.2 µs`, `4.12 ms`, `1.20 s`.
+/// Formats a latency given in nanoseconds: `412 ns`, `41.2 µs`, `4.12 ms`, `1.20 s`.
 pub fn latency(ns: u64) -> String {
     let ns = ns as f64;
     let (scaled, unit) = if ns < 999.5 {
@@ -35,13 +35,13 @@ pub fn latency(ns: u64) -> String {
     format!("{} {unit}", significant(scaled))
 }
 
-/// Nanoseconds as milliseconds without a unit, for tables whose head names it.
+/// Formats nanoseconds as milliseconds without a unit, for tables whose heading gives it.
 pub fn milliseconds(ns: u64) -> String {
     let ms = ns as f64 / 1e6;
     if ms >= 99.95 { format!("{ms:.0}") } else { significant(ms) }
 }
 
-/// A count or rate with a decimal prefix: `412`, `20.0k`, `1.20M`.
+/// Formats a count or rate with a decimal prefix: `412`, `20.0k`, `1.20M`.
 pub fn count(value: f64) -> String {
     if value >= 999.5e6 {
         format!("{}G", significant(value / 1e9))
@@ -54,7 +54,7 @@ pub fn count(value: f64) -> String {
     }
 }
 
-/// A whole number in groups of three: `600,000`.
+/// Formats an integer with thousands separators: `600,000`.
 pub fn grouped(value: u64) -> String {
     let digits = value.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
@@ -67,7 +67,7 @@ pub fn grouped(value: u64) -> String {
     out
 }
 
-/// Bytes with a binary prefix: `512 B`, `16.0 KiB`, `23.5 GiB`.
+/// Formats a byte count with a binary prefix: `512 B`, `16.0 KiB`, `23.5 GiB`.
 pub fn bytes(value: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     if value < 1024 {
@@ -82,7 +82,7 @@ pub fn bytes(value: u64) -> String {
     format!("{} {}", significant_trimmed(scaled), UNITS[unit])
 }
 
-/// A value with its unit: latencies and bytes take the one that fits, everything else keeps its own.
+/// Formats a value with its unit. Latencies and byte counts are rescaled to a suitable unit.
 pub fn with_unit(value: f64, unit: &str) -> String {
     match unit {
         "µs" | "us" => latency((value * 1e3).round() as u64),
@@ -93,7 +93,7 @@ pub fn with_unit(value: f64, unit: &str) -> String {
     }
 }
 
-/// How long something takes, about: `45 s`, `12 minutes`, `2.0 hours`.
+/// Formats an approximate duration: `45 s`, `12 minutes`, `2.0 hours`.
 pub fn about(seconds: f64) -> String {
     let minutes = (seconds / 60.0).ceil();
     match () {
@@ -103,12 +103,13 @@ pub fn about(seconds: f64) -> String {
     }
 }
 
-/// A share of one as a percentage: `0.0 %`.
+/// Formats a fraction as a percentage: `0.0 %`.
 pub fn percent(share: f64) -> String {
     format!("{:.1} %", share * 100.0)
 }
 
-/// A ratio as a change: `+8.1 %`, `−2.0 %`; beyond half and twice as a factor: `×3.12`, `×0.32`.
+/// Formats a ratio as a change, such as `+8.1 %` or `−2.0 %`. Ratios below 0.5 or above 2 become factors, such as
+/// `×0.32` or `×3.12`.
 pub fn change(ratio: f64) -> String {
     if !(0.5..=2.0).contains(&ratio) {
         return format!("×{}", significant(ratio));
@@ -121,7 +122,7 @@ pub fn change(ratio: f64) -> String {
     }
 }
 
-/// `1 thread`, `1,200 threads`.
+/// Formats a count with its noun, such as `1 thread` or `1,200 threads`.
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
 }
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_follow_the_value() {
+    fn unit_is_chosen_by_magnitude() {
         assert_eq!(latency(0), "0 ns");
         assert_eq!(latency(999), "999 ns");
         assert_eq!(latency(1_000), "1.00 µs");

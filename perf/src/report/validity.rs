@@ -1,33 +1,34 @@
-//! When a run counts; what one that does not still tells, and what to type next.
+//! The criteria for a valid run, and the advice printed for an invalid one.
 
 use super::data::{CheckVerdict, Verdict};
 use super::json::{RunReport, Validity};
 pub use super::suggestion::command;
 use super::{suggestion, units};
 
-/// The largest share of late sends in a valid run.
+/// Maximum fraction of late sends in a valid run.
 const LATE_SHARE_MAX: f64 = 0.01;
 
-/// Late sends explain a slightly larger shortfall, because a stalled generator also leaves responses unread.
+/// The factor by which a rate shortfall may exceed the share of late sends and still be explained by them. A stalled
+/// generator also leaves responses unread.
 const LATE_REACH: f64 = 1.1;
 
-/// Steal time is an average over all CPUs, so the busy ones may have lost a multiple of it.
+/// The factor by which the busy CPUs' steal time may exceed the reported value, which is an average over all CPUs.
 const STEAL_REACH: f64 = 2.0;
 
 /// The share by which a valid run may miss the planned rate.
 pub const RATE_TOLERANCE: f64 = 0.01;
 const ACHIEVED_SHARE_MIN: f64 = 1.0 - RATE_TOLERANCE;
 
-/// From this share on, the host took so much that figures are as much its as the broker's.
+/// Maximum fraction of CPU steal time in a valid run. Above it, results reflect the host as much as the broker.
 const STEAL_SHARE_MAX: f64 = 0.02;
 
-/// Whether the generator itself was late, so that latencies are not the broker's.
+/// Returns whether the generator sent late so often that latencies cannot be attributed to the broker.
 pub fn is_late(late_share: f64) -> bool {
     late_share > LATE_SHARE_MAX
 }
 
 impl Validity {
-    /// Whether as much was acknowledged as was planned.
+    /// Returns whether the acknowledged rate matched the planned rate.
     pub fn kept_up(&self) -> bool {
         self.explained_by_in_flight
             || (ACHIEVED_SHARE_MIN..=2.0 - ACHIEVED_SHARE_MIN).contains(&self.achieved_share)
@@ -71,17 +72,17 @@ pub fn was_mostly_idle(busy_shares: impl Iterator<Item = f64>) -> bool {
     busy_shares.reduce(f64::max).is_some_and(|busiest| busiest < 0.5)
 }
 
-/// Whether the machine's host took more CPU time than a run can do without.
+/// Returns whether CPU steal time was too high for a valid run.
 pub fn is_taken(steal_share: f64) -> bool {
     steal_share > STEAL_SHARE_MAX
 }
 
-/// Whether the machine's host or the generator spoiled a run, by the shares in its report.
+/// Returns whether CPU steal time or late sends invalidate a run.
 pub fn is_disturbed(steal_share: f64, late_share: f64) -> bool {
     is_taken(steal_share) || is_late(late_share)
 }
 
-/// Whether nothing is wrong with a run but that the machine's host took CPU time.
+/// Returns whether CPU steal time is the only reason that the run is invalid.
 pub fn is_only_taken(document: &RunReport) -> bool {
     let validity = &document.validity;
     document.verdict == Verdict::Invalid
@@ -99,16 +100,16 @@ pub fn is_only_steal(document: &RunReport) -> bool {
         && validity.reasons.len() == 1 + usize::from(late_from_steal)
 }
 
-/// What an invalid run leaves its reader.
+/// The usable results of an invalid run, and suggested next steps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InvalidRunAdvice {
-    /// What holds all the same.
+    /// The results that are still usable.
     pub holds: Vec<String>,
-    /// What to do next: why, and the command.
+    /// Suggested next steps, each with a reason and a command.
     pub next: Vec<(String, String)>,
 }
 
-/// What is left of a run that does not count; `None` of one that does, and of one whose data are broken.
+/// Returns advice for an invalid run. Returns `None` for a valid run or a failed data check.
 pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
     if document.verdict != Verdict::Invalid {
         return None;
@@ -189,7 +190,7 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
 }
 
 impl InvalidRunAdvice {
-    /// For a terminal.
+    /// Formats the advice for a terminal.
     pub fn text(&self) -> String {
         let mut out = String::new();
         if !self.holds.is_empty() {
@@ -201,7 +202,7 @@ impl InvalidRunAdvice {
     }
 }
 
-/// What to do next, for a terminal.
+/// Formats suggested next steps for a terminal.
 pub fn next_text(next: &[(String, String)]) -> String {
     let lines = next.iter().map(|(why, command)| format!("   - {why}:\n       {command}\n"));
     std::iter::once(" What to do next:\n".to_string()).chain(lines).collect()
@@ -213,7 +214,7 @@ mod tests {
     use crate::report::generator::GeneratorThread;
     use crate::report::sample;
 
-    /// A sample run with these shares, as its report would have it.
+    /// Returns the report of an invalid sample run with the given steal time and achieved rate.
     fn run(steal_share: f64, achieved_share: f64) -> RunReport {
         let mut run = sample::run(7);
         let validity = &mut run.document.validity;
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_whose_host_took_cpu_time_keeps_its_data_check_and_bounds() {
+    fn run_with_steal_time_keeps_its_data_check_and_gives_bounds() {
         let document = run(0.05, 1.0);
         assert!(is_only_taken(&document));
         let rest = rest(&document).expect("it does not count");
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_falls_behind_has_no_upper_bounds_and_is_searched() {
+    fn run_that_missed_its_rate_has_no_upper_bounds_and_suggests_a_search() {
         assert_eq!(rest(&run(0.04, 0.5)), rest(&run(0.0, 0.5)), "this steal time explains too little");
         let rest = rest(&run(0.0, 0.5)).expect("it does not count");
         assert!(rest.holds.iter().all(|holds| !holds.contains("upper bound")), "{rest:?}");
@@ -288,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_counts_needs_no_advice_and_broken_data_get_none() {
+    fn valid_runs_and_failed_data_checks_get_no_advice() {
         assert_eq!(rest(&sample::run(7).document), None);
         let mut run = sample::run(7);
         run.document.check.found.lost = 1;

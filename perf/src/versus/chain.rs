@@ -1,8 +1,9 @@
-//! Rows that share a load are measured in one walk, in which that load runs once for all of them.
+//! Groups rows that share a load into a *chain*, so that the shared load runs only once for all of them.
 //!
-//! A row is a pair of lanes. A row whose one lane stands at an end of the walk so far puts its other lane beside it: the
-//! rows A B and A C become the walk C A B. It is walked forwards for odd pairs and backwards for even ones: C A B, B A C,
-//! C A B … The two lanes of a row are always neighbours, so each row keeps its order A B B A.
+//! A *lane* is one load on one broker, and a row compares two lanes. If one of a row's lanes is at either end of a
+//! chain, its other lane is added next to it, so the rows A B and A C form the chain C A B. The chain runs forwards
+//! for odd pairs and backwards for even ones: C A B, B A C, C A B and so on. A row's two lanes are always adjacent,
+//! so each row keeps the order A B B A.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -11,29 +12,29 @@ use super::document::{Side, SideDocument};
 use super::peer::{BrokerDefinition, Mode};
 use super::suite::{Row, has_tls};
 
-/// A walk that is cut off is walked again as a whole: it does not grow without end.
+/// Maximum number of rows per chain. Chains are kept short because an interrupted one is repeated in full.
 const ROWS_MAX: usize = 3;
 
-/// One load on one broker.
+/// A *lane*: one load on one broker.
 #[derive(Debug, Clone)]
 pub(super) struct BrokerLoad<'a> {
-    /// The first row that has it: names its folders.
+    /// The first row that uses this lane. It gives the lane's directories their name.
     pub(super) row: &'a Row,
-    /// Its side in that row.
+    /// The lane's side in that row.
     pub(super) side: Side,
-    /// Whose broker it goes to.
+    /// The broker that receives the load.
     pub(super) broker: Side,
     pub(super) document: SideDocument,
 }
 
-/// One row of a walk.
+/// One row of a chain.
 #[derive(Debug)]
 pub(super) struct ChainedRow<'a> {
     pub(super) row: &'a Row,
     pub(super) ours: SideDocument,
-    /// Or why there is nothing beside it; then it has no slots.
+    /// The other side, or the reason why there is none. In that case the row has no slots.
     pub(super) theirs: Result<SideDocument, String>,
-    /// Where its lanes are among the walk's; ours first.
+    /// Indexes of the row's lanes in the chain, with Ringlog's first.
     lanes: Option<[usize; 2]>,
 }
 
@@ -45,17 +46,17 @@ pub(super) struct RowChain<'a> {
     order: VecDeque<usize>,
 }
 
-/// Description and packages of each side.
+/// The broker definition and package directory of each side.
 pub(super) type Peers = BTreeMap<Side, (BrokerDefinition, PathBuf)>;
 
 impl<'a> RowChain<'a> {
-    /// The lanes in the order of a pair, which counts from 1.
+    /// Returns the lanes in the order in which they run for the 1-based `pair`.
     pub(super) fn walk(&self, pair: u32) -> Vec<&BrokerLoad<'a>> {
         let forwards = self.order.iter().map(|index| &self.lanes[*index]);
         if pair % 2 == 1 { forwards.collect() } else { forwards.rev().collect() }
     }
 
-    /// The rows that have a lane, by their index, and its side there.
+    /// Returns the index of each row that uses `lane`, and the lane's side in that row.
     pub(super) fn rows_of(&self, lane: &BrokerLoad<'_>) -> Vec<(usize, Side)> {
         let index = self.lanes.iter().position(|one| one.is(lane));
         let side = |link: &ChainedRow<'_>| match link.lanes {
@@ -67,12 +68,12 @@ impl<'a> RowChain<'a> {
         sides.filter_map(|(row, side)| Some((row, side?))).collect()
     }
 
-    /// How many slots a pair has.
+    /// Returns the number of slots that run per pair.
     pub(super) fn len(&self) -> usize {
         self.lanes.len()
     }
 
-    /// Takes a row in, if its loads fit to what is there.
+    /// Adds a row if its lanes fit the chain, and returns whether it was added.
     fn take(&mut self, row: &'a Row, ours: &BrokerLoad<'a>, theirs: &BrokerLoad<'a>) -> bool {
         let ends =
             [self.order.front(), self.order.back()].map(|end| end.map(|index| self.lanes[*index].clone()));
@@ -87,7 +88,7 @@ impl<'a> RowChain<'a> {
         let known =
             |lanes: &[BrokerLoad<'_>], lane: &BrokerLoad<'_>| lanes.iter().position(|one| one.is(lane));
         match found {
-            // One that is in the middle already would have to be walked twice.
+            // The new lane must not be in the chain already, or it would run twice.
             Some((end, new)) if known(&self.lanes, new).is_none() => {
                 let index = self.lanes.len();
                 self.lanes.push(new.clone());
@@ -107,7 +108,7 @@ impl<'a> RowChain<'a> {
 }
 
 impl BrokerLoad<'_> {
-    /// Whether it is the same load on the same broker, as long.
+    /// Returns whether both lanes run the same load on the same broker for the same duration.
     fn is(&self, other: &BrokerLoad<'_>) -> bool {
         let shape = |row: &Row| (row.kind, row.warm, row.duration);
         let same_broker = (self.broker, &self.document) == (other.broker, &other.document);
@@ -115,10 +116,10 @@ impl BrokerLoad<'_> {
     }
 }
 
-/// The rows in as few slots as keep each row's lanes neighbours; rows keep their order.
+/// Groups rows into chains with as few slots as possible, keeping each row's lanes adjacent and the rows in order.
 ///
 /// # Errors
-/// A mode that our own broker does not have.
+/// If a row requests a mode that Ringlog does not have.
 pub(super) fn chains<'a>(rows: &[&'a Row], peers: &Peers) -> anyhow::Result<Vec<RowChain<'a>>> {
     let mut all: Vec<RowChain<'a>> = Vec::new();
     for row in rows {
@@ -141,7 +142,8 @@ pub(super) fn chains<'a>(rows: &[&'a Row], peers: &Peers) -> anyhow::Result<Vec<
     Ok(all)
 }
 
-/// Our load of a row, and theirs or why there is none.
+/// Returns a row's lanes for Ringlog and for the other side. Each is an error message if its broker lacks the
+/// requested mode.
 fn lanes<'a>(
     row: &'a Row,
     peers: &Peers,
@@ -171,7 +173,7 @@ fn lanes<'a>(
     (ours, theirs)
 }
 
-/// Settings of a topic in a mode.
+/// Returns the topic settings for a broker in the given mode.
 pub(super) fn topic(peer: &BrokerDefinition, mode: &Mode) -> BTreeMap<String, String> {
     let mut all = peer.topic.clone();
     all.extend(mode.topic.clone());
@@ -211,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_with_a_load_in_common_are_one_walk_with_that_load_between_the_others() {
+    fn rows_that_share_a_load_form_one_chain_with_that_load_in_the_middle() {
         let lab = Suite::read(&perf()).expect("the lab");
         let names = ["saturated-16k", "saturated-16k-flushed"].map(str::to_string);
         let rows = lab.rows(false, &names).expect("rows");
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn in_every_walk_of_the_repository_a_rows_lanes_are_neighbours_and_no_load_runs_twice() {
+    fn built_in_chains_keep_each_rows_lanes_adjacent_and_repeat_no_load() {
         let lab = Suite::read(&perf()).expect("the lab");
         for peer in ["kafka", "tansu", "ringlog"] {
             let rows = lab.rows(true, &[]).expect("rows");
@@ -248,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_without_another_side_stands_alone_and_says_why() {
+    fn row_without_a_second_side_has_no_slots_and_gives_the_reason() {
         let lab = Suite::read(&perf()).expect("the lab");
         let rows = lab.rows(false, &["depth1-flushed".to_string()]).expect("a row");
         let all = chains(&rows, &peers("tansu")).expect("chains");

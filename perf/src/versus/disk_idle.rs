@@ -1,7 +1,7 @@
-//! Between slots: what the last one wrote is on the disk, its space is back, and the disk has nothing left to do.
+//! Waits between benchmark runs until the previous run's data is flushed, its space is freed and the disk is idle.
 //!
-//! Two waits, in this order: for the space while the broker that deletes still runs (one that is stopped deletes
-//! nothing), then for the disk when it has been stopped. Both together have one bound.
+//! The wait for space comes first, while the broker is still running, because a paused broker deletes nothing. The
+//! wait for an idle disk follows after the broker is paused. The two waits share one timeout.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -9,63 +9,64 @@ use std::time::{Duration, Instant};
 use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 
-/// How often the machine is looked at.
+/// Polling interval for disk activity and dirty memory.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// How often free space is looked at, which costs nothing.
+/// Polling interval for free space, which is cheap to check.
 const LOOK_SPACE: Duration = Duration::from_millis(50);
 
-/// A disk that writes less than this between two looks is at rest; a journal and a log file always trickle.
+/// A disk counts as idle if it writes less than this between two polls. Journals and log files always cause some
+/// writes.
 const WRITTEN_MAX: u64 = 1 << 20;
 
-/// Space that may stay taken: recycled segments and journals are kept on purpose.
+/// Space that may remain in use, because brokers deliberately keep recycled segments and journal files.
 const SPACE_SLACK: u64 = 2 << 30;
 
-/// Bytes of a sector in `/sys/block/*/stat`, whatever the device says.
+/// Sector size in `/sys/block/*/stat`, regardless of the device's actual sector size.
 const SECTOR_BYTES: u64 = 512;
 
-/// How the wait before a slot went.
+/// The result of waiting for an idle disk before a run.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct DiskIdleWait {
-    /// How long it took, the wait for the space included.
+    /// Total duration of the wait, including the wait for free space.
     pub seconds: f64,
-    /// Whether it was quiet when the wait ended; else the longest wait was over.
+    /// Whether the disk became idle. If false, the wait timed out.
     pub reached: bool,
-    /// Dirty memory and memory on its way to the disk then.
+    /// Bytes of dirty memory and memory under writeback at the end of the wait.
     pub dirty_bytes: u64,
-    /// Written to the disk between the last two looks.
+    /// Bytes written to the disk between the last two polls.
     pub written_bytes: u64,
-    /// Free space then.
+    /// Free space at the end of the wait.
     pub free_bytes: u64,
-    /// Whether the space was back.
+    /// Whether the previous run's space had been freed.
     pub space_back: bool,
 }
 
-/// What is looked at.
+/// Monitors a disk's free space and write activity.
 #[derive(Debug)]
 pub(crate) struct DiskIdleMonitor {
     dir: PathBuf,
-    /// The whole disk's `stat`, if it has one.
+    /// Path of the whole disk's `stat` file, if it has one.
     stat: Option<PathBuf>,
-    /// Free when nothing was under way.
+    /// Baseline free space, from when no run was in progress.
     free_before: u64,
     dirty_max: u64,
     max: Duration,
 }
 
 impl DiskIdleMonitor {
-    /// Watches the disk below `dir` from now on.
+    /// Starts monitoring the disk that holds `dir`.
     pub(crate) fn new(dir: &Path, dirty_max: u64, max: Duration) -> DiskIdleMonitor {
         let stat = crate::report::machine::block_dir(dir).map(|block| block.join("stat"));
         DiskIdleMonitor { dir: dir.to_path_buf(), stat, free_before: free(dir), dirty_max, max }
     }
 
-    /// What could be written now.
+    /// Returns the current free space.
     pub(super) fn free(&self) -> u64 {
         free(&self.dir)
     }
 
-    /// Waits until what was deleted has given its space back, at most for the longest wait; returns how long that took.
+    /// Waits until deleted files have freed their space, or until the timeout. Returns the time waited.
     pub(crate) fn await_space(&self) -> Duration {
         let began = Instant::now();
         while !self.has_space(self.free()) && began.elapsed() < self.max {
@@ -78,7 +79,7 @@ impl DiskIdleMonitor {
         free_bytes + SPACE_SLACK >= self.free_before
     }
 
-    /// Writes everything out and waits, at most for the longest wait, of which `waited` is over.
+    /// Syncs all file systems and waits for an idle disk. The time already `waited` counts towards the timeout.
     pub(crate) fn wait(&mut self, waited: Duration) -> DiskIdleWait {
         let began = Instant::now();
         let waited = || waited + began.elapsed();
@@ -93,7 +94,7 @@ impl DiskIdleMonitor {
                 return quiet;
             }
             if waited() >= self.max {
-                // What does not come back once would be waited for again before every slot.
+                // Lower the baseline, so that space that was never freed does not delay every later run.
                 self.free_before = self.free_before.min(quiet.free_bytes + SPACE_SLACK);
                 return quiet;
             }
@@ -124,7 +125,7 @@ fn free(dir: &Path) -> u64 {
     statvfs(dir).map_or(0, |stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// `Dirty` and `Writeback` of `/proc/meminfo`, bytes.
+/// Returns the sum of `Dirty` and `Writeback` in `/proc/meminfo`, in bytes.
 fn dirty(meminfo: &str) -> u64 {
     let of = |line: &str| {
         let (name, rest) = line.split_once(':')?;
@@ -134,7 +135,7 @@ fn dirty(meminfo: &str) -> u64 {
     meminfo.lines().filter_map(of).sum()
 }
 
-/// The seventh number of a disk's `stat`: sectors written since the machine started.
+/// Returns the sectors written since boot, which is the seventh field of a disk's `stat` file.
 fn sectors_written(stat: &str) -> u64 {
     stat.split_ascii_whitespace().nth(6).and_then(|n| n.parse().ok()).unwrap_or(0)
 }
@@ -144,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_tables_are_read() {
+    fn meminfo_and_disk_stat_are_parsed() {
         assert_eq!(
             dirty("MemFree: 5 kB\nDirty:      3 kB\nWriteback:  2 kB\nWritebackTmp: 9 kB\n"),
             5 * 1024
@@ -154,10 +155,10 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_ends_at_its_bound_and_says_what_it_saw() {
+    fn wait_ends_at_its_timeout_and_reports_the_disk_state() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut watch = DiskIdleMonitor::new(dir.path(), u64::MAX, Duration::from_millis(1));
-        // Nothing that is missing ever comes back.
+        // Set a baseline that free space can never reach.
         watch.free_before = u64::MAX;
         assert!(watch.await_space() >= Duration::from_millis(1));
         let quiet = watch.wait(Duration::from_secs(7));
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn space_that_is_there_is_not_waited_for() {
+    fn wait_for_space_returns_early_if_space_is_free() {
         let dir = tempfile::tempdir().expect("a directory");
         let watch = DiskIdleMonitor::new(dir.path(), u64::MAX, Duration::from_secs(3_600));
         assert!(watch.await_space() < Duration::from_secs(3_600), "the bound was not used up");

@@ -13,40 +13,40 @@ use crate::compare::metric_comparison::MetricComparison;
 use crate::compare::stats::{BetterDirection, Comparison, Finding};
 use crate::report::data::{MachineFingerprint, WarmUpFacts};
 
-/// The version of `versus.json`. It rises when a key changes its meaning or goes away.
+/// Schema version of `versus.json`. It is incremented when a key is removed or changes its meaning.
 pub const SCHEMA_VERSION: u32 = 1;
 
-/// The whole document.
+/// The contents of `versus.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct VersusReport {
     /// [`SCHEMA_VERSION`] of the writer.
     pub schema_version: u32,
-    /// Version of the tool.
+    /// Version of the benchmark tool.
     pub tool_version: String,
-    /// The command that was given.
+    /// The command line.
     pub command_line: String,
-    /// When it was given last, milliseconds since the epoch.
+    /// Start time of the comparison, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
-    /// Where it ran.
+    /// The machine that ran the comparison.
     pub machine: MachineFingerprint,
-    /// CPUs of the broker under load.
+    /// The CPUs of the broker under test.
     pub broker_cores: String,
-    /// CPU of the generator; `null`: wherever the scheduler put it.
+    /// The load generator's CPU, or `null` if it was not pinned.
     pub load_core: Option<usize>,
-    /// What held for every slot.
+    /// The warm-up and disk-idle rules that applied to every run.
     pub rule: RuleDocument,
-    /// The brokers that lived through many slots, ours first.
+    /// The brokers that stayed running across slots, with Ringlog first.
     pub brokers: Vec<BrokerDocument>,
     /// Finished rows in the order of `versus.toml`.
     pub rows: Vec<RowDocument>,
 }
 
 impl VersusReport {
-    /// Title and version of ours, and of the other broker if a row has one. `brokers` lacks those that were
-    /// started for one slot each.
+    /// Returns the name and version of Ringlog, and of the other broker if any row has one. They come from the rows,
+    /// because `brokers` omits brokers that were started for a single slot.
     pub fn names(&self) -> Vec<&str> {
         let ours = self.rows.first().map(|row| &row.ours);
-        // What stands beside ours in a row may be another load of ours.
+        // Skip rows whose second side is another Ringlog load.
         let theirs = self
             .rows
             .iter()
@@ -55,56 +55,56 @@ impl VersusReport {
     }
 }
 
-/// What held for every slot.
+/// The warm-up and disk-idle rules that applied to every run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RuleDocument {
     /// Length of a warm-up window.
     pub window_s: f64,
-    /// Two windows agree within this share.
+    /// Two warm-up windows agree if they differ by at most this fraction.
     pub tolerance: f64,
-    /// A slot warms up at most this long.
+    /// Maximum warm-up duration per run.
     pub warm_max_s: f64,
-    /// The disk is waited for at most this long between slots.
+    /// Maximum wait for an idle disk between runs.
     pub quiet_max_s: f64,
 }
 
 /// One of the two brokers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BrokerDocument {
-    /// `ours` or `theirs`.
+    /// The broker's side: `ours` for Ringlog, or `theirs`.
     pub side: Side,
-    /// The file of `perf/peers`.
+    /// Name of the broker's definition file in `perf/peers`.
     pub peer: String,
-    /// Its name.
+    /// The broker's display name.
     pub title: String,
-    /// Its version.
+    /// The broker's version.
     pub version: String,
-    /// What a reader should know of it.
+    /// A description of the broker for the report.
     pub about: String,
-    /// Its command, words not replaced.
+    /// The broker's start command, with placeholders unexpanded.
     pub command: Vec<String>,
-    /// From its start to its first answer that names a broker, in this run.
+    /// Time from process start to the first Metadata response that listed a broker.
     pub ready_ms: f64,
-    /// Runs of load after its start, before any slot, 10^6 bytes a second.
+    /// Throughput in MB/s of each warm-up run between startup and the first slot.
     pub warm_runs_mb_per_s: Vec<f64>,
-    /// How long they loaded it.
+    /// Total duration of the warm-up runs.
     pub warm_s: f64,
-    /// Whether the last two agreed.
+    /// Whether the last two warm-up runs agreed.
     pub warm_agreed: bool,
 }
 
-/// Whose a slot is.
+/// A side of the comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Side {
-    /// Ringlog's.
+    /// Ringlog's side of the comparison.
     Ours,
-    /// The other broker's; in a row about ours alone, the load that is held beside it.
+    /// The other broker, or the baseline load in a row that only measures Ringlog.
     Theirs,
 }
 
 impl Side {
-    /// As in folder names.
+    /// Returns the name used in directory names.
     pub fn word(self) -> &'static str {
         match self {
             Self::Ours => "ours",
@@ -116,117 +116,117 @@ impl Side {
 /// One side of a row.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SideDocument {
-    /// Title and version of the broker.
+    /// The broker's name and version.
     pub broker: String,
-    /// Name of its mode.
+    /// Name of the durability mode.
     pub mode: String,
-    /// Whether an acknowledged record is on the device.
+    /// Whether records are flushed to disk before they are acknowledged.
     pub flushed: bool,
-    /// The same in words.
+    /// A human-readable description of the durability mode.
     pub meaning: String,
     /// Name of the workload.
     pub workload: String,
-    /// Flags beside it.
+    /// Additional `ringlog bench` flags.
     pub flags: Vec<String>,
-    /// Settings of the topic.
+    /// Topic settings.
     pub topic: BTreeMap<String, String>,
 }
 
-/// One row.
+/// The results of one row, which is a scenario from `versus.toml`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RowDocument {
-    /// Its name in `versus.toml`.
+    /// The row's name in `versus.toml`.
     pub name: String,
-    /// Its headline.
+    /// The row's title.
     pub title: String,
-    /// What was done.
+    /// A description of the scenario.
     pub about: String,
-    /// The command that measures this row again.
+    /// The command line that reproduces this row.
     pub command: String,
-    /// Ringlog.
+    /// Ringlog's side of the row.
     pub ours: SideDocument,
-    /// What stands beside it; `null` when the other broker has no such mode.
+    /// The side that Ringlog is compared with, or `null` if the other broker lacks the required mode.
     pub theirs: Option<SideDocument>,
-    /// Why there are no slots.
+    /// The reason why the row was not measured, if it has no slots.
     pub not_measured: Option<String>,
-    /// When it began, milliseconds since the epoch.
+    /// Start time, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
-    /// How long its slots took, those that it shares with another row too.
+    /// Total duration of the row's slots, including those shared with another row.
     pub seconds: f64,
-    /// The measured window of a slot.
+    /// Duration of each slot's measurement.
     pub duration_s: f64,
-    /// What the generator reaches with this load on a broker that keeps nothing, same cores, 10^6 bytes a second; `None`
-    /// where it was not asked. A slot at half of it or more says so in its notes.
+    /// The generator's maximum throughput for this load in MB/s, measured against a null broker on the same CPUs.
+    /// `None` if it was not measured. A slot that reaches half of it gets a note.
     #[serde(default)]
     pub ceiling_mb_per_s: Option<f64>,
-    /// Slots in the order in which they ran. A slot may be one of another row too, and lie in that row's folder.
+    /// The slots in chronological order. A slot shared with another row may be stored in that row's directory.
     pub slots: Vec<SlotDocument>,
-    /// One run of each side in which nothing is pinned, ours first; empty when there was none. No figure of `results` and
-    /// no goal takes it in.
+    /// One run per side without CPU pinning, with Ringlog's first, or empty. These runs do not affect `results` or
+    /// the goals.
     #[serde(default)]
     pub unpinned: Vec<SlotDocument>,
-    /// The row's figures, its headline first.
+    /// The row's metrics, with the headline metric first.
     pub results: Vec<ResultDocument>,
-    /// Its goals.
+    /// The row's goals.
     pub goals: Vec<GoalDocument>,
 }
 
-/// One slot.
+/// The results of one slot, which is one run on one broker.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SlotDocument {
-    /// Its pair, from 1; 0 for the run in which nothing is pinned.
+    /// The 1-based number of the slot's pair, or 0 for an unpinned run.
     pub pair: u32,
-    /// Whose it is.
+    /// The side that the slot belongs to.
     pub side: Side,
-    /// Its bench folder, below the folder of `versus.json`.
+    /// The slot's run directory, relative to the directory of `versus.json`.
     pub folder: String,
-    /// How often it was tried.
+    /// Number of attempts.
     pub tries: u32,
-    /// `valid`, `invalid` or `data_check_failed`, as in `report.json`; `failed` without a report.
+    /// `valid`, `invalid` or `data_check_failed` as in `report.json`, or `failed` if there is no report.
     pub verdict: String,
-    /// Why it is not valid: a rate that was not held, a warm-up that did not settle.
+    /// Problems with the slot, such as a missed rate or a warm-up that did not converge.
     pub notes: Vec<String>,
-    /// Whether the machine's host took CPU time from it, or the generator was late; `None` without a report.
+    /// Whether CPU steal time or late sends disturbed the slot. `None` if there is no report.
     #[serde(default)]
     pub disturbed: Option<bool>,
-    /// Its warm-up.
+    /// The slot's warm-up.
     pub warm_up: Option<WarmUpFacts>,
-    /// The wait for the disk before it.
+    /// The wait for an idle disk before the slot.
     pub quiet: Option<DiskIdleWait>,
-    /// Where its time went.
+    /// A breakdown of the slot's duration.
     #[serde(default)]
     pub time: SlotTime,
-    /// Bytes that it might write.
+    /// The slot's limit on bytes written.
     pub bytes_max: u64,
-    /// Value of each of the row's figures; `null`: the report has none.
+    /// The value of each of the row's metrics, or `null` if the report lacks it.
     pub values: BTreeMap<String, Option<f64>>,
 }
 
 impl SlotDocument {
-    /// Whether records were lost, given twice, out of order or changed.
+    /// Returns whether records were lost, duplicated, reordered or corrupted.
     #[must_use]
     pub fn failed_check(&self) -> bool {
         self.verdict == "data_check_failed"
     }
 }
 
-/// Where the time of a slot went, seconds. Its topic, a preload, floors, the deletion and the report are `other_s`.
+/// A breakdown of a slot's duration, in seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct SlotTime {
-    /// Its broker started and warmed, or continued.
+    /// Time to start and warm up the broker, or to resume it.
     pub start_s: f64,
-    /// The wait for the disk.
+    /// Time spent waiting for an idle disk.
     pub settle_s: f64,
-    /// Its warm-up.
+    /// The warm-up time.
     pub warm_s: f64,
-    /// Its window.
+    /// The length of the measurement window.
     pub measured_s: f64,
-    /// All the rest.
+    /// The remaining time, which covers topic creation, preload, hardware tests, topic deletion and the report.
     pub other_s: f64,
 }
 
 impl SlotTime {
-    /// Of `seconds` altogether, what is known from elsewhere and what is left.
+    /// Splits a total of `seconds` into the known phases and the remainder.
     pub(super) fn of(seconds: f64, start_s: f64, quiet: &DiskIdleWait, report: Option<&Value>) -> Self {
         let of = |key: &str| report.and_then(|report| report[key].as_f64()).unwrap_or(0.0);
         let wall = |key: &str| report.and_then(|report| report[key]["wall_s"].as_f64()).unwrap_or(0.0);
@@ -236,12 +236,12 @@ impl SlotTime {
         Self { start_s, settle_s: quiet.seconds, warm_s: of("warm_up_s"), measured_s, other_s }
     }
 
-    /// Altogether.
+    /// Returns the total time in seconds.
     pub fn seconds(&self) -> f64 {
         self.start_s + self.settle_s + self.warm_s + self.measured_s + self.other_s
     }
 
-    /// Both together.
+    /// Adds another slot's times.
     pub(super) fn add(&mut self, other: &Self) {
         self.start_s += other.start_s;
         self.settle_s += other.settle_s;
@@ -251,55 +251,55 @@ impl SlotTime {
     }
 }
 
-/// One figure over all pairs.
+/// The comparison of one metric over all pairs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ResultDocument {
-    /// Its name in `versus.toml`.
+    /// The metric's name in `versus.toml`.
     pub figure: String,
-    /// In words.
+    /// The figure's display name.
     pub label: String,
-    /// Of the medians.
+    /// The unit of the medians.
     pub unit: String,
-    /// Which way it improves.
+    /// Whether higher or lower values are better.
     pub better: BetterDirection,
-    /// Median of our slots.
+    /// Median over Ringlog's slots.
     pub ours: Option<f64>,
-    /// Median of the others.
+    /// Median over the other side's slots.
     pub theirs: Option<f64>,
-    /// How many times better ours is: pairs of (theirs, ours) where higher is better, else of (ours, theirs).
+    /// The factor by which Ringlog is better: `ours / theirs` if higher is better, and `theirs / ours` otherwise.
     pub times_better: Comparison,
 }
 
-/// One goal.
+/// A goal of a row, and its result.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct GoalDocument {
-    /// As it was set.
+    /// The goal's text from `versus.toml`.
     pub text: String,
-    /// The figure that it is about.
+    /// The metric that the goal applies to.
     pub figure: String,
-    /// Whether it was reached.
+    /// Whether the goal was reached.
     pub verdict: GoalVerdict,
-    /// Whether disturbed slots could have made that verdict.
+    /// Whether steal time or late sends could have caused the verdict.
     #[serde(default)]
     pub in_doubt: bool,
-    /// What was found, beside what was asked, in words.
+    /// A human-readable comparison of the result with the target.
     pub found: String,
 }
 
-/// The word for a goal.
+/// The verdict on a goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GoalVerdict {
-    /// Every condition holds in the median.
+    /// The medians meet every condition.
     Reached,
-    /// One does not.
+    /// At least one condition is not met.
     Missed,
-    /// A figure is missing, or there are fewer pairs than a comparison needs.
+    /// The metric is missing, or there are too few pairs for a comparison.
     NotMeasured,
 }
 
 impl RowDocument {
-    /// Its figures as every comparison has them, ours first.
+    /// Converts the row's results to the common comparison format, with Ringlog as the first side.
     pub fn compared(&self) -> Vec<MetricComparison> {
         let one = |result: &ResultDocument| {
             let of = |slot: &SlotDocument| slot.values.get(&result.figure).copied().flatten();
@@ -324,7 +324,7 @@ impl RowDocument {
         self.results.iter().map(one).collect()
     }
 
-    /// The run of a side in which nothing is pinned: its place in `unpinned`, and a figure of it.
+    /// Returns the index in `unpinned` of a side's unpinned run, and its value for the metric `figure`.
     pub fn unpinned_value(&self, side: Side, figure: &str) -> Option<(usize, f64)> {
         let index = self.unpinned.iter().position(|slot| slot.side == side)?;
         Some((index, (*self.unpinned[index].values.get(figure)?)?))
@@ -332,7 +332,7 @@ impl RowDocument {
 }
 
 impl GoalDocument {
-    /// Its verdict as printed.
+    /// Returns the verdict's display text.
     pub fn word(&self) -> &'static str {
         match (self.verdict, self.in_doubt) {
             (GoalVerdict::Reached, false) => "reached",
@@ -344,7 +344,7 @@ impl GoalDocument {
     }
 }
 
-/// Writes `value` so that a run that is cut off leaves the old file or the new one.
+/// Writes `value` as JSON atomically, so that an interruption leaves either the old file or the new one.
 pub(super) fn write<T: Serialize>(path: &Path, value: &T) -> anyhow::Result<()> {
     let mut text = serde_json::to_string_pretty(value)?;
     text.push('\n');
@@ -353,7 +353,7 @@ pub(super) fn write<T: Serialize>(path: &Path, value: &T) -> anyhow::Result<()> 
     std::fs::rename(&beside, path).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Reads a finished row, if `path` is there.
+/// Reads a finished row. Returns `None` if `path` does not exist.
 pub(super) fn read_row(path: &Path) -> anyhow::Result<Option<RowDocument>> {
     match std::fs::read_to_string(path) {
         Ok(text) => Ok(Some(serde_json::from_str(&text).with_context(|| path.display().to_string())?)),
@@ -362,10 +362,10 @@ pub(super) fn read_row(path: &Path) -> anyhow::Result<Option<RowDocument>> {
     }
 }
 
-/// Reads `versus.json` of a folder.
+/// Reads `versus.json` from `dir`.
 ///
 /// # Errors
-/// No such file, or one of another schema.
+/// If the file is missing or invalid, or has a different schema version.
 pub fn read(dir: &Path) -> anyhow::Result<VersusReport> {
     let path = dir.join("versus.json");
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;

@@ -1,4 +1,4 @@
-//! What a comparison is about to do, and how long that will take.
+//! Prints a comparison's plan and estimates its duration.
 
 use std::path::Path;
 
@@ -11,19 +11,20 @@ use super::suite::{Kind, Suite};
 use crate::bench::{quantity::DurationArg, workload};
 use crate::report::units;
 
-/// What a slot takes beside window and warm-up, for the estimate: a topic, the drain, the deletion, a quiet disk.
+/// Estimated overhead per slot beyond warm-up and measurement: topic creation, draining, topic deletion and waiting
+/// for an idle disk.
 const OVERHEAD_S: f64 = 4.0;
 
-/// What floors before and after a slot add.
+/// Estimated time for the hardware tests before and after a slot.
 const FLOORS_S: f64 = 8.0;
 
-/// What a broker of its own adds: its start, its rest, its end.
+/// Estimated extra time for a footprint slot, which starts, idles and stops its own broker.
 const FOOTPRINT_S: f64 = 20.0;
 
-/// How fast a preload is written, for the estimate.
+/// Assumed write speed for estimating the duration of a preload.
 const PRELOAD_BYTES_PER_S: f64 = 400e6;
 
-/// What is about to happen, and how long it will take.
+/// Prints what the comparison will run and its estimated duration.
 pub(super) fn announce(
     args: &VersusArgs,
     lab: &Suite,
@@ -56,15 +57,16 @@ pub(super) fn announce(
     eprintln!("time    about {}, or longer if the warm-up or the disk is slow", units::about(seconds));
 }
 
-/// Seconds that the slots of a lane take when their warm-ups end as early as they can: after two windows in the first,
-/// after one in those that are held against it.
+/// Estimates the seconds that a lane's slots take. Assumes the shortest warm-ups: two windows for the first slot, and
+/// one for each later slot.
 fn lane_s(lab: &Suite, lane: &BrokerLoad<'_>, slots: u32, workloads: &Path, duration: DurationArg) -> f64 {
     let row = lane.row;
     let window = row.duration.unwrap_or(duration).0.as_secs_f64();
     let warm = if row.warm { lab.rule.window.0.as_secs_f64() } else { 0.0 };
     let rest = if row.kind == Kind::Footprint { FOOTPRINT_S } else { 0.0 };
     let floors = if lane.document.flags.iter().any(|flag| flag == "--floors") { FLOORS_S } else { 0.0 };
-    // What is written or found out first; a file that cannot be read says so when its row begins.
+    // Add the time for the preload and for measuring the maximum rate. An unreadable workload file is reported later,
+    // when its row starts.
     let workload = workloads.join(format!("{}.toml", lane.document.workload));
     let before = workload::read(&workload).map_or(0.0, |knobs| {
         let preload = knobs.preload.map_or(0.0, |bytes| bytes.0 as f64 / PRELOAD_BYTES_PER_S);
@@ -82,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_estimate_counts_warm_ups_preloads_and_maxima_that_are_found_first() {
+    fn estimate_includes_warm_ups_preloads_and_rate_calibration() {
         let perf = Path::new(env!("CARGO_MANIFEST_DIR"));
         let lab = Suite::read(perf).expect("the lab of this repository");
         let peer =

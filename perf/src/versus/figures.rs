@@ -1,4 +1,4 @@
-//! Values out of reports, pairs out of values.
+//! Extracts metric values from reports, and compares them in pairs.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use super::suite::Suite;
 use crate::compare::metric::MetricSpec;
 use crate::compare::stats::{self, BetterDirection};
 
-/// The row's figures of one report.
+/// Extracts the named metrics from one report.
 pub(super) fn values(lab: &Suite, figures: &[String], report: &Value) -> BTreeMap<String, Option<f64>> {
     let of = |name: &String| Some((name.clone(), lab.figure.get(name)?.of(report)));
     figures.iter().filter_map(of).collect()
 }
 
-/// Each figure over all pairs.
+/// Compares each of the named metrics over all pairs.
 pub(super) fn results(lab: &Suite, figures: &[String], slots: &[SlotDocument]) -> Vec<ResultDocument> {
     figures.iter().filter_map(|name| Some(result(name, lab.figure.get(name)?, slots))).collect()
 }
 
-/// One figure over all pairs.
+/// Compares one metric over all pairs.
 pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) -> ResultDocument {
     let of = |slot: &SlotDocument| slot.values.get(name).copied().flatten();
     let side = |side| stats::median(slots.iter().filter(|slot| slot.side == side).filter_map(of));
@@ -41,7 +41,7 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
     }
 }
 
-/// Slots that belong together, ours first.
+/// Returns the pairs of slots, with Ringlog's slot first.
 pub(super) fn pairs(slots: &[SlotDocument]) -> impl Iterator<Item = (&SlotDocument, &SlotDocument)> {
     slots.iter().filter(|slot| slot.side == Side::Ours).filter_map(|ours| {
         let theirs = slots.iter().find(|slot| slot.side == Side::Theirs && slot.pair == ours.pair)?;
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pairs_are_compared_and_a_drift_that_both_share_cancels_out() {
+    fn drift_that_affects_both_sides_of_a_pair_cancels_out() {
         let slots: Vec<SlotDocument> = (1..=5)
             .flat_map(|pair| {
                 let drift = f64::from(pair);
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_without_the_figure_is_no_pair() {
+    fn pair_with_a_missing_value_is_excluded() {
         let mut slots = vec![slot(1, Side::Ours, 1.0), slot(1, Side::Theirs, 2.0), slot(2, Side::Ours, 1.0)];
         slots.push(SlotDocument {
             values: BTreeMap::from([("p99".to_string(), None)]),

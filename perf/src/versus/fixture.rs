@@ -1,11 +1,11 @@
-//! A lab of one figure and slots that have it, for tests.
+//! Test fixtures: a minimal suite and slots with values for it.
 
 use std::collections::BTreeMap;
 
 use super::document::{Side, SlotDocument};
 use super::suite::Suite;
 
-/// A slot that nothing disturbed.
+/// Returns a valid, undisturbed slot.
 pub(super) fn slot(pair: u32, side: Side, value: f64) -> SlotDocument {
     SlotDocument {
         pair,
@@ -23,7 +23,8 @@ pub(super) fn slot(pair: u32, side: Side, value: f64) -> SlotDocument {
     }
 }
 
-/// `p99` is a figure by itself, `share` one beside a floor of the same run.
+/// Returns a suite with two metrics: the plain metric `p99`, and `share`, a ratio to a hardware limit from the same
+/// run.
 pub(super) fn lab() -> Suite {
     let text = "[rule]\nwindow = '5s'\ntolerance = 0.05\nwarm-max = '1s'\nquiet-max = '1s'\ndirty-max = '1MiB'\n\
                 slot-bytes = '1GiB'\ngoals-against = 'x'\n[figure.p99]\nlabel = 'p99'\nunit = 'us'\nbetter = 'lower'\npath = 'p'\n\

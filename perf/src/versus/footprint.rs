@@ -1,4 +1,5 @@
-//! One slot of the footprint row: a broker of its own is started at its default settings, left alone, loaded and ended.
+//! Runs a slot of the footprint row, which starts a fresh broker with default settings, lets it idle, loads it and
+//! stops it.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,11 +11,11 @@ use super::peer::BrokerDefinition;
 use super::process::{BrokerEnvironment, RunningBroker};
 use super::slot::Load;
 
-/// How long it is left alone before its memory at rest is read.
+/// How long the broker idles before its idle memory use is read.
 const REST: Duration = Duration::from_secs(10);
 
-/// Starts, rests, loads, ends; the load's report with `footprint` added: `ready_ms`, `resident_idle_bytes` and
-/// `resident_loaded_bytes`.
+/// Runs a footprint slot. Returns the load's report with an added `footprint` object that has `ready_ms`,
+/// `resident_idle_bytes` and `resident_loaded_bytes`.
 pub(super) fn run<'a>(
     (peer, home): (&BrokerDefinition, &Path),
     place: &BrokerEnvironment,

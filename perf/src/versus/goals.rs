@@ -1,13 +1,13 @@
-//! Whether a goal was reached, and whether the slots behind the answer can carry it.
+//! Evaluates goals, and flags verdicts that disturbed slots make doubtful.
 //!
-//! The machine's host may take CPU time from a slot, and the generator may be late. Either makes a broker look worse than it
-//! is, never better. So an answer is in doubt only where that could have made it:
+//! A slot is *disturbed* by CPU steal time or late sends. Both can only make a broker look worse, so a verdict is in
+//! doubt only if that could have caused it:
 //!
-//! | the goal | is in doubt when half or more of these slots were disturbed |
+//! | The goal | Is in doubt if at least half of these slots were disturbed |
 //! |---|---|
-//! | was missed | ours, or the other side's if it had to reach something itself |
-//! | was reached by how many times better ours is | the other side's |
-//! | sets ours against a floor of the same run | ours: the floor suffers too |
+//! | Was missed | Ringlog's, or the other side's if the goal also sets a target for that side |
+//! | Was reached by Ringlog being better by some factor | The other side's |
+//! | Compares Ringlog with a hardware limit from the same run | Ringlog's, because the limit's measurement suffers too |
 
 use std::path::Path;
 
@@ -18,23 +18,23 @@ use super::suite::{Goal, Suite};
 use crate::compare::stats;
 use crate::report::validity::is_disturbed;
 
-/// Figures beside a floor of the same run stand here in a report.
+/// The report key that holds the ratios to hardware limits.
 const FLOORS: &str = "share_of_floor";
 
-/// Whether something else than its broker spoiled a run: its host took CPU time, or the generator was late.
+/// Returns whether CPU steal time or late sends disturbed a run.
 pub(super) fn disturbed(report: &Value) -> bool {
     let share = |name: &str| report["validity"][name].as_f64().unwrap_or(0.0);
     is_disturbed(share("steal_share"), share("late_share"))
 }
 
-/// Judges the goals of a row that was measured before by what is asked and in doubt today; `out` holds its reports.
+/// Re-evaluates a previously measured row against the current goals and rules. `out` contains the row's reports.
 pub(super) fn judge_anew(lab: &Suite, row: &mut RowDocument, out: &Path) {
     for slot in row.slots.iter_mut().filter(|slot| slot.disturbed.is_none()) {
         let report = std::fs::read_to_string(out.join(&slot.folder).join("report.json"));
         let report = report.ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
         slot.disturbed = report.as_ref().map(disturbed);
     }
-    // A row without goals stands beside a broker that none is set against.
+    // A row without stored goals was compared with a broker that the goals do not apply to, so leave it unchanged.
     let goals = lab.row.iter().find(|known| known.name == row.name && !row.goals.is_empty());
     if let Some(known) = goals {
         let judge = |goal| judge(lab, goal, &row.results, &row.slots, row.not_measured.as_deref());
@@ -42,7 +42,7 @@ pub(super) fn judge_anew(lab: &Suite, row: &mut RowDocument, out: &Path) {
     }
 }
 
-/// Whether a goal was reached. `not_measured` says why there are no slots.
+/// Evaluates a goal. `not_measured` gives the reason if the row has no slots.
 pub(super) fn judge(
     lab: &Suite,
     goal: &Goal,
@@ -102,7 +102,7 @@ pub(super) fn judge(
 }
 
 fn is_in_doubt(lab: &Suite, goal: &Goal, verdict: GoalVerdict, slots: &[SlotDocument]) -> bool {
-    // A median stands between undisturbed values as long as fewer than half of them are disturbed.
+    // The median stays within the undisturbed values as long as fewer than half of the slots are disturbed.
     let suffered = |side: Side| {
         let of_side = || slots.iter().filter(|slot| slot.side == side);
         of_side().filter(|slot| slot.disturbed == Some(true)).count() * 2 >= of_side().count().max(1)
@@ -131,7 +131,7 @@ mod tests {
         toml::from_str(&format!("text = ''\n{text}")).expect("a goal")
     }
 
-    /// Five pairs: ours 10 in the median, the other side 40.
+    /// Returns five pairs in which Ringlog's value is 10 and the other side's is 40.
     fn slots() -> Vec<SlotDocument> {
         (1..=5).flat_map(|pair| [slot(pair, Side::Ours, 10.0), slot(pair, Side::Theirs, 40.0)]).collect()
     }
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_goal_is_judged_by_the_median_of_ratios_and_by_its_bounds() {
+    fn goal_is_evaluated_on_the_median_ratio_and_absolute_bounds() {
         let verdict = |text: &str| judged(&format!("figure = 'p99'\n{text}"), &slots()).verdict;
         assert_eq!(verdict("better-by = 3.9"), GoalVerdict::Reached);
         assert_eq!(verdict("better-by = 4.1"), GoalVerdict::Missed);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_in_doubt_only_where_disturbed_slots_could_have_made_it() {
+    fn verdict_is_in_doubt_only_if_disturbed_slots_could_have_caused_it() {
         let with = |side: Side, pairs: u32| {
             let mut slots = slots();
             slots
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_of_an_earlier_run_is_judged_by_its_reports() {
+    fn row_from_an_earlier_run_is_reevaluated_from_its_reports() {
         let dir = tempfile::tempdir().expect("a directory");
         let document = crate::versus::sample::write(dir.path(), |_, _| crate::report::sample::run(7));
         let (lab, mut row) = (lab(), document.expect("a sample").rows[0].clone());

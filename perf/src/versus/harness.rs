@@ -1,4 +1,5 @@
-//! Both brokers of a run: started and warmed when they are first needed, one of them awake at a time, ended together.
+//! Manages both brokers of a comparison. Each is started and warmed up on first use, only one runs at a time while
+//! the other is paused, and both are stopped together.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,43 +15,43 @@ use super::process::{BrokerEnvironment, RunningBroker};
 use super::slot::Load;
 use super::suite::Suite;
 
-/// The workload that warms a broker which asks for it, in pieces of this length.
+/// The workload for brokers whose definition requests an initial warm-up. It runs in pieces of `WARM_PIECE`.
 const WARM_WORKLOAD: &str = "durable-16p";
 const WARM_PIECE: Duration = Duration::from_secs(15);
 
-/// Bytes that such a piece may write.
+/// Maximum bytes that one warm-up piece may write.
 const WARM_BYTES: u64 = 8 << 30;
 
-/// Everything that the rows of one run share.
+/// The state shared by all rows of a comparison.
 #[derive(Debug)]
 pub(super) struct Harness<'a> {
     pub(super) lab: &'a Suite,
-    /// Folder of `versus.toml`.
+    /// The directory that contains `versus.toml`.
     pub(super) dir: &'a Path,
     pub(super) out: &'a Path,
     pub(super) place: BrokerEnvironment,
-    /// `None`: wherever it is put.
+    /// The load generator's CPU, or `None` if it is not pinned.
     pub(super) load_core: Option<usize>,
     pub(super) stop: &'a AtomicBool,
     pub(super) watch: DiskIdleMonitor,
     pub(super) peers: Peers,
-    /// Those that run.
+    /// The brokers that have been started.
     pub(super) running: BTreeMap<Side, (RunningBroker, BrokerDocument)>,
-    /// Loads that the running brokers are warm for: the report of the last slot that had settled.
+    /// For each broker and load, the report of the last slot whose warm-up converged.
     pub(super) warm_for: BTreeMap<(Side, String), PathBuf>,
-    /// What the generator reaches, by load.
+    /// The generator's maximum throughput for each load.
     pub(super) ceilings: BTreeMap<String, f64>,
 }
 
 impl Harness<'_> {
-    /// Ends every broker; from now on they have all CPUs and the generator has no CPU of its own.
+    /// Stops all brokers and disables CPU pinning for later brokers and the generator.
     pub(super) fn unpin(&mut self) {
         self.end();
         self.place.cores = load::cpus::all_cpus();
         self.load_core = None;
     }
 
-    /// Ends every broker.
+    /// Stops all brokers.
     pub(super) fn end(&mut self) {
         self.warm_for.clear();
         for (running, _) in std::mem::take(&mut self.running).into_values() {
@@ -58,7 +59,7 @@ impl Harness<'_> {
         }
     }
 
-    /// Gives up a broker that does not answer any more: the next slot starts a new one.
+    /// Discards a broker that no longer responds, so that the next slot starts a new one.
     fn give_up_if_dead(&mut self, side: Side) {
         if self.running.get_mut(&side).is_some_and(|(running, _)| running.wake().is_err()) {
             self.running.remove(&side);
@@ -66,7 +67,7 @@ impl Harness<'_> {
         }
     }
 
-    /// Lets one broker run and stops the other; starts it first if it does not run yet, or not any more.
+    /// Makes `side` the active broker and pauses the other. Starts the broker if it is not running.
     pub(super) fn turn_to(&mut self, side: Side) -> anyhow::Result<()> {
         self.rest(Some(side));
         self.give_up_if_dead(side);
@@ -77,7 +78,7 @@ impl Harness<'_> {
         Ok(())
     }
 
-    /// Stops every broker but one.
+    /// Pauses all brokers other than `except`.
     pub(super) fn rest(&mut self, except: Option<Side>) {
         for (side, (running, _)) in &mut self.running {
             if Some(*side) != except {
@@ -86,7 +87,7 @@ impl Harness<'_> {
         }
     }
 
-    /// Starts a broker and loads it until it is as warm as its description asks for.
+    /// Starts a broker and warms it up as its definition requires.
     fn start(&self, side: Side) -> anyhow::Result<(RunningBroker, BrokerDocument)> {
         let (peer, home) = &self.peers[&side];
         eprintln!("start   {} {} on CPU {}", peer.title, peer.version, self.place.cores);

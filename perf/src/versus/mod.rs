@@ -59,7 +59,7 @@ pub use run::{Interrupted, run};
 use crate::bench::quantity::DurationArg;
 use crate::default_dirs;
 
-/// `ringlog bench versus`
+/// Arguments of `ringlog bench versus`.
 #[derive(clap::Args, Clone, Debug)]
 #[command(
     after_help = "The --lab directory defines the scenarios (rows) and brokers. To resume a comparison, pass the same \
@@ -108,7 +108,7 @@ pub struct VersusArgs {
 }
 
 impl VersusArgs {
-    /// CPU of the generator; `None`: wherever it is put.
+    /// Returns the load generator's CPU, or `None` if it is not pinned.
     fn generator_core(&self) -> Option<usize> {
         (!self.load_free).then_some(self.load_core)
     }

@@ -1,18 +1,18 @@
-//! A broker as data: how to fetch, start, recognise as ready and stop it, and in which modes of durability it is
-//! measured.
+//! Parses a broker definition, which says how to download, start and stop a broker, how to detect that it is ready,
+//! and which durability modes it has.
 //!
-//! In commands, files and variables these words are replaced:
+//! These placeholders are expanded in commands, files and environment variables:
 //!
-//! | word | by |
+//! | Placeholder | Value |
 //! |---|---|
-//! | `{here}` | the folder of the description |
-//! | `{home}` | where the fetched packages are; kept between runs |
-//! | `{run}` | a folder for the files of this start; gone afterwards |
-//! | `{data}` | an empty folder for its data; gone afterwards |
-//! | `{port}`, `{port2}`, `{port3}` | free ports of the loopback |
-//! | `{keystore}` | in `tls`: a PEM file with a key and its certificate for 127.0.0.1 |
-//! | `{cores}` | the CPUs that it is pinned to |
-//! | `{ringlog}` | this binary |
+//! | `{here}` | The directory of the definition |
+//! | `{home}` | The directory of the downloaded packages, kept between runs |
+//! | `{run}` | A temporary directory for this start's files |
+//! | `{data}` | An empty temporary directory for the broker's data |
+//! | `{port}`, `{port2}`, `{port3}` | Free loopback ports |
+//! | `{keystore}` | In `tls`, a PEM file with a key and a certificate for 127.0.0.1 |
+//! | `{cores}` | The CPUs that the broker is pinned to |
+//! | `{ringlog}` | The path of this binary |
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,86 +22,88 @@ use serde::Deserialize;
 
 use crate::bench::quantity::DurationArg;
 
-/// A description.
+/// A broker definition from `perf/peers/NAME.toml`.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct BrokerDefinition {
-    /// The name of the file; filled on reading.
+    /// The definition's file name without its extension. Set by `read`.
     #[serde(skip)]
     pub(super) name: String,
-    /// Its folder; filled on reading.
+    /// The definition's directory. Set by `read`.
     #[serde(skip)]
     pub(super) here: PathBuf,
     pub(super) title: String,
     pub(super) version: String,
-    /// What a reader of the report should know of it.
+    /// A description of the broker for the report.
     #[serde(default)]
     pub(super) about: String,
-    /// Programs that must be on the path.
+    /// Programs that must be in `PATH`.
     #[serde(default)]
     pub(super) needs: Vec<String>,
     pub(super) fetch: Option<DownloadSpec>,
     pub(super) start: StartSpec,
     #[serde(default)]
     pub(super) warm: WarmUpSpec,
-    /// Settings of every topic.
+    /// Topic settings that apply in every mode.
     #[serde(default)]
     pub(super) topic: BTreeMap<String, String>,
     pub(super) mode: Vec<Mode>,
 }
 
-/// Where its packages come from.
+/// How to download the broker's packages.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct DownloadSpec {
-    /// Commands, one after the other.
+    /// Commands to run in order.
     pub(super) steps: Vec<Vec<String>>,
-    /// A file below `{home}` that is there when they have been run.
+    /// A file in `{home}` whose existence shows that the download has completed.
     pub(super) proof: String,
 }
 
-/// How it starts.
+/// How to start the broker.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct StartSpec {
-    /// Files written to `{run}` before: name there → file beside the description, its words replaced.
+    /// Files to write to `{run}` before the start. Maps each file name to a template next to the definition, whose
+    /// placeholders are expanded.
     #[serde(default)]
     pub(super) files: BTreeMap<String, String>,
-    /// Commands run before, on the empty data folder.
+    /// Commands to run on the empty data directory before the start.
     #[serde(default)]
     pub(super) prepare: Vec<Vec<String>>,
     pub(super) command: Vec<String>,
-    /// More arguments, by which it speaks TLS at `{port3}` besides; given only where a row needs that. Empty: it cannot.
+    /// Extra arguments that add a TLS listener on `{port3}`, used only if a row needs TLS. Empty if the broker does
+    /// not support it.
     #[serde(default)]
     pub(super) tls: Vec<String>,
     #[serde(default)]
     pub(super) env: BTreeMap<String, String>,
-    /// How long until it must answer Metadata with a broker.
+    /// Timeout for the first Metadata response that lists a broker.
     pub(super) ready_within: DurationArg,
-    /// How long it may take to end after SIGTERM.
+    /// Timeout for the broker to exit after SIGTERM.
     pub(super) stop_within: DurationArg,
 }
 
-/// What it needs after its start before any slot counts, beside what every slot does.
+/// The initial warm-up that a broker needs after startup, in addition to each slot's own warm-up.
 #[derive(Deserialize, Debug, Clone, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct WarmUpSpec {
-    /// Seconds of saturating load at least; zero for none.
+    /// Minimum duration of saturating load, or zero for none.
     pub(super) at_least: Option<DurationArg>,
-    /// And at most.
+    /// The maximum duration of the saturating load.
     pub(super) at_most: Option<DurationArg>,
 }
 
-/// What an acknowledgement of it means.
+/// A durability mode of the broker.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct Mode {
     pub(super) name: String,
-    /// Whether an acknowledged record is on the device.
+    /// Whether records are flushed to disk before they are acknowledged.
     pub(super) flushed: bool,
-    /// The same in words.
+    /// A human-readable description of the mode.
     pub(super) meaning: String,
-    /// Settings of the topic that make it so.
+    /// The topic settings that select this mode.
     #[serde(default)]
     pub(super) topic: BTreeMap<String, String>,
 }
@@ -120,12 +122,12 @@ impl BrokerDefinition {
         let mut peer: BrokerDefinition = toml::from_str(&text).with_context(|| path.display().to_string())?;
         anyhow::ensure!(!peer.start.command.is_empty(), "{}: start.command is empty", path.display());
         peer.name = name.to_string();
-        // Its commands run in another folder.
+        // Make the path absolute, because the broker's commands run in another directory.
         peer.here = std::path::absolute(dir)?;
         Ok(peer)
     }
 
-    /// The mode of that name, or the first that is `flushed` or `unflushed`.
+    /// Returns the mode named `word`. Failing that, `flushed` and `unflushed` select the first mode of that kind.
     pub(super) fn mode(&self, word: &str) -> Option<&Mode> {
         self.mode.iter().find(|mode| mode.name == word).or_else(|| match word {
             "flushed" => self.mode.iter().find(|mode| mode.flushed),
@@ -146,7 +148,7 @@ fn known(dir: &Path) -> String {
     names.join(", ")
 }
 
-/// Words and what they stand for.
+/// Placeholder names and their values.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Placeholders(Vec<(&'static str, String)>);
 
@@ -155,7 +157,7 @@ impl Placeholders {
         self.0.push((word, value.into()));
     }
 
-    /// `text` with every word replaced.
+    /// Expands all placeholders in `text`.
     pub(super) fn fill(&self, text: &str) -> String {
         self.0
             .iter()
@@ -168,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_descriptions_of_the_repository_are_sound() {
+    fn built_in_broker_definitions_are_valid() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
         for name in known(&dir).split(", ") {
             let peer = BrokerDefinition::read(&dir, name).expect(name);
@@ -185,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_replaced_wherever_they_stand() {
+    fn known_placeholders_are_expanded_everywhere() {
         let mut words = Placeholders::default();
         words.set("home", "/h");
         words.set("port", "9");

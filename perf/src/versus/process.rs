@@ -1,4 +1,4 @@
-//! A broker as a process: fetched, started on its CPUs, recognised as ready, stopped and continued, gone at the end.
+//! Manages a broker process for a comparison: downloading, starting, pinning, pausing, resuming and stopping it.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -21,28 +21,28 @@ use crate::exit::PreconditionError;
 use crate::process::{end_within, last_words};
 use crate::scratch::ScratchDir;
 
-/// How often a starting broker is asked whether it is there.
+/// Polling interval while waiting for a broker to become ready.
 const READY_POLL: Duration = Duration::from_millis(5);
 
-/// How long one that was stopped may take to answer again.
+/// Timeout for a paused broker to respond after it is resumed.
 const AWAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where brokers run and what they leave.
+/// The directories, CPUs and certificate that brokers run with.
 #[derive(Debug, Clone)]
 pub(super) struct BrokerEnvironment {
-    /// Fetched packages, kept.
+    /// The directory for downloaded packages, which are kept between runs.
     pub(super) homes: PathBuf,
-    /// Data of running brokers, gone with them.
+    /// The directory for broker data, which is removed when a broker stops.
     pub(super) data: PathBuf,
-    /// Their logs.
+    /// The directory for the brokers' log output.
     pub(super) logs: PathBuf,
-    /// CPUs, as in `0,2-3`.
+    /// The brokers' CPUs, as a list such as `0,2-3`.
     pub(super) cores: String,
-    /// What they show at a second port, where a row needs TLS.
+    /// The certificate for the brokers' TLS listener, if any row needs TLS.
     pub(super) certificate: Option<Arc<Certificate>>,
 }
 
-/// Fetches a peer's packages unless they are there; returns where they are.
+/// Downloads a broker's packages if necessary, and returns their directory.
 pub(super) fn fetch(peer: &BrokerDefinition, place: &BrokerEnvironment) -> anyhow::Result<PathBuf> {
     for program in &peer.needs {
         if !on_path(program) {
@@ -77,7 +77,7 @@ fn on_path(program: &str) -> bool {
     std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
 }
 
-/// Runs one command to its end; an error has the end of what it said.
+/// Runs one command to completion. If it fails, the error includes the end of its output.
 fn step_by(step: &[String], words: &Placeholders, dir: &Path) -> anyhow::Result<()> {
     let [program, arguments @ ..] = step else { bail!("the broker definition has an empty step") };
     let output = Command::new(words.fill(program))
@@ -95,14 +95,14 @@ fn step_by(step: &[String], words: &Placeholders, dir: &Path) -> anyhow::Result<
     Ok(())
 }
 
-/// A broker that runs. It is killed and its data removed when the value goes.
+/// A running broker process. It is killed and its data is removed on drop.
 #[derive(Debug)]
 pub(super) struct RunningBroker {
     pub(super) peer: BrokerDefinition,
     pub(super) address: String,
-    /// Where it speaks TLS, if its place has a certificate.
+    /// The address of the TLS listener, if the environment has a certificate.
     pub(super) tls_address: String,
-    /// From start to the first answer that names a broker.
+    /// Time from process start to the first Metadata response that listed a broker.
     pub(super) ready: Duration,
     child: Child,
     _place: ScratchDir,
@@ -110,7 +110,7 @@ pub(super) struct RunningBroker {
 }
 
 impl RunningBroker {
-    /// Starts `peer` in an empty folder named after `role` and waits until it is ready.
+    /// Starts `peer` in an empty directory named after `role`, and waits until it is ready.
     pub(super) fn start(
         peer: &BrokerDefinition,
         home: &Path,
@@ -150,7 +150,8 @@ impl RunningBroker {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
-            // A Ctrl-C at the terminal is for us, and signals reach whatever it starts itself.
+            // Use a separate process group, so that Ctrl-C reaches only the benchmark and our signals also reach the
+            // broker's children.
             .process_group(0);
         let begun = Instant::now();
         let child = spawn_on(&load::cpus::listed(&place.cores), &mut command)
@@ -176,7 +177,7 @@ impl RunningBroker {
         self.child.id()
     }
 
-    /// Resident memory now, bytes.
+    /// Returns the current resident memory in bytes.
     pub(super) fn resident(&self) -> Option<u64> {
         Some(ResourceUsage::of(self.pid()).rss_bytes).filter(|bytes| *bytes > 0)
     }
@@ -195,7 +196,7 @@ impl RunningBroker {
         Ok(())
     }
 
-    /// Stops all its threads where they are.
+    /// Pauses the broker with SIGSTOP.
     pub(super) fn sleep(&mut self) {
         if !self.asleep {
             self.signal(Signal::STOP);
@@ -203,7 +204,7 @@ impl RunningBroker {
         }
     }
 
-    /// Lets it run on and waits until it answers.
+    /// Resumes the broker and waits until it responds.
     pub(super) fn wake(&mut self) -> anyhow::Result<()> {
         if self.asleep {
             self.signal(Signal::CONT);
@@ -213,7 +214,7 @@ impl RunningBroker {
             .with_context(|| format!("{} did not respond after SIGCONT", self.peer.title))
     }
 
-    /// Ends it in order, or after its time without.
+    /// Stops the broker gracefully, or kills it after its stop timeout.
     pub(super) fn end(mut self) {
         self.signal(Signal::CONT);
         self.signal(Signal::TERM);
@@ -221,7 +222,7 @@ impl RunningBroker {
     }
 
     fn signal(&self, signal: Signal) {
-        // One that is gone needs no signal.
+        // Ignore errors, because the broker may have exited already.
         let _ = kill_process_group(Pid::from_child(&self.child), signal);
     }
 }
@@ -233,7 +234,7 @@ impl Drop for RunningBroker {
     }
 }
 
-/// The words of one start, and its first port.
+/// Returns the placeholder values for one broker start, and the value of `{port}`.
 fn words(
     peer: &BrokerDefinition,
     home: &Path,
@@ -241,7 +242,7 @@ fn words(
     run: &Path,
     data: &Path,
 ) -> anyhow::Result<(Placeholders, u16)> {
-    // All are held until all are known, so that they differ.
+    // Keep all listeners open until every port is known, so that no port is chosen twice.
     let held: Vec<TcpListener> = (0..3)
         .map(|_| TcpListener::bind("127.0.0.1:0"))
         .collect::<Result<_, _>>()
@@ -264,7 +265,8 @@ fn words(
     Ok((words, ports[0]))
 }
 
-/// Starts a command whose every thread will be on these CPUs: a child has the CPUs of the thread that starts it.
+/// Spawns a command with all its threads pinned to `cpus`. It is spawned from a pinned thread, because a child
+/// inherits that thread's affinity.
 fn spawn_on(cpus: &[u32], command: &mut Command) -> anyhow::Result<Child> {
     let mut set = rustix::thread::CpuSet::new();
     cpus.iter().for_each(|cpu| set.set(*cpu as usize));
@@ -278,7 +280,7 @@ fn spawn_on(cpus: &[u32], command: &mut Command) -> anyhow::Result<Child> {
     })
 }
 
-/// Whether a broker there answers Metadata with at least one broker.
+/// Returns whether `address` responds to a Metadata request with at least one broker.
 fn answers(address: &str) -> bool {
     let Ok(mut client) = Client::connect(address, &ConnectionConfig::default()) else { return false };
     let request = metadata::Request { topics: Some(Vec::new()), ..metadata::Request::default() };
@@ -309,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_ends_at_once_is_said_in_its_own_words_and_leaves_nothing() {
+    fn broker_that_exits_at_startup_reports_its_output_and_leaves_no_data() {
         let dir = tempfile::tempdir().expect("a directory");
         let place = place(dir.path());
         let peer = peer("['sh', '-c', 'echo no such luck; exit 3']");
@@ -320,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn packages_are_fetched_once_and_a_missing_program_is_named() {
+    fn packages_are_downloaded_once_and_a_missing_program_is_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let place = place(dir.path());
         let mut peer = peer("['true']");

@@ -1,4 +1,4 @@
-//! A walk over the rows that are measured together, slot by slot, and what came of each row.
+//! Runs the slots of a chain of rows, and collects each row's results.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,16 +22,16 @@ use crate::exit::PreconditionError;
 use crate::exit::sentence;
 use crate::report::data::{GENERATOR_SHARE_MAX, WarmUpFacts};
 
-/// A slot that gives no report is tried this often.
+/// Maximum number of attempts for a slot that produces no report.
 const TRIES_MAX: u32 = 2;
 
-/// Left free beside what a slot may write.
+/// Free space to keep in addition to a slot's write limit.
 const RESERVE: u64 = 6 << 30;
 
-/// A slot that may not write this much is not worth running.
+/// Minimum write limit for which a slot is worth running.
 const BYTES_MIN: u64 = 1 << 30;
 
-/// One slot of a walk, before it becomes a slot of its rows.
+/// The result of one slot, before it is added to the rows that share it.
 #[derive(Debug)]
 struct SlotResult {
     pair: u32,
@@ -43,11 +43,12 @@ struct SlotResult {
     time: SlotTime,
 }
 
-/// What a walk has found so far, by row.
+/// The results of a chain so far, by row.
 #[derive(Debug)]
 struct RowResults {
     slots: Vec<Vec<SlotDocument>>,
-    /// Why a row is measured no further: a load that fails in its first slot would fail in all, each for minutes.
+    /// The reason why each row was abandoned, if it was. A load that fails in its first slot would fail in all of
+    /// them, wasting minutes each time.
     given_up: Vec<Option<String>>,
 }
 
@@ -58,7 +59,7 @@ impl RowResults {
     }
 }
 
-/// Where a load goes.
+/// The broker that receives a load.
 #[derive(Debug, Clone, Copy)]
 struct Target<'a> {
     address: &'a str,
@@ -66,7 +67,7 @@ struct Target<'a> {
 }
 
 impl Harness<'_> {
-    /// Measures the rows of a walk; `command` is how each is measured again.
+    /// Measures the rows of a chain. `command` returns the command line that reproduces a row.
     pub(super) fn measure(
         &mut self,
         chain: &RowChain<'_>,
@@ -93,7 +94,7 @@ impl Harness<'_> {
             .collect())
     }
 
-    /// One slot of each lane, for every row of the walk.
+    /// Runs each lane of the chain once, and returns the slots of each row.
     pub(super) fn one_each(
         &mut self,
         chain: &RowChain<'_>,
@@ -167,12 +168,12 @@ impl Harness<'_> {
         }
     }
 
-    /// What the generator reaches with our load of a row on a broker that keeps nothing, while ours are stopped. `None`
-    /// where that is no question, or is what the row is about.
+    /// Measures the generator's maximum throughput for the row's Ringlog load against a null broker, while the real
+    /// brokers are paused. Returns `None` if that is irrelevant to the row, or if the row uses `--share-of-limit`.
     fn ceiling(&mut self, link: &ChainedRow<'_>, duration: DurationArg) -> anyhow::Result<Option<f64>> {
         let row = link.row;
         let about_it = row.ours_flags.iter().any(|flag| flag == "--share-of-limit");
-        // That broker speaks no TLS, and a ceiling in plain text would be too high.
+        // The null broker does not support TLS, and a plaintext maximum would be too high.
         if !row.warm || row.needs_tls() || row.kind != Kind::Load || about_it || link.theirs.is_err() {
             return Ok(None);
         }
@@ -189,7 +190,7 @@ impl Harness<'_> {
         Ok(Some(found))
     }
 
-    /// One slot.
+    /// Runs one slot, which is one benchmark run on one broker.
     fn slot(
         &mut self,
         lane: &BrokerLoad<'_>,
@@ -203,12 +204,12 @@ impl Harness<'_> {
         let (mut tries, began, mut start_s) = (0, Instant::now(), 0.0);
         let (report, quiet, bytes_max) = loop {
             tries += 1;
-            // What ran last deletes its topic: it is not stopped before its space is back.
+            // Let the previous broker finish deleting its topic before it is paused.
             let waited = self.watch.await_space();
             let starting = Instant::now();
             match lane.row.kind {
                 Kind::Load => self.turn_to(lane.broker)?,
-                // Its broker is one of its own.
+                // A footprint slot starts its own broker, so pause both of the others.
                 Kind::Footprint => self.rest(None),
             }
             start_s += starting.elapsed().as_secs_f64();
@@ -234,7 +235,7 @@ impl Harness<'_> {
         Ok(SlotResult { pair, folder, tries, report, quiet, bytes_max, time })
     }
 
-    /// A slot that had settled and counts is what the next one of its load is held against.
+    /// Remembers a valid slot whose warm-up converged, as the warm-up reference for the next slot of the same load.
     fn remember(&mut self, lane: &BrokerLoad<'_>, out: &Path, report: Option<&Value>) {
         let settled = |report: &Value| report["warm_up"]["end"] == "agreed" && report["verdict"] == "valid";
         let key = (lane.broker, load_name(lane));
@@ -334,13 +335,13 @@ impl Harness<'_> {
     }
 }
 
-/// Tells the loads of one broker apart.
+/// Returns a key that identifies a load on one broker.
 fn load_name(lane: &BrokerLoad<'_>) -> String {
     let document = &lane.document;
     format!("{} {} {}", document.workload, document.mode, document.flags.join(" "))
 }
 
-/// What a data check that failed found.
+/// Summarizes the faults that a data check found, or returns `None` if there are none.
 fn faults(check: &Value) -> Option<String> {
     let count = |name: &str| check[name].as_u64().filter(|n| *n > 0).map(|n| format!("{n} {name}"));
     let found: Vec<String> =
@@ -348,7 +349,8 @@ fn faults(check: &Value) -> Option<String> {
     (!found.is_empty()).then(|| format!("acknowledged records: {}", found.join(", ")))
 }
 
-/// Says that a slot came so near to what the generator reaches at all that it says as much about the generator.
+/// Returns a note if the slot's throughput is so close to the generator's maximum that the generator may have limited
+/// it.
 fn generator_bound(report: &Value, ceiling_mb_per_s: f64) -> Option<String> {
     let rate = |key: &str| report[key]["mb_per_s"].as_f64().filter(|rate| *rate > 0.0);
     let share = rate("throughput").or_else(|| rate("throughput_read"))? / ceiling_mb_per_s;
@@ -368,7 +370,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_at_half_of_the_generators_ceiling_is_marked() {
+    fn slot_at_half_the_generators_maximum_is_marked_generator_bound() {
         let produced = |mb: f64| json!({"throughput": {"mb_per_s": mb}, "throughput_read": null});
         assert_eq!(generator_bound(&produced(499.0), 1_000.0), None);
         let said = generator_bound(&produced(500.0), 1_000.0).expect("half of it");

@@ -1,4 +1,5 @@
-//! The order of things: read the data, say how long it takes, fetch, measure row by row, write after each.
+//! Runs `bench versus`: reads the suite, estimates the duration, downloads the broker, and then measures and saves
+//! each row.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,21 +24,21 @@ use crate::exit;
 use crate::report::identity;
 use crate::report::{calendar, folder, machine, page};
 
-/// The description of our own broker.
+/// Name of Ringlog's own broker definition.
 const OURS: &str = "ringlog";
 
-/// The measured window of a slot that says nothing else, seconds.
+/// Default measurement duration of a slot, in seconds.
 const DURATION_S: u64 = 10;
 
-/// Ctrl-C.
+/// The error for a run that was interrupted with Ctrl-C.
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted; to resume, repeat the command with the same --out")]
 pub struct Interrupted;
 
-/// Runs a comparison; returns its exit code.
+/// Runs a comparison and returns its exit code.
 ///
 /// # Errors
-/// Whatever kept it from starting or a broker from running. Rows that were finished before are kept.
+/// If the comparison cannot start or a broker cannot run. Rows that have already finished are kept.
 pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     let dir = bench::builtin::lab(args.lab.as_ref())?;
     let lab = Suite::read(&dir).map_err(exit::UsageError::because)?;
@@ -111,7 +112,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
             warm_max_s: rule.warm_max.0.as_secs_f64(),
             quiet_max_s: rule.quiet_max.0.as_secs_f64(),
         },
-        // One that only continues may not need to start them.
+        // Keep the earlier broker details, because a resumed comparison may not start the brokers again.
         brokers: earlier.map_or_else(Vec::new, |document| document.brokers),
         rows: Vec::new(),
     };
@@ -163,14 +164,14 @@ fn row_path(out: &Path, row: &str) -> PathBuf {
     out.join(row).join("row.json")
 }
 
-/// Whether a row's run without pinning is still to come: of every row with --unpinned, of rows with a goal with --full.
-/// `done` is `None` while its pairs are to come.
+/// Returns whether a row still needs its unpinned runs. `--unpinned` requests them for all rows, and `--full` for
+/// rows with a goal. `done` is `None` if the row's pairs have not been measured yet.
 fn lacks_unpinned(args: &VersusArgs, row: &Row, done: Option<&RowDocument>) -> bool {
     let asked = args.unpinned || (args.full && !row.goal.is_empty());
     asked && done.is_none_or(|row| row.unpinned.is_empty() && row.theirs.is_some())
 }
 
-/// Rows that an earlier run finished in this folder.
+/// Reads the rows that an earlier invocation finished in `out`.
 fn finished(out: &Path, rows: &[&Row]) -> anyhow::Result<BTreeMap<String, RowDocument>> {
     let mut done = BTreeMap::new();
     for row in rows {
@@ -181,13 +182,13 @@ fn finished(out: &Path, rows: &[&Row]) -> anyhow::Result<BTreeMap<String, RowDoc
     Ok(done)
 }
 
-/// What an earlier run left in this folder.
+/// Reads the `versus.json` that an earlier invocation left in `out`.
 fn earlier(out: &Path) -> Option<VersusReport> {
     let text = std::fs::read_to_string(out.join("versus.json")).ok()?;
     serde_json::from_str(&text).ok()
 }
 
-/// Figures of two machines never stand in one table.
+/// Rejects an output directory that has results from another machine, so that one table never mixes machines.
 fn check_machine(earlier: Option<&VersusReport>, hardware_id: &str) -> anyhow::Result<()> {
     let other = earlier.map(|document| &document.machine.hardware_id).filter(|id| *id != hardware_id);
     match other {
@@ -199,7 +200,7 @@ fn check_machine(earlier: Option<&VersusReport>, hardware_id: &str) -> anyhow::R
     }
 }
 
-/// Writes everything that is finished, rows of earlier commands too.
+/// Writes all finished rows, including those of earlier invocations.
 fn save(
     document: &mut VersusReport,
     lab: &Suite,
@@ -218,7 +219,7 @@ fn save(
         document::write(&path, &finished)?;
         rows.push(finished);
     }
-    // A run that goes on in a folder began when its first row did.
+    // A resumed comparison takes its start time from its earliest row.
     if let Some(first) = rows.iter().map(|row| row.started_unix_ms).min() {
         document.started_unix_ms = first;
     }
@@ -228,7 +229,7 @@ fn save(
     std::fs::write(out.join("table.md"), table::markdown(document)).context("cannot write the table")
 }
 
-/// The command that measures one row again.
+/// Returns the command line that reproduces one row.
 fn command(args: &VersusArgs, row: &Row, duration: DurationArg) -> String {
     let mut line = format!("ringlog bench versus {} --row {}", args.peer, row.name);
     if duration.0.as_secs() != DURATION_S {
@@ -246,7 +247,7 @@ fn command(args: &VersusArgs, row: &Row, duration: DurationArg) -> String {
     line
 }
 
-/// Whose CPUs are whose.
+/// Returns the flags that select the broker's and the generator's CPUs.
 fn place(args: &VersusArgs) -> String {
     let load = args.generator_core().map_or("--load-free".to_string(), |cpu| format!("--load-core {cpu}"));
     format!(" --broker-cores {} {load}", args.broker_cores)
@@ -277,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_lacks_its_run_without_pinning_until_it_has_one() {
+    fn row_needs_its_unpinned_runs_until_they_exist() {
         let document = crate::versus::sample::document();
         let [mut row, skipped] = [0, 1].map(|index| document.rows[index].clone());
         let args = |line: &str| {
@@ -302,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_of_another_machine_is_not_continued() {
+    fn output_directory_from_another_machine_is_not_resumed() {
         let dir = tempfile::tempdir().expect("a directory");
         assert!(earlier(dir.path()).is_none(), "a new folder");
         let document = crate::versus::sample::document();

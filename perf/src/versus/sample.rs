@@ -1,5 +1,5 @@
-//! Two made-up brokers in turns, the same each time: what the page is tested with, and how it can be looked
-//! at without an hour of measuring (`cargo run -p perf --example sample_report -- DIR`).
+//! Generates a deterministic synthetic comparison of two brokers, for testing and previewing the page without an hour
+//! of measurements (`cargo run -p perf --example sample_report -- DIR`).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,21 +16,21 @@ use crate::compare::stats::BetterDirection;
 use crate::report::data::{WarmEnd, WarmUpFacts, WarmWindowFacts};
 use crate::report::{Run, units};
 
-/// Pairs of a row.
+/// Number of pairs per row.
 const PAIRS: u32 = 5;
-/// From the start of one slot to the start of the next.
+/// Milliseconds between the starts of consecutive slots.
 const STEP_MS: u64 = 60_000;
 
-/// Writes the slots of a made-up row below `dir` and returns the document. `run` makes the run of a slot
-/// from its position and how many times slower its broker is.
+/// Writes the slots of a synthetic row to `dir` and returns the report. `run` creates a slot's run from its position
+/// and its broker's slowdown factor.
 ///
 /// # Errors
-/// Files that cannot be written.
+/// If a file cannot be written.
 pub fn write(dir: &Path, run: impl FnMut(u64, f64) -> Run) -> io::Result<VersusReport> {
     made_of(run, |made, folder| made.write(&dir.join(folder)).map(drop))
 }
 
-/// The document alone, of equal runs.
+/// Returns a report of identical runs without writing any files.
 #[cfg(test)]
 pub(super) fn document() -> VersusReport {
     made_of(|_, _| crate::report::sample::run(7), |_, _| Ok(())).expect("nothing is written")

@@ -1,5 +1,5 @@
-//! One load on one broker: `ringlog bench` as a process of its own, so that each slot begins with a fresh generator and
-//! can be repeated by hand with the command in its report.
+//! Runs one slot as a separate `ringlog bench` process. Each slot therefore starts with a fresh generator, and can be
+//! reproduced with the command in its report.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -17,40 +17,42 @@ use crate::bench::quantity::{Bytes, DurationArg};
 use crate::bench::{Bench, generator_ceiling, workload};
 use crate::process::{end_within, last_words, signal};
 
-/// How often it is asked whether to go on.
+/// Polling interval for the child process and the stop flag.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What a slot may take beyond its warm-up and window before it is ended: a topic's creation, preload and deletion.
+/// Time allowed beyond a slot's warm-up and measurement before it is terminated. It covers topic creation, preload
+/// and topic deletion.
 const OVERTIME: Duration = Duration::from_secs(600);
 
-/// Load before the first warm-up window may end the warm-up; without a rule, the whole warm-up.
+/// Minimum duration of an adaptive warm-up, and the whole warm-up if there is no rule.
 const WARM_UP_MIN: Duration = Duration::from_secs(1);
 
-/// One load.
+/// The load that a slot runs.
 #[derive(Debug)]
 pub(super) struct Load<'a> {
     pub(super) workload: PathBuf,
     pub(super) flags: &'a [String],
-    /// Settings of the topic.
+    /// Topic settings.
     pub(super) topic: Vec<(String, String)>,
     pub(super) duration: Duration,
-    /// The rule by which it warms up; `None`: not at all.
+    /// The rule for the adaptive warm-up, or `None` to skip it.
     pub(super) warm: Option<&'a Rule>,
-    /// A report of the same load on the same broker, which had settled: its window counts as the one before the first.
+    /// The report of an earlier, converged run of this load on this broker. It serves as the reference for the first
+    /// warm-up window.
     pub(super) like: Option<&'a Path>,
-    /// Bytes that it may write.
+    /// Maximum number of bytes to write.
     pub(super) bytes: u64,
     pub(super) address: String,
-    /// What the broker shows there, if that is by TLS.
+    /// The broker's certificate, if `address` uses TLS.
     pub(super) certificate: Option<&'a Certificate>,
     pub(super) pid: u32,
     /// The broker's name in the report.
     pub(super) name: String,
-    /// Whether it acknowledges only what is on the device.
+    /// Whether the broker flushes records to disk before it acknowledges them.
     pub(super) flushes: bool,
-    /// CPU of the generator; `None`: wherever it is put.
+    /// The load generator's CPU, or `None` if it is not pinned.
     pub(super) core: Option<usize>,
-    /// Where our brokers have their data, and floors are measured.
+    /// The directory for broker data and hardware tests.
     pub(super) data: &'a Path,
     pub(super) broker_cores: &'a str,
 }
@@ -114,17 +116,18 @@ impl Load<'_> {
                 .any(|flag| flag.starts_with("--idempotence") || flag.starts_with("--transactional"))
     }
 
-    /// What its generator reaches on a broker that keeps nothing, 10^6 bytes a second.
+    /// Measures the generator's maximum throughput for this load in MB/s, against a null broker.
     pub(super) fn ceiling(&self) -> anyhow::Result<f64> {
         generator_ceiling(&Bench::parse(self.arguments())?.args)
     }
 
-    /// Runs it into `out` and returns its `report.json`. A run that was invalid is a result; one without a report is not.
+    /// Runs the load with `out` as its report directory, and returns its `report.json`. An invalid run is still
+    /// returned, but a run without a report is an error.
     pub(super) fn run(&self, out: &Path, stop: &AtomicBool) -> anyhow::Result<Value> {
         std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let (log, document) = (File::create(out.join("bench.log"))?, out.join("report.json"));
         if document.exists() {
-            // Of a try before: it must not pass for this one's.
+            // Remove an earlier attempt's report, so that it cannot be mistaken for this one's.
             std::fs::remove_file(&document)
                 .with_context(|| format!("cannot remove {}", document.display()))?;
         }
@@ -134,7 +137,7 @@ impl Load<'_> {
         .args(self.arguments())
         .arg("--out")
         .arg(out)
-        // It is meant for the user's own brokers.
+        // The user's client configuration is meant for their own brokers, not for these.
         .env_remove(client::security::CONFIG_VARIABLE)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -149,7 +152,7 @@ impl Load<'_> {
                 break status;
             }
             if !told && (stop.load(Ordering::Relaxed) || Instant::now() > deadline) {
-                // It ends in order, as for a Ctrl-C.
+                // SIGTERM makes the benchmark shut down gracefully, like Ctrl-C.
                 told = true;
                 signal(&child, Signal::TERM);
             }
@@ -168,7 +171,7 @@ impl Load<'_> {
             )
         })?;
         let report: Value = serde_json::from_str(&text).context("cannot read the load's report")?;
-        // Broken data is a result, whatever ended the load.
+        // A failed data check counts as a result even if the run ended early.
         if report["partial"] == true && report["verdict"] != "data_check_failed" {
             let reasons = report["validity"]["reasons"].as_array().and_then(|all| all.last()?.as_str());
             bail!("the benchmark run ended early: {}", reasons.unwrap_or("it was interrupted"));
@@ -182,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slots_command_is_one_that_the_bench_takes() {
+    fn slot_command_line_is_accepted_by_bench() {
         let rule = Rule {
             window: DurationArg(Duration::from_secs(5)),
             tolerance: 0.05,

@@ -1,5 +1,5 @@
-//! `perf/versus.toml`: the rule by which a slot is warm and a disk quiet, the figures that are taken from a slot's
-//! report, and the rows.
+//! Parses `perf/versus.toml`, which defines the warm-up and disk-idle rules, the metrics to take from each report,
+//! and the rows.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,7 @@ use serde::Deserialize;
 use crate::bench::quantity::{Bytes, DurationArg};
 use crate::compare::metric::MetricSpec;
 
-/// Everything that `versus.toml` says.
+/// The contents of `versus.toml`.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct Suite {
@@ -19,79 +19,79 @@ pub(super) struct Suite {
     pub(super) row: Vec<Row>,
 }
 
-/// What holds for every slot.
+/// The rules that apply to every slot.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct Rule {
     /// Length of a warm-up window.
     pub(super) window: DurationArg,
-    /// Two windows agree within this share.
+    /// Two warm-up windows agree if they differ by at most this fraction.
     pub(super) tolerance: f64,
-    /// A slot warms up at most this long.
+    /// Maximum warm-up duration per slot.
     pub(super) warm_max: DurationArg,
-    /// The disk is waited for at most this long.
+    /// Maximum wait for an idle disk between slots.
     pub(super) quiet_max: DurationArg,
-    /// Dirty memory below this is quiet.
+    /// The disk counts as idle only if dirty memory is below this size.
     pub(super) dirty_max: Bytes,
-    /// The broker that goals beside another broker are set against; beside any other they are not judged.
+    /// The broker for which the comparative goals are defined. They are not evaluated against any other broker.
     pub(super) goals_against: String,
-    /// Bytes that a slot may write, warm-up included.
+    /// Maximum bytes that a slot may write, including its warm-up.
     pub(super) slot_bytes: Bytes,
 }
 
-/// What a slot of a row is.
+/// The kind of slot that a row runs.
 #[derive(Deserialize, Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Kind {
-    /// A load on a broker that runs already.
+    /// A load on a broker that is already running.
     #[default]
     Load,
-    /// A broker of its own: started, left alone, loaded, stopped.
+    /// A fresh broker that is started, left idle, loaded and stopped.
     Footprint,
 }
 
-/// One row.
+/// One scenario from `versus.toml`.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct Row {
     pub(super) name: String,
     pub(super) title: String,
-    /// What is done, in a sentence or two.
+    /// A short description of the scenario.
     #[serde(default)]
     pub(super) about: String,
     #[serde(default)]
     pub(super) kind: Kind,
-    /// A file of `workloads`, without its ending.
+    /// Name of a file in `workloads`, without its extension.
     pub(super) workload: String,
-    /// More flags of `ringlog bench`.
+    /// Additional `ringlog bench` flags.
     #[serde(default)]
     pub(super) flags: Vec<String>,
-    /// More flags of our slots alone, such as --floors.
+    /// Additional flags for Ringlog's slots only, such as `--floors`.
     #[serde(default)]
     pub(super) ours_flags: Vec<String>,
-    /// What our acknowledgement means: `flushed` or `unflushed`.
+    /// Ringlog's durability mode: `flushed` or `unflushed`.
     #[serde(default = "flushed")]
     pub(super) ours: String,
-    /// The same of the other broker …
+    /// The other broker's durability mode. Absent if the row uses `beside`.
     pub(super) theirs: Option<String>,
-    /// … or a second load of our own beside the first: then the other broker is not in the row.
+    /// A second Ringlog load to compare with, instead of the other broker.
     pub(super) beside: Option<BaselineLoad>,
-    /// Instead of the duration of all slots.
+    /// Overrides the measurement duration for this row.
     pub(super) duration: Option<DurationArg>,
-    /// Whether slots warm up; a row about first times does not.
+    /// Whether slots warm up. Rows that measure first use disable this.
     #[serde(default = "yes")]
     pub(super) warm: bool,
-    /// What `--quick` measures.
+    /// Whether `--quick` includes this row.
     #[serde(default)]
     pub(super) quick: bool,
-    /// The figures that are compared, the first being the row's headline.
+    /// The metrics to compare. The first is the row's headline metric.
     pub(super) figures: Vec<String>,
     #[serde(default)]
     pub(super) goal: Vec<Goal>,
 }
 
 impl Row {
-    /// Whether one of its loads connects by TLS.
+    /// Returns whether any of the row's loads uses TLS.
     pub(super) fn needs_tls(&self) -> bool {
         has_tls(&self.flags)
             || has_tls(&self.ours_flags)
@@ -99,7 +99,7 @@ impl Row {
     }
 }
 
-/// Whether a load with these flags connects by TLS.
+/// Returns whether these flags enable TLS.
 pub(super) fn has_tls(flags: &[String]) -> bool {
     flags.iter().any(|flag| flag == "--tls")
 }
@@ -112,33 +112,33 @@ fn yes() -> bool {
     true
 }
 
-/// The second side of a row that is only about ours.
+/// The second side of a row that compares two Ringlog loads.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct BaselineLoad {
-    /// What its acknowledgement means.
+    /// The durability mode.
     #[serde(default = "flushed")]
     pub(super) mode: String,
-    /// [default: that of the row]
+    /// The workload. Defaults to the row's workload.
     pub(super) workload: Option<String>,
     #[serde(default)]
     pub(super) flags: Vec<String>,
 }
 
-/// What a row must show. All conditions that it names must hold.
+/// A target for a row's results. All of its conditions must hold.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct Goal {
-    /// As the goal was set.
+    /// The goal's description.
     pub(super) text: String,
     pub(super) figure: String,
-    /// Ours is at least this many times better, in the median of pairs.
+    /// Ringlog must be better by at least this factor, as the median over all pairs.
     pub(super) better_by: Option<f64>,
-    /// The median of ours is at least this.
+    /// Lower bound on Ringlog's median.
     pub(super) ours_at_least: Option<f64>,
-    /// The median of ours is at most this.
+    /// Upper bound on Ringlog's median.
     pub(super) ours_at_most: Option<f64>,
-    /// The median of the other side is at least this.
+    /// Lower bound on the other side's median.
     pub(super) theirs_at_least: Option<f64>,
 }
 
@@ -177,7 +177,8 @@ impl Suite {
         Ok(())
     }
 
-    /// The rows that a command asks for, in the order of the file.
+    /// Returns the selected rows in file order: all if `full` is set, otherwise those in `named`, or the quick rows
+    /// if none are named.
     pub(super) fn rows(&self, full: bool, named: &[String]) -> anyhow::Result<Vec<&Row>> {
         if let Some(unknown) = named.iter().find(|name| !self.row.iter().any(|row| row.name == **name)) {
             let known: Vec<&str> = self.row.iter().map(|row| row.name.as_str()).collect();
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rows_of_the_repository_are_sound_and_their_workloads_exist() {
+    fn built_in_rows_are_valid_and_their_workloads_exist() {
         let lab = lab();
         let workloads = Path::new(env!("CARGO_MANIFEST_DIR")).join("workloads");
         for row in &lab.row {
@@ -222,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn quick_is_one_row_and_an_unknown_row_is_said() {
+    fn quick_selects_one_row_and_an_unknown_row_is_rejected() {
         let lab = lab();
         assert_eq!(lab.rows(false, &[]).expect("the quick rows").len(), 1);
         assert_eq!(lab.rows(true, &[]).expect("all rows").len(), lab.row.len());
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_with_an_unknown_figure_is_refused() {
+    fn row_with_an_unknown_metric_is_rejected() {
         let mut lab = lab();
         lab.row[0].figures.push("no-such-figure".to_string());
         assert!(lab.check().expect_err("a typo").to_string().contains("no-such-figure"));

@@ -6,10 +6,10 @@ use crate::compare::stats::Comparison;
 use crate::compare::table::Table;
 use crate::report::terminal::Screen;
 
-/// Rows as a Markdown table with the command that measures each again.
+/// Formats the rows as a Markdown table, with the command that reproduces each.
 pub(super) fn markdown(document: &VersusReport) -> String {
     let names = document.names();
-    // Only where there is something to show in it.
+    // Add the unpinned column only if some row has unpinned runs.
     let unpinned = document.rows.iter().any(|row| !row.unpinned.is_empty());
     let (head, rule) = if unpinned { (" unpinned, one run each |", "---|") } else { ("", "") };
     let mut text = format!(
@@ -47,7 +47,7 @@ pub(super) fn markdown(document: &VersusReport) -> String {
     text
 }
 
-/// Ours and what stands beside it where nothing was pinned.
+/// Formats both sides' values from the unpinned runs.
 fn both_unpinned(row: &RowDocument, result: &ResultDocument) -> String {
     let of = |side| number(row.unpinned_value(side, &result.figure).map(|(_, value)| value));
     if row.unpinned.is_empty() {
@@ -56,8 +56,9 @@ fn both_unpinned(row: &RowDocument, result: &ResultDocument) -> String {
     format!("{} and {}", of(Side::Ours), of(Side::Theirs))
 }
 
-/// The mode stands beside the figure, once a row: without it a figure says nothing. A second load of ours stands in the
-/// other broker's column, and says so and what sets it apart.
+/// Appends the durability mode to a value if `show` is set, because a value is meaningless without it. A second
+/// Ringlog load appears in the other broker's column, so it is labelled as Ringlog, with what differs from the first
+/// load.
 fn with_mode(value: String, row: &RowDocument, side: Side, show: bool) -> String {
     let ours = &row.ours;
     let document = if side == Side::Ours { Some(ours) } else { row.theirs.as_ref() };
@@ -77,7 +78,7 @@ fn with_mode(value: String, row: &RowDocument, side: Side, show: bool) -> String
     format!("{value} (Ringlog, {apart})")
 }
 
-/// How many times better, and between what; `-` where no pair has both figures.
+/// Formats the factor by which Ringlog is better and its confidence interval, or `-` if no pair has both values.
 fn times(seen: &Comparison) -> String {
     if seen.pairs == 0 {
         return "-".to_string();
@@ -86,7 +87,7 @@ fn times(seen: &Comparison) -> String {
     format!("**{median}** ({low} to {high})")
 }
 
-/// Three digits that matter.
+/// Formats a value with about three significant digits.
 fn number(value: Option<f64>) -> String {
     match value {
         None => "-".to_string(),
@@ -96,7 +97,7 @@ fn number(value: Option<f64>) -> String {
     }
 }
 
-/// One finished row on standard output.
+/// Prints a finished row to standard output.
 pub(super) fn print(row: &RowDocument) {
     println!("row     {}: {}", row.name, row.title);
     if let Some(reason) = &row.not_measured {
@@ -120,7 +121,7 @@ pub(super) fn print(row: &RowDocument) {
     }
 }
 
-/// Where a row's time went.
+/// Formats a breakdown of the time that a row took.
 fn time(row: &RowDocument) -> String {
     let mut sum = SlotTime::default();
     row.slots.iter().for_each(|slot| sum.add(&slot.time));
@@ -139,7 +140,7 @@ fn time(row: &RowDocument) -> String {
     )
 }
 
-/// What came of the runs without pinning.
+/// Prints the results of a row's unpinned runs.
 pub(super) fn print_unpinned(row: &RowDocument) {
     println!("row     {}: {}, unpinned, one run each", row.name, row.title);
     for result in &row.results {
@@ -157,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rows_time_is_told_by_what_it_went_to() {
+    fn row_time_is_broken_down_by_phase() {
         let mut row = crate::versus::sample::document().rows[0].clone();
         row.slots.truncate(2);
         let folder = std::mem::replace(&mut row.slots[0].folder, "another/01-ours".to_string());
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_that_lived_for_one_slot_are_named_too() {
+    fn brokers_started_for_a_single_slot_are_named_in_the_table() {
         let mut document = crate::versus::sample::document();
         document.brokers.clear();
         let text = markdown(&document);
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_of_ours_is_not_taken_for_the_other_broker() {
+    fn another_ringlog_version_is_not_mistaken_for_the_other_broker() {
         let mut document = crate::versus::sample::document();
         let mut earlier = document.rows[0].clone();
         earlier.theirs = None;
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_load_of_ours_is_not_taken_for_the_other_brokers() {
+    fn second_ringlog_load_is_not_attributed_to_the_other_broker() {
         let mut row = crate::versus::sample::document().rows[0].clone();
         let said = |row: &RowDocument| with_mode("1".to_string(), row, Side::Theirs, true);
         assert_eq!(said(&row), "1 (page-cache)");
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_three_digits_that_matter() {
+    fn numbers_have_three_significant_digits() {
         assert_eq!(number(None), "-");
         assert_eq!(number(Some(1_234.4)), "1,234");
         assert_eq!(number(Some(12.34)), "12.3");

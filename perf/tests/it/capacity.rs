@@ -108,7 +108,7 @@ fn different_loads_and_durability_cause_warnings() {
 }
 
 #[test]
-fn the_largest_comparison_fits_its_page_and_keeps_text_as_text() {
+fn largest_comparison_fits_the_page_limit_and_escapes_text() {
     let dir = tempfile::tempdir().unwrap();
     let text = format!("<script>{}", "\"".repeat(500));
     let input =

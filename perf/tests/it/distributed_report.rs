@@ -42,7 +42,7 @@ fn each_caveat_appears_only_when_it_applies() {
 }
 
 #[test]
-fn the_tail_is_located_in_the_summary_and_on_the_page() {
+fn summary_and_page_show_the_slowest_brokers_and_partitions() {
     let [summary, page] = outputs(&sample_distributed::run(7));
     for expected in
         ["load-7-1", "consumer lag", "2 partitions moved from broker 2", "2 new member assignments"]
@@ -73,7 +73,7 @@ fn a_share_group_run_makes_no_claim_about_order() {
 }
 
 #[test]
-fn a_large_cluster_with_markup_in_its_texts_gives_a_safe_page() {
+fn page_escapes_markup_from_a_large_cluster() {
     let markup = "<img src=x>\u{1b}[2J".repeat(100);
     let mut run = sample_distributed::run(7);
     let report = &mut run.document;
@@ -113,7 +113,7 @@ fn durability_follows_from_the_flush_settings() {
 }
 
 #[test]
-fn a_report_without_these_keys_is_read() {
+fn report_without_the_optional_sections_is_readable() {
     let mut json = serde_json::to_value(sample_distributed::run(7).document).expect("JSON");
     for path in [
         "/partial_reasons",

@@ -1,5 +1,5 @@
-//! The files that a run leaves behind: they agree with each other, stay offline and within their
-//! size, and other tools can read them.
+//! Tests that a run's report files are consistent, self-contained, within their size limits and readable by other
+//! tools.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,7 +19,7 @@ use serde_json::Value;
 
 static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample_distributed::run(7));
 
-/// What a run leaves whose facts or samples were changed so.
+/// Recomputes and writes the report of a possibly modified run. Returns its directory, JSON and HTML page.
 fn written(run: &Run) -> (tempfile::TempDir, Value, String) {
     let dir = tempfile::tempdir().expect("temporary directory");
     run.clone().concluded().write(dir.path()).expect("the report is written");
@@ -32,7 +32,7 @@ fn read(dir: &Path, name: &str) -> String {
     fs::read_to_string(dir.join(name)).unwrap_or_else(|e| panic!("{name}: {e}"))
 }
 
-/// Every `<data data-key="…" value="…">…</data>` of the page.
+/// Returns the key, value and displayed text of every `<data data-key="…" value="…">…</data>` element in a page.
 pub(crate) fn figures(page: &str) -> Vec<(String, String, String)> {
     let quoted = |text: &str, name: &str| {
         let (_, rest) = text.split_once(&format!("{name}=\"")).expect("the attribute is there");
@@ -48,7 +48,7 @@ pub(crate) fn figures(page: &str) -> Vec<(String, String, String)> {
         .collect()
 }
 
-/// Paths of all keys, with `[]` for the elements of an array.
+/// Collects the paths of all keys in `value`, using `[]` for array elements.
 fn key_paths(value: &Value, at: &str, out: &mut BTreeSet<String>) {
     match value {
         Value::Object(fields) => {
@@ -66,7 +66,7 @@ fn key_paths(value: &Value, at: &str, out: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn figures_on_the_page_equal_report_json() {
+fn page_values_match_report_json() {
     let (_dir, document, page) = written(&SAMPLE);
     let figures = figures(&page);
     for (key, value, shown) in &figures {
@@ -112,7 +112,7 @@ fn report_json_round_trips() {
 }
 
 #[test]
-fn the_schema_has_exactly_these_keys() {
+fn report_keys_match_the_golden_file() {
     let (_dir, document, _) = written(&SAMPLE);
     let mut keys = BTreeSet::new();
     key_paths(&document, "", &mut keys);
@@ -125,7 +125,7 @@ fn the_schema_has_exactly_these_keys() {
 }
 
 #[test]
-fn every_key_is_described() {
+fn every_report_key_is_documented() {
     let schema =
         fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/report-schema.md"))
             .expect("docs/reference/report-schema.md");
@@ -160,7 +160,7 @@ fn a_backlog_is_shown_and_its_setting_is_named_at_the_limit() {
 }
 
 #[test]
-fn the_flush_method_is_stored_but_not_claimed_of_a_broker() {
+fn flush_method_is_stored_but_not_displayed() {
     assert_eq!(SAMPLE.document.durability.label, "acks=all, flushed (fdatasync per group)");
     for text in [summary::summary(&SAMPLE), page::page(&SAMPLE)] {
         assert!(text.contains("acks=all, flushed") && !text.contains("fdatasync per group"));
@@ -168,7 +168,7 @@ fn the_flush_method_is_stored_but_not_claimed_of_a_broker() {
 }
 
 #[test]
-fn throughput_is_bytes_over_wall_clock() {
+fn throughput_is_bytes_divided_by_wall_clock_time() {
     let (_dir, document, _) = written(&SAMPLE);
     let number = |key: &str| document["throughput"][key].as_f64().expect("a number");
     assert!((number("mb_per_s") - number("bytes") / number("wall_s") / 1e6).abs() < 1e-9);
@@ -177,7 +177,7 @@ fn throughput_is_bytes_over_wall_clock() {
 }
 
 #[test]
-fn the_interval_log_holds_every_sample() {
+fn interval_log_contains_every_sample() {
     let run = SAMPLE.clone();
     let (dir, ..) = written(&run);
     let log = read(dir.path(), "latency.hlog");
@@ -222,7 +222,7 @@ fn the_interval_log_holds_every_sample() {
 }
 
 #[test]
-fn percentile_text_ends_at_the_largest_sample() {
+fn hgrm_file_ends_at_the_largest_sample() {
     let run = SAMPLE.clone();
     let (dir, ..) = written(&run);
     let histogram = run.latency.produce_response.as_ref().expect("samples");
@@ -253,7 +253,7 @@ fn the_page_needs_no_network_and_no_scripts() {
 }
 
 #[test]
-fn a_long_run_with_many_settings_stays_below_two_megabytes() {
+fn page_of_a_long_run_with_many_settings_stays_below_two_megabytes() {
     let mut run = SAMPLE.clone();
     let cuts = run.intervals.clone();
     let at = |i: u64| Interval { start: Duration::from_secs(i), ..cuts[(i * 7 % 30) as usize].clone() };
@@ -273,7 +273,7 @@ fn a_long_run_with_many_settings_stays_below_two_megabytes() {
 }
 
 #[test]
-fn strings_from_outside_are_escaped() {
+fn external_strings_are_escaped() {
     const HOSTILE: &str = "<img src=x onerror=alert(1)>\"'&";
     let mut run = SAMPLE.clone();
     for text in [
@@ -306,7 +306,7 @@ fn strings_from_outside_are_escaped() {
 }
 
 #[test]
-fn the_verdict_is_on_the_page_with_its_reasons() {
+fn page_shows_the_verdict_and_its_reasons() {
     let mut run = SAMPLE.clone();
     assert!(written(&run).2.contains(">VALID<"));
     run.document.validity.reasons.push("12.0 % of sends were late".to_string());
@@ -331,7 +331,7 @@ fn the_verdict_is_on_the_page_with_its_reasons() {
 }
 
 #[test]
-fn percentiles_without_samples_are_refused_everywhere() {
+fn percentiles_with_too_few_samples_are_omitted_from_all_outputs() {
     let mut run = SAMPLE.clone();
     let mut few = latency_histogram();
     few.record_n(500_000, 150).expect("in range");
@@ -351,7 +351,7 @@ fn percentiles_without_samples_are_refused_everywhere() {
 }
 
 #[test]
-fn fetch_latency_is_shown_only_by_a_run_that_only_read() {
+fn fetch_latency_is_shown_only_for_read_only_runs() {
     let mut run = SAMPLE.clone();
     assert!(!written(&run).2.contains("fetch_us."));
     let only_fetch = |set: &LatencySet| LatencySet { fetch: set.fetch.clone(), ..LatencySet::default() };
@@ -363,7 +363,7 @@ fn fetch_latency_is_shown_only_by_a_run_that_only_read() {
 }
 
 #[test]
-fn what_was_not_measured_has_no_section() {
+fn sections_without_data_are_omitted() {
     let mut run = SAMPLE.clone();
     let sections = ["Hardware limits", "Stages in the broker", "CPU per core", "Warm-up"];
     let page = written(&run).2;
@@ -375,7 +375,7 @@ fn what_was_not_measured_has_no_section() {
 }
 
 #[test]
-fn a_run_at_the_generators_own_limit_says_so() {
+fn generator_bound_run_is_flagged_on_the_page() {
     let mut run = SAMPLE.clone();
     assert!(!written(&run).2.contains("Generator-bound"));
     (run.document.validity.generator_bound, run.document.validity.generator_ceiling_share) =
@@ -384,7 +384,7 @@ fn a_run_at_the_generators_own_limit_says_so() {
 }
 
 #[test]
-fn a_run_that_measured_nothing_still_leaves_a_report() {
+fn run_without_measurements_still_writes_a_report() {
     let mut run = SAMPLE.clone();
     run.document.broker = BrokerFacts::foreign("broker:9092");
     run.latency = LatencySet::default();

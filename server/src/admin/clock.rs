@@ -1,4 +1,4 @@
-//! How each core judges the wall clock, and an operator's word that it is right.
+//! Reports whether each core trusts the wall clock, and lets an operator accept a clock jump.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -8,13 +8,14 @@ use serde_json::json;
 
 use super::state::CoreReport;
 
-/// How long whoever accepts the clock waits for the cores to heed it.
+/// How long an accept request waits for the cores to apply it.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How often it looks whether they did.
+/// How often an accept request checks whether the cores have applied it.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// The number of the newest word, and of the last that each core has heeded.
+/// Tracks requests to accept the wall clock: the number of the latest request, and of the last one that each core has
+/// applied.
 #[derive(Debug)]
 pub(super) struct ClockAcceptance {
     said: AtomicU64,
@@ -22,23 +23,22 @@ pub(super) struct ClockAcceptance {
 }
 
 impl ClockAcceptance {
-    /// A desk for that many cores.
     pub(super) fn new(cores: usize) -> ClockAcceptance {
         ClockAcceptance { said: AtomicU64::new(0), heeded: (0..cores).map(|_| AtomicU64::new(0)).collect() }
     }
 
-    /// The word that `core` has not heeded yet, if there is one.
+    /// Returns the number of the latest accept request, if `core` has not applied it yet.
     pub(super) fn word(&self, core: usize) -> Option<u64> {
         let said = self.said.load(Ordering::Acquire);
         (self.heeded[core].load(Ordering::Relaxed) < said).then_some(said)
     }
 
-    /// A core goes by it.
+    /// Records that `core` has applied the accept request numbered `word`.
     pub(super) fn heed(&self, core: usize, word: u64) {
         self.heeded[core].store(word, Ordering::Release);
     }
 
-    /// Tells every core, and waits for them; whether all have heeded it.
+    /// Asks all cores to accept the wall clock. Returns whether they all did so before the timeout.
     pub(super) fn say(&self) -> bool {
         let word = self.said.fetch_add(1, Ordering::AcqRel) + 1;
         let deadline = Instant::now() + PATIENCE;
@@ -52,7 +52,7 @@ impl ClockAcceptance {
     }
 }
 
-/// How each core judges the clock, one JSON object a line.
+/// Renders each core's clock status as one JSON object per line.
 pub(super) fn lines(cores: &[CoreReport]) -> String {
     let line = |(core, report): (usize, &CoreReport)| {
         let ClockReport { held, ahead_ms, wall, believed, steady_in_ms } = report.clock;

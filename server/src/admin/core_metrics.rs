@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 use super::state::CoreReport;
 use crate::runtime::{CloseReason, Stage};
 
-/// A shard's number and how to get it.
+/// A shard metric: its name, type, help text and getter.
 type ShardMetric = (&'static str, &'static str, &'static str, fn(&CoreReport) -> u64);
 
 const SHARD: &[ShardMetric] = &[
@@ -280,7 +280,7 @@ const SHARD: &[ShardMetric] = &[
     ("mailbox_depth", "gauge", "Messages waiting to be sent to other cores.", |r| r.mails_waiting as u64),
 ];
 
-/// Upper bounds of the buckets of times, nanoseconds: 1, 2.5 and 5 of each decade, 1 µs to 10 s.
+/// The upper bounds of the latency buckets in nanoseconds, in steps of 1, 2.5 and 5 per decade from 1 µs to 10 s.
 const NANOS: [u64; 22] = [
     1_000,
     2_500,
@@ -308,7 +308,7 @@ const NANOS: [u64; 22] = [
 
 const NANOS_PER_SECOND: f64 = 1e9;
 
-/// The page.
+/// Renders the metrics of all cores.
 pub(super) fn render(cores: &[CoreReport]) -> String {
     let mut out = String::new();
     for (name, kind, doc, value) in SHARD {
@@ -320,7 +320,7 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
         };
         if *kind == "counter" {
             each(&format!("{name}_total"), kind, doc);
-            // The name that it had first, which is not one of a counter: dashboards may know it.
+            // Also export the original name without the `_total` suffix, because dashboards may still use it.
             each(name, "untyped", &format!("Alias of ringlog_{name}_total."));
         } else {
             each(name, kind, doc);
@@ -396,7 +396,7 @@ pub(super) fn family(out: &mut String, name: &str, kind: &str, doc: &str) {
     let _ = writeln!(out, "# HELP ringlog_{name} {doc}\n# TYPE ringlog_{name} {kind}");
 }
 
-/// One family of a time for each core.
+/// Writes a counter family with one duration per core, in seconds.
 fn seconds(out: &mut String, name: &str, doc: &str, cores: &[CoreReport], nanos: fn(&CoreReport) -> u64) {
     family(out, name, "counter", doc);
     for (id, report) in cores.iter().enumerate() {
@@ -405,8 +405,8 @@ fn seconds(out: &mut String, name: &str, doc: &str, cores: &[CoreReport], nanos:
     }
 }
 
-/// The series of one histogram. A sample on the border of two buckets may count in the upper one: bounds
-/// are rounded to the histogram's own.
+/// Writes the series of one histogram. The bounds are rounded to the histogram's precision, so a sample on a boundary
+/// may be counted in the upper bucket.
 fn buckets(out: &mut String, name: &str, labels: &str, of: &Histogram<u64>, bounds: &[u64], unit: f64) {
     let mut bounds = bounds.iter();
     let mut bound = bounds.next();
@@ -439,7 +439,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_is_a_comment_or_a_sample() {
+    fn every_metrics_line_is_a_comment_or_a_sample() {
         let report = CoreReport {
             counters: vec![("accepts", "Connections accepted.", 7)],
             topics_relaxed: 1,
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_without_a_leader_are_told_by_one_broker_alone() {
+    fn only_the_active_controller_reports_offline_partitions() {
         let mut core = CoreReport::default();
         core.partitions.leaderless_anywhere = 3;
         assert!(render(&[core.clone()]).contains("ringlog_offline_partitions_count{core=\"0\"} 0\n"));

@@ -1,4 +1,4 @@
-//! What is damaged and how far the scrub has come, as JSON: one object a line.
+//! Reports known corruption and scrubber progress, as one JSON object per line.
 
 use serde_json::{Value, json};
 use storage::shard::KnownCorruption;
@@ -6,7 +6,7 @@ use storage::shard::KnownCorruption;
 use super::state::CoreReport;
 use crate::runtime::Core;
 
-/// What is damaged on a core.
+/// Renders the known corruption on one core.
 pub(super) fn lines(core: &Core) -> String {
     let catalog = core.catalog();
     let line = |part: KnownCorruption| {
@@ -37,7 +37,7 @@ pub(super) fn lines(core: &Core) -> String {
     core.shard.known_corruptions().into_iter().map(line).collect()
 }
 
-/// How far each core's scrub has come.
+/// Renders each core's scrubber progress.
 pub(super) fn scrub_lines(cores: &[CoreReport]) -> String {
     let line = |(core, report): (usize, &CoreReport)| {
         let scrub = report.scrub;

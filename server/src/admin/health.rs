@@ -1,7 +1,7 @@
-//! What is wrong with this broker, a sentence a line.
+//! Reports the broker's health, with one problem per line.
 //!
-//! `GET /health` answers 503 for what keeps clients from being served. What else somebody should look at stands below an `ok`,
-//! so that nobody restarts a broker for it.
+//! `GET /health` returns 503 for problems that prevent serving clients. Other problems are listed as warnings after
+//! `ok`, so that they do not cause the broker to be restarted.
 
 use std::fmt::Write;
 
@@ -11,16 +11,16 @@ use super::log_dirs::with_cores;
 use super::state::CoreReport;
 use crate::runtime::DirectoryStatus;
 
-/// What a look at the cores finds.
+/// The result of a health check.
 pub(super) struct Health {
-    /// What keeps clients from being served; empty where nothing does.
+    /// Problems that prevent serving clients. Empty if there are none.
     pub(super) faults: String,
-    /// What else is not as it should be.
+    /// Problems that need attention but do not fail the health check.
     pub(super) warnings: String,
 }
 
 impl Health {
-    /// The page.
+    /// Returns the response body: `ok` or the faults, followed by the warnings.
     pub(super) fn text(&self) -> String {
         let ok = if self.faults.is_empty() { "ok\n" } else { "" };
         format!("{ok}{}{}", self.faults, self.warnings)
@@ -80,7 +80,8 @@ fn warnings(cores: &[CoreReport]) -> String {
             let _ = writeln!(out, "warning: {count} {what}");
         }
     };
-    // Its cause lies with other brokers: one that were restarted for it would be missing as well.
+    // This is only a warning, because other brokers cause it. Restarting this broker would take more replicas
+    // offline.
     warn(
         sum(|core| core.partitions.leaderless),
         "partitions have no leader until a replica with all committed records returns: see `ringlog cluster status`",
@@ -111,7 +112,7 @@ fn warnings(cores: &[CoreReport]) -> String {
 fn faults(standing: &DirectoryStatus, cores: &[CoreReport], first_core: usize) -> String {
     let mut out = String::new();
     if let Some(lost) = standing.lost_reason() {
-        // Whatever else fails fails because of this.
+        // Report only the lost directory, because it causes all other failures.
         let _ = writeln!(out, "{lost}");
         return out;
     }
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn each_fault_is_a_line_and_none_is_no_text() {
+    fn each_fault_is_reported_on_its_own_line() {
         let standing = DirectoryStatus::default();
         let mut cores = vec![CoreReport::default(); 2];
         assert_eq!(faults(&standing, &cores, 0), "");
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_do_not_feel_is_told_below_an_ok() {
+    fn problems_that_do_not_affect_clients_are_warnings() {
         let mut cores = vec![CoreReport::default(); 2];
         assert_eq!(of(&[dir("/a", 2)], &cores).text(), "ok\n");
         cores[1].shard.corrupt_ranges = 2;
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_misses_others_says_so_and_stays_up() {
+    fn unavailable_peers_cause_warnings_but_no_failure() {
         let mut cores = vec![CoreReport::default(); 2];
         cores[0].partitions.leaderless = 1;
         cores[1].partitions.under_min_isr = 4;

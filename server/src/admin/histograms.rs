@@ -1,12 +1,12 @@
-//! The histograms since the start, whole: an interval log of HdrHistogram, one line for each.
+//! Exports the full histograms since startup as an HdrHistogram interval log, with one line per histogram.
 //!
-//! | tag | values |
+//! | Tag | Values |
 //! |---|---|
-//! | `CORE.API.STAGE` | nanoseconds of that stage |
-//! | `CORE.flush_bytes` | bytes of each flushed journal frame |
-//! | `CORE.acks_per_flush` | requests that each durable frame released |
+//! | `CORE.API.STAGE` | Duration of that request stage, in nanoseconds |
+//! | `CORE.flush_bytes` | Size of each flushed journal frame, in bytes |
+//! | `CORE.acks_per_flush` | Requests acknowledged by each durable frame |
 //!
-//! The interval of each is from the start of the process's clock to when the core's numbers were taken.
+//! Each interval runs from the start of the process's monotonic clock to the time of the core's latest report.
 
 use std::io;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
 use super::state::CoreReport;
 use crate::runtime::Stage;
 
-/// The log.
+/// Renders the histograms as an HdrHistogram interval log.
 pub(super) fn render(cores: &[CoreReport]) -> io::Result<String> {
     let mut log = b"#[Histogram log format version 1.3]\n".to_vec();
     let mut serializer = V2DeflateSerializer::new();

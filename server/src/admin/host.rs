@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::config::HostProbe;
 
-/// What `/host` is rendered from.
+/// The data that the `/host` endpoint is rendered from.
 #[derive(Debug)]
 pub struct HostPage {
     /// This broker's node id.

@@ -4,13 +4,13 @@ use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// Bytes of a request that are looked at; browsers send a few hundred.
+/// The maximum size of a request header. Browsers send a few hundred bytes.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
 
 /// The parts of a request that the admin endpoint uses.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct HttpRequest {
-    /// `GET`, `POST` …
+    /// The HTTP method, such as `GET` or `POST`.
     pub(super) method: String,
     /// The path, without the query string or a trailing slash.
     pub(super) path: String,
@@ -50,10 +50,11 @@ impl HttpResponse {
     }
 }
 
-/// Reads a request to the end of its header.
+/// Reads a request up to the end of its header.
 ///
 /// # Errors
-/// The connection's; `InvalidData` if the header is none or too long; `TimedOut` if it takes longer than `patience`.
+/// `InvalidData` if the header is malformed or too long, `TimedOut` if it takes longer than `patience`, or an I/O
+/// error from the connection.
 pub(super) fn read(client: &mut impl Read, patience: Duration) -> io::Result<HttpRequest> {
     let deadline = Instant::now() + patience;
     let mut request = Vec::with_capacity(1024);
@@ -66,7 +67,7 @@ pub(super) fn read(client: &mut impl Read, patience: Duration) -> io::Result<Htt
             return Err(io::ErrorKind::TimedOut.into());
         }
         match client.read(&mut piece)? {
-            // Some clients send a line and close their half.
+            // Some clients send only the request line and then half-close the connection.
             0 => break,
             n => request.extend_from_slice(&piece[..n]),
         }
@@ -117,7 +118,8 @@ fn has_foreign_origin(headers: &[httparse::Header<'_>]) -> bool {
     can_be_rebound || origin.authority().map(|authority| authority.as_str().as_bytes()) != header("Host")
 }
 
-/// A connection that is not read from after a deadline: one read of TLS is as many of its socket as the client likes.
+/// A stream whose reads fail after a deadline. A socket timeout is not enough, because a client can stretch one TLS
+/// read over any number of socket reads.
 pub(super) struct DeadlineStream<S>(S, Instant);
 
 impl<S> DeadlineStream<S> {
@@ -150,7 +152,7 @@ fn ends(request: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// Gives its pieces one by one.
+    /// A reader that returns one piece per call.
     struct Pieces(Vec<&'static [u8]>);
 
     impl Read for Pieces {
@@ -172,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_understood_in_pieces_and_with_a_query() {
+    fn parses_fragmented_requests_and_query_strings() {
         check(&[b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"], Some(("GET", "/metrics")));
         check(&[b"GET /met", b"rics?x=1 HTTP/1.1\r\n", b"\r\n"], Some(("GET", "/metrics")));
         check(&[b"GET / HTTP/1.0\n\n"], Some(("GET", "/")));
@@ -184,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_request_is_refused() {
+    fn rejects_malformed_requests() {
         check(&[b"\x16\x03\x01\x02\x00"], None);
         check(&[b"GET\r\n\r\n"], None);
         check(&[b"POST / HTTP/1.1\r\nOrigin : http://site.example\r\n\r\n"], None);

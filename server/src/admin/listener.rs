@@ -15,7 +15,8 @@ use crate::tls::ReloadableTls;
 /// How long a client may take to send its request, or stall while it reads the response.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A browser opens up to six connections and may leave them idle. Health probes must still get through.
+/// The number of serving threads. A browser opens up to six connections and may leave them idle, and health probes
+/// must still get through.
 const THREADS: usize = 8;
 
 /// The pause after a failed `accept`, for example when the process is out of file descriptors.
@@ -66,7 +67,8 @@ impl Drop for AdminListener {
     }
 }
 
-/// Unlike [`TcpListener::bind`], accepts IPv4 on `[::]` regardless of `net.ipv6.bindv6only`.
+/// Binds a listening socket. Unlike [`TcpListener::bind`], it accepts IPv4 on `[::]` regardless of
+/// `net.ipv6.bindv6only`.
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;

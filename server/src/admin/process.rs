@@ -1,16 +1,16 @@
-//! What every process tells Prometheus of itself, under the names that dashboards know.
+//! Exports the standard Prometheus process metrics, under the names that dashboards expect.
 
 use std::fmt::Write;
 use std::fs;
 
 use crate::cgroup::CgroupStats;
 
-/// Bytes of a page of memory, as `/proc` counts them.
+/// Returns the page size in bytes, which is the unit of memory sizes in `/proc`.
 fn page_bytes() -> u64 {
     rustix::param::page_size() as u64
 }
 
-/// Ticks a second in which `/proc` counts time.
+/// Returns the clock ticks per second, which are the unit of CPU times in `/proc`.
 fn ticks() -> f64 {
     rustix::param::clock_ticks_per_second() as f64
 }
@@ -37,7 +37,8 @@ pub(super) fn render(out: &mut String) {
         let _ = writeln!(out, "# HELP {name} {doc}\n# TYPE {name} {kind}\n{name}{{}} {value}");
     };
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The name in brackets may hold blanks: fields are counted behind it, the first is the third of the page.
+    // The process name in parentheses may contain spaces, so split only what follows it. That starts at field 3 in
+    // `proc(5)`.
     let fields: Vec<&str> =
         stat.rsplit_once(')').map(|(_, rest)| rest.split_whitespace().collect()).unwrap_or_default();
     let field = |number: usize| fields.get(number - 3).and_then(|f| f.parse::<f64>().ok());
@@ -74,7 +75,7 @@ pub(super) fn render(out: &mut String) {
     family("ringlog_cgroup_memory_limit_bytes", "gauge", doc, cgroup.memory_limit_bytes.unwrap_or(0) as f64);
 }
 
-/// When the machine was started, seconds since the epoch.
+/// Returns the machine's boot time, in seconds since the Unix epoch.
 fn booted_at() -> Option<f64> {
     let stat = fs::read_to_string("/proc/stat").ok()?;
     stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok())

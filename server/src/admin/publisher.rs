@@ -18,7 +18,7 @@ use crate::runtime::{Core, clock};
 /// How often a core publishes its metrics.
 const PUBLISH_EVERY: Duration = Duration::from_millis(250);
 
-/// Keeps a scraper in a tight loop from occupying the cores.
+/// The pause after a scrape, which keeps a scraper in a tight loop from occupying the cores.
 const SCRAPE_PAUSE: Duration = Duration::from_millis(50);
 
 /// A publication that is this late counts as a stall of the core. Less is ordinary scheduling jitter.

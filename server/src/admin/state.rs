@@ -17,69 +17,69 @@ use super::scrape::{ScrapeExchange, ScrapeResponse};
 use super::status::service::StatusService;
 use crate::runtime::{CloseReason, Core, Histograms, clock};
 
-/// Relaxed topics that are named on the page; further ones are only counted.
+/// The maximum number of relaxed topics to list by name. Any others are only counted.
 const RELAXED_NAMED_MAX: usize = 1000;
 
-/// One core's numbers at one moment.
+/// A snapshot of one core's metrics and status.
 #[derive(Clone, Default, Debug)]
 pub struct CoreReport {
-    /// When they were taken, by the process's monotonic clock.
+    /// When the snapshot was taken, on the process's monotonic clock.
     pub at: Instant,
-    /// CPU time of the core's thread since it began, nanoseconds.
+    /// The total CPU time of the core's thread, in nanoseconds.
     pub busy_nanos: u64,
-    /// Name, meaning, value.
+    /// The name, help text and value of each counter.
     pub counters: Vec<(&'static str, &'static str, u64)>,
-    /// Connections closed, by reason.
+    /// The number of closed connections, by reason.
     pub closed: [u64; CloseReason::COUNT],
     /// The name of the I/O backend; `None` until the core has published a report.
     pub io_backend: Option<&'static str>,
-    /// Connections open.
+    /// The number of open connections.
     pub connections: usize,
     /// The open share sessions of the whole broker. Only core 0 reports them.
     pub share_sessions: usize,
-    /// Receive memory held, bytes.
+    /// Bytes of receive buffers in use.
     pub receive_bytes: usize,
-    /// Log memory held by replies, bytes.
+    /// Bytes of record data held by unsent responses.
     pub lease_bytes: usize,
     /// Bytes of zero-copy sends that the kernel has not released.
     pub zero_copy_pinned_bytes: usize,
-    /// Disk operations under way.
+    /// The number of disk operations in flight.
     pub disk_ops: usize,
-    /// Requests that wait for a commit.
+    /// The number of requests waiting for a commit.
     pub commit_waiters: usize,
-    /// Mail that waits to be handed to other cores.
+    /// The number of messages queued for other cores.
     pub mails_waiting: usize,
-    /// The shard's.
+    /// The shard's counters and gauges.
     pub shard: ShardStats,
-    /// Partitions by who leads them and what they lack …
+    /// Partition counts by leadership and replication state.
     pub partitions: PartitionCounts,
-    /// … as of this place in the metadata log.
+    /// The metadata log position at which `partitions` was computed.
     pub metadata: Position,
-    /// Whether this broker leads the metadata quorum; told by core 0 alone.
+    /// Whether this broker is the active controller. Only core 0 sets this.
     pub leads_quorum: bool,
     /// The reason that the cluster cannot count on this node. Only core 0 reports it.
     pub membership_fault: Option<MembershipFault>,
     /// When the node last had such a fault.
     pub membership_fault_at: Option<Instant>,
-    /// Topics whose records count as durable once flushed; on core 0 alone.
+    /// The number of durable topics, which acknowledge records after a flush. Only core 0 sets this.
     pub topics_durable: usize,
-    /// Topics whose records count as durable once written; on core 0 alone.
+    /// The number of relaxed topics, which acknowledge records without waiting for a flush. Only core 0 sets this.
     pub topics_relaxed: usize,
-    /// Names of the latter.
+    /// The names of the relaxed topics.
     pub relaxed: Vec<String>,
-    /// Stored settings of topics and brokers that are not valid any more; on core 0 alone.
+    /// The number of stored topic and broker settings that are no longer valid. Only core 0 sets this.
     pub settings_ignored: usize,
-    /// How it judges the wall clock.
+    /// Whether the core trusts the wall clock.
     pub clock: ClockReport,
-    /// How far its scrub has come.
+    /// The scrubber's progress.
     pub scrub: ScrubReport,
-    /// What is damaged, one JSON object a line.
+    /// The known corruption, as one JSON object per line.
     pub damage: Arc<str>,
-    /// How long its requests took.
+    /// The request latency histograms.
     pub histograms: Histograms,
 }
 
-/// The newest report of each core.
+/// State shared with the admin endpoint, including each core's latest report.
 #[derive(Debug)]
 pub struct AdminState {
     cores: Vec<Mutex<CoreReport>>,
@@ -128,8 +128,7 @@ impl AdminState {
         &self.log_dirs
     }
 
-    /// Brings a core's report up to date. While somebody reads it, it stays as it is: a core waits for
-    /// nobody.
+    /// Updates a core's report. The update is skipped if the report is being read, because a core must never block.
     pub fn publish(&self, core: &Core, connections: usize) {
         let Ok(mut report) = self.cores[usize::from(core.id.0)].try_lock() else { return };
         if core.id.0 == 0 {
@@ -196,7 +195,8 @@ impl AdminState {
         self.clock.heed(usize::from(core.id.0), acceptance);
     }
 
-    /// Tells every core that the wall clock is right; whether all go by it now. Those that do not yet will.
+    /// Asks all cores to accept the current wall clock, and returns whether they all have. Any remaining cores do so
+    /// later.
     #[must_use]
     pub fn accept_clock(&self) -> bool {
         self.clock.say()
@@ -218,7 +218,7 @@ impl AdminState {
         (self.read(), responses)
     }
 
-    /// The newest report of each core.
+    /// Returns each core's latest report.
     #[must_use]
     pub fn read(&self) -> Vec<CoreReport> {
         self.cores.iter().map(|c| c.lock().expect("no holder panics").clone()).collect()
@@ -243,7 +243,7 @@ impl CoreReport {
     }
 }
 
-/// CPU time of this thread, user and system.
+/// Returns the user and system CPU time of the current thread.
 fn thread_cpu_nanos() -> u64 {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     let part = |value: i64| u64::try_from(value).unwrap_or(0);

@@ -10,22 +10,22 @@ use storage::shard::LogStats;
 
 use super::core_metrics::family;
 
-/// One topic over all cores.
+/// A topic's statistics, combined across cores.
 #[derive(Default, Debug)]
 pub(super) struct TopicStats {
-    /// Its partitions, by index.
+    /// The statistics of each partition, by index.
     pub(super) logs: BTreeMap<i32, LogStats>,
     pub(super) traffic: ClientTraffic,
 }
 
 impl TopicStats {
-    /// The sum of a figure over its partitions.
+    /// Returns the sum of one statistic over all partitions.
     pub(super) fn sum(&self, of: fn(&LogStats) -> u64) -> u64 {
         self.logs.values().map(of).sum()
     }
 }
 
-/// The topics of all cores, by name.
+/// Merges the per-core statistics by topic name.
 pub(super) fn joined<'a>(cores: impl IntoIterator<Item = &'a TopicLogs>) -> BTreeMap<&'a str, TopicStats> {
     let mut topics: BTreeMap<&str, TopicStats> = BTreeMap::new();
     for part in cores {
@@ -62,7 +62,7 @@ const TOPIC: [TopicMetric; 7] = [
     ("topic_partitions", "gauge", "Partitions of the topic on this broker.", |t| t.logs.len() as u64),
 ];
 
-/// A partition's figure: name, meaning and value.
+/// A partition metric: its name, help text and getter.
 type PartitionMetric = (&'static str, &'static str, fn(&LogStats) -> i64);
 
 const PARTITION: [PartitionMetric; 2] = [
@@ -70,7 +70,7 @@ const PARTITION: [PartitionMetric; 2] = [
     ("partition_end_offset", "High watermark of the partition.", |log| log.end.0),
 ];
 
-/// The families of topics and partitions.
+/// Writes the per-topic and per-partition metric families.
 pub(super) fn render(out: &mut String, topics: &BTreeMap<&str, TopicStats>) {
     let shown: Vec<(String, &TopicStats)> =
         topics.iter().take(TOPIC_SERIES_MAX).map(|(name, topic)| (escape_label(name), topic)).collect();
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_of_several_cores_is_one() {
+    fn topic_metrics_are_summed_across_cores() {
         let parts = [part("orders", 1, 9), part("a", 0, 5), part("orders", 0, 7)];
         let mut page = String::new();
         render(&mut page, &joined(&parts));
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_above_the_limit_are_counted() {
+    fn series_above_the_limit_are_omitted_and_counted() {
         let parts: Vec<TopicLogs> =
             (0..TOPIC_SERIES_MAX + 3).map(|n| part(&format!("t{n:05}"), 0, 1)).collect();
         let mut page = String::new();

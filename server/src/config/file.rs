@@ -1,4 +1,4 @@
-//! A file of settings: TOML, or a `server.properties` of Apache Kafka.
+//! Reads a configuration file, either TOML or a Kafka `server.properties`.
 
 use std::path::Path;
 
@@ -6,18 +6,18 @@ use auth::config_file::{parse_properties, read_text};
 
 use super::InvalidConfig;
 
-/// What stands in a file, in its order.
+/// The contents of a configuration file.
 pub(super) struct ConfigFile {
-    /// Names and values.
+    /// The names and values, in file order.
     pub(super) values: Vec<(String, String)>,
-    /// Whether the file is one of Kafka's own: it may name what only Kafka knows.
+    /// Whether this is a Kafka properties file, which may contain settings that Ringlog does not know.
     pub(super) is_kafkas: bool,
 }
 
-/// Reads a file.
+/// Reads and parses a configuration file.
 ///
 /// # Errors
-/// It cannot be read, or is neither of the two.
+/// If the file is unreadable, or is neither TOML nor a properties file.
 pub(super) fn read(path: &Path) -> Result<ConfigFile, InvalidConfig> {
     let shown = path.display();
     let unusable = |reason| InvalidConfig(format!("the configuration file {reason}"));
@@ -47,7 +47,8 @@ pub(super) fn read(path: &Path) -> Result<ConfigFile, InvalidConfig> {
     Ok(ConfigFile { values, is_kafkas })
 }
 
-/// What a file is that nothing here reads. Its lines would pass for properties that nobody knows.
+/// Returns the format's name if the file is in an unsupported format. Such a file would otherwise be parsed as
+/// unknown properties.
 fn neither(path: &Path, text: &str) -> Option<&'static str> {
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
     match extension.to_str() {
@@ -63,12 +64,14 @@ fn has_sections(text: &str) -> bool {
     text.lines().any(|line| line.trim_start().starts_with('['))
 }
 
-/// Which of the two it is. Files of bare numbers are both, and mean the same in both: there the name decides.
+/// Returns whether the file is a properties file rather than TOML. A file with only numeric values is valid in both
+/// formats and means the same, so its extension decides.
 fn is_properties(path: &Path, text: &str, table: Option<&toml::Table>) -> bool {
     let ends_in = |wanted: &str| path.extension().is_some_and(|ext| ext.eq_ignore_ascii_case(wanted));
     match table {
         _ if ends_in("toml") || has_sections(text) => false,
-        // Only TOML has values in quotes, and ours stand in sections: `kafka.listeners = "…"` is in one.
+        // Quoted values under dotted keys, such as `kafka.listeners = "…"`, indicate TOML regardless of the
+        // extension.
         Some(table) => {
             ends_in("properties") && !(table.values().all(toml::Value::is_table) && has_text(table))
         }
@@ -113,7 +116,7 @@ fn flatten(prefix: &str, table: toml::Table, out: &mut Vec<(String, String)>) ->
             _ => None,
         };
         match value {
-            // Kafka's names have dots, which TOML reads as tables unless they are quoted.
+            // Kafka's setting names contain dots, which TOML parses as nested tables unless the key is quoted.
             toml::Value::Table(inner) => flatten(&name, inner, out)?,
             toml::Value::Array(items) => {
                 let items: Option<Vec<String>> = items.iter().map(scalar).collect();

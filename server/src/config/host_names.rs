@@ -54,7 +54,8 @@ fn admin_address(value: &str, resolver: Resolver) -> Result<String, InvalidConfi
     }
 }
 
-/// Keeps a name that does not resolve. The engine refuses it if it lowers the limit.
+/// Resolves the host name in a connection limit. A name that does not resolve is kept, and the engine refuses it if
+/// it lowers the limit.
 fn connection_limit(item: &str, resolver: Resolver) -> String {
     match split_name(item).map(|(host, count)| (resolver(host), count)) {
         Some((Ok(all), count)) => {

@@ -32,7 +32,7 @@ use runtime::executor::{RingKind, ZeroCopyMode};
 
 use crate::cores::CpuSelection;
 
-/// A setting that is unknown or cannot be: one sentence.
+/// An unknown or invalid setting, described in one sentence.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidConfig(pub String);
@@ -45,33 +45,33 @@ pub fn file_settings(path: &Path) -> Result<Vec<(String, String)>, InvalidConfig
     Ok(file::read(path)?.values)
 }
 
-/// Where settings are read from.
+/// The sources from which settings are read.
 #[derive(Clone, Default, Debug)]
 pub struct ConfigSources {
-    /// A file, TOML or Kafka's `server.properties`.
+    /// A TOML file or a Kafka `server.properties`.
     pub file: Option<PathBuf>,
-    /// `name=value`, as given to `--set`, in order.
+    /// The `name=value` arguments of `--set`, in order.
     pub set: Vec<String>,
     /// The environment; settings come from `RINGLOG_*`, `KAFKA_*` and `CLUSTER_ID`.
     pub env: Vec<(String, String)>,
-    /// Flags of their own, by the setting that they stand for: `listeners`, `log.dirs`, `server.cores`.
+    /// The values of dedicated command-line flags, by setting name: `listeners`, `log.dirs` and `server.cores`.
     pub flags: Vec<(String, String)>,
 }
 
-/// A broker's settings, checked.
+/// A broker's validated configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// All of them by name, and those that Kafka has a name for.
+    /// All settings by name, with typed fields for Kafka's settings.
     pub broker: BrokerSettings,
-    /// What was asked for and does not happen, in one line.
+    /// A one-line warning about settings that will not take effect.
     pub warning: Option<String>,
     /// SCRAM users from the environment, which the first start creates.
     pub initial_users: metadata::Credentials,
-    /// CPUs, one executor each.
+    /// The CPUs to use, each of which runs one executor.
     pub cores: CpuSelection,
     /// `server.shards`; 0 derives the count from the CPUs and the memory.
     pub shards: usize,
-    /// `server.ring`.
+    /// The I/O backend (`server.ring`).
     pub ring: RingKind,
     /// Whether `server.ring` is `auto`.
     pub is_ring_auto: bool,
@@ -79,33 +79,33 @@ pub struct Config {
     pub busy_poll: Duration,
     /// `net.zero_copy`.
     pub zero_copy: ZeroCopyMode,
-    /// `server.read_only`.
+    /// The value of `server.read_only`.
     pub read_only: bool,
-    /// `server.stop_ms`.
+    /// The value of `server.stop_ms`.
     pub stop: Duration,
-    /// `server.tick_ms`.
+    /// The value of `server.tick_ms`.
     pub tick: Duration,
-    /// `memory.page_cache_reads`.
+    /// Whether reads may use the page cache (`memory.page_cache_reads`).
     pub caches_reads: bool,
-    /// `memory.pool_bytes`; 0 is the default for the number of cores.
+    /// The total buffer pool size (`memory.pool_bytes`). 0 selects a default based on the core count.
     pub pool_bytes: usize,
-    /// `net.receive_bytes`; 0 is the default for the number of cores.
+    /// The total receive buffer size (`net.receive_bytes`). 0 selects a default based on the core count.
     pub receive_bytes: usize,
-    /// `net.first_frame_ms`.
+    /// The time limit for a connection's first request (`net.first_frame_ms`).
     pub first_frame: Duration,
-    /// `net.frame_ms`.
+    /// How long a partially received request may stall (`net.frame_ms`).
     pub frame: Duration,
-    /// `net.send_stall_ms`.
+    /// How long a send may stall (`net.send_stall_ms`).
     pub send_stall: Duration,
-    /// `net.core_direct`: the name of one of the listeners, upper-case, or empty.
+    /// The upper-case name of the core-direct listener, or empty if there is none (`net.core_direct`).
     pub core_direct: String,
-    /// `journal.file_bytes`.
+    /// The size of a journal file (`journal.file_bytes`).
     pub journal_bytes: u64,
-    /// `journal.first_file_bytes`.
+    /// The size of the first journal file (`journal.first_file_bytes`).
     pub journal_bytes_first: u64,
-    /// `journal.files`.
+    /// The value of `journal.files`.
     pub journal_files: usize,
-    /// `admin.listen`.
+    /// The address of the admin endpoint, if it is enabled (`admin.listen`).
     pub admin: Option<SocketAddr>,
     /// Supplies the hardware description of the admin endpoint's `/host`. The binary sets it to the load generator's
     /// own probe, which this crate cannot depend on.
@@ -123,18 +123,19 @@ impl Default for Config {
 
 const PREFIX: &str = "RINGLOG_";
 
-/// Variables that begin with our prefix and belong to the tool, not to the broker.
+/// `RINGLOG_*` environment variables that configure the command-line tool and are not broker settings.
 const NOT_OURS: &[&str] =
     &["RINGLOG_LOG", "RINGLOG_BROKERS", "RINGLOG_PROFILE", "RINGLOG_COMMAND_CONFIG", "RINGLOG_COMMIT"];
 
-/// What a broker of Kafka listens on unless its file or its container's environment says otherwise.
+/// Kafka's default `listeners`, which applies when the broker is configured by a Kafka properties file or container
+/// environment.
 const KAFKA_LISTENERS: &str = "PLAINTEXT://:9092";
 
 impl Config {
-    /// Reads every source.
+    /// Loads and validates the configuration from all sources.
     ///
     /// # Errors
-    /// The first setting that is unknown or refused.
+    /// The first setting that is unknown or invalid.
     pub fn load(sources: &ConfigSources) -> Result<Config, InvalidConfig> {
         Config::load_below(Path::new("/"), sources)
     }
@@ -245,7 +246,7 @@ impl Config {
             journal_bytes,
             journal_bytes_first,
             journal_files: number("journal.files") as usize,
-            // Empty is no address, and all others were checked.
+            // An empty value disables the endpoint. Any other value has already been validated.
             admin: metadata::config::address(&text("admin.listen")),
             host_probe: None,
             initial_users: BTreeMap::new(),
@@ -253,7 +254,7 @@ impl Config {
         })
     }
 
-    /// I/O memory of each of `cores` executors, bytes.
+    /// Returns the size of each core's buffer pool, in bytes.
     #[must_use]
     pub fn pool_bytes_per_core(&self, cores: usize) -> usize {
         const MIB: usize = 1024 * 1024;
@@ -263,7 +264,7 @@ impl Config {
         }
     }
 
-    /// Memory of each of `cores` executors for requests being received, bytes.
+    /// Returns each core's budget for receive buffers, in bytes.
     #[must_use]
     pub fn receive_bytes_per_core(&self, cores: usize) -> usize {
         const MIB: usize = 1024 * 1024;
@@ -282,7 +283,7 @@ fn parse_assignments(items: &[String]) -> Result<Vec<(String, String)>, InvalidC
     items.iter().map(parse).collect()
 }
 
-/// Settings by name, the later of two of a name. Kafka's may have their section before them.
+/// Collects settings into a map, in which the last duplicate wins. Strips the optional `kafka.` section prefix.
 fn named(settings: Vec<(String, String)>) -> BTreeMap<String, String> {
     let bare = |name: String| match name.strip_prefix("kafka.") {
         Some(bare) if broker::def(&name).is_none() => bare.to_owned(),
@@ -291,7 +292,7 @@ fn named(settings: Vec<(String, String)>) -> BTreeMap<String, String> {
     settings.into_iter().map(|(name, value)| (bare(name), value)).collect()
 }
 
-/// The settings of a `server.properties`. Names that nobody knows here go to `unknown`.
+/// Returns the known settings of a `server.properties` file, and adds the other names to `unknown`.
 fn of_kafkas_file(settings: Vec<(String, String)>, unknown: &mut Vec<String>) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     for (name, value) in settings {
@@ -304,7 +305,7 @@ fn of_kafkas_file(settings: Vec<(String, String)>, unknown: &mut Vec<String>) ->
     values
 }
 
-/// What is asked for and does not happen.
+/// Builds the warning about settings that will not take effect.
 fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
     let mut parts = Vec::new();
     let idle = broker.without_effect();
@@ -345,8 +346,8 @@ fn of_environment(env: &[(String, String)]) -> Result<Vec<(String, String)>, Inv
     Ok(out)
 }
 
-/// The setting that a variable names. Names of variables have no dots, so an underscore stands for whatever joins the
-/// words of the setting's, and two of them may: `MEMORY__POOL_BYTES` is `memory.pool_bytes`.
+/// Returns the name of the setting for an environment variable. Variable names cannot contain dots, so one or two
+/// underscores match any separator. For example, `MEMORY__POOL_BYTES` is `memory.pool_bytes`.
 fn from_env(whole: &str, rest: &str) -> Result<String, InvalidConfig> {
     let folded = |name: &str| name.to_ascii_lowercase().replace("__", ".").replace('_', ".");
     let named = |name: &str| broker::defs().iter().find(|def| folded(def.name) == folded(name));
@@ -407,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn flag_beats_set_beats_environment_beats_file() {
+    fn precedence_is_flag_then_set_then_environment_then_file() {
         let file = "[kafka]\nnum.partitions = 2\n\"node.id\" = 2\nauto.create.topics.enable = false\n[journal]\nfiles = 5\n";
         let set = ["num.partitions=3", "node.id=3", "log.dirs=set", "journal.files=6"];
         let env = [("RINGLOG_KAFKA__NODE_ID", "4"), ("RINGLOG_KAFKA__LOG_DIRS", "env"), ("HOME", "/")];
@@ -420,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_name_is_refused_with_a_suggestion() {
+    fn unknown_setting_is_rejected_with_a_suggestion() {
         let error = load("[kafka]\nnum.partition = 2\n", &[], &[], &[]).unwrap_err();
         assert!(error.contains("num.partitions"), "{error}");
         let error = load("[memory]\npool = 2\n", &[], &[], &[]).unwrap_err();
@@ -436,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_has_a_variable_however_its_words_are_joined() {
+    fn every_setting_can_be_set_by_an_environment_variable() {
         for def in broker::defs() {
             let name = def.name.to_uppercase().replace('.', "_");
             for spelled in [name.clone(), name.replacen('_', "__", 1), format!("KAFKA__{name}")] {
@@ -446,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn a_data_directory_below_the_home_is_there() {
+    fn tilde_in_log_dirs_expands_to_the_home_directory() {
         let dir =
             |file: &str| load(file, &[], &[("HOME", "/home/me/")], &[]).unwrap().broker.log_dirs.join("|");
         assert_eq!(dir("[kafka]\nlog.dirs = \"~/ringlog\"\n"), "/home/me/ringlog");
@@ -456,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn more_replicas_than_there_are_brokers_are_warned_of() {
+    fn warns_if_the_replication_factor_exceeds_the_broker_count() {
         let warned = |set: &[&str]| load("", set, &[], &[]).unwrap().warning.unwrap_or_default();
         let (three, voters) = ("default.replication.factor=3", "controller.quorum.voters=1@a:1,2@b:1,3@c:1");
         assert!(warned(&[three]).contains("is 3, but there is one broker"));
@@ -466,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_64_mib_up_to_two_cores_and_32_for_each_further_one() {
+    fn default_pool_is_64_mib_plus_32_mib_per_core_beyond_two() {
         let config = Config::default();
         let mib = |cores| config.pool_bytes_per_core(cores) * cores / (1024 * 1024);
         assert_eq!([mib(1), mib(2), mib(4)], [64, 64, 128]);

@@ -1,7 +1,7 @@
-//! One connection's socket and its outgoing half.
+//! The socket and send path of a client connection.
 //!
-//! Several ready replies go out with one `sendmsg`. There is no writer task as long as the socket
-//! takes what it is given: one is started when it would block or others must have a turn, and ends when it has drained.
+//! Responses that are ready are batched into one `sendmsg`. A writer task is spawned only when the socket would block
+//! or the connection must yield to other tasks. It exits once the queued responses have been sent.
 
 use std::cell::Cell;
 use std::io::ErrorKind;
@@ -18,7 +18,7 @@ use crate::runtime::{Client, CloseReason, Outbox, OutboxSocket, begin_work, cloc
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ConnectionPhase {
     Open,
-    /// Nothing more is read; it closes when its last reply has left.
+    /// Reading has stopped. The connection closes after its last response is sent.
     Ending(CloseReason),
     Closed,
 }
@@ -26,23 +26,24 @@ enum ConnectionPhase {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SendOutcome {
     All,
-    /// The socket takes no more now.
+    /// The socket's send buffer is full.
     Blocked,
-    /// There is more, and others have their turn first.
+    /// More data is queued, but the connection must yield to other tasks first.
     Enough,
 }
 
 /// Bytes that a connection sends before yielding to other tasks. A response can be fifty times as large.
 const SENT_AT_ONCE_MAX: usize = 2 * 1024 * 1024;
 
-/// The lower limit while the core is committing. Applying it always would cost consumers a third of their throughput.
+/// The smaller send limit that applies while the core is committing. Applying it always would cost consumers a third
+/// of their throughput.
 const SENT_BESIDE_COMMITS_MAX: usize = 256 * 1024;
 
 fn sent_at_once_max() -> usize {
     if is_writing() { SENT_BESIDE_COMMITS_MAX } else { SENT_AT_ONCE_MAX }
 }
 
-/// One client connection, on the core that serves it.
+/// A client connection, owned by the core that serves it.
 pub(super) struct Conn {
     pub(super) net: Rc<Net>,
     pub(super) socket: AnySocket,
@@ -57,25 +58,25 @@ pub(super) struct Conn {
     pub(super) marks: ConnectionActivity,
 }
 
-/// What the sweep judges.
+/// The activity of a connection, which the timeout check uses.
 pub(super) struct ConnectionActivity {
-    /// Something was received, or sent after a stall.
+    /// When data was last received, or sent after a stall.
     pub(super) active_at: Cell<Instant>,
-    /// A frame began, or the connection did, and it is not here whole.
+    /// When the current incomplete frame began. For the first frame, this is when the connection was opened.
     pub(super) frame_since: Cell<Option<Instant>>,
-    /// How large that frame will be, bytes; 0 while unknown.
+    /// The expected size of the incomplete frame in bytes, or 0 if it is unknown.
     pub(super) frame_bytes: Cell<usize>,
-    /// How much of it is here, bytes.
+    /// The bytes received so far of the incomplete frame.
     pub(super) frame_received: Cell<usize>,
-    /// The connection began, and its handshake or login is not done.
+    /// When the connection was opened. `None` once its handshake and authentication are complete.
     pub(super) stranger_since: Cell<Option<Instant>>,
-    /// Whether a whole frame ever came.
+    /// Whether a complete frame has ever been received.
     pub(super) greeted: Cell<bool>,
-    /// The frame waits for receive memory, which others hold.
+    /// Whether the connection is waiting for receive memory that other connections hold.
     pub(super) starved: Cell<bool>,
-    /// The socket takes no more.
+    /// When the socket's send buffer became full, if it still is.
     pub(super) blocked_since: Cell<Option<Instant>>,
-    /// A request is being worked on.
+    /// Whether a request is being processed.
     pub(super) busy: Cell<bool>,
 }
 
@@ -113,7 +114,7 @@ impl Conn {
         self.phase.get() == ConnectionPhase::Closed
     }
 
-    /// Whether nothing is being received, worked on or sent.
+    /// Returns whether the connection has no request in progress and no data to send.
     pub(super) fn is_quiet(&self) -> bool {
         !self.marks.busy.get() && self.out.is_empty() && self.acknowledged.get().is_none()
     }
@@ -140,7 +141,7 @@ impl Conn {
         }
     }
 
-    /// Closes once every reserved slot has been answered and sent.
+    /// Closes the connection once all pending responses have been sent.
     pub(super) fn end(&self, reason: CloseReason) {
         if self.phase.get() != ConnectionPhase::Open {
             return;
@@ -167,13 +168,13 @@ impl Conn {
         }
         self.phase.set(ConnectionPhase::Closed);
         self.net.counters.closed[reason as usize].add(1);
-        // Both directions: the tasks that wait for this socket see its end.
+        // Shut down both directions, which wakes the tasks that wait on this socket.
         self.socket.close();
         self.out.abandon();
         self.closed.notify();
     }
 
-    /// Ends it on this core alone: its socket goes on elsewhere.
+    /// Detaches the connection from this core without closing its socket, which migrates to another core.
     pub(super) fn leave(&self) {
         assert!(
             self.phase.get() == ConnectionPhase::Open && self.out.is_empty(),
@@ -185,12 +186,13 @@ impl Conn {
         self.closed.notify();
     }
 
-    /// Makes the reader see the end of its input.
+    /// Shuts down the read side, so that the reader sees the end of input.
     pub(super) fn stop_reading(self: &Rc<Self>) {
         self.socket.stop_receiving();
     }
 
-    /// Sends until others on the core must have a turn, behind `at_once` bytes that have just left.
+    /// Sends queued responses until the socket blocks or it is time to yield. `at_once` is the number of bytes
+    /// already sent since the last yield.
     fn send_ready(&self, mut at_once: usize) -> Result<SendOutcome, CloseReason> {
         let most = sent_at_once_max();
         loop {
@@ -232,7 +234,7 @@ impl Conn {
         self.out.advance(n, |timed| self.net.clocks.record_sent(timed, now));
     }
 
-    /// The task of a blocked connection.
+    /// The writer task, which runs while the connection is blocked.
     async fn write_when_ready(self: Rc<Self>) {
         loop {
             let written = std::future::poll_fn(|cx| self.poll_write_front(cx)).await;

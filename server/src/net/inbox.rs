@@ -1,8 +1,8 @@
-//! Bytes received and not yet consumed.
+//! The receive buffer of a connection.
 //!
-//! The buffer grows with the bytes received, not with the length announced: a client that has shown
-//! frames of that size before is trusted with it at once, another one doubles its way up. While
-//! nothing comes, a buffer without bytes goes back, and a short beginning of a frame is set aside.
+//! The buffer grows by doubling as bytes arrive, rather than trusting the frame's length prefix. It is allocated at
+//! full size only if the client has sent a frame of that size before. While the connection waits for data, an empty
+//! buffer is returned to the pool. So is one with only a short partial frame, which is copied out first.
 
 use std::io::ErrorKind;
 use std::rc::Rc;
@@ -13,38 +13,39 @@ use super::conn::Conn;
 use super::socket::Socket;
 use crate::runtime::{CloseReason, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, ReceiveWaiter, clock};
 
-/// What an unknown client may make us allocate by announcing it, in bytes.
+/// The largest allocation that a length prefix alone can cause for a client that has not sent large frames yet.
 const UNPROVEN_BYTES_MAX: usize = RECEIVE_BYTES_SMALL;
 
-/// A buffer that was filled to the brim is exchanged for one of twice its size, up to this, so
-/// that a busy connection reads many frames with one call.
+/// The limit up to which the buffer size doubles whenever a read fills it. This lets a busy connection read many
+/// frames per system call.
 const BUSY_BYTES_MAX: usize = 128 * 1024;
 
-/// Partial frames up to this size leave the receive buffer while the rest is waited for.
+/// Partial frames up to this size are copied out, so that the buffer can be released while waiting for the rest.
 const PARKED_BYTES_MAX: usize = 2 * 1024;
 
-/// Requests up to this size leave it while they are worked on and memory is short.
+/// Under memory pressure, requests up to this size are copied out, so that the buffer can be released while they are
+/// processed.
 const PACKED_BYTES_MAX: usize = 8 * 1024;
 
-/// What is here of a connection's requests.
+/// The bytes that a connection has received but not yet consumed.
 pub(super) struct Inbox {
     net: Rc<Net>,
-    /// Empty while none is held.
+    /// The pooled receive buffer, or empty if the connection holds none.
     buf: Vec<u8>,
     start: usize,
     end: usize,
-    /// What is here without a buffer: the start of a frame while nothing comes, requests that may wait long for their
-    /// answer while memory is short, or what came from another core.
+    /// Bytes held outside the pool while `buf` is released: a partial frame of an idle connection, requests being
+    /// processed under memory pressure, or requests that migrated from another core.
     parked: Vec<u8>,
-    /// Room set aside for a request above [`RECEIVE_BYTES_SMALL`].
+    /// The bytes reserved for a request larger than [`RECEIVE_BYTES_SMALL`].
     aside: usize,
-    /// Its place among those who wait for such room.
+    /// The connection's entry in the queue for such a reservation.
     place: Option<ReceiveWaiter>,
-    /// The size of buffer to take next.
+    /// The preferred size of the next buffer.
     wish: usize,
-    /// The largest frame that came whole.
+    /// The size of the largest complete frame received so far.
     proven: usize,
-    /// The last receive left room in the buffer: the socket was empty then.
+    /// Whether the last read did not fill the buffer, which means that it drained the socket.
     drained: bool,
 }
 
@@ -54,7 +55,7 @@ enum ReceiveOutcome {
 }
 
 impl Inbox {
-    /// One that holds what was received elsewhere.
+    /// Creates an inbox that starts with the bytes `received` on another core.
     pub(super) fn new(net: &Rc<Net>, received: Vec<u8>) -> Inbox {
         Inbox {
             net: net.clone(),
@@ -70,12 +71,12 @@ impl Inbox {
         }
     }
 
-    /// What is here.
+    /// Returns the unconsumed bytes.
     pub(super) fn bytes(&self) -> &[u8] {
         if self.buf.is_empty() { &self.parked } else { &self.buf[self.start..self.end] }
     }
 
-    /// The first `n` bytes, a whole frame, are done with.
+    /// Discards the first `n` bytes, which form a complete frame.
     pub(super) fn consume(&mut self, n: usize) {
         self.proven = self.proven.max(n);
         if self.buf.is_empty() {
@@ -87,21 +88,22 @@ impl Inbox {
         if self.start == self.end {
             self.start = 0;
             self.end = 0;
-            // A connection that is never idle would keep what others wait for.
+            // Release the reservation if other connections are waiting. A connection that is never idle would
+            // otherwise keep it indefinitely.
             if self.aside > 0 && self.net.buffers.has_waiters(self.aside) {
                 self.give_back();
             }
         }
     }
 
-    /// Brings what came from another core into a buffer of this one, as soon as there is one.
+    /// Moves the bytes that migrated from another core into a pooled buffer, waiting for one if necessary.
     pub(super) async fn unpack(&mut self, conn: &Conn) {
         while !self.parked.is_empty() && !conn.is_closed() && !self.make_room(self.parked.len()) {
             self.until_room(conn).await;
         }
     }
 
-    /// Waits until somebody gives receive memory back.
+    /// Waits until another connection releases receive memory.
     async fn until_room(&self, conn: &Conn) {
         self.net.counters.receive_waits.add(1);
         conn.marks.starved.set(true);
@@ -109,11 +111,12 @@ impl Inbox {
         conn.marks.starved.set(false);
     }
 
-    /// Makes room for more bytes of a frame of `need` bytes in all. `false` while memory is short.
+    /// Ensures that the buffer can take more bytes of a frame whose total size is `need`. Returns false if no memory
+    /// is available.
     fn make_room(&mut self, need: usize) -> bool {
         if self.buf.is_empty() {
             let (least, buffers) = (self.parked.len() + 1, &self.net.buffers);
-            // Where there is no room for much at once, a little will do.
+            // Fall back to the smallest usable buffer if the preferred size is unavailable.
             let buf = buffers.take(self.wish.max(least)).or_else(|| buffers.take(least));
             let Some(buf) = buf else { return false };
             self.buf = buf;
@@ -146,8 +149,8 @@ impl Inbox {
         true
     }
 
-    /// Gives the buffer back before a request is worked on, if others may need it: a fetch waits for records as long as
-    /// it likes, and a thousand of them would leave nobody anything to receive with.
+    /// Releases the buffer before a request is processed, if memory is short. A fetch can wait for a long time, and a
+    /// thousand of them would otherwise hold all receive memory.
     pub(super) fn pack_if_tight(&mut self) {
         if self.net.buffers.is_under_pressure() {
             self.park(PACKED_BYTES_MAX);
@@ -180,10 +183,10 @@ impl Inbox {
         }
     }
 
-    /// Receives at least a byte towards a frame of `need` bytes. `Ok(0)` is the end of input.
+    /// Receives at least one byte of a frame whose total size is `need`. Returns `Ok(0)` at the end of input.
     pub(super) async fn fill(&mut self, conn: &Conn, need: usize) -> Result<usize, CloseReason> {
-        // A socket that had more than its buffer could take has its next bytes already: no round through
-        // the ring. One that was emptied is asked when the ring says so: glommio has begun to wait then.
+        // If the last read filled the buffer, more data is probably available, so read directly without going through
+        // the ring. A drained socket is polled instead, because glommio may already have started a read on it.
         if !self.drained && self.make_room(need) {
             match conn.socket.receive(&mut self.buf[self.end..]) {
                 Ok(n) => {
@@ -201,7 +204,7 @@ impl Inbox {
                     return Poll::Ready(Ok(ReceiveOutcome::NoBuffer));
                 }
                 if std::mem::take(&mut waited) {
-                    // Its sender is not to blame for the time before.
+                    // Restart the frame's timeout, because the wait for memory was not the client's fault.
                     let now = clock::monotonic();
                     conn.marks.frame_since.set(Some(now));
                     conn.marks.active_at.set(now);

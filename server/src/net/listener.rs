@@ -1,4 +1,4 @@
-//! Accepting connections, within limits.
+//! Accepts client connections and enforces the connection limits.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,13 +22,13 @@ use crate::runtime::{
 };
 use crate::tls::ReloadableTls;
 
-/// Connections that the kernel holds for us until we accept them.
+/// The listen backlog of a client port.
 const BACKLOG: i32 = 4096;
 
-/// How long accepting rests after an error, as when the process has no descriptors left.
+/// The delay before accepting again after an error, such as running out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Who may come in: counted over all cores, touched only when a connection begins or ends.
+/// Enforces the connection limits across all cores. It is accessed only when a connection opens or closes.
 pub struct ConnectionLimiter {
     counts: Mutex<ConnectionCounts>,
 }
@@ -40,32 +40,32 @@ struct ConnectionCounts {
     per_listener: FxHashMap<usize, usize>,
 }
 
-/// How many connections there may be at a time.
+/// Limits on the number of concurrent connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectionLimits {
-    /// By `max.connections`.
+    /// The broker-wide limit (`max.connections`).
     pub total: usize,
-    /// From one address, by `max.connections.per.ip`.
+    /// The limit per client address (`max.connections.per.ip`).
     pub per_ip: usize,
-    /// By `max.connections.per.ip.overrides`.
+    /// The limits from `max.connections.per.ip.overrides`.
     pub per_ip_overrides: BTreeMap<IpAddr, u32>,
-    /// By `listener.name.NAME.max.connections`, in the order of the listeners.
+    /// The limits from `listener.name.NAME.max.connections`, in the order of the listeners.
     pub per_listener: Vec<Option<u32>>,
-    /// By the files that this process may have open.
+    /// The limit derived from the process's file descriptor limit.
     pub descriptors: usize,
 }
 
-/// How a listener's connections are encrypted.
+/// A listener's TLS configuration.
 #[derive(Clone, Debug)]
 pub struct ListenerTls {
-    /// With what.
+    /// The listener's reloadable keys and certificates.
     pub keys: Arc<ReloadableTls>,
-    /// Who somebody is by the name in his certificate.
+    /// The rules that map a client certificate's distinguished name to a principal.
     pub names: MappingRules,
 }
 
 impl ListenerTls {
-    /// Who showed this certificate; `None` if no rule knows its name.
+    /// Returns the identity of the client that presented `certificate`, or `None` if no mapping rule matches.
     pub(super) fn who(
         &self,
         certificate: &CertificateDer<'_>,
@@ -76,7 +76,7 @@ impl ListenerTls {
     }
 }
 
-/// The limit that a connection met.
+/// The limit that a new connection would exceed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 enum LimitExceeded {
     #[error("the broker has reached its max.connections of {0}")]
@@ -95,7 +95,7 @@ enum LimitExceeded {
 }
 
 impl ConnectionLimiter {
-    /// Nobody is in yet.
+    /// Creates a limiter with no open connections.
     #[must_use]
     pub fn new(limits: ConnectionLimits) -> ConnectionLimiter {
         ConnectionLimiter {
@@ -108,7 +108,7 @@ impl ConnectionLimiter {
         }
     }
 
-    /// Other limits from now on. Connections above them stay.
+    /// Replaces the limits. Existing connections stay open even if they exceed the new limits.
     pub fn limit(&self, limits: ConnectionLimits) {
         self.counts.lock().expect("no holder panics").limits = limits;
     }
@@ -154,11 +154,11 @@ impl ConnectionLimiter {
 }
 
 impl Net {
-    /// Starts to listen and accepts until the broker drains. `listener` is the index that the
-    /// connections carry.
+    /// Starts listening, and spawns a task that accepts connections until the broker drains. Accepted connections
+    /// carry `listener` as their listener index.
     ///
     /// # Errors
-    /// The socket cannot listen.
+    /// If the socket cannot listen.
     pub fn listen<S: Service<CoreRuntime>>(
         self: &Rc<Self>,
         door: BoundSocket,
@@ -193,14 +193,15 @@ impl Net {
                     if exhausted {
                         self.counters.accepts_refused.add(1);
                         connection_log::out_of_descriptors();
-                        // The reserve lets one waiting client be told instead of left hanging.
+                        // Free the spare descriptor to accept and close one pending connection, so that the client
+                        // does not hang.
                         reserve.take();
                         if let Ok(refused) = socket.accept().await {
                             drop(refused);
                         }
                         reserve.replace(std::fs::File::open("/dev/null").ok());
                     }
-                    // A client that gave up meanwhile is no reason to rest; anything else may stay.
+                    // An aborted connection needs no backoff, but any other error may persist.
                     if errno != Some(libc::ECONNABORTED) {
                         sleep(PAUSE).await;
                     }
@@ -218,7 +219,7 @@ impl Net {
         encryption: Option<&Rc<ListenerTls>>,
         service: &S,
     ) {
-        // An IPv4 client of a socket for both protocols is the same as of one for IPv4.
+        // On a dual-stack socket, convert IPv4-mapped addresses to plain IPv4.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         if let Err(limit) = self.admission.enter(peer.ip(), listener) {
             self.counters.accepts_refused.add(1);
@@ -226,7 +227,7 @@ impl Net {
             return;
         }
         let Ok(socket) = AnySocket::accepted(socket, encryption.map(|encryption| &*encryption.keys)) else {
-            // Its settings were tried when they were read.
+            // This should not fail, because the TLS configuration was validated when it was loaded.
             return self.admission.leave(peer.ip(), listener);
         };
         self.counters.accepts.add(1);
@@ -234,7 +235,7 @@ impl Net {
         self.begin(socket, client, encryption.cloned(), Vec::new(), service);
     }
 
-    /// Serves a connection that comes from another core.
+    /// Serves a connection that migrated from another core.
     pub fn adopt<S: Service<CoreRuntime>>(self: &Rc<Self>, moving: Moving, service: &S) {
         let Moving { socket, client, received } = moving;
         if self.is_draining() {

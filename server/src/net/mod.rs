@@ -33,22 +33,22 @@ use slab::Slab;
 
 use crate::runtime::{Buffers, CloseReason, Counters, LeaseBudget, StageClocks, clock};
 
-/// Limits of the network half of one core.
+/// The request size limit and timeouts of a core's network layer.
 #[derive(Clone, Debug)]
 pub struct NetSettings {
-    /// A frame above this many bytes closes the connection (`socket.request.max.bytes`).
+    /// The maximum request size in bytes (`socket.request.max.bytes`).
     pub request_bytes_max: usize,
-    /// A connection without traffic for this long is closed (`connections.max.idle.ms`).
+    /// How long a connection may be idle before it is closed (`connections.max.idle.ms`).
     pub idle: Option<Duration>,
-    /// A new connection has this long to send its first whole frame.
+    /// The time within which a new connection must send its first complete frame.
     pub first_frame: Duration,
-    /// A frame, once begun, may stand still for this long.
+    /// How long a partially received frame may stall.
     pub frame: Duration,
-    /// A send without progress for this long closes the connection.
+    /// How long a send may stall before the connection is closed.
     pub send_stall: Duration,
 }
 
-/// The network half of one core.
+/// A core's network layer, which owns its client connections.
 pub struct Net {
     settings: NetSettings,
     buffers: Rc<Buffers>,
@@ -62,7 +62,7 @@ pub struct Net {
 }
 
 impl Net {
-    /// A core's network half, without connections yet.
+    /// Creates a network layer with no connections.
     #[must_use]
     pub fn new(
         settings: NetSettings,
@@ -85,19 +85,19 @@ impl Net {
         })
     }
 
-    /// Open connections of this core.
+    /// Returns the number of open connections on this core.
     #[must_use]
     pub fn connections(&self) -> usize {
         self.conns.borrow().len()
     }
 
-    /// No new connections and no new requests; what is in flight is still answered.
+    /// Stops accepting connections and reading requests. Requests in flight still get their responses.
     pub fn drain(&self) {
         self.draining.set(true);
         self.each(Conn::stop_reading);
     }
 
-    /// Ends when the last connection is gone; at `deadline` the rest is cut.
+    /// Waits until all connections have closed. Any that are still open at `deadline` are closed forcibly.
     pub async fn drained(&self, deadline: Instant) {
         const LOOK_EVERY: Duration = Duration::from_millis(5);
         while self.connections() > 0 && clock::monotonic() < deadline {

@@ -1,4 +1,4 @@
-//! One connection's incoming half: cut frames, hand them over in order.
+//! The receive path of a client connection. It splits the stream into frames and dispatches them in order.
 
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -14,31 +14,35 @@ use crate::runtime::{
     begin_work, clock, connection_log, fair,
 };
 
-/// The length in front of a frame.
+/// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// Requests that go with a connection to another core, in bytes at most: what a quiet one receives with.
+/// The maximum bytes of buffered requests that can migrate with a connection. This equals the smallest receive
+/// buffer.
 const CARRIED_BYTES_MAX: usize = RECEIVE_BYTES_MIN;
 
-/// The shortest and the longest frame, beside the settings: a request has at least API key, version and correlation id.
+/// The minimum and maximum frame size, in addition to the configured limit. A request has at least an API key, a
+/// version and a correlation ID.
 const FRAME_BYTES: (usize, usize) = (8, usize::MAX);
 
-/// The same before a login: old clients send a mechanism's bare words, and tokens are the longest.
+/// The minimum and maximum frame size before authentication. Old clients send raw SASL messages without a header, and
+/// tokens are the largest messages.
 const STRANGERS_BYTES: (usize, usize) = (1, 64 * 1024);
 
-/// What is kept of a frame above the limit, in bytes: whom to answer, and what.
+/// How much of an oversized frame is read in order to build its error response.
 const START_BYTES: usize = 4096;
 
-/// How a connection ends on this core.
+/// How a connection ended on this core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ConnectionEnd {
-    /// For good.
+    /// The connection was closed.
     Closed,
-    /// It goes on on another.
+    /// The connection migrated to another core.
     Moved,
 }
 
-/// Serves a connection until it ends here. `received` are requests that came with it from another core.
+/// Serves a connection until it closes or migrates. `received` holds the buffered requests that it brought from
+/// another core.
 pub(super) async fn serve<S: Service<CoreRuntime>>(
     conn: Rc<Conn>,
     encryption: Option<Rc<ListenerTls>>,
@@ -68,7 +72,8 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
     ConnectionEnd::Closed
 }
 
-/// Waits until it is its turn, and both ends have agreed on how it is encrypted: the client, and who it is by its certificate.
+/// Applies the connection rate limit and completes the TLS handshake, if any. Returns the client with the identity
+/// from its certificate.
 async fn greet(
     conn: &Conn,
     encryption: Option<&ListenerTls>,
@@ -103,7 +108,8 @@ async fn greet(
     Ok(Client { identity: known, ..client })
 }
 
-/// Ends with the input, or where the connection belongs to another core.
+/// Reads and handles requests. Returns `None` at the end of input, or the destination core if the connection
+/// migrates.
 async fn read_frames<S: Service<CoreRuntime>>(
     conn: &Rc<Conn>,
     client: Client,
@@ -134,7 +140,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
                     }
                     inbox.pack_if_tight();
                     let frame = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + len];
-                    // Pinned where it is made: each move of it would copy 2 KiB a request.
+                    // Pin the future in place, because every move would copy 2 KiB per request.
                     let handled =
                         flush_if_it_waits(conn, pin!(service.handle(&mut session, frame, &conn.out))).await?;
                     if let FrameOutcome::MigrateTo(home) = handled {
@@ -157,7 +163,8 @@ async fn read_frames<S: Service<CoreRuntime>>(
                         {
                             return Ok(Some((home, Moving { socket, client, received: received.to_vec() })));
                         }
-                        // Too much to carry, or no descriptor to spare: it goes on here, as if it had just come.
+                        // The connection cannot migrate, because it has too much buffered data or no descriptor is
+                        // free. Continue on this core as if it had just migrated here.
                         session = service.open(client);
                         continue;
                     }
@@ -202,8 +209,8 @@ async fn read_frames<S: Service<CoreRuntime>>(
     }
 }
 
-/// Throws away the next `left` bytes. Some clients cannot take an answer to what they still send. False where the
-/// input ends before.
+/// Discards the next `left` bytes, because some clients cannot handle a response to a request that they are still
+/// sending. Returns false if the input ends first.
 async fn discard(conn: &Rc<Conn>, inbox: &mut Inbox, mut left: usize) -> Result<bool, CloseReason> {
     loop {
         let here = inbox.bytes().len().min(left);
@@ -213,7 +220,7 @@ async fn discard(conn: &Rc<Conn>, inbox: &mut Inbox, mut left: usize) -> Result<
             return Ok(true);
         }
         conn.marks.active_at.set(clock::monotonic());
-        // They are held by nobody, so they are in nobody's way.
+        // Discarded bytes use no memory, so exempt them from the timeouts for large frames.
         conn.marks.frame_bytes.set(LENGTH_BYTES);
         let n = inbox.fill(conn, LENGTH_BYTES).await?;
         if n == 0 {
@@ -223,8 +230,8 @@ async fn discard(conn: &Rc<Conn>, inbox: &mut Inbox, mut left: usize) -> Result<
     }
 }
 
-/// Drives a request. If it must wait, the answers before it leave first: they may hold the very memory
-/// that it waits for, and their client may wait for them.
+/// Runs a request, and flushes earlier responses if it has to wait. Those responses may hold the memory that it
+/// needs, and the client may be waiting for them.
 async fn flush_if_it_waits<T>(conn: &Rc<Conn>, mut request: Pin<&mut impl Future<Output = T>>) -> T {
     let mut flushed = false;
     std::future::poll_fn(|cx| {
@@ -238,11 +245,11 @@ async fn flush_if_it_waits<T>(conn: &Rc<Conn>, mut request: Pin<&mut impl Future
 }
 
 enum Frame {
-    /// A frame of this many bytes after its length is here.
+    /// A complete frame of this size, excluding the length prefix.
     Whole(usize),
-    /// It will have this many bytes after its length, more than one may have, and may be answered all the same.
+    /// A frame of this size, excluding the length prefix, that exceeds the limit but can still get an error response.
     TooLarge(usize),
-    /// The frame will be this many bytes with its length, as far as is known.
+    /// An incomplete frame that needs at least this many bytes in total, including the length prefix.
     Needs(usize),
 }
 
@@ -256,7 +263,7 @@ fn next_frame(
     };
     let len = i32::from_be_bytes(*length);
     let len = usize::try_from(len).unwrap_or(usize::MAX);
-    // It is key 0, and its versions have one byte.
+    // Produce has API key 0, and the high byte of its version is 0.
     let is_produce = rest.first_chunk::<4>().is_some_and(|start| start[..3] == [0, 0, 0]);
     if len > conn.net.settings.request_bytes_max && len < usize::MAX && is_produce && bytes_max == usize::MAX
     {

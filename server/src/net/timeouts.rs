@@ -1,15 +1,18 @@
-//! Deadlines, looked at twice a second instead of with a timer per connection.
+//! Connection timeouts. They are checked twice a second, instead of using a timer per connection.
 //!
-//! What is limited is standing still, not the time that a whole request takes: a link may be slow. Only while
-//! memory is short must what holds much of it move, too:
+//! The timeouts limit stalls rather than the total time of a request, so that slow links work. A minimum transfer
+//! rate applies only while memory is short.
 //!
-//! | what | is borne | while others wait for its memory |
+//! | Condition | Timeout | While other connections wait for memory |
 //! |---|---|---|
-//! | a new connection without a request, or without its login | `net.first_frame_ms` | |
-//! | a request of which nothing comes | `net.frame_ms` | two seconds |
-//! | a request that comes slowly | | at 1 MiB a second (8 KiB if one has all the room); of several large ones the least complete goes, one at each look, so that the others arrive |
-//! | a blocked send, or a zero-copy send that is not acknowledged | `net.send_stall_ms` | two seconds |
-//! | nothing at all | `connections.max.idle.ms` | |
+//! | A new connection has not sent a request or authenticated | `net.first_frame_ms` | |
+//! | A partial request receives no data | `net.frame_ms` | 2 s |
+//! | A request arrives slowly | | At least 1 MiB/s, or 8 KiB/s if it holds the only reservation |
+//! | A send is blocked, or a zero-copy send is unacknowledged | `net.send_stall_ms` | 2 s |
+//! | The connection is idle | `connections.max.idle.ms` | |
+//!
+//! If several large requests are too slow, each check closes only the least complete one, so that the others can
+//! finish.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,29 +27,29 @@ use crate::runtime::{CloseReason, RECEIVE_BYTES_SMALL, clock, connection_log};
 /// How often connections are checked for timeouts. A scan costs less than a timer per connection.
 const SWEEP_EVERY: Duration = Duration::from_millis(500);
 
-/// How long a slow frame or a stalled send is borne while memory is short: a frame for a second more for each of
-/// [`BYTES_PER_SECOND_MIN`] that came, so that a large one on a slow link is not cut short, and one that stands still is.
+/// The timeout for a slow frame or a stalled send while memory is short. A frame gets another second for every
+/// [`BYTES_PER_SECOND_MIN`] bytes received, so a large frame can finish as long as it keeps making progress.
 const PATIENCE_WHEN_TIGHT: Duration = Duration::from_secs(2);
 
-/// How fast a frame must come while memory is short, in bytes a second.
+/// The minimum receive rate of a frame while memory is short.
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
 
-/// The same for one that has all the room which others wait for: were it cut sooner, the next on a link as slow
-/// would be, too, and none of them ever arrive.
+/// The minimum receive rate of a frame that holds the only reservation for large requests. With a higher rate,
+/// requests on equally slow links would be dropped one after another, and none would complete.
 const BYTES_PER_SECOND_ALONE: usize = 8 << 10;
 
-/// Why a connection must go.
+/// The reason why a connection timed out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum TimeoutKind {
-    /// Nothing of its request came for too long.
+    /// A request or the authentication stalled for too long.
     Silent,
-    /// Its request comes slowly, and memory for requests is short.
+    /// A request is arriving slowly while receive memory is short.
     Slow,
-    /// The same, for the room that large requests share.
+    /// A large request is arriving slowly while other large requests wait for its reservation.
     InTheWay,
     /// The client does not read its responses.
     StalledReader,
-    /// It has been without traffic.
+    /// The connection exceeded the idle timeout.
     Idle,
 }
 
@@ -59,7 +62,7 @@ impl TimeoutKind {
         }
     }
 
-    /// For the log; an idle connection is no news.
+    /// Returns the log message, or `None` for an idle timeout, which is not logged.
     fn why(self) -> Option<&'static str> {
         match self {
             TimeoutKind::Silent => Some(
@@ -75,7 +78,7 @@ impl TimeoutKind {
 }
 
 impl Net {
-    /// The job that closes connections past their deadlines. It ends only with its task.
+    /// Periodically closes connections that have timed out. Runs until its task is cancelled.
     pub async fn run_sweep(self: Rc<Self>) {
         loop {
             sleep(SWEEP_EVERY).await;
@@ -84,7 +87,8 @@ impl Net {
                 let conns = self.conns.borrow();
                 conns.iter().filter_map(|(_, c)| self.late(c, now).map(|why| (c.clone(), why))).collect()
             };
-            // Each place suffices for one that waits. Were all cut, each would begin anew and none ever arrive.
+            // Close only the least complete of the slow large requests, which frees enough memory for one waiter. If
+            // all were closed, they would all start over and none would complete.
             late.sort_by_key(|(conn, _)| conn.marks.frame_received.get());
             let first = late.iter().position(|(_, why)| *why == TimeoutKind::InTheWay);
             let mut at = 0..;
@@ -106,7 +110,7 @@ impl Net {
         if is_memory_short { limit.min(PATIENCE_WHEN_TIGHT) } else { limit }
     }
 
-    /// Why this connection must go now, if it must.
+    /// Returns the timeout that the connection has exceeded, if any.
     fn late(&self, conn: &Conn, now: Instant) -> Option<TimeoutKind> {
         let (settings, marks) = (&self.settings, &conn.marks);
         if marks.stranger_since.get().is_some_and(|since| now.since(since) > settings.first_frame) {
@@ -125,7 +129,7 @@ impl Net {
             if bytes == 0 && !marks.greeted.get() {
                 return (now.since(since) > settings.first_frame).then_some(TimeoutKind::Silent);
             }
-            // Who waits for memory that others hold is not the one to blame, but may not hold much itself.
+            // Do not penalize a connection that is waiting for memory, unless it holds a large request itself.
             let (large, starved) = (bytes > RECEIVE_BYTES_SMALL, marks.starved.get());
             if !starved && still_for > settings.frame {
                 return Some(TimeoutKind::Silent);

@@ -1,4 +1,4 @@
-//! One connection to another broker: each frame behind its length, in four bytes, big-endian.
+//! A connection to another broker. Each frame has a 4-byte big-endian length prefix.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -16,15 +16,15 @@ use crate::runtime::{MovingSocket, connection_log};
 
 const LENGTH_BYTES: usize = 4;
 
-/// Parts that one call of the kernel takes.
+/// The maximum number of slices in one send system call.
 const PARTS_MAX: usize = 1024;
 
-/// What a frame's length alone makes us allocate, in bytes: a whole part, so that records are not moved while they come. Who has not
-/// greeted yet may announce far less.
+/// The largest allocation that a length prefix alone can cause. It fits a whole message part, so that records are not
+/// copied again while they arrive. Before the handshake, the frame size limit is much lower.
 const UNSEEN_BYTES_MAX: usize = PART_HEADER_BYTES + PART_BYTES_MAX;
 
-/// Where less than this is lacking, so many bytes are asked for: a short frame comes with its length, and the same call says that
-/// nothing is behind it. Of a long one no more is copied.
+/// The read-ahead size for small reads. One system call then returns a short frame with its length prefix, and shows
+/// whether more data follows. At most this much of a long frame needs an extra copy.
 const AHEAD_BYTES: usize = 4096;
 
 /// A connection to another broker.
@@ -35,7 +35,7 @@ pub struct PeerLink {
     arriving: RefCell<(PartialFrame, ReadAhead)>,
 }
 
-/// What was received before anybody asked for it.
+/// Bytes that were read from the socket but not yet consumed.
 #[derive(Debug, Default)]
 struct ReadAhead {
     buffer: Vec<u8>,
@@ -46,13 +46,13 @@ struct ReadAhead {
 #[derive(Debug, Default)]
 struct PartialFrame {
     length: [u8; LENGTH_BYTES],
-    /// How much of the length is here, and then of the frame.
+    /// The bytes received so far of the length prefix, and then of the frame.
     length_bytes: usize,
     bytes: usize,
     frame: Vec<u8>,
 }
 
-/// A connection on its way to another core.
+/// An inter-broker connection that is migrating to another core.
 #[derive(Debug)]
 pub struct MovingLink {
     socket: MovingSocket,
@@ -65,7 +65,8 @@ impl PeerLink {
         PeerLink { socket, peer, arriving: RefCell::default() }
     }
 
-    /// Who accepts waits for nobody's handshake: that is part of the first send or receive, and of its deadline.
+    /// Completes the TLS handshake if necessary. It runs as part of the first send or receive, under that call's
+    /// deadline, so that it cannot block the accept loop.
     async fn greeted(&self) -> Result<(), LinkError> {
         match &self.socket {
             AnySocket::Tls(socket) if socket.is_new() => socket.greet().await.map_err(|error| {
@@ -194,7 +195,7 @@ impl Link for PeerLink {
 }
 
 impl ReadAhead {
-    /// As [`Socket::poll_receive`].
+    /// Like [`Socket::poll_receive`], but serves small reads from the read-ahead buffer.
     fn poll_receive(
         &mut self,
         socket: &AnySocket,
@@ -275,7 +276,7 @@ impl PartialFrame {
     }
 }
 
-/// Ends the connection if whoever sends gives up: a part of the frame may have left.
+/// Closes the connection if a send is cancelled, because part of the frame may already have been sent.
 struct SendCancelGuard<'a> {
     socket: &'a AnySocket,
     waits: bool,

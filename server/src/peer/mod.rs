@@ -25,13 +25,13 @@ use crate::net::socket::{AnySocket, BoundSocket, Listener, RingListener, RingSoc
 use crate::runtime::connection_log;
 use crate::tls::{ReloadableTls, TlsSession};
 
-/// Connections that the kernel holds for us until we accept them: those of a large cluster that starts at once.
+/// The listen backlog of the inter-broker port. It is sized for a large cluster whose brokers all start at once.
 const BACKLOG: i32 = 1024;
 
-/// How long accepting rests after an error, as when the process has no descriptors left.
+/// The delay before accepting again after an error, such as running out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What a core reaches other brokers through.
+/// A core's network for connections to and from other brokers.
 #[derive(Clone, Debug)]
 pub struct PeerNetwork {
     listener: Rc<RingListener>,
@@ -40,10 +40,10 @@ pub struct PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// One that takes connections at this door. With `keys` all its connections are of mutual TLS.
+    /// Starts listening on `door`. If `keys` is set, all connections use mutual TLS.
     ///
     /// # Errors
-    /// The socket cannot listen.
+    /// If the socket cannot listen.
     pub fn listen(door: BoundSocket, keys: Option<Arc<ReloadableTls>>) -> io::Result<PeerNetwork> {
         Ok(PeerNetwork {
             listener: Rc::new(RingListener::listen(door, BACKLOG)?),
@@ -67,7 +67,7 @@ impl Network for PeerNetwork {
     async fn dial(&self, to: &Address) -> Result<PeerLink, LinkError> {
         let unreachable = |error: io::Error| LinkError::Unreachable(error.kind().to_string());
         let mut failed = io::Error::from(io::ErrorKind::NotFound);
-        // A name may stand for several addresses, of which not every one is listened on.
+        // A host name can resolve to several addresses, and the broker may listen on only some of them.
         let unresolved = |error| LinkError::Unreachable(format!("its host name does not resolve: {error}"));
         for addr in self.names.look_up(to).await.map_err(unresolved)? {
             match RingSocket::dial(addr).await {
@@ -88,12 +88,12 @@ impl Network for PeerNetwork {
             match self.listener.accept().await {
                 Ok((socket, peer)) => {
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                    // Its settings were tried when they were read.
+                    // This should not fail, because the TLS configuration was validated when it was loaded.
                     if let Ok(socket) = AnySocket::accepted(socket, self.keys.as_deref()) {
                         return PeerLink::new(socket, peer);
                     }
                 }
-                // One that gave up meanwhile is no reason to rest.
+                // An aborted connection needs no backoff.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) {

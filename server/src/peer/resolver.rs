@@ -1,4 +1,4 @@
-//! Addresses of host names. Asking for one may take as long as a name server likes to, so a thread of its own waits for it.
+//! Resolves host names. A lookup can block for a long time, so it runs on its own thread.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,17 +11,18 @@ use std::time::Duration;
 use base::io::Address;
 use runtime::executor::sleep;
 
-/// How often a core looks whether the answer is there. A thread that woke it might do so after its end.
+/// How often a core polls for the result. The lookup thread does not wake the core, because the core may have stopped
+/// by then.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 type LookupResult = io::Result<Vec<SocketAddr>>;
 
-/// Questions that are being asked: one for each name, however often its broker is dialled meanwhile.
+/// The DNS lookups in flight. Repeated connection attempts to the same host share one lookup.
 #[derive(Clone, Debug, Default)]
 pub(super) struct HostResolver(Rc<RefCell<BTreeMap<Address, Receiver<LookupResult>>>>);
 
 impl HostResolver {
-    /// The addresses of a host, in the order in which they are to be tried.
+    /// Returns a host's addresses, in the order in which they should be tried.
     pub(super) async fn look_up(&self, host: &Address) -> LookupResult {
         if let Ok(ip) = host.host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(ip, host.port)]);

@@ -1,4 +1,4 @@
-//! Log lines that a stranger can trigger, each at most once in ten seconds.
+//! Log messages that an unauthenticated peer can trigger. Each is logged at most once every ten seconds.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use super::clock;
 
 const EVERY: Duration = Duration::from_secs(10);
 
-/// Whether ten seconds have passed since the last `true`.
+/// Returns true at most once every ten seconds for each `last`.
 fn may(last: &AtomicU64) -> bool {
     let now = clock::now().mono;
     let before = last.load(Ordering::Relaxed);
@@ -18,7 +18,7 @@ fn may(last: &AtomicU64) -> bool {
     due && last.compare_exchange(before, now.0.max(1), Ordering::Relaxed, Ordering::Relaxed).is_ok()
 }
 
-/// Somebody sent a frame length that cannot be one: says so if the bytes look like HTTP or TLS.
+/// Logs a warning if an invalid length prefix looks like the start of HTTP or TLS traffic.
 pub(crate) fn foreign_protocol(first: [u8; 4], peer: SocketAddr) {
     static LAST: AtomicU64 = AtomicU64::new(0);
     let protocol = match &first {
@@ -31,7 +31,7 @@ pub(crate) fn foreign_protocol(first: [u8; 4], peer: SocketAddr) {
     }
 }
 
-/// A client and this broker did not agree on how to encrypt.
+/// Logs a failed TLS handshake.
 pub(crate) fn no_agreement(peer: SocketAddr, error: &std::io::Error) {
     static LAST: AtomicU64 = AtomicU64::new(0);
     if may(&LAST) {
@@ -39,7 +39,7 @@ pub(crate) fn no_agreement(peer: SocketAddr, error: &std::io::Error) {
     }
 }
 
-/// The process has no descriptors left.
+/// Logs that the process has run out of file descriptors.
 pub(crate) fn out_of_descriptors() {
     static LAST: AtomicU64 = AtomicU64::new(0);
     if may(&LAST) {
@@ -47,7 +47,7 @@ pub(crate) fn out_of_descriptors() {
     }
 }
 
-/// A new connection is closed because of a limit.
+/// Logs that a new connection was refused because of a limit.
 pub(crate) fn refused(peer: SocketAddr, limit: &dyn std::fmt::Display) {
     static LAST: AtomicU64 = AtomicU64::new(0);
     if may(&LAST) {
@@ -55,7 +55,7 @@ pub(crate) fn refused(peer: SocketAddr, limit: &dyn std::fmt::Display) {
     }
 }
 
-/// Bytes of a request, or of answers, did not move for too long.
+/// Logs that a connection was closed because a request or response stalled.
 pub(crate) fn too_slow(peer: SocketAddr, received: usize, expected: usize, why: &'static str) {
     static LAST: AtomicU64 = AtomicU64::new(0);
     if may(&LAST) {

@@ -1,4 +1,4 @@
-//! [`Runtime`] on an executor of `store`.
+//! Implements [`Runtime`] with the executor from the `store` crate.
 
 use std::future::Future;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::{MovingSocket, clock};
 
-/// The executor that it is used on: nothing of its own to hold.
+/// The runtime of the current thread's executor. It has no state of its own.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CoreRuntime;
 

@@ -23,25 +23,25 @@ pub use metadata::security::ClientIdentity;
 pub use moving::MovingSocket;
 pub use runtime::fairness::{WorkSlice, begin as begin_work, is_writing};
 
-/// Record bytes of an answer.
+/// The record bytes of a response.
 pub type Piece = engine::node::RecordBytes<CoreRuntime>;
 
-/// Memory of connections.
+/// The buffer pool for client connections.
 pub type Buffers = engine::node::Buffers<Piece>;
 
-/// A connection on its way to another core.
+/// A connection that is migrating to another core.
 pub type Moving = engine::node::MigratingConnection<CoreRuntime>;
 
-/// One connection's replies.
+/// A connection's response queue.
 pub type Outbox = engine::node::Outbox<Piece>;
 
-/// One core of this process.
+/// A broker core that uses the real runtime.
 pub type Core = engine::node::Core<CoreRuntime>;
 
-/// Serves the connections of a core.
+/// The request handler for a core's connections.
 pub type Handler = engine::node::RequestHandler<CoreRuntime>;
 
-/// The work of one request ends: if the executor's budget is spent, everybody waits for its rings.
+/// Ends a unit of work. If the executor's time slice is used up, yields so that it can process I/O.
 pub async fn fair(work: WorkSlice) {
     work.end().await;
 }

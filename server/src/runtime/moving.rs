@@ -1,14 +1,14 @@
-//! A connection's socket on its way to another core.
+//! The state of a socket while it migrates to another core.
 
 use std::os::fd::OwnedFd;
 
 use crate::tls::TlsSession;
 
-/// The socket, and what its bytes are encrypted with.
+/// A migrating socket and its TLS session.
 #[derive(Debug)]
 pub struct MovingSocket {
-    /// Open, and served by nobody.
+    /// The open socket, which no core is currently serving.
     pub socket: OwnedFd,
-    /// `None` for a plain one.
+    /// The TLS session, or `None` for a plaintext connection.
     pub session: Option<Box<TlsSession>>,
 }

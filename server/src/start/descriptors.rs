@@ -1,50 +1,51 @@
-//! How the descriptors that the process may have are shared out.
+//! Divides the process's file descriptor limit between its uses.
 //!
-//! | for | how many |
+//! | Use | Descriptors |
 //! |---|---|
-//! | the process: standard streams, the lock, signals, the admin page | [`OF_PROCESS`] |
-//! | each core: rings, journal, checkpoint, metadata, listeners and the one in reserve for accepting, and what an operation opens for a moment | [`OF_CORE`] |
-//! | segment files | half of what is left and [`FILES_MAX`] at most, the same number for each core |
-//! | connections | the rest |
+//! | The process: standard streams, the lock file, signals and the admin endpoint | [`OF_PROCESS`] |
+//! | Each core: rings, journal, checkpoint, metadata, listeners, a spare for `accept`, and temporary files | [`OF_CORE`] |
+//! | Segment files | Half of the remainder, up to [`FILES_MAX`], split evenly between the cores |
+//! | Connections | The rest |
 //!
-//! So neither can take what the other needs: a flood of connections fails no write, and 10,000 written
-//! partitions refuse no client.
+//! With separate budgets, a flood of connections cannot make writes fail, and 10,000 active partitions cannot lock
+//! out clients.
 
 use runtime::executor::raise_limit;
 use rustix::process::Resource;
 
 use super::error::StartError;
 
-/// What the process itself has open: 9 when idle, 14 with the admin page.
+/// The descriptors reserved for the process itself. It uses 9 when idle, and 14 with the admin endpoint.
 const OF_PROCESS: u64 = 24;
 
-/// What a core has open beside segments and connections.
+/// The descriptors reserved for each core, excluding segments and connections.
 const OF_CORE: u64 = 40;
 
-/// Fewer segment files a core cannot work with: its lanes, a checkpoint and a reader hold some at a time.
+/// The minimum number of open segment files per core. Segment writers, a checkpoint and a reader each hold several at
+/// once.
 const FILES_MIN: u64 = 16;
 
-/// Fewer connections are not worth a broker.
+/// The minimum number of connections that a broker must be able to accept.
 const CONNECTIONS_MIN: u64 = 16;
 
-/// More segment files bring little, as those that are in use at a time are few; more connections are what a high
-/// limit is raised for. Each file pins about 2 KiB of the kernel's memory.
+/// The maximum number of open segment files. More would help little, because few are in use at once, and operators
+/// usually raise the limit for connections. Each open file uses about 2 KiB of kernel memory.
 const FILES_MAX: u64 = 8_192;
 
-/// What is for segment files and for connections.
+/// The descriptor budgets for segment files and connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct DescriptorBudget {
-    /// Segment files that each core keeps open at most.
+    /// The maximum number of open segment files per core.
     pub(super) files_per_core: usize,
-    /// Connections of all cores together.
+    /// The maximum number of connections across all cores.
     pub(super) connections: usize,
 }
 
 impl DescriptorBudget {
-    /// Raises the process's own limit as far as it may go, and shares it out.
+    /// Raises the process's descriptor limit as far as allowed, and divides it.
     ///
     /// # Errors
-    /// It is too low to serve with.
+    /// If the limit is too low to run a broker.
     pub(super) fn of_process(cores: usize) -> Result<DescriptorBudget, StartError> {
         let limit = raise_limit(Resource::Nofile).unwrap_or(u64::MAX);
         DescriptorBudget::share(limit, cores as u64).map_err(|needed| {
@@ -55,7 +56,7 @@ impl DescriptorBudget {
         })
     }
 
-    /// Shares out `limit`; the error is the lowest limit that suffices.
+    /// Divides `limit`. If it is too low, returns the minimum sufficient limit as the error.
     fn share(limit: u64, cores: u64) -> Result<DescriptorBudget, u64> {
         let fixed = OF_PROCESS + OF_CORE * cores;
         let needed = fixed + 2 * CONNECTIONS_MIN.max(FILES_MIN * cores);
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_usual_limit_is_enough_for_files_and_connections() {
+    fn default_limit_is_enough_for_files_and_connections() {
         let shared = DescriptorBudget::share(1024, 2).expect("enough");
         assert_eq!(shared, DescriptorBudget { files_per_core: 230, connections: 460 });
         let shared = DescriptorBudget::share(128, 1).expect("enough");
@@ -85,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_high_limit_is_for_connections() {
+    fn high_limit_goes_mostly_to_connections() {
         let shared = DescriptorBudget::share(1 << 20, 4).expect("enough");
         assert_eq!(shared.files_per_core * 4, FILES_MAX as usize);
         assert!(shared.connections > 900_000);
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_limit_that_suffices_is_named() {
+    fn error_reports_the_minimum_sufficient_limit() {
         for cores in 1..64 {
             let needed = DescriptorBudget::share(0, cores).expect_err("too low");
             assert_eq!(DescriptorBudget::share(needed - 1, cores), Err(needed));

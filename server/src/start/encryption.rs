@@ -1,4 +1,4 @@
-//! The keys of each port, and who watches their files.
+//! Loads each port's TLS configuration and starts the thread that reloads it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,18 +15,19 @@ use crate::tls::{
     KeyLoadError, ReloadCheck, ReloadThread, ReloadableTls, TlsPeers, issuer_keys, on_change, watch,
 };
 
-/// The least time between two questions to an issuer's server: strangers can bring tokens of unknown keys.
+/// The minimum interval between key requests to a token issuer. Unauthenticated clients can trigger these by
+/// presenting tokens with unknown keys.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
 
-/// What new connections are encrypted with.
+/// The TLS configurations of all ports.
 pub(super) struct PortTlsConfigs {
-    /// For each listener, in their order.
+    /// The configuration of each listener, in order.
     pub(super) listeners: Vec<Option<ListenerTls>>,
     pub(super) interbroker: Option<Arc<ReloadableTls>>,
     pub(super) admin: Option<Arc<ReloadableTls>>,
 }
 
-/// Reads them. From then on new connections use what the files say.
+/// Loads the TLS configurations, and watches their files so that new connections use the latest contents.
 pub(super) fn load(
     settings: &BrokerSettings,
     clients: &Arc<ClientSecurity>,
@@ -63,7 +64,7 @@ fn live(
     Ok(keys)
 }
 
-/// Has a listener trust an issuer's keys, now and as they change.
+/// Loads a token issuer's keys for a listener, and returns a check that refreshes them.
 fn follow_issuer(
     source: &KeySource,
     listener: usize,

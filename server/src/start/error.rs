@@ -1,4 +1,4 @@
-//! Why a broker does not start.
+//! Errors during broker startup and shutdown.
 
 use std::net::SocketAddr;
 
@@ -7,16 +7,17 @@ use runtime::data_dir::DataDirError;
 
 use crate::config::InvalidConfig;
 
-/// Why a broker does not start (or did not stop cleanly): one sentence, with the fix where there is one.
+/// The reason why a broker failed to start or to stop cleanly. The message is one sentence, and includes the fix if
+/// there is one.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting is unknown or cannot be.
+    /// A setting is unknown or invalid.
     #[error(transparent)]
     Config(#[from] InvalidConfig),
-    /// Something that must hold does not.
+    /// A precondition for running the broker is not met.
     #[error("{0}")]
     Precondition(String),
-    /// Something failed on the way.
+    /// An operation failed during startup or shutdown.
     #[error("{0}")]
     Failed(String),
     /// A data directory cannot be used. Startup handles this by taking the directory offline.
@@ -25,7 +26,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// What the process exits with: 2 for settings, 3 for preconditions, else 1.
+    /// Returns the process exit code: 2 for invalid settings, 3 for unmet preconditions, and 1 otherwise.
     #[must_use]
     pub fn exit_code(&self) -> i32 {
         match self {
@@ -43,7 +44,7 @@ impl StartError {
         StartError::Failed(message.into())
     }
 
-    /// A core ended without a word.
+    /// Returns the error for a core that exited without reporting a result.
     pub(super) fn silent() -> StartError {
         StartError::failed("a core's thread exited during startup")
     }

@@ -13,7 +13,8 @@ use super::error::StartError;
 
 const ADDED_FILE: &str = "first_users";
 
-/// A separate file, because an earlier release would create every user in [`ADDED_FILE`].
+/// The users that only a new cluster creates. They need a separate file, because an earlier release would create
+/// every user in [`ADDED_FILE`].
 const INITIAL_FILE: &str = "initial_users";
 
 /// Queues users for the next start, in addition to those already queued.

@@ -15,7 +15,7 @@ const LISTS_MAX: usize = 64;
 
 type Mail = Vec<engine::node::CoreMessage>;
 
-/// One core's ends of the channels to and from every other.
+/// One core's ends of its channels to and from every other core.
 pub(super) struct Mailboxes {
     senders: Vec<(CoreId, Sender<Mail>)>,
     receivers: Vec<(CoreId, Receiver<Mail>)>,
@@ -36,7 +36,7 @@ impl Mailboxes {
         all
     }
 
-    /// Starts the jobs that send and receive. They end with the process.
+    /// Spawns the tasks that send and receive cross-core messages. They run until the process exits.
     pub(super) fn open(self, core: &Rc<Core>) {
         for (to, sender) in self.senders {
             spawn(send_to(core.clone(), to, sender)).detach();

@@ -1,18 +1,16 @@
-//! How much memory this process may have, and what of the broker's sizes that leaves.
+//! Detects the process's memory limit and fits the broker's memory budgets into it.
 //!
-//! A container sees the memory of its host in `/proc/meminfo` and is killed at the limit of its cgroup. So the
-//! limit is the lowest of the machine's memory and of every cgroup from the process's own to the top.
+//! In a container, `/proc/meminfo` shows the host's memory, but the process is killed at its cgroup's limit. The
+//! limit is therefore the minimum of the machine's memory and the limits of the process's cgroup and its ancestors.
 //!
-//! Of that limit these take at most so much, whatever is set:
-//!
-//! | what | share of the limit | without a limit |
+//! | Use | Maximum share of the limit | Default with ample memory |
 //! |---|---|---|
-//! | the pool, `memory.pool_bytes` | a quarter if it was not set; a start is refused above a half | 64 MiB, 32 MiB a core |
-//! | requests being received, `net.receive_bytes` | an eighth if it was not set | 16 MiB, 8 MiB a core |
-//! | the keys of a compaction, `log.cleaner.dedupe.buffer.size` | an eighth | 128 MiB |
-//! | records that answers to fetches hold copies of | a sixteenth, divided by the cores, and four times the pool | 128 MiB a core |
-//! | one request, `socket.request.max.bytes` | an eighth, divided by the cores: each may receive one | 100 MiB |
-//! | requests above a quarter of `net.receive_bytes` that come at the same time | the same | four of the largest a core |
+//! | Buffer pool, `memory.pool_bytes` | 1/4 if unset; startup fails if it is set above 1/2 | 32 MiB per core, at least 64 MiB |
+//! | Receive buffers, `net.receive_bytes` | 1/8 if unset | 8 MiB per core, at least 16 MiB |
+//! | Compaction keys, `log.cleaner.dedupe.buffer.size` | 1/8 | 128 MiB |
+//! | Records copied into fetch responses | 1/16, divided by the core count; at most 4 times the pool | 128 MiB per core |
+//! | One request, `socket.request.max.bytes` | 1/8, divided by the core count | 100 MiB |
+//! | Concurrent requests above 1/4 of `net.receive_bytes` | 1/8, divided by the core count | 4 of maximum size per core |
 
 use std::fs;
 
@@ -22,24 +20,24 @@ use crate::config::Config;
 
 const MIB: u64 = 1024 * 1024;
 
-/// A pool below this is of no use to a core.
+/// The smallest usable buffer pool per core.
 const POOL_BYTES_MIN: u64 = 4 * MIB;
 
-/// No limit makes the largest request smaller than Kafka's default for a batch, twice.
+/// The floor for the request size limit, which is twice Kafka's default batch size limit.
 const REQUEST_BYTES_MIN: u64 = 2 * MIB;
 
-/// What answers to fetches hold in copies at most, on one core, bytes: room for one as large as consumers ask for, 50 MiB,
-/// and as much for others.
+/// The maximum bytes of copied records in fetch responses, per core. It fits one response of 50 MiB, the size that
+/// consumers request, and as much again for others.
 const COPY_BYTES_MAX: u64 = 128 * MIB;
 
-/// So many of the largest requests may come at the same time on one core, as far as the limit allows.
+/// The number of maximum-size requests that a core can receive concurrently, if the memory limit allows.
 const REQUESTS_AT_ONCE: usize = 4;
 
-/// Below this limit the heap keeps no page that it has freed. What it frees in a second counts for no share: under a load of large
-/// requests and answers that was up to 45 MiB, of 256.
+/// Below this memory limit, the allocator returns freed pages to the system immediately. Cached free pages are not
+/// covered by any budget, and reached 45 MiB of a 256 MiB limit under a load of large requests and responses.
 const ROOMY_BYTES: u64 = 1024 * MIB;
 
-/// Bytes of memory that this process may have; `None` where nobody says.
+/// Returns the process's memory limit in bytes, or `None` if it cannot be determined.
 pub(super) fn limit() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo").ok().as_deref().and_then(machine_bytes);
     CgroupStats::read().memory_limit_bytes.into_iter().chain(machine).min()
@@ -50,28 +48,28 @@ fn machine_bytes(meminfo: &str) -> Option<u64> {
     kib.trim().parse::<u64>().ok().map(|kib| kib * 1024)
 }
 
-/// What a limit leaves of sizes that are bounds.
+/// The memory budgets that result from the process's memory limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct MemoryBudget {
-    /// Memory for the keys of a compaction at most, all cores together, bytes.
+    /// The maximum memory for compaction keys across all cores, in bytes.
     pub(super) dedupe_bytes_max: u64,
-    /// The largest request, bytes.
+    /// The maximum request size, in bytes.
     pub(super) request_bytes_max: usize,
-    /// Memory for copied records of answers that are not sent yet, on each core, bytes.
+    /// The per-core memory for copied records in unsent responses, in bytes.
     pub(super) copy_bytes_per_core: usize,
-    /// What large requests that come at the same time may have together on one core, bytes; and large batches that are
-    /// read at the same time.
+    /// The per-core memory for concurrent large requests, in bytes. The same limit applies to concurrent reads of
+    /// large batches.
     pub(super) requests_bytes_max: usize,
-    /// Whether there is room for freed pages to wait for their next use.
+    /// Whether the allocator may keep freed pages for reuse.
     pub(super) keeps_freed: bool,
-    /// What was cut, a sentence each.
+    /// A message for each setting that was reduced.
     pub(super) cut: Vec<String>,
 }
 
-/// Cuts the pool, if it was not chosen, and the bounds to what a limit allows.
+/// Reduces the default pool sizes and the other budgets to fit within `limit`.
 ///
 /// # Errors
-/// If a pool was chosen that leaves no memory for anything else.
+/// If `memory.pool_bytes` is set to more than half of `limit`.
 pub(super) fn fit(config: &mut Config, cores: usize, limit: u64) -> Result<MemoryBudget, StartError> {
     let (pool_bytes, shown) = (config.pool_bytes as u64, limit / MIB);
     if pool_bytes > limit / 2 {
@@ -122,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_follow_the_limit_and_a_pool_that_was_chosen_too_large_is_refused() {
+    fn budgets_fit_the_memory_limit_and_an_oversized_pool_is_rejected() {
         let mut config = Config::default();
         let sizes = fit(&mut config, 2, 24 << 30).unwrap();
         assert_eq!((config.pool_bytes, sizes.cut), (0, Vec::new()), "nothing was cut");

@@ -75,10 +75,10 @@ use crate::net::ConnectionLimiter;
 use crate::runtime::{ClientSecurity, LastWrite, ReadMemoryPressure, clock};
 use crate::tls::ReloadThread;
 
-/// How long a broker that did not get up waits for its cores to end.
+/// How long to wait for the cores to exit after a failed startup.
 const GIVE_UP: Duration = Duration::from_secs(30);
 
-/// A broker that serves.
+/// A handle to a running broker.
 #[derive(Debug)]
 pub struct RunningBroker {
     stages: Arc<Lifecycle>,
@@ -109,29 +109,29 @@ impl RunningBroker {
         &self.log_dirs
     }
 
-    /// The addresses that are listened on.
+    /// Returns the bound address of each client listener.
     #[must_use]
     pub fn bound(&self) -> &[SocketAddr] {
         &self.bound
     }
 
-    /// The address of the admin endpoint, if it has one.
+    /// Returns the address of the admin endpoint, if it is enabled.
     #[must_use]
     pub fn admin(&self) -> Option<SocketAddr> {
         self.admin.as_ref().map(admin::AdminListener::address)
     }
 
-    /// The address where other brokers connect, if they do.
+    /// Returns the address of the inter-broker listener, if there is one.
     #[must_use]
     pub fn peers(&self) -> Option<SocketAddr> {
         self.peers
     }
 
-    /// Stops: no new requests, answers for those in flight, everything acknowledged in its segment,
-    /// files cut to their length.
+    /// Shuts the broker down. It stops reading requests, responds to those in flight, writes all acknowledged records
+    /// to their segments, and truncates the files to their exact length.
     ///
     /// # Errors
-    /// What a core could not finish. Acknowledged records are safe in the journals all the same.
+    /// If a core could not finish its shutdown. Acknowledged records are still safe in the journals.
     pub fn stop(self) -> Result<(), StartError> {
         let cores = self.cores.len();
         self.stages.set(LifecycleStage::Leave);
@@ -153,15 +153,15 @@ impl RunningBroker {
     }
 }
 
-/// Starts a broker. When this returns, it serves.
+/// Starts a broker, and returns once it is serving clients.
 ///
 /// # Errors
-/// [`StartError`], each one sentence with its fix.
+/// See [`StartError`].
 pub fn start(config: Config) -> Result<RunningBroker, StartError> {
     start_unless(config, &AtomicBool::new(false))
 }
 
-/// As [`start`], until `stop` is set: one that waits for the other brokers of its cluster may do so for long.
+/// Like [`start`], but aborts when `stop` is set. Startup can wait a long time for the other brokers of a cluster.
 fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
     let _first_reading = clock::now();
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -293,9 +293,11 @@ fn open_admin(shared: &BrokerContext, address: SocketAddr) -> Result<admin::Admi
         .map_err(|e| StartError::port("admin.listen", address, &e))
 }
 
-/// What the cores need to talk to other brokers, if they do. Those are told the address that `controller.quorum.voters` has for this
-/// one; else its advertised controller listener; else the one that it is `bound` to,
-/// or where that is every interface, the advertised host of the first client `listener`.
+/// Returns the inter-broker configuration, or `None` if there is no inter-broker listener.
+///
+/// The advertised address is this broker's entry in `controller.quorum.voters`, or else its advertised controller
+/// listener, or else the `bound` address. A wildcard address is replaced by the advertised host of the first client
+/// `listener`.
 fn peer_setup(
     settings: &BrokerSettings,
     bound: SocketAddr,
@@ -310,7 +312,7 @@ fn peer_setup(
         Some(listener) => listener.host.clone(),
         None => rustix::system::uname().nodename().to_string_lossy().into_owned(),
     };
-    // All brokers may have the same list.
+    // All brokers may share one bootstrap list, so filter out this broker's own address.
     let is_own = |at: &Address| {
         at.port == bound.port()
             && [host.as_str(), "localhost", "127.0.0.1", "::1"].contains(&at.host.as_str())
@@ -332,8 +334,8 @@ fn peer_setup(
     })
 }
 
-/// Starts core 0, which reads the metadata, and then the others. Each recovers its journal; once all have, they serve,
-/// and this returns.
+/// Starts core 0, which loads the metadata, and then the other cores. Returns once all have recovered their journals
+/// and are serving.
 fn start_cores(
     shared: &Arc<BrokerContext>,
     cpus: &[Cpu],
@@ -381,7 +383,7 @@ fn start_cores(
     Ok(cores)
 }
 
-/// The next word of a core; `None` if it has ended, or the broker is to stop.
+/// Waits for the next message from a core. Returns `None` if the core has exited or `stop` is set.
 fn next<T>(from: &mpsc::Receiver<T>, stop: &AtomicBool) -> Option<T> {
     const LOOK_EVERY: Duration = Duration::from_millis(50);
     loop {
@@ -414,15 +416,16 @@ where
     Ok(runtime::executor::start(settings, main)?)
 }
 
-/// Signals this close to the first say the same once more: `timeout`, an init that signals a group, or a hook beside
-/// its container's supervisor.
+/// Signals within this interval of the first count as the same stop request. Duplicates come from `timeout`, an init
+/// process that signals a whole group, or a hook that runs alongside the container's supervisor.
 const SAME_WISH: Duration = Duration::from_secs(1);
 
-/// Runs a broker until a signal: prints one line when it serves, and returns after a clean stop. A
-/// further signal, a second after the first or later, ends the process at once; nothing acknowledged is lost by that.
+/// Runs a broker until it receives a signal. Prints one line once it is serving, and returns after a clean shutdown.
+/// Another signal, at least a second after the first, exits the process immediately without losing acknowledged
+/// records.
 ///
 /// # Errors
-/// [`StartError`]; see [`StartError::exit_code`].
+/// See [`StartError`] and [`StartError::exit_code`].
 pub fn run(config: Config) -> Result<(), StartError> {
     use std::io::Write;
     let mut signals =
@@ -458,7 +461,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
         "serving"
     );
     let mut stdout = std::io::stdout();
-    // A closed stdout is no reason to stop serving.
+    // Keep serving even if stdout is closed.
     let admin = running.admin().map(|at| format!(" ADMIN={at}")).unwrap_or_default();
     let address = match running.peers().filter(|_| running.advertised.is_empty()) {
         Some(controller) => format!("CONTROLLER={controller}"),
@@ -475,8 +478,8 @@ pub fn run(config: Config) -> Result<(), StartError> {
     running.stop()
 }
 
-/// The heap of a broker is small beside its pool: huge pages would make a third of it air (measured
-/// 91 against 75 MiB resident when idle). A kernel that cannot say so keeps its ways.
+/// Disables transparent huge pages. The heap is small compared with the buffer pool, and huge pages would waste a
+/// third of it: an idle broker used 91 MiB with them and 75 MiB without. Failure is harmless.
 fn keep_pages_small() {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "failed to disable transparent huge pages");

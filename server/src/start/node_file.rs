@@ -22,30 +22,30 @@ use uuid::Uuid;
 
 use super::error::StartError;
 
-/// What the data directory says of itself.
+/// The identity stored in a data directory, and how it was last shut down.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DataDirIdentity {
     pub(super) cluster: Uuid,
-    /// The data directory's own id.
+    /// The directory ID.
     pub(super) directory: Uuid,
-    /// Whether the last broker here did not stop cleanly.
+    /// Whether the previous shutdown was unclean.
     pub(super) unclean: bool,
 }
 
-/// What a directory holds before the broker opens it.
+/// The contents of a directory before the broker opens it.
 #[derive(Clone, Debug)]
 pub(super) enum DirContents {
-    /// It has no broker data, or does not exist.
+    /// The directory has no broker data, or does not exist.
     Empty,
     Formatted(StoredIdentity),
-    /// Its identity cannot be established, for this reason.
+    /// The directory's identity cannot be established, for the given reason.
     Unreadable(String),
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StoredIdentity {
     pub(super) node: NodeId,
-    /// The same in all directories of one broker.
+    /// An ID that is the same in all directories of one broker.
     pub(super) origin: Uuid,
     pub(super) directory: Uuid,
     /// `None` for the metadata directory itself.
@@ -70,7 +70,7 @@ struct NodeFile {
     origin_id: Option<Uuid>,
 }
 
-/// Reads the file, or writes it at the first start; takes the mark of a clean stop away.
+/// Reads `node.json`, or creates it on the first start. Also removes the clean shutdown marker.
 pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartError> {
     let path = data.join(NODE_FILE);
     let shown = path.display();
@@ -172,7 +172,7 @@ pub(super) fn set_metadata_directory(data: &Path, id: Uuid) -> Result<(), StartE
 }
 
 fn rewrite(data: &Path, file: &NodeFile) -> io::Result<()> {
-    // The copy would restore the old contents.
+    // Clear the copy first, or it would restore the old contents.
     if read_copy(data).is_some() {
         replace(&data.join(COPY_FILE), &[])?;
     }
@@ -210,8 +210,8 @@ fn read(data: &Path) -> io::Result<NodeFile> {
     }
 }
 
-/// Refuses a directory without the file that holds something all the same: a new cluster id on old data, or
-/// another program's data, would be found out too late.
+/// Rejects a directory that has data but no `node.json`. Giving a new cluster ID to old data, or to another program's
+/// data, would go unnoticed until too late.
 fn refuse_strangers(data: &Path) -> Result<(), StartError> {
     let shown = data.display();
     if data.join("meta.properties").exists() {
@@ -227,7 +227,7 @@ fn refuse_strangers(data: &Path) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Says that the broker stopped cleanly.
+/// Writes the clean shutdown marker.
 pub(super) fn mark_clean(data: &Path) -> Result<(), StartError> {
     let mark =
         || File::create(data.join(CLEAN_FILE)).and_then(|f| f.sync_all()).and_then(|()| sync_dir(data));
@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_node_finds_its_cluster_again_and_another_is_refused() {
+    fn reopening_keeps_the_cluster_id_and_rejects_another_node_id() {
         let dir = tempfile::tempdir().unwrap();
         let first = open(dir.path(), NodeId(1)).unwrap();
         assert!(!first.unclean);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn data_of_a_lost_identity_or_of_kafka_is_refused() {
+    fn kafka_directory_or_data_without_node_json_is_rejected() {
         for (name, said) in [("meta.properties", "Apache Kafka"), ("cores", "no node.json")] {
             let dir = tempfile::tempdir().unwrap();
             fs::write(dir.path().join(name), "").unwrap();
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_tampered_with_is_refused() {
+    fn malformed_node_json_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(NODE_FILE), "{").unwrap();
         assert!(open(dir.path(), NodeId(1)).is_err());

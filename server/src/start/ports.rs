@@ -1,4 +1,4 @@
-//! The ports of a broker: every listener on every core.
+//! Binds the broker's ports, with one socket per listener and core.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
@@ -9,31 +9,31 @@ use super::error::StartError;
 use crate::config::{Config, InvalidConfig};
 use crate::net::socket::{BoundSocket, bind, every_interface};
 
-/// What was bound.
+/// The broker's bound sockets and their addresses.
 pub(super) struct BoundPorts {
-    /// The address of each listener; of a core-direct one that of the first core.
+    /// The address of each listener. For the core-direct listener, this is the address of core 0.
     pub(super) bound: Vec<SocketAddr>,
-    /// What clients of each listener are told.
+    /// The advertised address of each listener.
     pub(super) advertised: Vec<Listener>,
-    /// The listener that shows a node for each core, if there is one.
+    /// The core-direct listener, which presents each core as a broker, if there is one.
     pub(super) direct: Option<CoreDirect>,
-    /// Where other brokers connect, if they do.
+    /// The address of the inter-broker listener, if there is one.
     pub(super) peers: Option<SocketAddr>,
-    /// For each core its own.
+    /// The sockets of each core.
     pub(super) per_core: Vec<CoreSockets>,
 }
 
-/// The doors of one core.
+/// The bound sockets of one core.
 #[derive(Default)]
 pub(super) struct CoreSockets {
-    /// For clients, in the order of the listeners.
+    /// The client sockets, in listener order.
     pub(super) clients: Vec<BoundSocket>,
-    /// For other brokers.
+    /// The inter-broker socket.
     pub(super) peers: Option<BoundSocket>,
 }
 
-/// Binds them. All cores share the port of a listener, and the kernel spreads connections over them; through
-/// the core-direct one each core has its own, counted up from the listener's.
+/// Binds all ports. The cores share each listener's port, and the kernel spreads connections across them. On the
+/// core-direct listener, each core has its own port, counting up from the listener's.
 pub(super) fn open(config: &Config, cores: u16) -> Result<BoundPorts, StartError> {
     let mut bound: Vec<SocketAddr> = Vec::new();
     let mut direct = None;
@@ -88,7 +88,7 @@ pub(super) fn open(config: &Config, cores: u16) -> Result<BoundPorts, StartError
     Ok(BoundPorts { bound, advertised, direct, peers, per_core })
 }
 
-/// The port of a core, counted from the first one's; 0 stays 0, one that the system picks.
+/// Returns a core's port on the core-direct listener. Port 0 stays 0, so that the system picks a port for each core.
 fn port_of_core(first: u16, core: u16) -> Result<u16, StartError> {
     match first {
         0 => Ok(0),
@@ -101,7 +101,7 @@ fn port_of_core(first: u16, core: u16) -> Result<u16, StartError> {
     }
 }
 
-/// What clients call this machine.
+/// Returns the host name to advertise to clients.
 fn host_name() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     if (name.as_str(), 0).to_socket_addrs().is_ok_and(|mut addrs| addrs.next().is_some()) {

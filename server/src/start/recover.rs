@@ -16,7 +16,7 @@ use super::node_file;
 /// A recovery that is planned but not yet written. It keeps the data directory locked.
 #[derive(Debug)]
 pub struct PendingRecovery {
-    /// What [`PendingRecovery::apply`] does.
+    /// The changes that [`PendingRecovery::apply`] will make.
     pub plan: QuorumRecovery,
     data: PathBuf,
     _lock: DataDir,
@@ -29,7 +29,7 @@ impl PendingRecovery {
     /// The broker is running, or the directory does not hold intact metadata of a cluster.
     pub fn prepare(data: &Path, lost: &[NodeId]) -> Result<PendingRecovery, StartError> {
         let data = &StoredDirs::identify(data)?.metadata;
-        // Before the lock, which would create a mistyped directory.
+        // Read the identity before locking, because locking would create a mistyped directory.
         let own = node_file::replica_key(data)?;
         let _lock = DataDir::lock(data)?;
         let (image, ballot) = with_metadata(data, async |stored| Ok((stored.newest, stored.ballot)))?;
@@ -41,7 +41,7 @@ impl PendingRecovery {
     /// Writes the recovered metadata.
     ///
     /// # Errors
-    /// The disk's. The directory then holds either the old metadata or the new.
+    /// Returns any disk error. The directory then holds either the old metadata or the new.
     pub fn apply(&self) -> Result<(), StartError> {
         let image = self.plan.image.clone();
         with_metadata(&self.data, async move |stored| Ok(stored.advance_to(&image).await?))

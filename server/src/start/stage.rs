@@ -1,31 +1,31 @@
-//! How the process tells its cores to serve and to stop, and learns that they did.
+//! Coordinates startup and shutdown between the main thread and the cores.
 //!
-//! The only state that threads share under a lock; touched at the start and at the end.
+//! This state is shared under a lock, but is only accessed during startup and shutdown.
 
 use std::future::Future;
 use std::sync::{Condvar, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-/// What the cores are to do. It only goes forward.
+/// The stages of a broker's lifecycle, in order. The stage never moves backward.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) enum LifecycleStage {
-    /// Recover. Nobody is served while a core may still find that it cannot.
+    /// The cores recover their storage. No client is served yet, because recovery can still fail on any core.
     #[default]
     Recover,
-    /// Every core has recovered: serve.
+    /// All cores have recovered and serve clients.
     Serve,
-    /// Let other brokers lead what this one leads.
+    /// The broker hands its leaderships to other brokers.
     Leave,
-    /// Take no new requests, answer those in flight, close connections.
+    /// The cores stop reading requests, respond to those in flight, and close their connections.
     Drain,
-    /// Every core has drained: close the shards and end.
+    /// All cores have drained. They close their shards and exit.
     Close,
-    /// End now; the start failed.
+    /// Startup failed, and the cores exit immediately.
     Abort,
 }
 
-/// The stage and who waits for the next.
+/// The current lifecycle stage, and the tasks that wait for a later one.
 #[derive(Default, Debug)]
 pub(super) struct Lifecycle {
     state: Mutex<State>,
@@ -40,7 +40,7 @@ struct State {
 }
 
 impl Lifecycle {
-    /// Goes on to a stage.
+    /// Advances to `stage` and wakes the waiting tasks.
     pub(super) fn set(&self, stage: LifecycleStage) {
         let mut state = self.state.lock().expect("no holder panics");
         state.stage = state.stage.max(stage);
@@ -49,7 +49,7 @@ impl Lifecycle {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Ends when the stage is `wanted` or later; gives that stage.
+    /// Waits until the stage is at least `wanted`, and returns the current stage.
     pub(super) fn reached(&self, wanted: LifecycleStage) -> impl Future<Output = LifecycleStage> + '_ {
         std::future::poll_fn(move |cx| {
             let mut state = self.state.lock().expect("no holder panics");
@@ -61,13 +61,13 @@ impl Lifecycle {
         })
     }
 
-    /// One core has drained.
+    /// Records that one more core has drained.
     pub(super) fn drained(&self) {
         self.state.lock().expect("no holder panics").drained += 1;
         self.changed.notify_all();
     }
 
-    /// Waits until `cores` cores have drained, but not longer than `limit`.
+    /// Blocks until `cores` cores have drained or `limit` has elapsed.
     pub(super) fn until_drained(&self, cores: usize, limit: Duration) {
         let state = self.state.lock().expect("no holder panics");
         let waited = self.changed.wait_timeout_while(state, limit, |s| s.drained < cores);

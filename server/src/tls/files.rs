@@ -1,4 +1,4 @@
-//! Reads the files that encryption and logins need. What is wrong with one is said with its name.
+//! Reads the key and certificate files for TLS and authentication. Errors name the offending file.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,7 +11,7 @@ use auth::rustls::{ClientConfig, ServerConfig};
 use auth::tls::{ClientAuth, ClientTlsOptions, ServerTlsOptions, TlsError};
 use metadata::config::{RedactedString, StoreSource, TlsSettings};
 
-/// A file, or what is in it, that is of no use.
+/// A key or certificate file that is unreadable or invalid.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum KeyLoadError {
@@ -58,12 +58,12 @@ pub(super) fn trusted(store: &StoreSource) -> Result<Vec<CertificateDer<'static>
     certificates(&bytes, password).map_err(|error| KeyLoadError::Keys(name, error))
 }
 
-/// What connections are encrypted with.
+/// The rustls configurations for one port.
 #[derive(Debug)]
 pub(super) struct TlsConfigs {
     pub(super) identities: Vec<Identity>,
     pub(super) server: Arc<ServerConfig>,
-    /// For dialling others of the same authority, where there is one.
+    /// The configuration for connecting to peers under the same CA. Set only if client certificates are required.
     pub(super) client: Option<Arc<ClientConfig>>,
 }
 
@@ -85,7 +85,8 @@ pub(super) fn read_stores(settings: &TlsSettings) -> Result<ServerTlsOptions, Ke
 pub(super) fn configs(side: ServerTlsOptions) -> Result<TlsConfigs, KeyLoadError> {
     let server = side.build()?;
     let ServerTlsOptions { identities, trusted, revoked, ciphers, client_auth } = side;
-    // The authority says who is a broker; which one it is, whatever its address, the greeting tells.
+    // Skip host name verification. The CA proves that the peer is a broker, and the inter-broker handshake identifies
+    // which one.
     let dialling =
         ClientTlsOptions { identity: identities.first().cloned(), trusted, checks_names: false, ciphers };
     let client =
@@ -93,7 +94,7 @@ pub(super) fn configs(side: ServerTlsOptions) -> Result<TlsConfigs, KeyLoadError
     Ok(TlsConfigs { identities, server, client })
 }
 
-/// The files that it comes from.
+/// Returns the paths of all files that `settings` refers to.
 pub(super) fn sources(settings: &TlsSettings) -> Vec<String> {
     let path = |store: &StoreSource| match store {
         StoreSource::File { path, .. } => Some(path.clone()),

@@ -1,4 +1,4 @@
-//! The public keys of whoever issues tokens, from a file or from its server.
+//! Loads a token issuer's public keys from a file or a URL.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::files::{self, KeyLoadError};
 
-/// How long the issuer's server may take.
+/// The timeout for a request to the issuer.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The longest document, in bytes.
+/// The maximum size of a key set document, in bytes.
 const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 
-/// Reads or fetches them. It blocks.
+/// Reads or downloads the issuer's keys. This call blocks.
 ///
 /// # Errors
-/// The document is unavailable or malformed.
+/// If the document is unavailable or malformed.
 pub fn issuer_keys(source: &KeySource) -> Result<KeySet, KeyLoadError> {
     let (name, bytes) = match source {
         KeySource::File(path) => (path, files::read(path)?),
@@ -45,7 +45,7 @@ fn fetch(url: &str, trusted: Option<&StoreSource>) -> Result<Vec<u8>, KeyLoadErr
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::from(roots.iter().map(|root| Certificate::from_der(root).to_owned())))
         .unversioned_rustls_crypto_provider(Ciphers::default().provider()?);
-    // No redirect leads from HTTPS to HTTP.
+    // Do not follow a redirect from HTTPS to HTTP.
     let config =
         ureq::Agent::config_builder().https_only(url.starts_with("https:")).timeout_global(Some(PATIENCE));
     let answer = config.tls_config(tls.build()).build().new_agent().get(url).call();

@@ -1,5 +1,5 @@
-//! Keys and certificates, read again when their files change: certificates last for days in many houses, and no broker is restarted
-//! for them. Connections that are there keep what they have.
+//! Reloads keys and certificates when their files change, so that short-lived certificates can be rotated without a
+//! restart. Existing connections are unaffected.
 
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ use metadata::config::TlsSettings;
 
 use super::files::{self, KeyLoadError};
 
-/// How often the files are looked at.
+/// How often the files are checked for changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The peers of a TLS port, which determine how its certificate is checked.
@@ -46,7 +46,7 @@ impl TlsPeers {
     }
 }
 
-/// What new connections are encrypted with.
+/// A TLS configuration that can be reloaded while the broker runs.
 #[derive(Debug)]
 pub struct ReloadableTls {
     settings: TlsSettings,
@@ -55,10 +55,10 @@ pub struct ReloadableTls {
 }
 
 impl ReloadableTls {
-    /// Reads the files.
+    /// Loads the configuration from its files.
     ///
     /// # Errors
-    /// A file is unusable, or other brokers would reject the certificate.
+    /// If a file is unusable, or other brokers would reject the certificate.
     pub fn load(settings: &TlsSettings, peers: TlsPeers) -> Result<ReloadableTls, KeyLoadError> {
         let side = files::read_stores(settings)?;
         for (_, defect) in peers.rejected(&side) {
@@ -72,34 +72,35 @@ impl ReloadableTls {
         Ok(ReloadableTls { settings: settings.clone(), peers, current: Mutex::new(files::configs(side)?) })
     }
 
-    /// What the next connection gets.
+    /// Returns the server configuration for a new connection.
     ///
     /// # Panics
-    /// Never: no holder of the lock panics.
+    /// If the lock is poisoned, which cannot happen.
     #[must_use]
     pub fn current(&self) -> Arc<ServerConfig> {
         self.current.lock().expect("no holder panics").server.clone()
     }
 
-    /// What others of the same authority are dialled with; `None` unless certificates are required.
+    /// Returns the client configuration for connecting to peers under the same CA. Returns `None` unless client
+    /// certificates are required.
     pub(crate) fn dialling(&self) -> Option<Arc<ClientConfig>> {
         self.current.lock().expect("no holder panics").client.clone()
     }
 
-    /// The files that it comes from.
+    /// Returns the paths of the files that the configuration is loaded from.
     #[must_use]
     pub fn sources(&self) -> Vec<String> {
         files::sources(&self.settings)
     }
 
-    /// Reads them again. An unreadable file changes nothing. If peers would reject a new certificate, the previous one stays in
-    /// use, but the trust store and the revocation lists are still updated.
+    /// Reloads the files. An unreadable file leaves the configuration unchanged. If peers would reject a new
+    /// certificate, the previous one stays in use, but the trust store and the revocation lists are still updated.
     ///
     /// # Errors
-    /// One of them is of no use.
+    /// If a file or certificate is unusable.
     ///
     /// # Panics
-    /// Never: no holder of the lock panics.
+    /// If the lock is poisoned, which cannot happen.
     pub fn renew(&self) -> Result<(), KeyLoadError> {
         let mut side = files::read_stores(&self.settings)?;
         let previous = self.current.lock().expect("no holder panics").identities.clone();
@@ -121,10 +122,10 @@ impl ReloadableTls {
     }
 }
 
-/// Looks whether something has to be read again, and does so.
+/// A periodic check that reloads keys if their source has changed.
 pub type ReloadCheck = Box<dyn FnMut() + Send>;
 
-/// Calls `renew` when one of these files has changed.
+/// Returns a check that calls `renew` whenever one of the `sources` files has changed.
 pub fn on_change(
     sources: Vec<String>,
     renew: impl Fn() -> Result<(), KeyLoadError> + Send + 'static,
@@ -150,7 +151,7 @@ pub fn on_change(
     })
 }
 
-/// Watches files until it is dropped.
+/// The thread that runs the reload checks. Dropping this handle stops it.
 #[derive(Debug)]
 pub struct ReloadThread {
     ends: Arc<AtomicBool>,
@@ -170,16 +171,16 @@ impl Drop for ReloadThread {
 type FileStamp = Option<(u64, i64, i64, u64)>;
 
 fn stamps(sources: &[String]) -> Vec<FileStamp> {
-    // The file itself, behind whatever links: container platforms exchange a link to a folder.
+    // Follow symlinks, because container platforms update secrets by swapping a symlink to a directory.
     let stamp =
         |path: &String| fs::metadata(path).ok().map(|m| (m.ino(), m.mtime(), m.mtime_nsec(), m.len()));
     sources.iter().map(stamp).collect()
 }
 
-/// Takes these looks once a second; `None` where there are none.
+/// Starts a thread that runs the checks once a second. Returns `None` if there are no checks.
 ///
 /// # Errors
-/// There can be no thread.
+/// If the thread cannot be spawned.
 pub fn watch(mut all: Vec<ReloadCheck>) -> io::Result<Option<ReloadThread>> {
     if all.is_empty() {
         return Ok(None);

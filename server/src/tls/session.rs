@@ -1,10 +1,11 @@
-//! One connection's encryption, without its socket: so it can go to another core with that.
+//! The TLS state of one connection. It is independent of the socket, so that both can migrate to another core.
 //!
-//! Whoever has the socket gives two ways: one that takes bytes from it and one that sends some. Either says
-//! [`ErrorKind::WouldBlock`] where it would have to wait, and is asked again.
+//! The socket's owner passes in callbacks for receiving and sending. A callback returns [`ErrorKind::WouldBlock`]
+//! instead of waiting, and the owner retries the call later.
 //!
-//! Encryption is the only pass over a record's bytes: from the log's memory into a buffer of the core, which the kernel takes, and from
-//! one that the kernel fills into the request's. Those buffers stay in the processor's cache, and a connection at rest has none.
+//! Encryption and decryption are the only passes over the data. Sends encrypt from log memory into a per-core buffer,
+//! and receives decrypt from a per-core buffer into the request's buffer. The per-core buffers stay in the CPU cache,
+//! and an idle connection holds no buffer.
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind, IoSlice};
@@ -15,36 +16,41 @@ use auth::records::{RECORD_BYTES_MAX, Records, announced};
 use auth::rustls::pki_types::{CertificateDer, ServerName};
 use auth::rustls::{ClientConfig, ServerConfig};
 
-/// What one call gives to a socket or takes from it, in bytes, beside the rest of a record.
+/// The maximum bytes per socket read or write, plus the remainder of the last TLS record.
 const AT_ONCE: usize = 256 * 1024;
 
-/// What is taken from a socket at least, if it is there: who reads a length first wants the rest next.
+/// The minimum size of a socket read. A caller that reads only a length prefix will ask for the rest of the frame
+/// next.
 const RECEIVED_MIN: usize = 4096;
 
-/// So many connections of a core may each keep what their socket has not taken of that much. Further ones encrypt a record at a time.
+/// The number of connections per core that may each hold a full-size buffer of unsent ciphertext. Further connections
+/// encrypt one record at a time.
 const KEPT_MAX: usize = 16;
 
 thread_local! {
     static RECEIVED: RefCell<Vec<u8>> = RefCell::new(vec![0; AT_ONCE + RECORD_BYTES_MAX]);
     static SEALED: RefCell<Vec<u8>> = RefCell::default();
-    /// Shared by the connections that have such a buffer of this core, wherever they are by now.
+    /// Counts the connections that hold one of this core's full-size send buffers, including those that have since
+    /// migrated.
     static KEPT: Arc<()> = Arc::default();
 }
 
-/// Takes bytes from a socket: 0 at the end.
+/// A callback that reads from the socket. It returns 0 at the end of input.
 pub(super) type Receive<'a> = &'a mut dyn FnMut(&mut [u8]) -> io::Result<usize>;
 
-/// Gives bytes to a socket: how many it took.
+/// A callback that writes to the socket and returns the number of bytes written.
 pub(super) type Send<'a> = &'a mut dyn FnMut(&[IoSlice<'_>]) -> io::Result<usize>;
 
-/// One connection's.
+/// The TLS state of one connection.
 pub struct TlsSession {
     stage: TlsStage,
     certificate: Option<CertificateDer<'static>>,
-    /// Received and not decrypted: the beginning of a record, or whoever reads had no more room.
+    /// Received ciphertext that is not decrypted yet: a partial record, or records that did not fit in the caller's
+    /// buffer.
     raw: Vec<u8>,
     unsent: UnsentBytes,
-    /// Bytes that were encrypted and are not all sent: whoever sends is told of none until they are.
+    /// The number of plaintext bytes that are encrypted but not fully sent. They are reported to the caller only once
+    /// all of their ciphertext is sent.
     ahead: usize,
     has_ended: bool,
 }
@@ -55,12 +61,12 @@ enum TlsStage {
     Failed,
 }
 
-/// What the socket has not taken yet.
+/// Ciphertext that the socket has not accepted yet.
 #[derive(Default)]
 struct UnsentBytes {
     bytes: Vec<u8>,
     sent: usize,
-    /// Where that is a buffer of the core.
+    /// Set if `bytes` is one of a core's full-size send buffers.
     kept: Option<Arc<()>>,
 }
 
@@ -87,18 +93,18 @@ impl TlsSession {
         }
     }
 
-    /// Of a connection that came here.
+    /// Creates the session for an accepted connection.
     ///
     /// # Errors
-    /// The configuration's.
+    /// If the TLS configuration is invalid.
     pub fn server(config: Arc<ServerConfig>) -> io::Result<TlsSession> {
         Ok(TlsSession::new(Handshake::server(config).map_err(broken)?))
     }
 
-    /// Of a connection to `host`.
+    /// Creates the session for an outgoing connection to `host`.
     ///
     /// # Errors
-    /// The configuration's, or a host that is none.
+    /// If the TLS configuration or the host name is invalid.
     pub fn client(config: Arc<ClientConfig>, host: &str) -> io::Result<TlsSession> {
         let name =
             ServerName::try_from(host.to_owned()).map_err(|e| io::Error::new(ErrorKind::InvalidInput, e))?;
@@ -106,22 +112,23 @@ impl TlsSession {
         session.greet().map(|()| session)
     }
 
-    /// The certificate that the other end showed.
+    /// Returns the certificate that the peer presented.
     #[must_use]
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         self.certificate.as_ref()
     }
 
-    /// Whether both ends have still to agree.
+    /// Returns whether the handshake is still incomplete.
     #[must_use]
     pub fn is_new(&self) -> bool {
         !matches!(self.stage, TlsStage::Agreed(_))
     }
 
-    /// Takes the other end's next bytes of the handshake, for [`TlsSession::greet`].
+    /// Reads the peer's next handshake bytes, for [`TlsSession::greet`] to process.
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`]; the socket's; the other end is gone.
+    /// [`ErrorKind::WouldBlock`] if no data is available. Also fails on a socket error or if the peer has
+    /// disconnected.
     pub fn hear(&mut self, receive: Receive<'_>) -> io::Result<()> {
         let TlsStage::New(handshake) = &mut self.stage else { return Err(ErrorKind::NotConnected.into()) };
         let mut bytes = [0; RECEIVED_MIN];
@@ -130,10 +137,10 @@ impl TlsSession {
         if n == 0 { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
 
-    /// Works on what was heard: up to a millisecond of signing.
+    /// Advances the handshake with the bytes received so far. Signing can take up to a millisecond.
     ///
     /// # Errors
-    /// The other end does not fit.
+    /// If the handshake fails.
     pub fn greet(&mut self) -> io::Result<()> {
         self.stage = match std::mem::replace(&mut self.stage, TlsStage::Failed) {
             TlsStage::New(mut handshake) => {
@@ -152,10 +159,12 @@ impl TlsSession {
         Ok(())
     }
 
-    /// Decrypts what is there, as far as it fits; 0 at the end. Who has not greeted yet does.
+    /// Decrypts the available data into `into`, and returns 0 at the end of input. Completes the handshake first if
+    /// necessary.
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] where nothing is there; the socket's; bytes that were changed on their way.
+    /// [`ErrorKind::WouldBlock`] if no data is available. Also fails on a socket error or if a record fails
+    /// authentication.
     pub fn receive(&mut self, into: &mut [u8], receive: Receive<'_>) -> io::Result<usize> {
         while self.is_new() {
             self.hear(receive)?;
@@ -169,15 +178,16 @@ impl TlsSession {
             return Ok(given);
         }
         RECEIVED.with_borrow_mut(|received| {
-            // Less than a record.
+            // At this point, `raw` holds less than one TLS record.
             let mut there = self.raw.len();
             received[..there].copy_from_slice(&self.raw);
             let outcome = loop {
-                // What does not fit would have to be kept.
+                // Read little more than fits in `into`, because any excess must be copied into `raw`.
                 let (room, missing) = (into.len() - given, announced(&received[..there]).unwrap_or(0));
                 let end = (there + (room + room / 256).max(RECEIVED_MIN)).max(missing).min(received.len());
                 match receive(&mut received[there..end]) {
-                    // Kafka's clients hang up without a last word, and frames have lengths: nothing can be cut off unseen.
+                    // Kafka clients close without sending `close_notify`. That is safe, because length-prefixed
+                    // frames make truncation detectable.
                     Ok(0) => self.has_ended = true,
                     Ok(bytes) => there += bytes,
                     Err(error) => break Err(error),
@@ -194,15 +204,15 @@ impl TlsSession {
                 }
             };
             self.raw = received[..there].to_vec();
-            // An error comes again.
+            // Return the decrypted bytes first. Any error will recur on the next call.
             if given > 0 { Ok(given) } else { outcome.map(|()| 0) }
         })
     }
 
-    /// Sends what was encrypted before.
+    /// Sends any buffered ciphertext.
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] while some of it is left; the socket's.
+    /// [`ErrorKind::WouldBlock`] if some of it remains unsent, or a socket error.
     pub fn flush(&mut self, send: Send<'_>) -> io::Result<()> {
         let unsent = &mut self.unsent;
         while unsent.sent < unsent.bytes.len() {
@@ -215,11 +225,12 @@ impl TlsSession {
         Ok(())
     }
 
-    /// Encrypts and sends. What it says was sent has left, all of it; after [`ErrorKind::WouldBlock`] the same bytes must come
-    /// again, or none.
+    /// Encrypts and sends `parts`, and returns the number of plaintext bytes that were sent completely. After
+    /// [`ErrorKind::WouldBlock`], the next call must pass the same bytes or none.
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] where the socket has no room; the socket's; the ends have not agreed.
+    /// [`ErrorKind::WouldBlock`] if the socket's send buffer is full. Also fails on a socket error or if the
+    /// handshake is incomplete.
     pub fn send(&mut self, parts: &[IoSlice<'_>], send: Send<'_>) -> io::Result<usize> {
         if self.ahead == 0 {
             self.flush(send)?;
@@ -239,7 +250,7 @@ impl TlsSession {
         Ok(std::mem::take(&mut self.ahead))
     }
 
-    /// Says that nothing more will come, if there is room for that.
+    /// Sends `close_notify` if the socket accepts it without blocking.
     pub fn end(&mut self, send: Send<'_>) {
         if let TlsStage::Agreed(records) = &mut self.stage {
             records.say_last(&mut self.unsent.bytes);

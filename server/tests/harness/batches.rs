@@ -1,8 +1,8 @@
-//! Record batches as clients make and read them.
+//! Helpers that build and parse record batches as a client does.
 
 use base::record::{BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Records, crc_matches, payload};
 
-/// A batch of these values at a time.
+/// Builds a batch of `values` with the given timestamp.
 pub(crate) fn batch_at(timestamp: i64, values: &[&[u8]]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     for value in values {
@@ -13,12 +13,12 @@ pub(crate) fn batch_at(timestamp: i64, values: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-/// A batch of these values.
+/// Builds a batch of `values` with the current time.
 pub(crate) fn batch(values: &[&[u8]]) -> Vec<u8> {
     batch_at(server::runtime::clock::now().wall.0, values)
 }
 
-/// The values of the records in these batches, each with its offset.
+/// Returns the offset and value of each record in uncompressed batches.
 pub(crate) fn values(records: &[u8]) -> Vec<(i64, Vec<u8>)> {
     let mut out = Vec::new();
     let mut rest = records;
@@ -36,7 +36,7 @@ pub(crate) fn values(records: &[u8]) -> Vec<(i64, Vec<u8>)> {
     out
 }
 
-/// What a client reads of batches, compressed or not: offsets and values.
+/// Returns the offset and value of each record, decompressing batches as needed.
 pub(crate) fn records(batches: &[Vec<u8>]) -> Vec<(i64, Vec<u8>)> {
     let of_one = |batch: &Vec<u8>| -> Vec<(i64, Vec<u8>)> {
         let header = BatchHeader::peek(batch).unwrap();

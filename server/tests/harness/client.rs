@@ -1,4 +1,4 @@
-//! A client that speaks frames by hand.
+//! A minimal blocking Kafka client for tests.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -10,15 +10,15 @@ use wire::{
 
 use super::{PATIENCE, values};
 
-/// The broker went away, or closed the connection.
+/// The error for a broker that is unreachable or has closed the connection.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Gone;
 
-/// A connection.
+/// A client connection to a broker.
 pub(crate) struct Client {
     pub(crate) stream: TcpStream,
     correlation: i32,
-    /// The last answer.
+    /// The most recent response.
     answer: Vec<u8>,
 }
 
@@ -27,12 +27,12 @@ impl Client {
         Client::over(TcpStream::connect(addr).unwrap())
     }
 
-    /// As [`Client::connect`], to a broker that may go away. What begins with `try` ends then, too.
+    /// Like [`Client::connect`], but returns an error if the broker is down, as do the other `try_` methods.
     pub(crate) fn try_connect(addr: SocketAddr) -> Result<Client, Gone> {
         TcpStream::connect(addr).map(Client::over).map_err(|_| Gone)
     }
 
-    /// Speaks over a connection that is there already.
+    /// Creates a client from a connected stream.
     pub(crate) fn over(stream: TcpStream) -> Client {
         stream.set_nodelay(true).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -40,7 +40,7 @@ impl Client {
         Client { stream, correlation: 0, answer: Vec::new() }
     }
 
-    /// The bytes of a request, with its length.
+    /// Encodes a request, including its length prefix.
     pub(crate) fn frame<'a, M: Message<'a>>(&mut self, version: i16, body: &M) -> Vec<u8> {
         self.correlation += 1;
         let header = RequestHeader {
@@ -79,26 +79,27 @@ impl Client {
         self.stream.read_exact(&mut self.answer)
     }
 
-    /// The correlation id of the answer that was read, and its body.
+    /// Returns the correlation ID and body of the most recent response.
     fn opened(&self, key: ApiKey, version: i16) -> (i32, &[u8]) {
         let mut r = Reader::new(&self.answer);
         let header = ResponseHeader::decode(key, version, &mut r).unwrap();
         (header.correlation_id, &self.answer[r.position()..])
     }
 
-    /// The next answer, without its length.
+    /// Reads the next response and returns it without its length prefix.
     pub(crate) fn receive_frame(&mut self) -> Vec<u8> {
         self.read_frame().unwrap();
         self.answer.clone()
     }
 
-    /// The next answer's body, a view on what this client keeps: once that is large enough, nothing is allocated.
+    /// Reads the next response and returns its body. It reuses the client's buffer, so it does not allocate after
+    /// warm-up.
     pub(crate) fn try_receive(&mut self, key: ApiKey, version: i16) -> Result<&[u8], Gone> {
         self.read_frame().map_err(|_| Gone)?;
         Ok(self.opened(key, version).1)
     }
 
-    /// The answer to the last request, or that the connection was closed instead.
+    /// Returns the response to the last request, or `None` if the broker closed the connection.
     pub(crate) fn receive_unless_closed(&mut self, key: ApiKey, version: i16) -> Option<Vec<u8>> {
         let mut first = [0];
         match self.stream.peek(&mut first).unwrap() {
@@ -107,7 +108,7 @@ impl Client {
         }
     }
 
-    /// The next answer; its correlation id must be this.
+    /// Reads the next response, asserts that it has the given correlation ID, and returns its body.
     pub(crate) fn receive(&mut self, key: ApiKey, version: i16, correlation: i32) -> Vec<u8> {
         self.read_frame().unwrap();
         let (answered, body) = self.opened(key, version);
@@ -115,7 +116,7 @@ impl Client {
         body.to_vec()
     }
 
-    /// Sends and waits for the answer's body.
+    /// Sends a request and returns the response body.
     pub(crate) fn call<'a, M: Message<'a>>(&mut self, version: i16, body: &M) -> Vec<u8> {
         self.send(version, body);
         self.receive(M::KEY, version, self.correlation)
@@ -131,7 +132,7 @@ impl Client {
         self.correlation
     }
 
-    /// Whether the broker closes the connection without another byte.
+    /// Returns whether the broker closes the connection without sending any more data.
     pub(crate) fn is_closed(&mut self) -> bool {
         use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, Interrupted};
         let mut byte = [0];
@@ -183,7 +184,7 @@ impl Client {
         delete_topics::Response::decode(4, &mut Reader::new(&body)).unwrap().responses[0].error_code
     }
 
-    /// Produces one batch at a version by name; error code and base offset.
+    /// Produces one batch, and returns the error code and base offset.
     pub(crate) fn produce(
         &mut self,
         topic: &str,
@@ -224,7 +225,7 @@ impl Client {
         self.frame(version, &request)
     }
 
-    /// Fetches one partition: error code, high watermark, record bytes.
+    /// Fetches one partition, and returns the error code, high watermark and record bytes.
     pub(crate) fn fetch(
         &mut self,
         topic: &str,
@@ -261,7 +262,7 @@ impl Client {
         self.frame(12, &request)
     }
 
-    /// Sends a produce request that was made before: the base offset. Nothing is allocated.
+    /// Sends a pre-encoded Produce request without allocating, and returns the base offset.
     pub(crate) fn produce_again(&mut self, frame: &[u8]) -> i64 {
         self.send_bytes(frame);
         let (error, offset) = produced(9, self.try_receive(ApiKey::Produce, 9).expect("an answer"));
@@ -269,7 +270,7 @@ impl Client {
         offset
     }
 
-    /// Sends a fetch that was made before: how many bytes of records came. Nothing is allocated.
+    /// Sends a pre-encoded Fetch request without allocating, and returns the size of the fetched records.
     pub(crate) fn fetch_again(&mut self, frame: &[u8]) -> usize {
         self.send_bytes(frame);
         let (error, _, records) = fetched(self.try_receive(ApiKey::Fetch, 12).expect("an answer"));
@@ -277,7 +278,7 @@ impl Client {
         records.len()
     }
 
-    /// All records of a partition from an offset on.
+    /// Returns all records of a partition, starting at offset `from`.
     pub(crate) fn read_from(
         &mut self,
         topic: &str,
@@ -299,7 +300,7 @@ impl Client {
         }
     }
 
-    /// All batches of a partition, however they are compressed.
+    /// Returns all batches of a partition without decompressing them.
     pub(crate) fn batches(&mut self, topic: &str, partition: i32) -> Vec<Vec<u8>> {
         let want = Want { partition_max_bytes: 32 << 20, ..Want::default() };
         let (mut from, mut batches) = (0, Vec::new());
@@ -348,7 +349,7 @@ impl Client {
     }
 }
 
-/// Limits of a fetch.
+/// The size and wait limits of a fetch.
 #[derive(Clone, Copy)]
 pub(crate) struct Want {
     pub(crate) max_wait_ms: i32,

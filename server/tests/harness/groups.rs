@@ -1,16 +1,16 @@
-//! Offsets that groups commit.
+//! Test client methods for committing and fetching group offsets.
 
 use wire::{ErrorCode, Message, Reader, find_coordinator, offset_commit, offset_fetch};
 
 use super::{Client, Gone};
 
 impl Client {
-    /// Commits an offset of a topic's first partition, for a group that has no members.
+    /// Commits an offset for partition 0 of a topic, without joining the group.
     pub(crate) fn commit(&mut self, group: &str, topic: &str, offset: i64) -> ErrorCode {
         self.try_commit(group, ("", -1), topic, offset).expect("an answer")
     }
 
-    /// The same for a member, by its id and generation.
+    /// Commits an offset for partition 0 of a topic, as the member with the given ID and generation.
     pub(crate) fn try_commit(
         &mut self,
         group_id: &str,
@@ -32,9 +32,10 @@ impl Client {
         Ok(answer.topics[0].partitions[0].error_code)
     }
 
-    /// What a group has committed for a topic's first partition, −1 for nothing; `None` while its coordinator cannot say.
+    /// Returns a group's committed offset for partition 0 of a topic, or -1 if there is none. Returns `None` while
+    /// the coordinator is unavailable.
     pub(crate) fn committed(&mut self, group: &str, topic: &str) -> Option<i64> {
-        // Whoever looks for the first coordinator makes the topic of offsets.
+        // The first FindCoordinator request creates the offsets topic.
         self.call(3, &find_coordinator::Request { key: group, ..Default::default() });
         let topic = offset_fetch::Topic { name: topic, partition_indexes: vec![0] };
         let request =

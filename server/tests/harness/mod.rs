@@ -1,4 +1,4 @@
-//! What tests of a running broker share: one in this process, a client that speaks frames by hand, and patience.
+//! The shared harness for broker tests: an in-process broker, a minimal Kafka client, and helpers for waiting.
 
 #![allow(dead_code, unused_imports, reason = "each program of tests uses its own part of this")]
 
@@ -16,21 +16,21 @@ pub(crate) use client::{Client, Gone, Want, fetched, produced};
 use server::{Config, ConfigSources, RunningBroker};
 use wire::ErrorCode;
 
-/// No answer in this repository's tests takes longer than this.
+/// The timeout for a response in tests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A directory on a disk.
+/// Creates a temporary directory on a real disk.
 pub(crate) fn directory() -> tempfile::TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory on a disk")
 }
 
-/// Waits for something, three times as long as for an answer.
+/// Polls until `holds` returns true. Panics after three times the response timeout.
 #[track_caller]
 pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
     until_within(PATIENCE * 3, what, holds);
 }
 
-/// As [`until`], for so long.
+/// Like [`until`], with the given time limit.
 #[track_caller]
 pub(crate) fn until_within(limit: Duration, what: &str, mut holds: impl FnMut() -> bool) {
     let end = Instant::now() + limit;
@@ -40,12 +40,12 @@ pub(crate) fn until_within(limit: Duration, what: &str, mut holds: impl FnMut() 
     }
 }
 
-/// A page of an admin endpoint, with its head.
+/// Fetches a page from the admin endpoint, and returns the HTTP response including its headers.
 pub(crate) fn page(admin: SocketAddr, path: &str) -> String {
     ask(admin, &[&format!("GET {path} HTTP/1.1\r\n\r\n")])
 }
 
-/// What an admin endpoint answers to these pieces, sent one after the other.
+/// Sends `pieces` to the admin endpoint as separate writes, and returns the response.
 pub(crate) fn ask(admin: SocketAddr, pieces: &[&str]) -> String {
     let mut http = TcpStream::connect(admin).expect("the admin endpoint");
     http.set_nodelay(true).expect("an option");
@@ -61,7 +61,7 @@ pub(crate) fn ask(admin: SocketAddr, pieces: &[&str]) -> String {
     page
 }
 
-/// The values of a metric on the metrics page, one a core or series.
+/// Returns the value of every series of a metric on the metrics page.
 pub(crate) fn samples(page: &str, name: &str) -> Vec<f64> {
     let lines = page.lines().filter_map(|line| {
         let (series, value) = line.rsplit_once(' ')?;
@@ -72,7 +72,7 @@ pub(crate) fn samples(page: &str, name: &str) -> Vec<f64> {
     values
 }
 
-/// A broker of its own for one test.
+/// An in-process broker for one test.
 pub(crate) struct Broker {
     running: Option<RunningBroker>,
     data: PathBuf,
@@ -81,12 +81,12 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Starts one with these settings on one core.
+    /// Starts a single-core broker with the given settings.
     pub(crate) fn start(set: &[&str]) -> Broker {
         Broker::start_on("0", set)
     }
 
-    /// Starts one with these settings and makes a topic: the broker, and a client.
+    /// Starts a broker with the given settings and creates a topic. Returns the broker and a connected client.
     #[track_caller]
     pub(crate) fn with_topic(set: &[&str], topic: &str, partitions: i32) -> (Broker, Client) {
         let broker = Broker::start(set);
@@ -95,7 +95,7 @@ impl Broker {
         (broker, client)
     }
 
-    /// Starts one on a list of CPUs.
+    /// Starts a broker on the given list of CPUs.
     pub(crate) fn start_on(cores: &str, set: &[&str]) -> Broker {
         let dir = directory();
         let data = dir.path().join("data");
@@ -114,20 +114,20 @@ impl Broker {
         broker
     }
 
-    /// Stops it, if it runs, and starts it again on the same data.
+    /// Stops the broker if it is running, and starts it again with the same data.
     pub(crate) fn restart(&mut self) {
         self.stop();
         let sources = ConfigSources { set: self.set.clone(), ..ConfigSources::default() };
         self.running = Some(server::start(Config::load(&sources).unwrap()).unwrap());
     }
 
-    /// As [`Broker::restart`], with another setting.
+    /// Like [`Broker::restart`], with one additional setting.
     pub(crate) fn restart_with(&mut self, set: &str) {
         self.set.push(set.to_owned());
         self.restart();
     }
 
-    /// Stops it cleanly.
+    /// Shuts the broker down cleanly.
     pub(crate) fn stop(&mut self) {
         if let Some(running) = self.running.take() {
             running.stop().unwrap();
@@ -138,31 +138,31 @@ impl Broker {
         self.running.as_ref().unwrap().bound()[0]
     }
 
-    /// The addresses of all its listeners.
+    /// Returns the addresses of all listeners.
     pub(crate) fn bound(&self) -> &[SocketAddr] {
         self.running.as_ref().unwrap().bound()
     }
 
-    /// Where its metrics are, if `admin.listen` is set.
+    /// Returns the address of the admin endpoint, if `admin.listen` is set.
     pub(crate) fn admin(&self) -> Option<SocketAddr> {
         self.running.as_ref().unwrap().admin()
     }
 
-    /// Its metrics page; `admin.listen` must be set.
+    /// Returns the metrics page. Requires `admin.listen`.
     pub(crate) fn metrics(&self) -> String {
         let page = page(self.admin().expect("admin.listen is set"), "/metrics");
         assert!(page.starts_with("HTTP/1.1 200 OK"), "{page}");
         page
     }
 
-    /// A counter over all cores, once each has published what was done before this call and what soon came of it;
-    /// `admin.listen` must be set.
+    /// Returns a counter's sum over all cores. Waits until every core has published a report from at least 500 ms
+    /// after this call, so that it includes all earlier work. Requires `admin.listen`.
     pub(crate) fn counted(&self, name: &str) -> u64 {
         let settled = server::runtime::clock::monotonic().after(Duration::from_millis(500));
         let end = Instant::now() + PATIENCE;
         loop {
             let page = self.metrics();
-            // Each core says when it took its numbers.
+            // Each core exports the time of its latest report.
             let taken = samples(&page, "ringlog_core_clock_seconds_total");
             if taken.iter().all(|at| *at > settled.0 as f64 / 1e9) {
                 return samples(&page, &format!("ringlog_{name}")).iter().sum::<f64>() as u64;

@@ -1,4 +1,4 @@
-//! Topics, settings, brokers: described, altered, kept.
+//! Tests creating, describing and altering topics, settings and brokers, and that the changes persist.
 
 use crate::harness::{Broker, Client, Want, batch};
 use wire::describe_configs::{self, RESOURCE_BROKER, RESOURCE_TOPIC, SOURCE_DEFAULT, SOURCE_TOPIC};
@@ -7,7 +7,7 @@ use wire::{
     ErrorCode, Message, Reader, delete_topics, describe_cluster, describe_topic_partitions, metadata,
 };
 
-/// A topic's setting: value and source.
+/// Returns the value and source of one setting of a resource.
 fn setting(client: &mut Client, resource_type: i8, resource_name: &str, name: &str) -> (Option<String>, i8) {
     let request = describe_configs::Request {
         resources: vec![describe_configs::Resource {
@@ -47,7 +47,7 @@ fn alter(client: &mut Client, topic: &str, name: &str, operation: i8, value: Opt
 }
 
 #[test]
-fn an_altered_setting_applies_at_once_and_survives_a_restart() {
+fn altered_setting_applies_immediately_and_survives_a_restart() {
     let mut broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 2, &[]);
@@ -69,7 +69,7 @@ fn an_altered_setting_applies_at_once_and_survives_a_restart() {
 }
 
 #[test]
-fn settings_without_effect_or_unknown_are_refused() {
+fn unknown_or_invalid_topic_settings_are_rejected() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     for (name, value) in [("compression.type", "brotli"), ("no.such", "1"), ("retention.ms", "x")] {
         let altered = alter(&mut client, "t", name, OPERATION_SET, Some(value));
@@ -83,7 +83,7 @@ fn settings_without_effect_or_unknown_are_refused() {
 }
 
 #[test]
-fn a_topics_durability_is_told() {
+fn describe_configs_reports_the_durability_mode_of_a_topic() {
     let (_broker, mut client) = Broker::with_topic(&[], "durable", 1);
     client.create_topic("relaxed", 1, &[("flush.messages", "1000")]);
     for topic in ["durable", "relaxed"] {
@@ -95,7 +95,7 @@ fn a_topics_durability_is_told() {
 }
 
 #[test]
-fn creating_twice_or_beyond_the_limits_is_refused() {
+fn create_topics_rejects_duplicates_and_invalid_partition_counts() {
     let (_broker, mut client) = Broker::with_topic(&[], "a.b", 1);
     assert_eq!(client.create_topic("a.b", 1, &[]), ErrorCode::TopicAlreadyExists);
     assert_eq!(client.create_topic("a_b", 1, &[]), ErrorCode::InvalidTopicException);
@@ -105,7 +105,7 @@ fn creating_twice_or_beyond_the_limits_is_refused() {
 }
 
 #[test]
-fn very_many_topics_are_deleted_in_one_request() {
+fn delete_topics_handles_thousands_of_names_in_one_request() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     for name in ["first", "last"] {
@@ -123,7 +123,7 @@ fn very_many_topics_are_deleted_in_one_request() {
 }
 
 #[test]
-fn a_deleted_and_recreated_topic_is_empty() {
+fn recreated_topic_is_empty() {
     let mut broker = Broker::start(&[]);
     let mut client = broker.client();
     for _ in 0..3 {
@@ -138,7 +138,7 @@ fn a_deleted_and_recreated_topic_is_empty() {
 }
 
 #[test]
-fn every_form_of_metadata_request_is_understood() {
+fn metadata_handles_every_form_of_topic_list() {
     let (_broker, mut client) = Broker::with_topic(&["auto.create.topics.enable=false"], "t", 2);
     let count = |client: &mut Client, version: i16, topics: Option<Vec<metadata::RequestTopic<'_>>>| {
         let body = client.call(version, &metadata::Request { topics, ..Default::default() });
@@ -160,7 +160,7 @@ fn every_form_of_metadata_request_is_understood() {
 }
 
 #[test]
-fn the_cluster_and_its_partitions_are_described_page_by_page() {
+fn describes_the_cluster_and_paginates_topic_partitions() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let body = client.call(1, &describe_cluster::Request::default());
@@ -197,13 +197,13 @@ fn the_cluster_and_its_partitions_are_described_page_by_page() {
 }
 
 #[test]
-fn lists_of_eligible_leaders_are_empty_and_never_null() {
+fn eligible_leader_lists_are_empty_rather_than_null() {
     let (_broker, mut client) = Broker::with_topic(&[], "a", 1);
     let request = describe_topic_partitions::Request { response_partition_limit: 10, ..Default::default() };
     let body = client.call(0, &request);
     let response = describe_topic_partitions::Response::decode(0, &mut Reader::new(&body)).unwrap();
     let partition = &response.topics[0].partitions[0];
-    // The Java admin client reads both without a look, from 3.8 on.
+    // Since 3.8, the Java admin client reads both lists without a null check.
     assert_eq!(partition.eligible_leader_replicas, Some(Vec::new()));
     assert_eq!(partition.last_known_elr, Some(Vec::new()));
 }

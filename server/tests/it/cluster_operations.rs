@@ -1,4 +1,4 @@
-//! What a cluster's tools ask for, answered truthfully for one node.
+//! Tests the cluster administration APIs against a single broker.
 
 use base::record::{BatchBuilder, Codec};
 use base::{ProducerEpoch, ProducerId};
@@ -10,7 +10,7 @@ use wire::{
 
 use crate::harness::{Broker, Client, Want, batch};
 
-/// Where an epoch of `t-0` ended: error, epoch, offset.
+/// Sends OffsetForLeaderEpoch for `t-0`, and returns the error code, epoch and end offset.
 fn epoch_end(client: &mut Client, current: i32, asked: i32) -> (ErrorCode, i32, i64) {
     let partition = offset_for_leader_epoch::Partition {
         partition: 0,
@@ -33,13 +33,13 @@ fn epoch_end(client: &mut Client, current: i32, asked: i32) -> (ErrorCode, i32, 
 }
 
 #[test]
-fn a_consumer_learns_where_each_leader_epoch_ended() {
+fn offset_for_leader_epoch_returns_the_end_of_each_epoch() {
     let mut broker = Broker::start(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[("flush.messages", "1000")]);
     assert_eq!(epoch_end(&mut client, -1, 0), (ErrorCode::None, 0, 0), "known before its first batch");
     client.produce("t", 0, -1, &batch(&[b"a", b"b"]));
-    // Without the mark of a clean stop the leader epoch of a relaxed topic rises.
+    // Simulate an unclean shutdown, which raises the leader epoch of a relaxed topic.
     broker.stop();
     std::fs::remove_file(broker.data().join("clean")).unwrap();
     broker.restart();
@@ -51,13 +51,13 @@ fn a_consumer_learns_where_each_leader_epoch_ended() {
     assert_eq!(epoch_end(&mut client, -1, 2), (ErrorCode::None, -1, -1), "newer than the leader's");
     assert_eq!(epoch_end(&mut client, 0, 0).0, ErrorCode::FencedLeaderEpoch);
     assert_eq!(epoch_end(&mut client, 2, 0).0, ErrorCode::UnknownLeaderEpoch);
-    // The first record kept is the first epoch's, whoever leads now.
+    // The earliest offset has the epoch of its record, not the current leader epoch.
     assert_eq!(client.list_offset("t", 0, list_offsets::EARLIEST).leader_epoch, 0);
     assert_eq!(client.list_offset("t", 0, list_offsets::LATEST).leader_epoch, 1);
 }
 
 #[test]
-fn an_epoch_of_a_partition_that_is_not_there_is_unknown() {
+fn offset_for_leader_epoch_reports_unknown_partitions() {
     let broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 4, &[]);
@@ -91,7 +91,7 @@ fn an_epoch_of_a_partition_that_is_not_there_is_unknown() {
 }
 
 #[test]
-fn the_producers_of_a_partition_are_named() {
+fn describe_producers_lists_the_producers_of_a_partition() {
     let broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 2, &[]);
@@ -125,7 +125,7 @@ fn the_producers_of_a_partition_are_named() {
 }
 
 #[test]
-fn no_election_is_needed_on_one_node() {
+fn elect_leaders_returns_election_not_needed_on_a_single_broker() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 2);
     let elect = |client: &mut Client, version: i16, election_type: i8, all: bool| {
         let named = vec![
@@ -157,7 +157,7 @@ fn no_election_is_needed_on_one_node() {
 }
 
 #[test]
-fn a_reassignment_to_the_same_broker_moves_nothing_and_any_other_is_refused() {
+fn reassignment_to_the_same_broker_is_a_no_op_and_others_are_rejected() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let mut reassign = |topic, partition_index, replicas: Option<Vec<i32>>| {
         let partition = alter_partition_reassignments::Partition { partition_index, replicas };
@@ -196,7 +196,7 @@ fn a_reassignment_to_the_same_broker_moves_nothing_and_any_other_is_refused() {
 }
 
 #[test]
-fn a_reassignment_is_answered_in_no_more_than_a_constant_times_its_bytes() {
+fn reassignment_response_size_is_proportional_to_the_request() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let name = "x".repeat(500_000);
@@ -217,7 +217,7 @@ fn a_reassignment_is_answered_in_no_more_than_a_constant_times_its_bytes() {
     assert_eq!(broker.client().metadata_of("t").0, ErrorCode::None);
 }
 
-/// Sends a request whose answer must have a few bytes for each of so many items.
+/// Sends a request, and asserts that the response has more than one byte for each of its `items`.
 #[track_caller]
 fn answers<'a, M: Message<'a>>(broker: &Broker, version: i16, request: &M, items: usize) {
     let answer = broker.client().call(version, request);
@@ -225,7 +225,7 @@ fn answers<'a, M: Message<'a>>(broker: &Broker, version: i16, request: &M, items
 }
 
 #[test]
-fn requests_that_name_very_many_partitions_are_answered() {
+fn requests_with_very_many_partitions_get_a_response() {
     const MANY: usize = 50_000;
     let broker = Broker::start(&[]);
     let quorum = describe_quorum::Topic {
@@ -250,7 +250,7 @@ fn requests_that_name_very_many_partitions_are_answered() {
 }
 
 #[test]
-fn a_replica_stays_in_its_directory_and_there_is_no_other() {
+fn alter_replica_log_dirs_accepts_only_the_current_directory() {
     let (broker, mut client) = Broker::with_topic(&[], "t", 1);
     let here = broker.data().canonicalize().unwrap();
     let here = here.to_str().unwrap();
@@ -273,7 +273,7 @@ fn a_replica_stays_in_its_directory_and_there_is_no_other() {
 }
 
 #[test]
-fn the_quorum_has_one_voter_whose_log_grows() {
+fn describe_quorum_shows_one_voter_with_a_growing_log() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let mut describe = |topic_name| {
@@ -309,7 +309,7 @@ fn the_quorum_has_one_voter_whose_log_grows() {
 }
 
 #[test]
-fn a_running_broker_cannot_be_unregistered() {
+fn running_broker_cannot_be_unregistered() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     for (broker_id, expected) in [(1, ErrorCode::InvalidRequest), (2, ErrorCode::BrokerIdNotRegistered)] {
@@ -322,7 +322,7 @@ fn a_running_broker_cannot_be_unregistered() {
 }
 
 #[test]
-fn the_brokers_are_described_and_controllers_are_elsewhere() {
+fn describe_cluster_lists_brokers_and_rejects_other_endpoint_types() {
     let broker = Broker::start(&["broker.rack=r1"]);
     let mut client = broker.client();
     for version in 0..=2 {
@@ -351,7 +351,7 @@ fn the_brokers_are_described_and_controllers_are_elsewhere() {
 }
 
 #[test]
-fn a_replica_is_not_answered_on_a_clients_port() {
+fn epoch_request_from_a_replica_closes_a_client_connection() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     client.fetch("t", 0, 0, Want::default());
     client.send(3, &offset_for_leader_epoch::Request { replica_id: 1, topics: Vec::new() });

@@ -1,4 +1,4 @@
-//! Compacted topics: what a client may send, what compaction leaves, and that groups live on a compacted
+//! Tests compacted topics: which records they accept, which records survive compaction, and groups on a compacted
 //! `__consumer_offsets`.
 
 use std::collections::BTreeMap;
@@ -24,7 +24,8 @@ fn keyed(codec: Codec, records: &[(&str, Option<&[u8]>)]) -> Vec<u8> {
     builder.finish()
 }
 
-/// Every record: offset, key and value. Each position is asked for once, so gaps are passed as a client does.
+/// Returns the offset, key and value of every record. It fetches each position once and skips compaction gaps, as a
+/// consumer does.
 fn read_all(client: &mut Client, topic: &str) -> Vec<(i64, String, Option<Vec<u8>>)> {
     let (mut out, mut next) = (Vec::new(), 0);
     loop {
@@ -53,7 +54,7 @@ fn metric(broker: &Broker, name: &str) -> u64 {
     samples(&broker.metrics(), &format!("ringlog_{name}"))[0] as u64
 }
 
-/// Alters a setting of all brokers.
+/// Sets a cluster-wide broker setting.
 fn set(client: &mut Client, name: &str, value: &str) {
     let config = incremental_alter_configs::AlterableConfig {
         name,
@@ -72,7 +73,7 @@ fn set(client: &mut Client, name: &str, value: &str) {
 }
 
 #[test]
-fn records_without_a_key_are_refused_one_by_one_in_every_codec() {
+fn compacted_topic_reports_each_record_without_a_key_in_every_codec() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &COMPACTED), ErrorCode::None);
@@ -102,7 +103,7 @@ fn records_without_a_key_are_refused_one_by_one_in_every_codec() {
 }
 
 #[test]
-fn only_the_latest_value_of_each_key_is_left_and_a_restart_changes_nothing() {
+fn compaction_keeps_the_latest_value_of_each_key_across_a_restart() {
     let mut broker = Broker::start(&["log.cleaner.backoff.ms=20", "admin.listen=127.0.0.1:0"]);
     let mut client = broker.client();
     for topic in ["both", "t"] {
@@ -120,7 +121,7 @@ fn only_the_latest_value_of_each_key_is_left_and_a_restart_changes_nothing() {
         let gone = round % 17 == 3;
         let records: Vec<(&str, Option<&[u8]>)> =
             keys.iter().map(|k| (k.as_str(), (!gone).then_some(&value[..]))).collect();
-        // What a segment holds does not depend on how well the values shrink.
+        // Leave most batches uncompressed, so that segment sizes do not depend on the compression ratio.
         let sent =
             keyed(if round % 8 == 0 { codecs[(round / 8 % 5) as usize] } else { Codec::None }, &records);
         let (error, base) = client.produce("t", 0, -1, &sent);
@@ -157,7 +158,7 @@ fn only_the_latest_value_of_each_key_is_left_and_a_restart_changes_nothing() {
 }
 
 #[test]
-fn compaction_and_the_scrub_follow_their_limits_while_the_broker_runs() {
+fn cleaner_and_scrubber_limits_can_be_changed_at_runtime() {
     let settings = [
         "log.cleaner.backoff.ms=20",
         "log.cleaner.enable=false",
@@ -172,7 +173,7 @@ fn compaction_and_the_scrub_follow_their_limits_while_the_broker_runs() {
         let (error, _) = client.produce("t", 0, -1, &keyed(Codec::None, &[("k", Some(&value))]));
         assert_eq!(error, ErrorCode::None);
     }
-    // At one byte a second what is taken first is owed for days: no round ends.
+    // At one byte per second, the first read uses up days of budget, so the compaction cannot finish.
     set(&mut client, "log.cleaner.io.max.bytes.per.second", "1");
     set(&mut client, "log.cleaner.enable", "true");
     until("compaction begins", || metric(&broker, "compaction_bytes_read") > 0);
@@ -188,7 +189,7 @@ fn compaction_and_the_scrub_follow_their_limits_while_the_broker_runs() {
 }
 
 #[test]
-fn a_topic_that_takes_a_record_now_and_then_is_compacted() {
+fn low_traffic_topic_is_compacted_after_max_compaction_lag() {
     let broker = Broker::start(&["log.cleaner.backoff.ms=20", "admin.listen=127.0.0.1:0"]);
     let mut client = broker.client();
     let configs = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "200")];
@@ -197,7 +198,7 @@ fn a_topic_that_takes_a_record_now_and_then_is_compacted() {
         let batch = keyed(Codec::None, &[("a", Some(&[value]))]);
         assert_eq!(client.produce("quiet", 0, -1, &batch), (ErrorCode::None, i64::from(value)));
     }
-    // The next record closes what is older than the lag, and fills no block itself.
+    // The next record rolls the segment, which is now older than the lag. That record does not fill a block itself.
     std::thread::sleep(Duration::from_millis(400));
     assert_eq!(client.produce("quiet", 0, -1, &keyed(Codec::None, &[("b", Some(b"x"))])).1, 50);
     let latest = vec![(49, "a".to_owned(), Some(vec![49])), (50, "b".to_owned(), Some(b"x".to_vec()))];
@@ -205,7 +206,7 @@ fn a_topic_that_takes_a_record_now_and_then_is_compacted() {
 }
 
 #[test]
-fn batches_too_large_for_the_pool_are_compacted() {
+fn batches_larger_than_the_pool_are_compacted() {
     const LARGE: usize = 9 * 1024 * 1024;
     let settings = ["message.max.bytes=20971520", "log.cleaner.backoff.ms=20", "admin.listen=127.0.0.1:0"];
     let broker = Broker::start(&settings);
@@ -214,7 +215,8 @@ fn batches_too_large_for_the_pool_are_compacted() {
         [("cleanup.policy", "compact"), ("segment.bytes", "12582912"), ("min.cleanable.dirty.ratio", "0.01")];
     assert_eq!(client.create_topic("documents", 1, &configs), ErrorCode::None);
     let documents: Vec<Vec<u8>> = (1..4).map(|fill| vec![fill; LARGE]).collect();
-    // Of the first batch the large record stays, of the second nothing does, and the last closes the third's segment.
+    // Compaction keeps only the large record of the first batch, and removes the second batch's large record. The
+    // fourth batch closes the third one's segment.
     for (small, key, document) in [("s", "a", 0), ("s", "b", 1), ("t", "b", 2), ("u", "c", 0)] {
         let batch = keyed(Codec::None, &[(small, Some(b"x")), (key, Some(&documents[document]))]);
         assert_eq!(client.produce("documents", 0, -1, &batch).0, ErrorCode::None);

@@ -1,4 +1,5 @@
-//! Compressed batches: none is acknowledged that a consumer could not read, and a topic's `compression.type` holds.
+//! Tests compressed batches. The broker must reject any that a consumer could not read, and must apply the topic's
+//! `compression.type`.
 
 use std::time::Duration;
 
@@ -11,10 +12,11 @@ use crate::harness::{Broker, Client, records};
 const PACKED: [(&str, Codec); 4] =
     [("gzip", Codec::Gzip), ("snappy", Codec::Snappy), ("lz4", Codec::Lz4), ("zstd", Codec::Zstd)];
 
-/// Records of a small batch, which its connection's core looks into, and of one that is done beside it.
+/// The record counts of a small batch, which is validated on the connection's core, and of a large one, which goes to
+/// a helper thread.
 const SIZES: [usize; 2] = [3, 3000];
 
-/// Text that compresses to some part, another for each number.
+/// Returns a moderately compressible value that differs for each number.
 fn value(number: usize) -> Vec<u8> {
     (0..12_u32)
         .flat_map(|n| format!("{} ", n.wrapping_mul(2_654_435_761 ^ number as u32)).into_bytes())
@@ -31,7 +33,7 @@ fn builder(codec: Codec, numbers: std::ops::Range<usize>) -> BatchBuilder {
     builder
 }
 
-/// Changes bytes of a plain batch, compresses its records, and makes length and checksum right.
+/// Builds a batch, applies `changes` to its uncompressed bytes, compresses it, and fixes its length and checksum.
 fn spoilt(codec: Codec, records: usize, changes: &[(usize, &[u8])]) -> Vec<u8> {
     let mut plain = builder(Codec::None, 0..records).finish();
     for (at, bytes) in changes {
@@ -51,7 +53,7 @@ fn seal(batch: &mut [u8]) {
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// An answer to a Produce: its code, offset, time, and the records to blame.
+/// Produces a batch. Returns the error code, base offset, log append time, and the indexes of the rejected records.
 fn told(client: &mut Client, topic: &str, batch: &[u8]) -> (ErrorCode, i64, i64, Vec<i32>) {
     client.send_produce(9, topic, 0, -1, batch);
     let body = client.receive(ApiKey::Produce, 9, client.correlation());
@@ -69,7 +71,7 @@ fn refused(client: &mut Client, batch: &[u8], code: ErrorCode, blamed: &[i32]) {
 }
 
 #[test]
-fn what_consumers_could_not_read_is_refused() {
+fn compressed_batches_that_consumers_could_not_read_are_rejected() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     for (name, codec) in PACKED {
         for count in SIZES {
@@ -85,9 +87,10 @@ fn what_consumers_could_not_read_is_refused() {
             let fewer = (count as i32 - 1).to_be_bytes();
             let lie = spoilt(codec, count, &[(23, &(count as i32 - 2).to_be_bytes()), (57, &fewer)]);
             refused(&mut client, &lie, ErrorCode::InvalidRecord, &[count as i32 - 1]);
-            // The first record's length takes two bytes; its offset stands behind attributes and timestamp.
+            // Corrupt the first record's offset delta, which follows its two-byte length, its attributes and its
+            // timestamp delta.
             refused(&mut client, &spoilt(codec, count, &[(65, &[4])]), ErrorCode::InvalidRecord, &[0]);
-            // All of them are two hours ahead, under a header that claims now for the last.
+            // All records are two hours in the future, but the header's maximum timestamp is the current time.
             let ahead = now() + 2 * 3_600_000;
             let late = spoilt(codec, count, &[(27, &ahead.to_be_bytes()), (35, &now().to_be_bytes())]);
             let (code, _, _, blamed) = told(&mut client, "t", &late);
@@ -98,7 +101,7 @@ fn what_consumers_could_not_read_is_refused() {
 }
 
 #[test]
-fn a_bomb_is_refused_and_the_broker_serves_on() {
+fn decompression_bomb_is_rejected_and_the_broker_keeps_serving() {
     let broker = Broker::start(&["message.max.bytes=8388608"]);
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[("cleanup.policy", "compact")]), ErrorCode::None);
@@ -112,7 +115,7 @@ fn a_bomb_is_refused_and_the_broker_serves_on() {
 }
 
 #[test]
-fn a_wrong_largest_timestamp_is_corrected() {
+fn wrong_max_timestamp_is_corrected() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     for (topic, codec) in PACKED {
@@ -129,12 +132,12 @@ fn a_wrong_largest_timestamp_is_corrected() {
 }
 
 #[test]
-fn a_topic_stores_the_codec_that_it_asks_for() {
+fn batches_are_stored_with_the_topics_compression_type() {
     let broker = Broker::start(&["compression.type=lz4", "message.max.bytes=4000000"]);
     let mut client = broker.client();
     let types = [("uncompressed", Codec::None), ("producer", Codec::None)];
     for (topic, codec) in PACKED.into_iter().chain(types) {
-        // The broker's default holds where the topic asks for nothing.
+        // The `lz4` topic has no override, so the broker's default applies.
         let asks = [("compression.type", topic)];
         let configs = if topic == "lz4" { &[][..] } else { &asks[..] };
         assert_eq!(client.create_topic(topic, 1, configs), ErrorCode::None);
@@ -157,7 +160,7 @@ fn a_topic_stores_the_codec_that_it_asks_for() {
 }
 
 #[test]
-fn a_batch_that_is_too_large_once_it_is_stored_otherwise_is_refused() {
+fn batch_that_exceeds_the_size_limit_after_recompression_is_rejected() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let settings = [("compression.type", "uncompressed"), ("max.message.bytes", "100000")];
@@ -168,12 +171,13 @@ fn a_batch_that_is_too_large_once_it_is_stored_otherwise_is_refused() {
 }
 
 #[test]
-fn an_idempotent_producer_keeps_its_order_through_recompression() {
-    // Two cores, so that partitions are on the connection's core and on the other.
+fn recompression_preserves_the_order_of_an_idempotent_producer() {
+    // Use two cores, so that one partition is on the connection's core and one is not.
     let broker = Broker::start_on("0,1", &["compression.type=zstd"]);
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 2, &[]), ErrorCode::None);
-    // Large and small ones in turn, all under way at once: the small ones need no other thread.
+    // Pipeline a mix of large and small batches. The small ones skip the helper thread, so they could overtake the
+    // others.
     let sizes = [3000, 1, 2000, 2, 1000, 1, 1, 3000, 1, 5];
     let mut batches = Vec::new();
     let mut sequence = 0;
@@ -200,10 +204,10 @@ fn an_idempotent_producer_keeps_its_order_through_recompression() {
 }
 
 #[test]
-fn a_retried_batch_answers_with_the_time_of_its_first_append() {
+fn retried_batch_returns_its_original_log_append_time() {
     let mut broker = Broker::start_on("0,1", &["log.message.timestamp.type=LogAppendTime"]);
     let mut client = broker.client();
-    // One of them lies on the other core.
+    // At least one of these topics is on a different core than the connection.
     for topic in ["t", "u", "v", "w"] {
         assert_eq!(client.create_topic(topic, 1, &[]), ErrorCode::None);
     }

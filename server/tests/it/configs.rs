@@ -1,4 +1,4 @@
-//! Settings of topics and brokers, told and altered: DescribeConfigs, AlterConfigs, IncrementalAlterConfigs.
+//! Tests DescribeConfigs, AlterConfigs and IncrementalAlterConfigs for topics and brokers.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use wire::{
     incremental_alter_configs, list_config_resources,
 };
 
-/// A setting as it is told: everything but its text.
+/// A DescribeConfigs entry, without its documentation text.
 #[derive(Debug, PartialEq, Clone)]
 struct Told {
     value: Option<String>,
@@ -71,7 +71,7 @@ fn setting(client: &mut Client, resource_type: i8, name: &str, key: &str) -> (Op
     (told.value.clone(), told.source)
 }
 
-/// Alters settings one by one: the code and the text of the refusal.
+/// Sends IncrementalAlterConfigs, and returns the error code and message.
 fn change(
     client: &mut Client,
     (resource_type, resource_name): (i8, &str),
@@ -98,7 +98,7 @@ fn set(client: &mut Client, resource: (i8, &str), name: &str, value: &str) -> (E
     change(client, resource, &[(name, OPERATION_SET, Some(value))], false)
 }
 
-/// Replaces all settings.
+/// Sends AlterConfigs, which replaces all settings of the resource.
 fn replace(
     client: &mut Client,
     version: i16,
@@ -119,7 +119,7 @@ const T: (i8, &str) = (RESOURCE_TOPIC, "t");
 const G: (i8, &str) = (RESOURCE_GROUP, "g");
 
 #[test]
-fn every_setting_is_told_with_type_source_synonyms_and_text_at_every_version() {
+fn describe_configs_returns_type_source_synonyms_and_docs_in_every_version() {
     let broker = Broker::start(&["log.retention.minutes=3"]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[("segment.ms", "9")]);
@@ -132,7 +132,7 @@ fn every_setting_is_told_with_type_source_synonyms_and_text_at_every_version() {
                 assert!((SOURCE_TOPIC..=SOURCE_DEFAULT).contains(&told.source), "{name}");
                 assert_eq!((told.config_type > 0, told.documented), (version >= 3, version >= 3), "{name}");
             }
-            // An empty list of names is no list.
+            // An empty list of names is treated like a null list.
             let same = describe(&mut client, version, resource.0, resource.1, Some(Vec::new()));
             assert_eq!(same.1, told);
         }
@@ -153,7 +153,7 @@ fn every_setting_is_told_with_type_source_synonyms_and_text_at_every_version() {
 }
 
 #[test]
-fn resources_that_have_no_settings_here_are_answered_as_kafka_does() {
+fn describe_configs_matches_kafka_for_unknown_or_invalid_resources() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let mut ask = |kind, name| describe(&mut client, 4, kind, name, None);
@@ -165,7 +165,8 @@ fn resources_that_have_no_settings_here_are_answered_as_kafka_does() {
     }
 }
 
-/// Asks for settings of many resources at once: error, number of settings and of a topic's own ones.
+/// Describes many resources in one request. Returns the error code, the number of settings and the number of topic
+/// overrides for each.
 fn describe_all(
     client: &mut Client,
     resources: Vec<describe_configs::Resource<'_>>,
@@ -179,13 +180,13 @@ fn describe_all(
 }
 
 #[test]
-fn settings_of_very_many_resources_are_told_at_once_and_each_of_them_once() {
+fn describe_configs_handles_very_many_resources_and_removes_duplicates() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     for (name, configs) in [("a", &[][..]), ("b", &[("segment.ms", "9")]), ("c", &[])] {
         assert_eq!(client.create_topic(name, 1, configs), ErrorCode::None);
     }
-    // Settings are told of groups whether there are such or not.
+    // Group settings can be described even if the group does not exist.
     let names: Vec<String> = (0..19_000).map(|n| format!("g{n}")).collect();
     let of = |resource_type, resource_name| describe_configs::Resource {
         resource_type,
@@ -202,13 +203,13 @@ fn settings_of_very_many_resources_are_told_at_once_and_each_of_them_once() {
 }
 
 #[test]
-fn settings_that_are_more_than_an_answer_holds_are_refused_one_by_one() {
+fn resources_beyond_the_response_size_limit_fail_individually() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let list = "leader.replication.throttled.replicas";
     let long = (10_000..12_000).map(|n| format!("0:{n}")).collect::<Vec<_>>().join(",");
     assert_eq!(client.create_topic("t", 1, &[(list, &long)]), ErrorCode::None);
-    // Each asks for something else beside it.
+    // Add a different name to each entry, so that the entries are not duplicates.
     let others: Vec<String> = (0..8_000).map(|n| format!("no.such.{n}")).collect();
     let ask = others.iter().map(|other| describe_configs::Resource {
         resource_type: RESOURCE_TOPIC,
@@ -223,7 +224,7 @@ fn settings_that_are_more_than_an_answer_holds_are_refused_one_by_one() {
 }
 
 #[test]
-fn lists_are_appended_to_and_subtracted_from_and_nothing_else_is() {
+fn append_and_subtract_work_only_on_list_settings() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let list = "leader.replication.throttled.replicas";
     let mut step = |op, value| {
@@ -239,7 +240,7 @@ fn lists_are_appended_to_and_subtracted_from_and_nothing_else_is() {
         ("retention.ms", OPERATION_APPEND, Some("1"), ErrorCode::InvalidConfig),
         ("retention.ms", OPERATION_SUBTRACT, Some("1"), ErrorCode::InvalidConfig),
         ("cleanup.policy", OPERATION_APPEND, Some("erase"), ErrorCode::InvalidConfig),
-        // Then nothing is removed.
+        // An empty cleanup policy is valid, and means that no records are removed.
         ("cleanup.policy", OPERATION_SUBTRACT, Some("delete"), ErrorCode::None),
         ("retention.ms", OPERATION_SET, None, ErrorCode::InvalidRequest),
         ("retention.ms", 4, Some("1"), ErrorCode::InvalidRequest),
@@ -253,7 +254,7 @@ fn lists_are_appended_to_and_subtracted_from_and_nothing_else_is() {
 }
 
 #[test]
-fn replacing_settings_at_every_version_takes_back_those_that_are_not_named() {
+fn alter_configs_resets_omitted_settings_in_every_version() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     for version in 0..=2 {
         let values = [("retention.ms", Some("5")), ("segment.ms", Some("6"))];
@@ -287,7 +288,7 @@ fn replacing_settings_at_every_version_takes_back_those_that_are_not_named() {
 }
 
 #[test]
-fn a_topic_default_altered_for_a_broker_applies_at_once_on_every_core_and_after_a_restart() {
+fn altered_broker_default_applies_on_every_core_and_survives_a_restart() {
     let mut broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 4, &[]);
@@ -305,7 +306,7 @@ fn a_topic_default_altered_for_a_broker_applies_at_once_on_every_core_and_after_
             (value("1000"), SOURCE_DYNAMIC_BROKER)
         );
         assert_eq!(setting(&mut client, THIS.0, THIS.1, "message.max.bytes").0, value("1000"));
-        // Of all brokers only what was set for them is told, with its own value.
+        // The cluster-wide resource lists only the settings that were set on it, with its own values.
         let (_, told) = describe(&mut client, 4, ALL.0, ALL.1, None);
         assert_eq!(told.keys().collect::<Vec<_>>(), ["message.max.bytes"]);
         let told = &told["message.max.bytes"];
@@ -319,7 +320,7 @@ fn a_topic_default_altered_for_a_broker_applies_at_once_on_every_core_and_after_
 }
 
 #[test]
-fn what_a_running_broker_cannot_take_is_an_invalid_request() {
+fn altering_a_static_broker_setting_is_an_invalid_request() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let fixed = ["node.id", "listeners", "num.partitions", "log.retention.check.interval.ms", "server.cores"];
@@ -338,7 +339,7 @@ fn what_a_running_broker_cannot_take_is_an_invalid_request() {
 }
 
 #[test]
-fn an_unknown_name_that_is_unset_takes_nothing_with_it_and_a_broker_keeps_one_that_is_set() {
+fn unknown_setting_can_be_deleted_anywhere_and_stored_on_a_broker() {
     let (mut broker, mut client) = Broker::with_topic(&[], "t", 1);
     let unset = ("a.setting.of.tomorrow", OPERATION_DELETE, None);
     for (resource, name) in
@@ -349,7 +350,7 @@ fn an_unknown_name_that_is_unset_takes_nothing_with_it_and_a_broker_keeps_one_th
         assert_eq!(change(&mut client, resource, &ops, false).0, ErrorCode::None, "{name}");
         assert_eq!(setting(&mut client, resource.0, resource.1, name).0.as_deref(), Some("50000"));
     }
-    // Also names that a running broker does not take, and those that change nothing.
+    // Deleting a static setting and setting one that has no effect also succeed.
     let ops = [("node.id", OPERATION_DELETE, None), ("num.io.threads", OPERATION_SET, Some("9"))];
     assert_eq!(change(&mut client, THIS, &ops, false).0, ErrorCode::None);
     assert_eq!(setting(&mut client, THIS.0, THIS.1, "num.io.threads").0.as_deref(), Some("9"));
@@ -410,7 +411,7 @@ fn a_listener_has_its_own_connection_rate() {
 }
 
 #[test]
-fn the_limit_of_connections_can_be_altered_while_they_are_open() {
+fn connection_limit_can_be_changed_without_closing_connections() {
     let mut broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     assert_eq!(set(&mut client, THIS, "max.connections.per.ip", "1").0, ErrorCode::None);
@@ -426,7 +427,7 @@ fn the_limit_of_connections_can_be_altered_while_they_are_open() {
 }
 
 #[test]
-fn retention_is_looked_at_in_the_interval_that_was_set() {
+fn retention_runs_at_the_configured_interval() {
     let broker = Broker::start_on("0,1", &["log.retention.check.interval.ms=20"]);
     let mut client = broker.client();
     client.create_topic("t", 2, &[("retention.ms", "-1")]);
@@ -439,7 +440,7 @@ fn retention_is_looked_at_in_the_interval_that_was_set() {
 }
 
 #[test]
-fn alterations_of_more_settings_than_there_are_end_the_connection() {
+fn alter_request_with_too_many_settings_closes_the_connection() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let config = incremental_alter_configs::AlterableConfig {
@@ -467,7 +468,7 @@ fn alterations_of_more_settings_than_there_are_end_the_connection() {
 }
 
 #[test]
-fn an_override_that_a_broker_setting_made_invalid_is_counted_and_takes_no_other_with_it() {
+fn override_invalidated_by_a_broker_setting_is_ignored_and_others_are_kept() {
     let mut broker = Broker::start(&[
         "admin.listen=127.0.0.4:0",
         "log.retention.ms=1",
@@ -487,7 +488,7 @@ fn an_override_that_a_broker_setting_made_invalid_is_counted_and_takes_no_other_
     until("the count", || broker.metrics().contains("ringlog_settings_ignored{core=\"0\"} 1\n"));
 }
 
-/// What a member that joins a group is told: how often to call, in ms.
+/// Joins a group and returns the heartbeat interval from the response, in milliseconds.
 fn interval(client: &mut Client, group: &str) -> i32 {
     let member = format!("m-{group}");
     let request = consumer_group_heartbeat::Request {
@@ -509,7 +510,7 @@ fn interval(client: &mut Client, group: &str) -> i32 {
 }
 
 #[test]
-fn settings_of_a_group_are_told_applied_listed_and_there_after_a_restart() {
+fn group_settings_are_described_applied_listed_and_survive_a_restart() {
     let mut broker = Broker::start_on("0,1", &["group.consumer.max.heartbeat.interval.ms=20000"]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);

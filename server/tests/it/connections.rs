@@ -1,4 +1,4 @@
-//! Links that are slow, clients that are strange, and connections that somebody must be told of.
+//! Tests slow links, unusual clients and connection timeouts.
 
 use std::time::Duration;
 
@@ -16,17 +16,17 @@ fn closed(broker: &Broker, reason: &str) -> u64 {
 }
 
 #[test]
-fn a_request_may_take_longer_than_it_may_stand_still() {
+fn frame_timeout_limits_stalls_rather_than_total_request_time() {
     let (broker, mut client) = Broker::with_topic(&["net.frame_ms=2500", "admin.listen=127.0.0.1:0"], "t", 1);
     let frame = client.produce_frame(9, "t", 0, -1, &batch(&[&vec![7; 700_000]]));
-    // Four seconds, which were cut short when the limit was one on the whole request.
+    // Sending takes four seconds, which would fail if the timeout applied to the whole request.
     for piece in frame.chunks(frame.len() / 40 + 1) {
         client.send_bytes(piece);
         std::thread::sleep(Duration::from_millis(100));
     }
     let body = client.receive(ApiKey::Produce, 9, client.correlation());
     assert_eq!(produced(9, &body), (ErrorCode::None, 0));
-    // One that stands still is closed, and counted.
+    // A stalled request closes the connection and increments the metric.
     client.send_bytes(&frame[..frame.len() / 2]);
     assert!(client.is_closed());
     while closed(&broker, "slow_frame") == 0 {
@@ -35,8 +35,9 @@ fn a_request_may_take_longer_than_it_may_stand_still() {
 }
 
 #[test]
-fn slow_senders_of_large_requests_arrive_although_others_wait_for_their_memory() {
-    // Room for one of them at a time, and each takes longer than the patience for who is in the way.
+fn slow_large_requests_complete_while_others_wait_for_their_memory() {
+    // Only one request fits in memory at a time, and each takes longer than the timeout that applies under memory
+    // pressure.
     let broker = Broker::start(&["net.receive_bytes=1048576", "socket.request.max.bytes=1000000"]);
     broker.client().create_topic("t", 6, &[]);
     let large = batch(&[&vec![7; 900_000]]);
@@ -57,7 +58,7 @@ fn slow_senders_of_large_requests_arrive_although_others_wait_for_their_memory()
 }
 
 #[test]
-fn a_client_id_that_is_not_utf_8_is_taken_and_shown() {
+fn client_id_with_invalid_utf8_is_accepted_and_displayed() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     ready(&mut client, "g");
@@ -71,7 +72,7 @@ fn a_client_id_that_is_not_utf_8_is_taken_and_shown() {
         ..Default::default()
     };
     let mut frame = client.frame(5, &request);
-    // "test", as the harness calls itself, becomes "café" in Latin-1.
+    // Replace the harness's client ID "test" with "café" in Latin-1.
     let at = frame.windows(4).position(|word| word == b"test").expect("its client id");
     frame[at..at + 4].copy_from_slice(b"caf\xe9");
     client.send_bytes(&frame);
@@ -82,7 +83,7 @@ fn a_client_id_that_is_not_utf_8_is_taken_and_shown() {
 }
 
 #[test]
-fn the_kernel_looks_after_silent_clients() {
+fn client_sockets_have_tcp_keepalive_enabled() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     assert_eq!(client.metadata_of("t").0, ErrorCode::None);
@@ -94,12 +95,12 @@ fn the_kernel_looks_after_silent_clients() {
         Some((port(fields.get(1)?)?, port(fields.get(2)?)?, (*fields.get(5)?).to_owned()))
     };
     let timer = table.lines().filter_map(ends).find(|(from, to, _)| (*from, *to) == (theirs, ours));
-    // 02 is the timer of keep-alive.
+    // Timer type 02 is the keepalive timer.
     assert!(timer.is_some_and(|(_, _, timer)| timer.starts_with("02:")), "{table}");
 }
 
 #[test]
-fn a_batch_in_a_request_above_the_largest_is_refused_for_good() {
+fn oversized_produce_request_returns_message_too_large() {
     let (_broker, mut client) = Broker::with_topic(&["socket.request.max.bytes=1000000"], "t", 1);
     let large = batch(&[&vec![7; 3_000_000]]);
     for _ in 0..2 {
@@ -109,7 +110,7 @@ fn a_batch_in_a_request_above_the_largest_is_refused_for_good() {
 }
 
 #[test]
-fn requests_of_very_many_topics_partitions_or_keys_are_answered() {
+fn requests_with_very_many_topics_partitions_or_keys_get_a_response() {
     const MANY: usize = 60_000;
     let (_broker, mut client) = Broker::with_topic(&["auto.create.topics.enable=false"], "t", 1);
     let names: Vec<String> = (0..MANY).map(|n| format!("a-topic-that-is-not-there-{n}")).collect();

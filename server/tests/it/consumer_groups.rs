@@ -1,4 +1,4 @@
-//! The new group protocol (KIP-848) by hand, over the wire, on two cores.
+//! Tests the KIP-848 consumer group protocol with raw requests against a two-core broker.
 
 use std::borrow::Cow;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ fn joins<'a>(member: &'a str, topic: &'a str) -> heartbeat::Request<'a> {
     }
 }
 
-/// A broker with a topic of four partitions, and a client that has found the group's coordinator.
+/// Starts a broker with a four-partition topic. Returns it with a client that has found the group's coordinator.
 fn started() -> (Broker, Client) {
     started_with(&[])
 }
@@ -66,7 +66,7 @@ fn beat(client: &mut Client, version: i16, request: &heartbeat::Request<'_>) -> 
 }
 
 #[test]
-fn a_client_of_version_0_is_given_an_id_and_one_of_version_1_brings_its_own() {
+fn member_id_is_assigned_in_version_0_and_required_in_version_1() {
     let (_broker, mut client) = started();
     let told = beat(&mut client, 0, &joins("", "orders"));
     assert_eq!((told.error_code, told.member_epoch, told.heartbeat_interval_ms), (ErrorCode::None, 2, 5000));
@@ -79,14 +79,14 @@ fn a_client_of_version_0_is_given_an_id_and_one_of_version_1_brings_its_own() {
 }
 
 #[test]
-fn a_group_is_listed_and_described_as_what_it_is() {
+fn group_is_listed_and_described_as_a_consumer_group() {
     let (mut broker, mut client) = started();
     assert_eq!(beat(&mut client, 1, &joins("one", "orders")).error_code, ErrorCode::None);
     for restarted in [false, true] {
         if restarted {
             broker.restart();
             client = broker.client();
-            // It loads before it serves.
+            // The coordinator must reload the group before it handles this heartbeat.
             let again = heartbeat::Request { member_epoch: 2, ..joins("one", "orders") };
             assert_eq!(beat(&mut client, 1, &again).member_epoch, 2);
         }
@@ -135,7 +135,7 @@ fn leave_group_evicts_a_member_by_member_id_or_instance_id() {
 }
 
 #[test]
-fn a_stale_epoch_is_told_on_commit_and_on_fetch() {
+fn offset_commit_and_fetch_reject_a_stale_member_epoch() {
     let (_broker, mut client) = started();
     assert_eq!(beat(&mut client, 1, &joins("one", "orders")).member_epoch, 2);
     let commit = |client: &mut Client, version: i16, epoch: i32| {
@@ -170,7 +170,7 @@ fn a_stale_epoch_is_told_on_commit_and_on_fetch() {
 }
 
 #[test]
-fn a_heartbeat_of_too_many_items_closes_its_connection_alone() {
+fn heartbeat_with_too_many_items_closes_only_its_connection() {
     let (broker, mut client) = started();
     let mut hostile = broker.client();
     let partitions =
@@ -183,7 +183,7 @@ fn a_heartbeat_of_too_many_items_closes_its_connection_alone() {
 }
 
 #[test]
-fn a_topic_that_is_created_later_reaches_the_group() {
+fn topic_created_later_is_assigned_to_a_regex_subscription() {
     let (_broker, mut client) = started();
     let request = heartbeat::Request {
         subscribed_topic_names: None,

@@ -1,4 +1,4 @@
-//! The core-direct listener: a node for each core.
+//! Tests the core-direct listener, which presents each core as a broker.
 
 use crate::harness::{Broker, Client, Want, batch, directory, until, values};
 use server::{Config, ConfigSources};
@@ -7,7 +7,7 @@ use wire::{
     find_coordinator, list_partition_reassignments, metadata,
 };
 
-/// Node 1's cores, as clients of the listener see them.
+/// The node IDs under which the listener presents the cores of broker 1.
 const CORES: [i32; 2] = [(1 << 20) + 1024, (1 << 20) + 1025];
 
 const PARTITIONS: i32 = 6;
@@ -18,14 +18,14 @@ const LISTENERS: [&str; 3] = [
     "admin.listen=127.0.0.1:0",
 ];
 
-/// A broker on two cores with both kinds of listeners.
+/// Starts a two-core broker with a normal listener and a core-direct listener.
 fn start(direct: &str) -> Broker {
     let mut set = LISTENERS.to_vec();
     set.extend([direct, "offsets.topic.num.partitions=8"]);
     Broker::start_on("0,1", &set)
 }
 
-/// The nodes as a client is told, each with its port, and the leader of every partition of `topic`.
+/// Sends a Metadata request. Returns the ID and port of each node, and the leader of each partition of `topic`.
 fn look(client: &mut Client, topic: &str) -> (Vec<(i32, u16)>, Vec<i32>) {
     let topic = metadata::RequestTopic { name: Some(topic), ..Default::default() };
     let body = client.call(12, &metadata::Request { topics: Some(vec![topic]), ..Default::default() });
@@ -42,7 +42,7 @@ fn look(client: &mut Client, topic: &str) -> (Vec<(i32, u16)>, Vec<i32>) {
 }
 
 #[test]
-fn clients_reach_the_core_that_owns_a_partition_and_nothing_goes_by_mail() {
+fn clients_reach_the_owning_core_without_cross_core_messages() {
     let broker = start("net.core_direct=cores");
     broker.client().create_topic("t", PARTITIONS, &[]);
     let mut first = Client::connect(broker.bound()[1]);
@@ -66,7 +66,7 @@ fn clients_reach_the_core_that_owns_a_partition_and_nothing_goes_by_mail() {
     assert_eq!(after.1 - before.1, 20 * PARTITIONS as u64);
     assert!(after.0 - before.0 < 20, "{} batches of mail for 120 appends", after.0 - before.0);
 
-    // Whoever comes to the other core is served all the same.
+    // A request sent to the wrong core still succeeds.
     for client in &mut clients {
         for partition in 0..PARTITIONS {
             assert_eq!(client.produce("t", partition, -1, &batch(&[b"v"])).0, ErrorCode::None);
@@ -78,7 +78,7 @@ fn clients_reach_the_core_that_owns_a_partition_and_nothing_goes_by_mail() {
 }
 
 #[test]
-fn groups_are_coordinated_by_the_core_that_holds_their_commits() {
+fn group_coordinator_is_the_core_that_owns_its_offsets_partition() {
     let broker = start("net.core_direct=CORES");
     let mut client = Client::connect(broker.bound()[1]);
     let keys: Vec<String> = (0..16).map(|i| format!("group-{i}")).collect();
@@ -96,7 +96,7 @@ fn groups_are_coordinated_by_the_core_that_holds_their_commits() {
     assert!(CORES.iter().all(|&core| found.iter().any(|c| c.node_id == core)));
 }
 
-/// Asks for a partition of `t` to have these replicas; none ends a move.
+/// Reassigns a partition of `t` to `replicas`. `None` cancels the reassignment.
 fn reassign(client: &mut Client, partition_index: i32, replicas: Option<Vec<i32>>) -> ErrorCode {
     let partitions = vec![alter_partition_reassignments::Partition { partition_index, replicas }];
     let topics = vec![alter_partition_reassignments::Topic { name: "t", partitions }];
@@ -113,7 +113,7 @@ fn is_any_under_way(client: &mut Client) -> bool {
 }
 
 #[test]
-fn a_partition_goes_to_the_core_that_is_named_and_is_served_there() {
+fn reassignment_moves_a_partition_to_the_given_core() {
     let mut broker = start("net.core_direct=cores");
     broker.client().create_topic("t", 2, &[]);
     let mut client = Client::connect(broker.bound()[1]);
@@ -122,7 +122,7 @@ fn a_partition_goes_to_the_core_that_is_named_and_is_served_there() {
         let (_, before) = look(&mut client, "t");
         let other = CORES[usize::from(before[0] == CORES[0])];
         assert_eq!(reassign(&mut client, 0, Some(vec![other])), ErrorCode::None);
-        // Producers go on meanwhile, and again where they are told to look again.
+        // Keep producing during the move, and retry on retriable errors.
         while is_any_under_way(&mut client) || end < 50 * (round + 1) {
             match broker.client().produce("t", 0, -1, &batch(&[b"v"])) {
                 (ErrorCode::None, offset) => {
@@ -147,7 +147,7 @@ fn a_partition_goes_to_the_core_that_is_named_and_is_served_there() {
     }
     assert_eq!(reassign(&mut client, 0, None), ErrorCode::NoReassignmentInProgress);
     assert_eq!(reassign(&mut client, 2, Some(vec![CORES[0]])), ErrorCode::UnknownTopicOrPartition);
-    // Through the other listener cores are no nodes.
+    // The normal listener does not accept core IDs as replicas.
     assert_eq!(reassign(&mut broker.client(), 0, Some(vec![CORES[0]])), ErrorCode::InvalidReplicaAssignment);
 
     let (_, before) = look(&mut client, "t");
@@ -158,7 +158,7 @@ fn a_partition_goes_to_the_core_that_is_named_and_is_served_there() {
 }
 
 #[test]
-fn a_core_that_is_asked_as_a_broker_answers_for_the_broker() {
+fn config_requests_for_a_core_id_apply_to_its_broker() {
     let settings_of = |client: &mut Client, name: &str| {
         let request = describe_configs::Request {
             resources: vec![describe_configs::Resource {
@@ -194,7 +194,7 @@ fn a_core_that_is_asked_as_a_broker_answers_for_the_broker() {
 }
 
 #[test]
-fn a_listener_that_is_not_there_or_has_no_ports_for_all_cores_is_refused() {
+fn startup_rejects_an_unknown_core_direct_listener_or_a_port_overflow() {
     let refused = |set: &[&str]| {
         let dir = directory();
         let mut set: Vec<String> = set.iter().map(|s| (*s).to_owned()).collect();

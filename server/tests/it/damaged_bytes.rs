@@ -1,5 +1,5 @@
-//! Bytes that are not what was stored, under a real broker: whatever a file holds when it starts, a consumer
-//! gets the records that were acknowledged at their offsets, or an error for just those that are lost.
+//! Tests a real broker that starts with corrupt segment files. A consumer must get each acknowledged record at its
+//! offset, or an error for only the lost records.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use wire::ErrorCode;
 
 use crate::harness::{Broker, Client, Want, batch_at, values};
 
-/// Records of the log, one to a batch, all of one size.
+/// The number of records in the log. Each batch has one record, and all have the same size.
 const RECORDS: i64 = 60;
 const VALUE_BYTES: usize = 60_000;
 
@@ -18,7 +18,7 @@ fn value(offset: i64) -> Vec<u8> {
     value
 }
 
-/// A broker with a log of several segments, stopped.
+/// Returns a stopped broker whose log has several segments.
 fn stopped() -> Broker {
     let mut broker = Broker::start(&[]);
     let mut client = broker.client();
@@ -33,7 +33,7 @@ fn stopped() -> Broker {
     broker
 }
 
-/// The segments of the topic, in order.
+/// Returns the paths of the topic's segments, in order.
 fn segments(data: &Path) -> Vec<PathBuf> {
     let (mut dirs, mut found) = (vec![data.join("topics")], Vec::new());
     while let Some(dir) = dirs.pop() {
@@ -49,7 +49,7 @@ fn segments(data: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Where each batch begins, and the end.
+/// Returns the start position of each batch, followed by the end position of the last.
 fn begins(bytes: &[u8]) -> Vec<usize> {
     let mut at = vec![0];
     while let Some(header) = BatchHeader::peek(&bytes[at[at.len() - 1]..]) {
@@ -58,7 +58,7 @@ fn begins(bytes: &[u8]) -> Vec<usize> {
     at
 }
 
-/// Reads every offset, in answers of many batches and of one. The offsets that are refused.
+/// Reads every offset, with both large and single-batch fetches. Returns the offsets that fail.
 fn lost(client: &mut Client) -> Vec<i64> {
     let mut lost = Vec::new();
     for partition_max_bytes in [1 << 20, 1] {
@@ -91,7 +91,8 @@ fn lost(client: &mut Client) -> Vec<i64> {
     lost
 }
 
-/// Changes the middle segment of a stopped broker, and says what a consumer then cannot get.
+/// Applies `change` to the second segment of a stopped broker and restarts it. Returns the unreadable offsets and
+/// that segment's base offset.
 fn lost_after(change: impl FnOnce(&mut Vec<u8>, &[usize], &[PathBuf])) -> (Vec<i64>, i64) {
     let mut broker = stopped();
     let segments = segments(broker.data());
@@ -105,7 +106,7 @@ fn lost_after(change: impl FnOnce(&mut Vec<u8>, &[usize], &[PathBuf])) -> (Vec<i
     broker.restart();
     let mut client = broker.client();
     let lost = lost(&mut client);
-    // The time of what is lost is that of the next record there is; all others are found.
+    // A timestamp lookup for a lost record returns the next readable one. All other records are found exactly.
     for offset in 0..RECORDS {
         let found = client.list_offset("t", 0, 1_000 + offset);
         let next = (offset..).find(|next| !lost.contains(next)).expect("a record");
@@ -115,14 +116,14 @@ fn lost_after(change: impl FnOnce(&mut Vec<u8>, &[usize], &[PathBuf])) -> (Vec<i
             "the time of {offset}, without {lost:?}"
         );
     }
-    // Appends go on behind.
+    // Appends still succeed.
     let sent = client.produce("t", 0, -1, &batch_at(9_000, &[b"on"]));
     assert_eq!(sent, (ErrorCode::None, RECORDS));
     (lost, first)
 }
 
 #[test]
-fn one_bit_in_any_field_of_a_header_costs_that_batch() {
+fn bit_flip_in_any_header_field_loses_that_batch() {
     let fields = [
         ("base offset", 7),
         ("length", 9),
@@ -141,7 +142,7 @@ fn one_bit_in_any_field_of_a_header_costs_that_batch() {
     ];
     for (field, at) in fields {
         let (lost, first) = lost_after(|bytes, begins, _| bytes[begins[6] + at] ^= 0x04);
-        // Without its length a batch takes the next one with it that the index does not name.
+        // With a corrupt length, the next batch is lost too unless the index points to it.
         let next = if field.starts_with("length") { 2 } else { 1 };
         assert!(
             lost[0] == first + 6 && lost.len() <= next,
@@ -152,7 +153,7 @@ fn one_bit_in_any_field_of_a_header_costs_that_batch() {
 }
 
 #[test]
-fn a_block_of_zeroes_costs_the_batches_that_it_touches() {
+fn zeroed_block_loses_only_the_batches_that_overlap_it() {
     let mut touched = Vec::new();
     let (lost, first) = lost_after(|bytes, begins, _| {
         let (from, to) = (81_920, 86_016);
@@ -166,8 +167,8 @@ fn a_block_of_zeroes_costs_the_batches_that_it_touches() {
 }
 
 #[test]
-fn whole_batches_at_another_place_are_never_taken_for_what_was_there() {
-    // All batches have one length, so that what was written astray fits exactly.
+fn misplaced_valid_batches_are_never_served() {
+    // All batches have the same length, so the misplaced ones line up with the batch boundaries.
     let (lost, first) = lost_after(|bytes, begins, _| {
         let moved = bytes[begins[2]..begins[5]].to_vec();
         bytes[begins[8]..begins[11]].copy_from_slice(&moved);
@@ -181,7 +182,7 @@ fn whole_batches_at_another_place_are_never_taken_for_what_was_there() {
 }
 
 #[test]
-fn another_segments_batches_in_a_file_are_fenced_to_the_last() {
+fn segment_overwritten_with_another_segments_batches_is_fully_quarantined() {
     let mut held = 0;
     let (lost, first) = lost_after(|bytes, begins, segments| {
         let older = std::fs::read(&segments[0]).expect("a segment");
@@ -193,12 +194,12 @@ fn another_segments_batches_in_a_file_are_fenced_to_the_last() {
 }
 
 #[test]
-fn what_lies_behind_the_tail_is_not_the_log() {
+fn bytes_beyond_the_log_end_are_ignored() {
     let mut broker = stopped();
     let segments = segments(broker.data());
     let last = &segments[segments.len() - 1];
     let mut bytes = std::fs::read(last).expect("a segment");
-    // Sound batches that would go on exactly there, and those of an older segment.
+    // Append valid batches that would continue the log exactly, and batches from an older segment.
     let older = std::fs::read(&segments[0]).expect("a segment");
     let mut next = older[..begins(&older)[1]].to_vec();
     let header = BatchHeader::peek_mut(&mut next).expect("a header");
@@ -210,7 +211,7 @@ fn what_lies_behind_the_tail_is_not_the_log() {
     let mut client = broker.client();
     assert_eq!(lost(&mut client), [] as [i64; 0]);
     assert_eq!(client.fetch("t", 0, RECORDS, Want::default()), (ErrorCode::None, RECORDS, vec![]));
-    // Also once something is written over a part of it, and another start has read the file.
+    // The extra bytes must stay ignored after appends partly overwrite them and the broker restarts.
     for offset in RECORDS..RECORDS + 3 {
         let sent = client.produce("t", 0, -1, &batch_at(1_000 + offset, &[&value(offset)[..500]]));
         assert_eq!(sent, (ErrorCode::None, offset));

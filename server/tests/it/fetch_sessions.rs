@@ -1,10 +1,10 @@
-//! Incremental fetch sessions (KIP-227), as a client sees them.
+//! Tests incremental fetch sessions (KIP-227) from a client's point of view.
 
 use crate::harness::{Broker, Client, batch, values};
 use uuid::Uuid;
 use wire::{ErrorCode, List, Message, Reader, fetch, metadata};
 
-/// One fetch of topic `t`: what is asked, by whom.
+/// The parameters of a Fetch request for topic `t`.
 #[derive(Default)]
 struct Ask<'a> {
     version: i16,
@@ -16,7 +16,7 @@ struct Ask<'a> {
     topic_id: Uuid,
 }
 
-/// What came back: the error and session of the whole answer, and each partition that it names.
+/// A Fetch response: its top-level error code, its session ID and the partitions that it includes.
 #[derive(Debug)]
 struct Told {
     error: ErrorCode,
@@ -90,18 +90,18 @@ fn ask(client: &mut Client, ask: Ask<'_>) -> Told {
     read(ask.version, &body)
 }
 
-/// Opens a session of these partitions from their starts.
+/// Opens a fetch session for the given partitions and offsets.
 fn open(client: &mut Client, partitions: &[(i32, i64)]) -> Told {
     ask(client, Ask { version: 12, session: (0, 0), partitions, ..Default::default() })
 }
 
-/// Goes on with it.
+/// Sends an incremental fetch in an existing session.
 fn go_on(client: &mut Client, session: (i32, i32), partitions: &[(i32, i64)], forgotten: &[i32]) -> Told {
     ask(client, Ask { version: 12, session, partitions, forgotten, ..Default::default() })
 }
 
 #[test]
-fn a_session_names_only_what_changed() {
+fn incremental_response_includes_only_changed_partitions() {
     let broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 4, &[]);
@@ -119,13 +119,13 @@ fn a_session_names_only_what_changed() {
     let mut seen: Vec<(i32, usize)> = told.partitions.iter().map(|p| (p.index, p.records)).collect();
     seen.sort_unstable();
     assert_eq!(seen, [(1, 1), (3, 2)]);
-    // What is not read comes again, until the client moves on.
+    // The same records are returned until the client advances its fetch offset.
     assert_eq!(go_on(&mut client, (id, 3), &[(1, 1)], &[]).indexes(), [3]);
     assert_eq!(go_on(&mut client, (id, 4), &[(3, 2)], &[]).indexes(), Vec::<i32>::new());
 }
 
 #[test]
-fn a_high_watermark_or_an_error_is_news_without_records() {
+fn incremental_response_includes_errors_and_high_watermark_changes() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 2);
     let id = open(&mut client, &[(0, 0), (1, 7), (5, 0)]).session;
     for epoch in 1..3 {
@@ -139,7 +139,7 @@ fn a_high_watermark_or_an_error_is_news_without_records() {
         told.partitions,
         [Partition { index: 1, error: ErrorCode::None, high_watermark: 0, records: 0 }]
     );
-    // Another client's record: with no bytes left to give it, its watermark is told alone.
+    // Once the size limit is reached, a partition with new records reports only its high watermark.
     client.produce("t", 0, -1, &batch(&[b"x"]));
     client.produce("t", 1, -1, &batch(&[b"y"]));
     let first = Ask {
@@ -156,7 +156,7 @@ fn a_high_watermark_or_an_error_is_news_without_records() {
 }
 
 #[test]
-fn no_partition_of_a_session_starves() {
+fn no_partition_in_a_session_is_starved() {
     let broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 6, &[]);
@@ -165,7 +165,7 @@ fn no_partition_of_a_session_starves() {
             client.produce("t", partition, -1, &batch(&[b"record"]));
         }
     }
-    // One byte is allowed: each answer holds the one batch that is always given.
+    // With a one-byte limit, each response holds only the first batch, which is always returned.
     let narrow = |session, partitions| Ask {
         version: 12,
         session,
@@ -177,7 +177,7 @@ fn no_partition_of_a_session_starves() {
     let first = ask(&mut client, narrow((0, 0), &all));
     let mut gave: Vec<i32> = first.partitions.iter().filter(|p| p.records > 0).map(|p| p.index).collect();
     for epoch in 1..6 {
-        // The client does not even move on: others get their turn all the same.
+        // The partitions rotate even though the client never advances its offsets.
         let told = ask(&mut client, narrow((first.session, epoch), &[]));
         gave.extend(told.partitions.iter().filter(|p| p.records > 0).map(|p| p.index));
     }
@@ -186,7 +186,7 @@ fn no_partition_of_a_session_starves() {
 }
 
 #[test]
-fn requests_that_do_not_fit_their_session_are_refused_as_a_whole() {
+fn request_that_does_not_match_its_session_gets_a_top_level_error() {
     let broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
@@ -210,9 +210,9 @@ fn requests_that_do_not_fit_their_session_are_refused_as_a_whole() {
 }
 
 #[test]
-fn a_session_is_closed_by_its_client() {
+fn client_can_close_its_session() {
     let broker = Broker::start_on("0,1", &[]);
-    // Connections land on either core: a session is closed wherever the request arrives.
+    // Connections are spread across both cores, and closing a session must work from either.
     for _ in 0..4 {
         let (mut client, mut other) = (broker.client(), broker.client());
         client.create_topic("t", 2, &[]);
@@ -243,7 +243,7 @@ fn a_session_is_closed_by_its_client() {
         gone(&mut client, opened.session, 2);
         let id = open(&mut client, &[(0, 0)]).session;
         ask(&mut other, Ask { version: 12, session: (id, -1), ..Default::default() });
-        // Mail between cores is handled before the answer of a call that went the same way after it.
+        // Cross-core messages are ordered, so the close has been processed once these later requests complete.
         other.produce("t", 0, -1, &batch(&[b"x"]));
         other.produce("t", 1, -1, &batch(&[b"x"]));
         gone(&mut client, id, 1);
@@ -251,7 +251,7 @@ fn a_session_is_closed_by_its_client() {
 }
 
 #[test]
-fn topics_may_be_named_by_id() {
+fn sessions_support_topic_ids() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 2);
     let body = client.call(12, &metadata::Request { topics: None, ..Default::default() });
     let topic_id = metadata::Response::decode(12, &mut Reader::new(&body)).unwrap().topics[0].topic_id;
@@ -270,7 +270,7 @@ fn topics_may_be_named_by_id() {
 }
 
 #[test]
-fn a_session_waits_for_any_of_its_partitions() {
+fn incremental_fetch_waits_on_all_partitions_of_its_session() {
     let broker = Broker::start_on("0,1", &[]);
     let (mut client, mut writer) = (broker.client(), broker.client());
     client.create_topic("t", 4, &[]);
@@ -298,7 +298,7 @@ fn a_session_waits_for_any_of_its_partitions() {
 }
 
 #[test]
-fn slots_that_are_used_up_leave_clients_without_a_session() {
+fn fetch_succeeds_without_a_session_when_the_cache_is_full() {
     let (_broker, mut client) = Broker::with_topic(&["max.incremental.fetch.session.cache.slots=2"], "t", 1);
     client.produce("t", 0, -1, &batch(&[b"a"]));
     let first = open(&mut client, &[(0, 0)]).session;
@@ -313,7 +313,7 @@ fn slots_that_are_used_up_leave_clients_without_a_session() {
 }
 
 #[test]
-fn a_session_that_grows_without_end_is_closed() {
+fn session_with_too_many_partitions_is_closed() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let id = open(&mut client, &[(0, 0)]).session;
     let closed = (1..100).find(|&epoch| {
@@ -327,7 +327,7 @@ fn a_session_that_grows_without_end_is_closed() {
 }
 
 #[test]
-fn a_fetch_behind_an_epoch_that_was_cut_is_told_where_to_go_back_to() {
+fn fetch_beyond_the_end_of_its_epoch_returns_a_diverging_epoch() {
     let mut broker = Broker::start(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[("flush.messages", "1000")]);

@@ -1,14 +1,14 @@
-//! Fetches of several partitions: which of them are read, how much an answer holds, and what ends a wait.
+//! Tests fetches of several partitions: fairness between partitions, response sizes, and when a long poll completes.
 
 use std::time::{Duration, Instant};
 
 use crate::harness::{Broker, Client, batch, values};
 use wire::{ApiKey, ErrorCode, List, Message, Reader, fetch};
 
-/// A fetch without a session.
+/// The parameters of a sessionless Fetch request.
 #[derive(Clone, Copy)]
 struct Ask<'a> {
-    /// Topic, partition and offset of each.
+    /// The topic, partition and fetch offset of each entry.
     partitions: &'a [(&'a str, i32, i64)],
     wait: Duration,
     bytes_min: i32,
@@ -24,10 +24,10 @@ const AT_ONCE: Ask<'_> = Ask {
     partition_bytes_max: 1 << 20,
 };
 
-/// Longer than any test waits.
+/// A wait time that exceeds the test's response timeout.
 const LONG: Duration = Duration::from_secs(60);
 
-/// Error and number of records of each partition.
+/// The error code and record count of each partition in a response.
 type Told = Vec<(ErrorCode, usize)>;
 
 fn send(client: &mut Client, ask: Ask<'_>) {
@@ -72,7 +72,7 @@ fn ask(client: &mut Client, ask: Ask<'_>) -> Told {
 }
 
 #[test]
-fn a_wait_for_more_bytes_than_there_are_is_quiet() {
+fn fetch_waiting_for_min_bytes_does_not_poll_other_cores() {
     let broker = Broker::start_on("0,1", &["admin.listen=127.0.0.1:0"]);
     let (mut reader, mut writer) = (broker.client(), broker.client());
     writer.create_topic("t", 4, &[]);
@@ -88,7 +88,7 @@ fn a_wait_for_more_bytes_than_there_are_is_quiet() {
     let mails = broker.counted("mails_sent_total") - before;
     assert!(mails < 50, "{mails} mails between the cores while nothing happened");
 
-    // It is looked at again with every advance, and answered with the one that makes it enough.
+    // The fetch is checked again after every append, and completes once `min_bytes` is reached.
     send(&mut reader, Ask { wait: LONG, ..patient });
     for round in 0..12 {
         writer.produce("t", round % 4, -1, &batch(&[&[7; 10_000]]));
@@ -98,7 +98,7 @@ fn a_wait_for_more_bytes_than_there_are_is_quiet() {
 }
 
 #[test]
-fn each_partition_has_its_turn_whatever_the_order_of_requests() {
+fn every_partition_is_served_regardless_of_request_order() {
     for cores in ["0", "0,1"] {
         let mut broker = Broker::start_on(cores, &[]);
         let mut writer = broker.client();
@@ -106,7 +106,7 @@ fn each_partition_has_its_turn_whatever_the_order_of_requests() {
         for partition in 0..4 {
             writer.produce("t", partition, -1, &batch(&[b"v"]));
         }
-        // One byte is allowed: each answer holds the one batch that is always given.
+        // With a one-byte limit, each response holds only the first batch, which is always returned.
         let narrow = Ask { partition_bytes_max: 1, ..AT_ONCE };
         let turns = |broker: &Broker, limits: Ask<'_>, order: fn(usize, usize) -> usize| {
             let mut client = broker.client();
@@ -124,7 +124,7 @@ fn each_partition_has_its_turn_whatever_the_order_of_requests() {
         assert_eq!(turns(&broker, narrow, |_, i| i), [2; 4], "always in the same order, on {cores}");
         assert_eq!(turns(&broker, narrow, |round, i| (round + i) % 4), [2; 4], "in turns, on {cores}");
         assert_eq!(turns(&broker, narrow, |round, i| (8 - round + i) % 4), [2; 4], "backwards, on {cores}");
-        // After a restart all of it is on the disk, and one partition at a time is read from there.
+        // After a restart, all records must be read from disk.
         broker.restart();
         let gave = turns(&broker, AT_ONCE, |_, i| i);
         assert!(gave.iter().all(|&times| times >= 2), "from the disk, on {cores}: {gave:?}");
@@ -132,7 +132,7 @@ fn each_partition_has_its_turn_whatever_the_order_of_requests() {
 }
 
 #[test]
-fn a_partition_that_is_gone_does_not_end_the_wait_for_others() {
+fn unknown_partition_does_not_complete_a_long_poll_early() {
     let broker = Broker::start_on("0,1", &[]);
     let mut writer = broker.client();
     writer.create_topic("t", 2, &[]);
@@ -148,10 +148,10 @@ fn a_partition_that_is_gone_does_not_end_the_wait_for_others() {
         writer.produce("t", partition, -1, &batch(&[b"wake"]));
         assert_eq!(receive(&mut reader), [unknown, (ErrorCode::None, 1), unknown]);
     }
-    // Where there is nothing else to wait for, the answer comes at once.
+    // If all partitions are unknown, the response is immediate.
     let alone = Ask { partitions: &[("gone", 0, 0), ("t", 9, 0)], wait: LONG, ..AT_ONCE };
     assert_eq!(ask(&mut broker.client(), alone), [unknown; 2]);
-    // One that goes away meanwhile ends the wait.
+    // A partition that is deleted during the wait completes the fetch.
     let mut readers = [broker.client(), broker.client()];
     for reader in &mut readers {
         send(reader, Ask { partitions: &[("gone", 0, 0), ("t", 0, 1), ("t", 1, 1)], wait: LONG, ..AT_ONCE });
@@ -164,10 +164,10 @@ fn a_partition_that_is_gone_does_not_end_the_wait_for_others() {
     }
 }
 
-/// Values of this size, in bytes, of which each batch has one.
+/// The size of each record's value, in bytes. Each batch has one record.
 const VALUE_BYTES: usize = 50_000;
 
-/// A broker with a topic `t` whose partitions have so many records each, all of them on the disk alone.
+/// Returns a broker whose topic `t` has `records` records per partition, none of which are cached in memory.
 fn cold(cores: &str, set: &[&str], partitions: i32, records: usize) -> Broker {
     let mut broker = Broker::start_on(cores, set);
     let mut writer = broker.client();
@@ -182,7 +182,7 @@ fn cold(cores: &str, set: &[&str], partitions: i32, records: usize) -> Broker {
 }
 
 #[test]
-fn an_answer_holds_records_of_many_partitions_on_the_disk_up_to_what_was_asked_for() {
+fn cold_fetch_of_many_partitions_fills_the_response_up_to_its_limits() {
     for cores in ["0", "0,1"] {
         let broker = cold(cores, &[], 40, 4);
         let partitions: Vec<_> = (0..40).map(|p| ("t", p, 0)).collect();
@@ -193,26 +193,26 @@ fn an_answer_holds_records_of_many_partitions_on_the_disk_up_to_what_was_asked_f
         let told = ask(&mut broker.client(), Ask { bytes_max: 2_000_000, ..all });
         let records: usize = told.iter().map(|(_, records)| records).sum();
         assert!((30..40).contains(&records), "{records} records of {VALUE_BYTES} bytes on {cores}");
-        // A batch above all limits comes from one partition, and alone.
+        // If a batch exceeds all limits, the response holds only that one batch.
         let told = ask(&mut broker.client(), Ask { bytes_max: 1, ..all });
         assert_eq!(told.iter().map(|(_, records)| records).sum::<usize>(), 1, "on {cores}");
     }
 }
 
 #[test]
-fn an_answer_holds_all_that_is_asked_of_one_partition_whatever_its_segments() {
+fn cold_fetch_of_one_partition_spans_segments() {
     let broker = cold("0", &[], 1, 100);
     let whole = Ask { partitions: &[("t", 0, 0)], partition_bytes_max: 50 << 20, ..AT_ONCE };
     assert_eq!(ask(&mut broker.client(), whole), [(ErrorCode::None, 100)]);
 }
 
 #[test]
-fn a_wait_for_megabytes_ends_with_all_of_them() {
+fn fetch_with_large_min_bytes_returns_at_least_that_much() {
     for cores in ["0", "0,1"] {
         let broker = cold(cores, &[], 4, 15);
         let (mut reader, mut writer) = (broker.client(), broker.client());
         let partitions = [0, 1, 2, 3].map(|p| ("t", p, 0));
-        // 3 MB are there, 4 are waited for.
+        // 3 MB are available, and the fetch waits for 4 MB.
         let patient = Ask { partitions: &partitions, wait: LONG, bytes_min: 4_000_000, ..AT_ONCE };
         send(&mut reader, Ask { partition_bytes_max: 8 << 20, ..patient });
         for round in 0..24 {
@@ -224,7 +224,7 @@ fn a_wait_for_megabytes_ends_with_all_of_them() {
 }
 
 #[test]
-fn fetches_that_want_more_memory_than_there_is_all_come_to_their_end() {
+fn concurrent_fetches_complete_when_they_exceed_the_memory_budget() {
     for cores in ["0", "0,1"] {
         let broker = cold(cores, &["memory.pool_bytes=4194304"], 12, 20);
         std::thread::scope(|scope| {
@@ -250,7 +250,7 @@ fn fetches_that_want_more_memory_than_there_is_all_come_to_their_end() {
 }
 
 #[test]
-fn readers_that_do_not_read_their_large_answers_leave_room_for_others() {
+fn stalled_consumers_with_large_responses_do_not_block_others() {
     let broker = cold("0", &["net.send_stall_ms=600000"], 16, 40);
     let partitions: Vec<_> = (0..16).map(|p| ("t", p, 0)).collect();
     let large = Ask { partitions: &partitions, partition_bytes_max: 2 << 20, ..AT_ONCE };

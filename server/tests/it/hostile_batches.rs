@@ -1,5 +1,4 @@
-//! What a producer may not send, and what it is told. Each case leaves the connection usable and the
-//! log as it was.
+//! Tests the errors for invalid batches. Each case must leave the connection usable and the log unchanged.
 
 use base::record::{BatchBuilder, Codec};
 use base::{ProducerEpoch, ProducerId};
@@ -7,7 +6,7 @@ use wire::{ApiKey, ErrorCode, Message, Reader, produce};
 
 use crate::harness::{Broker, Client, Want, batch, batch_at, values};
 
-/// A batch with some bytes changed and its checksum made right again.
+/// Builds a batch with `bytes` written at position `at`, and fixes its checksum.
 fn spoilt(at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut batch = batch(&[b"value"]);
     batch[at..at + bytes.len()].copy_from_slice(bytes);
@@ -20,7 +19,7 @@ fn seal(batch: &mut [u8]) {
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// Sends a batch that must be refused so, and shows that nothing of it was kept.
+/// Asserts that a batch is rejected with `expected` and that nothing is appended.
 #[track_caller]
 fn check(client: &mut Client, batch: &[u8], expected: ErrorCode) {
     let before = client.list_offset("t", 0, -1).offset;
@@ -36,7 +35,7 @@ fn with_topic(set: &[&str]) -> (Broker, Client) {
 }
 
 #[test]
-fn batches_that_lie_about_themselves_are_refused() {
+fn malformed_batches_are_rejected() {
     let (_broker, mut client) = with_topic(&[]);
     let good = batch(&[b"value"]);
     check(&mut client, &[], ErrorCode::InvalidRecord);
@@ -61,14 +60,14 @@ fn batches_that_lie_about_themselves_are_refused() {
     for delta in [-1, 1, i32::MAX] {
         check(&mut client, &spoilt(23, &delta.to_be_bytes()), ErrorCode::InvalidRecord);
     }
-    // The record itself: its length, then a length of its key.
+    // Corrupt the record's length, and then the length of its key.
     check(&mut client, &spoilt(61, &[0x7f]), ErrorCode::InvalidRecord);
     check(&mut client, &spoilt(65, &[0x7e]), ErrorCode::InvalidRecord);
     assert_eq!(client.produce("t", 0, -1, &good), (ErrorCode::None, 0));
 }
 
 #[test]
-fn what_only_brokers_write_is_refused_from_producers() {
+fn producers_cannot_set_broker_controlled_attributes() {
     let (_broker, mut client) = with_topic(&[]);
     check(&mut client, &spoilt(21, &0x20i16.to_be_bytes()), ErrorCode::InvalidRecord);
     check(&mut client, &spoilt(21, &0x10i16.to_be_bytes()), ErrorCode::InvalidTxnState);
@@ -76,7 +75,7 @@ fn what_only_brokers_write_is_refused_from_producers() {
 }
 
 #[test]
-fn codecs_that_nobody_has_and_zstd_too_early_are_refused() {
+fn unknown_codecs_and_zstd_in_old_versions_are_rejected() {
     let (_broker, mut client) = with_topic(&[]);
     for codec in 5..=7i16 {
         check(&mut client, &spoilt(21, &codec.to_be_bytes()), ErrorCode::UnsupportedCompressionType);
@@ -93,7 +92,7 @@ fn codecs_that_nobody_has_and_zstd_too_early_are_refused() {
 }
 
 #[test]
-fn sizes_above_the_topics_limits_are_refused() {
+fn batches_above_the_topics_size_limits_are_rejected() {
     let (_broker, mut client) = with_topic(&["message.max.bytes=2000000", "log.segment.bytes=1048576"]);
     check(&mut client, &batch(&[&vec![0; 2_000_001]]), ErrorCode::MessageTooLarge);
     check(&mut client, &batch(&[&vec![0; 1_500_000]]), ErrorCode::RecordListTooLarge);
@@ -101,7 +100,7 @@ fn sizes_above_the_topics_limits_are_refused() {
 }
 
 #[test]
-fn timestamps_outside_the_window_name_their_records() {
+fn invalid_timestamp_error_lists_the_offending_records() {
     let (_broker, mut client) = with_topic(&["log.message.timestamp.before.max.ms=1000"]);
     client.send_produce(9, "t", 0, -1, &batch_at(5, &[b"a", b"b"]));
     let body = client.receive(ApiKey::Produce, 9, client.correlation());
@@ -114,7 +113,7 @@ fn timestamps_outside_the_window_name_their_records() {
 }
 
 #[test]
-fn only_three_values_of_acks_exist() {
+fn invalid_acks_values_are_rejected() {
     let (_broker, mut client) = with_topic(&[]);
     for acks in [-2, 2, i16::MAX] {
         assert_eq!(client.produce("t", 0, acks, &batch(&[b"x"])), (ErrorCode::InvalidRequiredAcks, -1));
@@ -122,7 +121,7 @@ fn only_three_values_of_acks_exist() {
 }
 
 #[test]
-fn a_topic_that_asks_for_more_replicas_than_it_has_takes_acks_all() {
+fn acks_all_succeeds_if_min_isr_exceeds_the_replication_factor() {
     let (_broker, mut client) = with_topic(&["min.insync.replicas=2"]);
     assert_eq!(client.produce("t", 0, -1, &batch(&[b"x"])), (ErrorCode::None, 0));
 }
@@ -137,7 +136,7 @@ fn idempotent(id: i64, epoch: i16, sequence: i32) -> Vec<u8> {
 }
 
 #[test]
-fn a_retried_batch_gets_its_first_offset_and_gaps_and_old_epochs_are_refused() {
+fn retries_are_deduplicated_and_sequence_gaps_and_old_epochs_are_rejected() {
     let (mut broker, mut client) = with_topic(&[]);
     for sequence in 0..6 {
         let sent = client.produce("t", 0, -1, &idempotent(7, 1, sequence));

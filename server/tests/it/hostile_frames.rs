@@ -1,4 +1,4 @@
-//! Bytes that are no request, or one that nobody serves: the connection ends, and no other notices.
+//! Tests malformed and unsupported requests. They must close their own connection without affecting others.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -12,12 +12,12 @@ use wire::{
     metadata,
 };
 
-/// Sends bytes that must end their connection, with a witness on the same broker.
+/// Asserts that `bytes` make the broker close the connection, while another connection keeps working.
 #[track_caller]
 fn closes(broker: &Broker, bytes: &[u8]) {
     let mut witness = broker.client();
     let mut client = broker.client();
-    // The broker may close before it has read everything.
+    // The write can fail, because the broker may close the connection before reading everything.
     let _ = client.stream.write_all(bytes);
     assert!(client.is_closed(), "{:?}", &bytes[..bytes.len().min(32)]);
     assert_eq!(witness.metadata_of("witness").0, ErrorCode::None);
@@ -27,32 +27,32 @@ fn framed(body: &[u8]) -> Vec<u8> {
     [&(body.len() as i32).to_be_bytes(), body].concat()
 }
 
-/// API key, version, correlation id, no client id.
+/// Builds a request header with the given API key and version, a fixed correlation ID and no client ID.
 fn header(key: i16, version: i16) -> Vec<u8> {
     [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 9], &[0xff, 0xff]].concat()
 }
 
 #[test]
-fn frame_lengths_that_cannot_be_end_the_connection() {
+fn invalid_frame_length_closes_the_connection() {
     let broker = Broker::start(&[]);
     for length in [i32::MIN, -1, 0, 7, (100 << 20) + 1, i32::MAX] {
         closes(&broker, &length.to_be_bytes());
     }
-    // One that says what it is: a Metadata, and a Produce without batches.
+    // Also try oversized frames with a valid header: a Metadata request, and a Produce request without batches.
     let large = (100i32 << 20) + 1;
     closes(&broker, &[&large.to_be_bytes()[..], &header(3, 12)].concat());
     closes(&broker, &[&large.to_be_bytes()[..], &header(0, 9), &[0; 5000]].concat());
 }
 
 #[test]
-fn other_protocols_end_the_connection() {
+fn http_and_tls_traffic_closes_the_connection() {
     let broker = Broker::start(&[]);
     closes(&broker, b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
     closes(&broker, &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03]);
 }
 
 #[test]
-fn keys_and_versions_that_are_not_served_end_the_connection() {
+fn unsupported_api_key_or_version_closes_the_connection() {
     let broker = Broker::start(&[]);
     for (key, version) in [(-1, 0), (4, 0), (999, 0), (0, 2), (0, 14), (1, 3), (1, 18), (3, -1), (3, 14)] {
         closes(&broker, &framed(&header(key, version)));
@@ -60,20 +60,20 @@ fn keys_and_versions_that_are_not_served_end_the_connection() {
 }
 
 #[test]
-fn counts_that_the_bytes_cannot_hold_end_the_connection() {
+fn array_length_beyond_the_frame_closes_the_connection() {
     let broker = Broker::start(&[]);
     for count in [i32::MAX, 1 << 24, 2] {
-        // Metadata 1: an array of topics.
+        // Metadata v1 with a topic count but no topics.
         closes(&broker, &framed(&[&header(3, 1)[..], &count.to_be_bytes()].concat()));
     }
-    // Metadata 9: a varint that does not end.
+    // Metadata v9 with an unterminated varint.
     closes(&broker, &framed(&[&header(3, 9)[..], &[0], &[0xff; 9]].concat()));
-    // Produce 9: topics beyond the bytes.
+    // Produce v9 with more topics than the frame can hold.
     closes(&broker, &framed(&[&header(0, 9)[..], &[0, 0, 0, 1, 0, 0, 0, 0, 0xff, 0xff, 0x7f]].concat()));
 }
 
 #[test]
-fn random_frames_never_harm_the_broker() {
+fn broker_survives_random_frames() {
     let broker = Broker::start(&[]);
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut random = || {
@@ -100,7 +100,7 @@ fn random_frames_never_harm_the_broker() {
 }
 
 #[test]
-fn api_versions_is_answered_at_any_version() {
+fn api_versions_gets_a_response_at_any_version() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     client.send_bytes(&framed(&[&header(18, 99)[..], b"whatever follows"].concat()));
@@ -123,7 +123,7 @@ fn api_versions_is_answered_at_any_version() {
 }
 
 #[test]
-fn a_replicas_fetch_is_refused_on_a_clients_port() {
+fn fetch_from_a_replica_closes_a_client_connection() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     client.send(12, &fetch::Request { replica_id: 1, ..Default::default() });
@@ -131,7 +131,7 @@ fn a_replicas_fetch_is_refused_on_a_clients_port() {
 }
 
 #[test]
-fn unknown_sessions_and_topic_ids_have_their_own_errors() {
+fn fetch_reports_unknown_sessions_and_topic_ids() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let body = client.call(12, &fetch::Request { session_id: 5, session_epoch: 1, ..Default::default() });
@@ -150,10 +150,10 @@ fn unknown_sessions_and_topic_ids_have_their_own_errors() {
 }
 
 #[test]
-fn what_does_not_exist_yet_is_refused_for_good() {
+fn find_coordinator_for_share_keys_returns_a_non_retriable_error() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
-    // Groups and transactions have coordinators; share groups have none.
+    // Key type 2 asks for a share coordinator, which Ringlog does not have.
     let request =
         find_coordinator::Request { key_type: 2, coordinator_keys: vec!["a", "b"], ..Default::default() };
     let body = client.call(6, &request);
@@ -166,7 +166,7 @@ fn what_does_not_exist_yet_is_refused_for_good() {
 }
 
 #[test]
-fn producer_ids_are_never_given_twice() {
+fn producer_ids_are_unique_across_restarts() {
     let mut broker = Broker::start(&[]);
     let mut seen = Vec::new();
     for _ in 0..2 {
@@ -183,7 +183,7 @@ fn producer_ids_are_never_given_twice() {
 }
 
 #[test]
-fn an_idempotent_producer_gets_an_id_of_its_own_whatever_it_says_it_has() {
+fn idempotent_producer_always_gets_a_new_producer_id() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let mut ask = |producer_id, producer_epoch| {
@@ -193,7 +193,7 @@ fn an_idempotent_producer_gets_an_id_of_its_own_whatever_it_says_it_has() {
         let response = init_producer_id::Response::decode(4, &mut Reader::new(&body)).unwrap();
         (response.error_code, response.producer_id, response.producer_epoch)
     };
-    // @platformatic/kafka sends zeros for none: its producers must not become one.
+    // `@platformatic/kafka` sends zeros instead of -1. Its producers must still get distinct IDs.
     let answers = [ask(0, 0), ask(0, 0), ask(1_000_000, 7)];
     assert!(answers.iter().all(|&(error, _, epoch)| (error, epoch) == (ErrorCode::None, 0)), "{answers:?}");
     let ids: BTreeSet<i64> = answers.iter().map(|(_, id, _)| *id).collect();
@@ -204,7 +204,7 @@ fn an_idempotent_producer_gets_an_id_of_its_own_whatever_it_says_it_has() {
 }
 
 #[test]
-fn a_request_that_comes_byte_by_byte_is_served() {
+fn request_sent_byte_by_byte_is_served() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let frame = client.produce_frame(9, "t", 0, -1, &batch(&[b"slowly"]));
     for byte in frame {
@@ -216,7 +216,7 @@ fn a_request_that_comes_byte_by_byte_is_served() {
 }
 
 #[test]
-fn a_half_closed_connection_gets_its_answers() {
+fn half_closed_connection_receives_its_responses() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let mut frames = Vec::new();
     for i in 0..20u8 {
@@ -232,8 +232,8 @@ fn a_half_closed_connection_gets_its_answers() {
 }
 
 #[test]
-fn slow_and_silent_connections_are_closed_in_time() {
-    // Long enough for the good requests here, which these limits judge too.
+fn stalled_and_idle_connections_time_out() {
+    // These timeouts also apply to the test's valid requests, so they must not be too short.
     let broker =
         Broker::start(&["net.first_frame_ms=3000", "net.frame_ms=3000", "connections.max.idle.ms=3000"]);
     let mut never_spoke = broker.client();
@@ -256,7 +256,7 @@ fn connections_above_the_limit_are_refused() {
     }
     assert!(broker.client().is_closed());
     drop(kept.pop());
-    // The place is free once the broker has seen the end of the connection.
+    // The slot is freed only after the broker has noticed the disconnect.
     let mut admitted = false;
     for _ in 0..200 {
         let mut client = broker.client();
@@ -271,7 +271,7 @@ fn connections_above_the_limit_are_refused() {
 }
 
 #[test]
-fn consumers_that_stop_reading_do_not_stop_producers() {
+fn stalled_consumers_do_not_block_producers() {
     let broker = Broker::start(&[]);
     let mut producer = broker.client();
     producer.create_topic("t", 1, &[]);
@@ -296,7 +296,7 @@ fn consumers_that_stop_reading_do_not_stop_producers() {
 }
 
 #[test]
-fn requests_of_a_million_items_in_many_lists_end_the_connection() {
+fn request_with_too_many_items_across_lists_closes_the_connection() {
     let broker = Broker::start(&[]);
     let partitions: Vec<i32> = (0..900_000).collect();
     let topic = wire::describe_log_dirs::Topic { topic: "t", partitions };
@@ -308,7 +308,7 @@ fn requests_of_a_million_items_in_many_lists_end_the_connection() {
 }
 
 #[test]
-fn a_thousand_idle_connections_do_not_disturb_a_producer() {
+fn thousand_idle_connections_do_not_affect_a_producer() {
     let broker = Broker::start(&[]);
     let mut producer = broker.client();
     producer.create_topic("t", 1, &[]);
@@ -322,11 +322,11 @@ fn a_thousand_idle_connections_do_not_disturb_a_producer() {
 }
 
 #[test]
-fn readers_that_wait_for_records_leave_memory_for_others_to_ask_with() {
+fn long_poll_fetches_do_not_exhaust_receive_memory() {
     let broker = Broker::start(&["net.receive_bytes=1048576"]);
     let mut producer = broker.client();
     producer.create_topic("t", 1, &[]);
-    // With a buffer of 16 KiB each they would hold more than there is.
+    // If each fetch kept its 16 KiB buffer, they would exceed the receive budget.
     let mut readers: Vec<Client> = (0..200).map(|_| broker.client()).collect();
     for reader in &mut readers {
         reader.send_fetch("t", 0, 0, Want { max_wait_ms: 60_000, ..Want::default() });
@@ -339,7 +339,7 @@ fn readers_that_wait_for_records_leave_memory_for_others_to_ask_with() {
 }
 
 #[test]
-fn a_topic_that_is_asked_for_again_and_again_is_described_once() {
+fn metadata_describes_a_repeated_topic_once() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 100);
     let topic = metadata::RequestTopic { name: Some("t"), ..Default::default() };
     let request = metadata::Request { topics: Some(vec![topic; 20_000]), ..Default::default() };

@@ -1,4 +1,5 @@
-//! A broker in this process, and a client that speaks frames by hand: one program, one module a subject.
+//! Integration tests with an in-process broker and a minimal Kafka client. They form one binary, with one module per
+//! subject.
 
 mod administration;
 mod cluster_operations;

@@ -1,11 +1,11 @@
-//! Readers that are handed to the core that owns all they read.
+//! Tests that a consumer's connection migrates to the core that owns all of its partitions.
 
 use std::time::Duration;
 
 use crate::harness::{Broker, Client, batch, values};
 use wire::{ApiKey, ErrorCode, List, Message, Reader, fetch};
 
-/// A broker on two cores, each of which owns one of the two partitions of `t` with a record in it.
+/// Starts a two-core broker. Each core owns one partition of `t`, which holds one record.
 fn start(set: &[&str]) -> (Broker, Client) {
     let broker = Broker::start_on("0,1", &[&["admin.listen=127.0.0.1:0"], set].concat());
     let mut client = broker.client();
@@ -16,20 +16,20 @@ fn start(set: &[&str]) -> (Broker, Client) {
     (broker, client)
 }
 
-/// Connections that changed their core.
+/// Returns the number of connection migrations so far.
 fn moves(broker: &Broker) -> u64 {
     broker.counted("moves_total")
 }
 
 #[test]
-fn a_reader_goes_to_the_core_that_owns_what_it_reads_and_gets_its_session_there() {
+fn consumer_migrates_to_the_owning_core_and_opens_its_session_there() {
     let (broker, _) = start(&[]);
-    // Wherever a connection is accepted, one of the partitions belongs to the other core.
+    // Whichever core accepts a connection, one of the partitions belongs to the other core.
     let mut readers = [broker.client(), broker.client()];
     for reader in &mut readers {
         let sessions = [0, 1].map(|partition| open(reader, partition));
         assert!(sessions.iter().all(|id| *id > 0), "{sessions:?}");
-        // It does not go back at once: its session is where it is.
+        // The connection does not migrate back immediately, so its session is still found.
         let again = fetch(reader, (sessions[1], 1), None);
         assert_eq!((again.0, again.1), (ErrorCode::None, sessions[1]));
     }
@@ -37,7 +37,7 @@ fn a_reader_goes_to_the_core_that_owns_what_it_reads_and_gets_its_session_there(
 }
 
 #[test]
-fn a_reader_without_sessions_goes_once_it_has_kept_to_one_core() {
+fn sessionless_consumer_migrates_after_repeated_fetches_from_one_core() {
     let (broker, mut client) = start(&[]);
     for partition in 0..2 {
         for _ in 0..40 {
@@ -48,16 +48,17 @@ fn a_reader_without_sessions_goes_once_it_has_kept_to_one_core() {
 }
 
 #[test]
-fn what_a_reader_sent_ahead_goes_with_it() {
+fn pipelined_requests_migrate_with_their_connection() {
     let (broker, mut few) = start(&[]);
-    // All of it fits the first buffer. One of the partitions belongs to the other core, so it moves on the way.
+    // These requests fit in the first receive buffer. One partition belongs to the other core, so the connection
+    // migrates partway through.
     ask_ahead(&mut few, 50);
     assert_eq!(moves(&broker), 1);
-    // More than is carried: wherever it is served, every request is answered, in order.
+    // These requests are too many to migrate with the connection. They must still get responses in order.
     ask_ahead(&mut broker.client(), 1_000);
 }
 
-/// Sends so many fetches of each partition in one piece, and expects their answers in order.
+/// Sends `each` fetches per partition in one write, and asserts that the responses arrive in order.
 fn ask_ahead(client: &mut Client, each: i32) {
     let first = client.correlation() + 1;
     let partitions = (0..2 * each).map(|n| n / each);
@@ -70,7 +71,7 @@ fn ask_ahead(client: &mut Client, each: i32) {
 }
 
 #[test]
-fn a_reader_that_is_silent_after_it_moved_is_not_taken_for_a_slow_one() {
+fn idle_connection_does_not_hit_the_frame_timeout_after_migrating() {
     let (broker, mut client) = start(&["net.frame_ms=300"]);
     for partition in 0..2 {
         open(&mut client, partition);
@@ -81,7 +82,7 @@ fn a_reader_that_is_silent_after_it_moved_is_not_taken_for_a_slow_one() {
 }
 
 #[test]
-fn who_sends_what_is_never_answered_stays() {
+fn connection_that_produced_with_acks_0_does_not_migrate() {
     let (broker, mut client) = start(&[]);
     client.send_produce(9, "t", 0, 0, &batch(&[b"v"]));
     for partition in 0..2 {
@@ -90,7 +91,7 @@ fn who_sends_what_is_never_answered_stays() {
     assert_eq!(moves(&broker), 0);
 }
 
-/// Reads a partition from its start and asks for a session; its id.
+/// Fetches a partition from offset 0 while opening a session, and returns the session ID.
 fn open(client: &mut Client, partition: i32) -> i32 {
     let (error, session, records) = fetch(client, (0, 0), Some(partition));
     assert_eq!(error, ErrorCode::None);
@@ -98,7 +99,8 @@ fn open(client: &mut Client, partition: i32) -> i32 {
     session
 }
 
-/// A fetch of a whole partition, or of nothing new, under this session and epoch: error, session, batches' records.
+/// Fetches with the given session ID and epoch, optionally adding `partition` at offset 0. Returns the error code,
+/// session ID and record count.
 fn fetch(client: &mut Client, session: (i32, i32), partition: Option<i32>) -> (ErrorCode, i32, usize) {
     let frame = frame(client, session, partition);
     client.send_bytes(&frame);

@@ -1,4 +1,4 @@
-//! The broker's own pages, as people, browsers and Prometheus ask for them.
+//! Tests the admin HTTP endpoint, as used by operators, browsers and Prometheus.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,7 +16,7 @@ fn broker() -> Broker {
 }
 
 #[test]
-fn a_request_with_a_query_or_in_pieces_is_answered() {
+fn http_request_with_a_query_or_in_fragments_is_served() {
     let broker = broker();
     for pieces in [
         &["GET /metrics?x=1 HTTP/1.1\r\nHost: x\r\n\r\n"][..],
@@ -68,7 +68,7 @@ fn pages_show_a_standalone_broker_and_escape_names() {
 }
 
 #[test]
-fn topics_and_the_process_have_their_figures() {
+fn metrics_include_topic_partition_and_process_series() {
     let broker = broker();
     assert_eq!(broker.counted("records_appended_total"), 2);
     let page = ask(&broker, &["GET /metrics HTTP/1.1\r\n\r\n"]);
@@ -103,9 +103,8 @@ fn a_scrape_counts_everything_acknowledged_before_it() {
     }
 }
 
-/// Every metric that an alert or a panel asks for is one that a broker has.
 #[test]
-fn alerts_and_dashboard_ask_for_metrics_that_exist() {
+fn alerts_and_dashboard_use_only_existing_metrics() {
     let page = ask(&broker(), &["GET /metrics HTTP/1.1\r\n\r\n"]);
     let families: BTreeSet<&str> =
         page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();

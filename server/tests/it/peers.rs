@@ -1,4 +1,4 @@
-//! The contract of `engine::io::Network`, on loopback sockets that each test opens itself.
+//! Runs the contract tests of `engine::io::Network` on real loopback sockets.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -10,7 +10,7 @@ use sim_machine::contract::links;
 use sim_machine::contract::links::EndpointPair;
 use sim_machine::contract_tests;
 
-/// A name of 127.0.0.1 alone, for the system to look up.
+/// A host name that goes through the system resolver and resolves only to 127.0.0.1.
 const HOST: &str = "127.1";
 
 fn open() -> (PeerNetwork, Address) {
@@ -19,7 +19,7 @@ fn open() -> (PeerNetwork, Address) {
     (network, Address { host: HOST.to_owned(), port: addr.port() })
 }
 
-/// With each kind of ring.
+/// Runs a contract scenario on each available I/O backend.
 fn on_sockets(scenario: &'static str) {
     for ring in RingKind::available() {
         let settings = ExecutorSettings { pool_bytes: 2 << 20, ring, ..ExecutorSettings::default() };

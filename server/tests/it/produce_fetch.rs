@@ -1,4 +1,4 @@
-//! What was acknowledged can be read, in order, after a restart too.
+//! Tests that acknowledged records can be fetched in order, including after a restart.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use wire::{ApiKey, ErrorCode, Message, Reader, find_coordinator, metadata};
 use crate::harness::{Broker, Client, Want, batch, batch_at, fetched, produced, values};
 
 #[test]
-fn what_was_produced_is_read_back_and_survives_a_restart() {
+fn produced_records_are_fetched_and_survive_a_restart() {
     let (mut broker, mut client) = Broker::with_topic(&[], "orders", 1);
     for i in 0..10u8 {
         let sent = client.produce("orders", 0, -1, &batch(&[&[i], &[i, i]]));
@@ -23,7 +23,7 @@ fn what_was_produced_is_read_back_and_survives_a_restart() {
 }
 
 #[test]
-fn a_topic_is_created_on_first_use_and_can_be_deleted() {
+fn topic_is_auto_created_and_can_be_deleted() {
     let broker = Broker::start(&["num.partitions=3"]);
     let mut client = broker.client();
     assert_eq!(client.metadata_of("fresh"), (ErrorCode::None, 3));
@@ -35,7 +35,7 @@ fn a_topic_is_created_on_first_use_and_can_be_deleted() {
 }
 
 #[test]
-fn pipelined_requests_are_answered_in_their_order() {
+fn pipelined_requests_get_responses_in_order() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let first = client.correlation() + 1;
     let mut frames = Vec::new();
@@ -59,10 +59,10 @@ fn pipelined_requests_are_answered_in_their_order() {
 }
 
 #[test]
-fn acks_0_is_never_answered_and_an_error_closes() {
+fn acks_0_gets_no_response_and_an_error_closes_the_connection() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     client.send_produce(9, "t", 0, 0, &batch(&[b"silent"]));
-    // The next answer is that of the next request.
+    // The next response must belong to the fetch, not to the produce.
     let (error, _, records) = client.fetch("t", 0, 0, Want { max_wait_ms: 5000, ..Want::default() });
     assert_eq!((error, values(&records)), (ErrorCode::None, vec![(0, b"silent".to_vec())]));
     client.send_produce(9, "nowhere", 0, 0, &batch(&[b"x"]));
@@ -70,7 +70,7 @@ fn acks_0_is_never_answered_and_an_error_closes() {
 }
 
 #[test]
-fn a_fetch_waits_for_the_next_batch() {
+fn long_poll_fetch_waits_for_the_next_batch() {
     let broker = Broker::start(&[]);
     let (mut reader, mut writer) = (broker.client(), broker.client());
     writer.create_topic("t", 1, &[]);
@@ -78,14 +78,14 @@ fn a_fetch_waits_for_the_next_batch() {
     assert_eq!(writer.produce("t", 0, -1, &batch(&[b"wake"])), (ErrorCode::None, 0));
     let body = reader.receive(ApiKey::Fetch, 12, 1);
     assert_eq!(values(fetched(&body).2), vec![(0, b"wake".to_vec())]);
-    // Nothing new: the answer is empty once the time is up.
+    // Without new records, the fetch times out with an empty response.
     let (error, high_watermark, records) =
         reader.fetch("t", 0, 1, Want { max_wait_ms: 50, ..Want::default() });
     assert_eq!((error, high_watermark, records.len()), (ErrorCode::None, 1, 0));
 }
 
 #[test]
-fn the_first_batch_comes_whole_above_every_limit() {
+fn first_batch_is_returned_even_if_it_exceeds_the_fetch_limits() {
     let (_broker, mut client) = Broker::with_topic(&["message.max.bytes=4000000"], "t", 1);
     let large = vec![7; 3_000_000];
     assert_eq!(client.produce("t", 0, -1, &batch(&[&large])), (ErrorCode::None, 0));
@@ -96,8 +96,8 @@ fn the_first_batch_comes_whole_above_every_limit() {
 }
 
 #[test]
-fn requests_larger_than_the_memory_for_them_come_in_one_at_a_time_beside_small_ones() {
-    // A mebibyte for each core.
+fn requests_above_the_receive_budget_complete_alongside_small_ones() {
+    // Each core gets 1 MiB of receive memory.
     let broker = Broker::start_on("0,1", &["message.max.bytes=8000000", "net.receive_bytes=2097152"]);
     broker.client().create_topic("t", 8, &[]);
     let large = batch(&[&vec![7; 6_000_000]]);
@@ -116,7 +116,7 @@ fn requests_larger_than_the_memory_for_them_come_in_one_at_a_time_beside_small_o
 }
 
 #[test]
-fn a_batch_larger_than_the_pool_is_taken_beside_it() {
+fn batch_larger_than_the_pool_is_accepted() {
     let (_broker, mut client) =
         Broker::with_topic(&["message.max.bytes=8000000", "memory.pool_bytes=4194304"], "t", 1);
     let large = vec![7; 6_000_000];
@@ -131,7 +131,7 @@ fn a_batch_larger_than_the_pool_is_taken_beside_it() {
 }
 
 #[test]
-fn messages_of_tens_of_megabytes_pass_and_outlive_a_restart() {
+fn messages_of_tens_of_megabytes_are_served_and_survive_a_restart() {
     let mut broker = Broker::start_on("0,1", &["message.max.bytes=104857600"]);
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 2, &[("max.message.bytes", "2147483647")]), ErrorCode::None);
@@ -160,7 +160,7 @@ fn messages_of_tens_of_megabytes_pass_and_outlive_a_restart() {
 }
 
 #[test]
-fn large_requests_on_slow_links_wait_for_each_other_and_come_whole() {
+fn large_requests_on_slow_links_queue_for_memory_and_complete() {
     let broker = Broker::start(&["message.max.bytes=8000000", "net.receive_bytes=4194304"]);
     broker.client().create_topic("t", 2, &[]);
     let large = batch(&[&vec![7; 5_000_000]]);
@@ -169,7 +169,7 @@ fn large_requests_on_slow_links_wait_for_each_other_and_come_whole() {
             let (mut client, large) = (broker.client(), &large);
             scope.spawn(move || {
                 let frame = client.produce_frame(9, "t", partition, -1, large);
-                // More than the two seconds that a sender is given which stands still in others' way.
+                // Sending takes longer than the 2 s stall timeout that applies while other requests wait for memory.
                 for piece in frame.chunks(200_000) {
                     client.send_bytes(piece);
                     std::thread::sleep(Duration::from_millis(160));
@@ -182,7 +182,7 @@ fn large_requests_on_slow_links_wait_for_each_other_and_come_whole() {
 }
 
 #[test]
-fn offsets_outside_the_log_are_refused() {
+fn fetch_outside_the_log_returns_offset_out_of_range() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     client.produce("t", 0, -1, &batch(&[b"x"]));
     for offset in [-1, 2, i64::MAX] {
@@ -193,7 +193,7 @@ fn offsets_outside_the_log_are_refused() {
 }
 
 #[test]
-fn offsets_are_found_by_their_ends_and_by_time() {
+fn list_offsets_finds_earliest_latest_and_by_timestamp() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[("message.timestamp.before.max.ms", "9223372036854775807")]);
@@ -214,7 +214,7 @@ fn offsets_are_found_by_their_ends_and_by_time() {
 }
 
 #[test]
-fn a_topic_with_append_time_carries_the_brokers_clock() {
+fn log_append_time_topic_uses_the_brokers_clock() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[("message.timestamp.type", "LogAppendTime")]);
@@ -227,7 +227,7 @@ fn a_topic_with_append_time_carries_the_brokers_clock() {
 }
 
 #[test]
-fn partitions_of_another_core_work_through_any_connection() {
+fn any_connection_can_use_partitions_on_any_core() {
     let mut broker = Broker::start_on("0,1", &[]);
     for round in 0..2i64 {
         let mut clients: Vec<Client> = (0..4).map(|_| broker.client()).collect();
@@ -252,12 +252,12 @@ fn partitions_of_another_core_work_through_any_connection() {
 }
 
 #[test]
-fn a_fetch_wakes_for_a_partition_of_another_core() {
+fn append_on_another_core_wakes_a_long_poll_fetch() {
     let broker = Broker::start_on("0,1", &[]);
     let mut writer = broker.client();
     writer.create_topic("t", 2, &[]);
     for partition in 0..2 {
-        // Some of these connections lie on the other core than the partition.
+        // Some of these connections are on a different core than the partition.
         let mut readers: Vec<Client> = (0..4).map(|_| broker.client()).collect();
         for reader in &mut readers {
             reader.send_fetch("t", partition, 0, Want { max_wait_ms: 15_000, ..Want::default() });
@@ -271,11 +271,11 @@ fn a_fetch_wakes_for_a_partition_of_another_core() {
 }
 
 #[test]
-fn an_answer_leaves_although_the_next_request_waits() {
+fn response_is_sent_while_the_next_pipelined_request_waits() {
     let (broker, mut client) = Broker::with_topic(&[], "t", 1);
     client.produce("t", 0, -1, &batch(&[b"x"]));
     let first = client.correlation() + 1;
-    // Both are here at once, and the second waits for longer than this test does.
+    // Both requests arrive together, and the second waits longer than the test's timeout.
     let mut frames = client.fetch_frame("t", 0, 0, Want::default());
     frames.extend(client.fetch_frame("t", 0, 1, Want { max_wait_ms: 60_000, ..Want::default() }));
     client.send_bytes(&frames);
@@ -287,7 +287,7 @@ fn an_answer_leaves_although_the_next_request_waits() {
 }
 
 #[test]
-fn the_offsets_topic_is_internal_and_clients_do_not_write_it() {
+fn offsets_topic_is_internal_and_rejects_produce_requests() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let request = find_coordinator::Request { coordinator_keys: vec!["group"], ..Default::default() };

@@ -1,14 +1,14 @@
-//! When a segment is full, as its files show: by bytes, by the time that its records span, by its index.
+//! Tests that segments roll by size, by the time span of their records, and when their index is full.
 
 use std::path::Path;
 
 use crate::harness::{Broker, batch_at};
 use wire::ErrorCode;
 
-/// A value that leaves room for three batches in a segment of a mebibyte.
+/// A value size at which three batches fit in a 1 MiB segment.
 const LARGE: usize = 300_000;
 
-/// The base offsets of a topic's segments; the only topic there is.
+/// Returns the base offsets of the segments of the only topic.
 fn bases(data: &Path) -> Vec<i64> {
     let mut topics = std::fs::read_dir(data.join("topics")).unwrap();
     let topic = topics.next().unwrap().unwrap().path();
@@ -21,8 +21,8 @@ fn bases(data: &Path) -> Vec<i64> {
     bases
 }
 
-/// The segments of a topic with these settings after batches of one record each: timestamp and bytes. The
-/// broker is started again in the middle: what decides is kept.
+/// Produces single-record `batches`, each given as a timestamp and a size, and asserts the base offsets of the
+/// segments. Restarts the broker halfway, to check that the roll state is persisted.
 #[track_caller]
 fn check(configs: &[(&str, &str)], batches: &[(i64, usize)], expected: &[i64]) {
     let mut broker = Broker::start(&[]);
@@ -39,19 +39,20 @@ fn check(configs: &[(&str, &str)], batches: &[(i64, usize)], expected: &[i64]) {
 }
 
 #[test]
-fn a_batch_that_would_make_a_segment_too_large_begins_the_next() {
+fn segment_rolls_before_it_would_exceed_segment_bytes() {
     check(&[("segment.bytes", "1048576")], &[(5, LARGE); 8], &[0, 3, 6]);
 }
 
 #[test]
-fn records_further_apart_than_segment_ms_lie_in_different_segments() {
+fn segment_rolls_when_its_timestamps_span_more_than_segment_ms() {
     let times = [10_000, 10_500, 11_000, 11_001, 10_000, 12_001, 12_002, 13_002, 13_003];
     check(&[("segment.ms", "1000")], &times.map(|t| (t, 100)), &[0, 3, 6, 8]);
 }
 
 #[test]
-fn a_full_index_ends_its_segment() {
-    // A block of entries of eight bytes, the least that counts; each batch but a segment's first has one.
+fn segment_rolls_when_its_index_is_full() {
+    // The index size is raised to its minimum of one block, which holds 512 entries. Every batch except a segment's
+    // first gets an entry.
     let configs = [("segment.index.bytes", "36"), ("index.interval.bytes", "0")];
     check(&configs, &[(5, 100); 1030], &[0, 513, 1026]);
 }

@@ -1,10 +1,10 @@
-//! Files of settings: Kafka's own, and ours.
+//! Tests loading Kafka properties files and Ringlog TOML files.
 
 use std::path::PathBuf;
 
 use server::{Config, ConfigSources};
 
-/// Reads `text` as a file of this name.
+/// Loads `text` as a configuration file with the given name.
 fn load(name: &str, text: impl AsRef<[u8]>) -> Result<Config, String> {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join(name);
@@ -16,7 +16,7 @@ fn kafkas(text: impl AsRef<[u8]>) -> Config {
     load("server.properties", text).unwrap()
 }
 
-/// As Apache Kafka 4 brings it, without its comments.
+/// The `server.properties` that ships with Apache Kafka 4, without its comments.
 const AS_KAFKA_BRINGS_IT: &str = "\
 process.roles=broker,controller
 node.id=1
@@ -45,7 +45,7 @@ log.retention.check.interval.ms=300000
 ";
 
 #[test]
-fn the_file_that_kafka_brings_is_taken_as_it_is() {
+fn default_kafka_properties_file_is_accepted_unchanged() {
     let config = kafkas(AS_KAFKA_BRINGS_IT);
     let told: Vec<String> = config.broker.advertise(&[9092]).iter().map(ToString::to_string).collect();
     assert_eq!(told, ["PLAINTEXT://localhost:9092"]);
@@ -56,7 +56,7 @@ fn the_file_that_kafka_brings_is_taken_as_it_is() {
 }
 
 #[test]
-fn a_file_of_the_days_of_zookeeper_is_taken_and_one_line_says_what_has_no_effect() {
+fn zookeeper_era_file_is_accepted_with_a_warning_about_ignored_settings() {
     let config = kafkas(
         "broker.id=3\nlog.dir=/var/lib/kafka\nzookeeper.connect=zk:2181/kafka\nzookeeper.connection.timeout.ms=18000\n\
          num.io.threads=32\nadvertised.listeners=PLAINTEXT://broker.example:9092\nconfluent.license.topic=x\n\
@@ -89,7 +89,7 @@ fn a_broker_of_a_zookeeper_cluster_does_not_start_alone() {
 }
 
 #[test]
-fn properties_are_read_as_java_reads_them() {
+fn properties_are_parsed_as_in_java() {
     let text = "\u{feff}# a comment\r\n! another \\\r\n  num.partitions : 5\r\nlog.retention.hours 24\r\n\
                 log.dirs = /data/k\\u00e4se\\\r\n    /broker\\ 1\r\nauto.create.topics.enable\\\r\n  =false\r\nnode.id=4";
     let check = |config: Config| {
@@ -114,7 +114,7 @@ fn properties_are_read_as_java_reads_them() {
 }
 
 #[test]
-fn what_asks_for_protection_that_is_not_there_is_refused_in_one_sentence() {
+fn unusable_security_and_other_settings_are_rejected_in_one_line() {
     let cases = [
         ("listeners=SASL_SSL://:9094", "has no key"),
         (
@@ -133,14 +133,14 @@ fn what_asks_for_protection_that_is_not_there_is_refused_in_one_sentence() {
         let error = load("server.properties", text).unwrap_err();
         assert!(error.contains(expected) && !error.contains('\n'), "{error}");
     }
-    // None of these protects anything beside listeners that are PLAINTEXT.
+    // These settings are accepted, because they have no effect with only PLAINTEXT listeners.
     kafkas(
         "sasl.enabled.mechanisms=\nssl.client.auth=none\nssl.endpoint.identification.algorithm=\nsuper.users=User:a",
     );
 }
 
 #[test]
-fn a_file_is_told_by_what_stands_in_it() {
+fn file_format_is_detected_from_its_contents() {
     let partitions = |name: &str, text: &str| load(name, text).map(|config| config.broker.num_partitions);
     let toml = "[kafka]\nnum.partitions = 6\n\"log.dirs\" = \"/data\"\n[memory]\npool_bytes = 67108864\n";
     for name in ["ringlog.toml", "ringlog.conf", "ringlog", "server.properties"] {
@@ -169,7 +169,7 @@ fn a_file_is_told_by_what_stands_in_it() {
 }
 
 #[test]
-fn the_environment_of_kafkas_containers_is_taken_below_our_own() {
+fn kafka_environment_variables_apply_with_lower_precedence_than_ringlogs() {
     let pair = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     let env = [
         ("KAFKA_NUM_PARTITIONS", "3"),
@@ -191,7 +191,7 @@ fn the_environment_of_kafkas_containers_is_taken_below_our_own() {
 }
 
 #[test]
-fn users_come_from_the_jaas_file_and_the_environment_of_a_container() {
+fn users_are_loaded_from_the_jaas_file_and_the_environment() {
     let dir = crate::harness::directory();
     let path = dir.path().join("jaas.conf");
     let text = "Client { a.PlainLoginModule required user_no=x; };\nKafkaServer{ // ours\n a.ScramLoginModule required;\n\

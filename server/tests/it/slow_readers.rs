@@ -1,20 +1,20 @@
-//! Readers that ask for more than they read.
+//! Tests consumers that send fetches but stop reading the responses.
 
 use std::time::Instant;
 
 use crate::harness::{Broker, Client, PATIENCE, Want, batch, values};
 use wire::{ErrorCode, Message, Reader, metadata};
 
-/// Each of these leaves more unread than its sockets take.
+/// The number of stalled consumers. Each leaves more data unread than its socket buffers hold.
 const DEAF: usize = 16;
 
-/// What each of them asks for, one answer at a time.
+/// The number of fetches that each stalled consumer sends.
 const ASKED: usize = 12;
 
-/// The one batch that is read again and again.
+/// The value size of the single batch that all consumers fetch.
 const VALUE_BYTES: usize = 900_000;
 
-/// The port of the core that leads a partition, and that of one that does not.
+/// Returns the port of the core that owns partition 0, and the port of another core.
 fn ports(client: &mut Client, topic: &str) -> (u16, u16) {
     let topic = metadata::RequestTopic { name: Some(topic), ..Default::default() };
     let body = client.call(12, &metadata::Request { topics: Some(vec![topic]), ..Default::default() });
@@ -34,7 +34,7 @@ fn closed_slow_readers(broker: &Broker) -> u64 {
 }
 
 #[test]
-fn readers_that_stop_on_one_core_do_not_keep_the_memory_that_another_lent() {
+fn stalled_consumers_do_not_pin_memory_borrowed_from_another_core() {
     let broker = Broker::start_on(
         "0,1",
         &[
@@ -42,9 +42,9 @@ fn readers_that_stop_on_one_core_do_not_keep_the_memory_that_another_lent() {
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CORES:PLAINTEXT",
             "net.core_direct=CORES",
             "admin.listen=127.0.0.1:0",
-            // What these readers leave unread is more than half of what answers may hold then.
+            // With this pool size, the unread responses use more than half of the response budget.
             "memory.pool_bytes=8388608",
-            // Longer than this test waits for anything.
+            // Make the normal stall timeout longer than the test.
             "net.send_stall_ms=600000",
         ],
     );

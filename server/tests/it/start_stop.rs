@@ -1,4 +1,4 @@
-//! How a broker starts, refuses to start, and stops.
+//! Tests broker startup, startup errors and shutdown.
 
 use std::net::{SocketAddr, TcpListener};
 
@@ -20,7 +20,7 @@ fn settings(data: &std::path::Path, listen: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_directory_in_use_is_refused_with_the_fix() {
+fn startup_rejects_a_directory_in_use_and_names_the_process() {
     let broker = Broker::start(&[]);
     let error = start(&settings(broker.data(), "127.0.0.1:0")).unwrap_err();
     assert_eq!(error.exit_code(), 3);
@@ -28,7 +28,7 @@ fn a_directory_in_use_is_refused_with_the_fix() {
 }
 
 #[test]
-fn a_port_in_use_is_refused_by_a_stranger_and_by_a_broker() {
+fn startup_rejects_a_port_used_by_another_process_or_broker() {
     let dir = directory();
     let stranger = TcpListener::bind("127.0.0.1:0").unwrap();
     let broker = Broker::start(&[]);
@@ -40,7 +40,7 @@ fn a_port_in_use_is_refused_by_a_stranger_and_by_a_broker() {
 }
 
 #[test]
-fn a_cpu_that_does_not_exist_is_refused() {
+fn startup_rejects_a_nonexistent_cpu() {
     let dir = directory();
     let mut set = settings(dir.path(), "127.0.0.1:0");
     set.push("server.cores=1000".to_owned());
@@ -48,7 +48,7 @@ fn a_cpu_that_does_not_exist_is_refused() {
 }
 
 #[test]
-fn another_nodes_directory_is_refused() {
+fn startup_rejects_the_directory_of_another_node() {
     let mut broker = Broker::start(&[]);
     broker.stop();
     let mut set = settings(broker.data(), "127.0.0.1:0");
@@ -58,7 +58,7 @@ fn another_nodes_directory_is_refused() {
 }
 
 #[test]
-fn another_number_of_cores_finds_the_same_data() {
+fn data_survives_a_change_of_core_count() {
     let dir = directory();
     for (round, cores) in ["0,1", "0", "1,0"].into_iter().enumerate() {
         let mut set = settings(dir.path(), "127.0.0.1:0");
@@ -76,11 +76,11 @@ fn another_number_of_cores_finds_the_same_data() {
 }
 
 #[test]
-fn a_stop_answers_what_is_in_flight() {
+fn shutdown_responds_to_requests_in_flight() {
     let (mut broker, mut client) = Broker::with_topic(&[], "t", 1);
-    // A long poll without data ends with the broker, not with its own time.
+    // The shutdown must complete this long poll without waiting for its timeout.
     client.send_fetch("t", 0, 0, crate::harness::Want { max_wait_ms: 60_000, ..Default::default() });
-    // It is being worked on once a request of another connection, sent later, was answered.
+    // Once a later request on another connection has completed, the fetch is in flight.
     assert_eq!(broker.client().metadata_of("t").0, ErrorCode::None);
     broker.stop();
     let body = client.receive(wire::ApiKey::Fetch, 12, client.correlation());
@@ -88,7 +88,7 @@ fn a_stop_answers_what_is_in_flight() {
     assert!(client.is_closed());
 }
 
-/// The metrics page, once it holds `sample`.
+/// Polls the metrics page until it contains `sample`, and returns the page.
 fn page_with(admin: SocketAddr, sample: &str) -> String {
     let mut page = String::new();
     for _ in 0..100 {
@@ -103,7 +103,7 @@ fn page_with(admin: SocketAddr, sample: &str) -> String {
 }
 
 #[test]
-fn the_stages_of_a_produce_are_each_counted_once_and_add_up() {
+fn produce_latency_stages_are_counted_once_and_sum_to_the_total() {
     const REQUESTS: usize = 20;
     let free = TcpListener::bind("127.0.0.3:0").unwrap().local_addr().unwrap();
     let (_broker, mut client) = Broker::with_topic(&[&format!("admin.listen={free}")], "t", 1);
@@ -125,7 +125,7 @@ fn the_stages_of_a_produce_are_each_counted_once_and_add_up() {
     }
     let parts: f64 = stages.iter().map(|stage| value(&series("produce", stage, "sum"))).sum();
     let total = value(&series("produce", "total", "sum"));
-    // Each sample is known to 1 %.
+    // Each sample has a precision of 1%.
     assert!((parts / total - 1.0).abs() < 0.02, "{parts} s in parts, {total} s in all");
     assert_eq!(value("ringlog_acks_per_flush_count{core=\"0\"} "), REQUESTS as f64);
     assert!(value("ringlog_flush_bytes_sum{core=\"0\"} ") >= (REQUESTS * 4096) as f64 * 0.98);
@@ -144,8 +144,8 @@ fn the_stages_of_a_produce_are_each_counted_once_and_add_up() {
 }
 
 #[test]
-fn the_metrics_page_counts_what_happened() {
-    // An address of its own: brokers of other tests take free ports of 127.0.0.1 all the time.
+fn metrics_reflect_broker_activity() {
+    // Use a separate loopback address, because other tests constantly take free ports on 127.0.0.1.
     let free = TcpListener::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
     let broker = Broker::start(&[&format!("admin.listen={free}")]);
     let mut client = broker.client();

@@ -1,4 +1,4 @@
-//! `message.timestamp.*`: which timestamps a topic takes, and what a producer is told of the others.
+//! Tests the `message.timestamp.*` settings: which timestamps a topic accepts, and the errors for the others.
 
 use base::record::{BatchBuilder, Codec};
 use wire::incremental_alter_configs::{self, OPERATION_SET};
@@ -14,14 +14,14 @@ fn now() -> i64 {
     server::runtime::clock::now().wall.0
 }
 
-/// Records with these timestamps.
+/// Builds a batch with one record per timestamp.
 fn batch(codec: Codec, timestamps: &[i64]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(codec);
     timestamps.iter().for_each(|timestamp| builder.push(*timestamp, None, Some(b"value"), &[]));
     builder.finish()
 }
 
-/// The error of a batch and the records that are blamed, with their messages.
+/// Produces a batch. Returns the error code, and the index and message of each rejected record.
 fn produce(client: &mut Client, version: i16, batch: &[u8]) -> (ErrorCode, Vec<(i32, String)>) {
     client.send_produce(version, "t", 0, -1, batch);
     let body = client.receive(ApiKey::Produce, version, client.correlation());
@@ -48,7 +48,7 @@ fn taken(client: &mut Client, timestamps: &[i64]) {
     }
 }
 
-/// Nothing of the batch is kept, and these records are to blame.
+/// Asserts for every codec that the batch is rejected entirely, with errors for the records in `blamed`.
 #[track_caller]
 fn refused(client: &mut Client, timestamps: &[i64], blamed: &[i32]) {
     for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
@@ -65,26 +65,26 @@ fn refused(client: &mut Client, timestamps: &[i64], blamed: &[i32]) {
 }
 
 #[test]
-fn by_default_an_hour_ahead_is_taken_and_any_time_ago() {
+fn default_accepts_any_past_timestamp_and_up_to_an_hour_ahead() {
     let (_broker, mut client) = with_topic(&[], &[]);
     taken(&mut client, &[now() + HOUR - MINUTE, 0, now() - 10_000 * DAY]);
-    // Timestamps that say "none" are in no window.
+    // The timestamp -1 means "none" and is not validated.
     taken(&mut client, &[-1]);
     refused(&mut client, &[now(), now() + 2 * HOUR, now(), now() + 3 * HOUR], &[1, 3]);
 }
 
 #[test]
-fn a_topics_window_goes_before_the_brokers() {
+fn topic_timestamp_limits_override_the_broker_defaults() {
     let set = ["log.message.timestamp.before.max.ms=3600000", "log.message.timestamp.after.max.ms=60000"];
     let (_broker, mut client) = with_topic(&set, &[("message.timestamp.after.max.ms", "86400000")]);
     taken(&mut client, &[now() - HOUR + MINUTE, now() + DAY - MINUTE]);
-    // One too old between others, which no header tells.
+    // The old record is in the middle of the batch, so the batch header does not reveal it.
     refused(&mut client, &[now(), now() - 2 * HOUR, now()], &[1]);
     refused(&mut client, &[now() + 2 * DAY], &[0]);
 }
 
 #[test]
-fn a_window_that_is_altered_applies_to_the_next_batch() {
+fn altered_timestamp_limit_applies_to_the_next_batch() {
     let (_broker, mut client) = with_topic(&[], &[]);
     taken(&mut client, &[now() - DAY]);
     let config = incremental_alter_configs::AlterableConfig {
@@ -106,7 +106,7 @@ fn a_window_that_is_altered_applies_to_the_next_batch() {
 }
 
 #[test]
-fn a_topic_with_append_time_takes_any_timestamp_and_keeps_none() {
+fn log_append_time_topic_accepts_and_replaces_any_timestamp() {
     let configs = [("message.timestamp.type", "LogAppendTime"), ("message.timestamp.before.max.ms", "1000")];
     let (_broker, mut client) = with_topic(&[], &configs);
     let before = now();
@@ -119,7 +119,7 @@ fn a_topic_with_append_time_takes_any_timestamp_and_keeps_none() {
 }
 
 #[test]
-fn requests_too_old_for_errors_of_records_get_the_code() {
+fn produce_versions_without_record_errors_get_only_the_error_code() {
     let (_broker, mut client) = with_topic(&[], &[]);
     assert_eq!(
         produce(&mut client, 7, &batch(Codec::None, &[now() + DAY])),

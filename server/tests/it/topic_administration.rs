@@ -1,5 +1,4 @@
-//! Topics grow, records go, and the disk says what it holds: CreatePartitions, DeleteRecords, CreateTopics,
-//! DescribeLogDirs, ListConfigResources.
+//! Tests CreatePartitions, DeleteRecords, CreateTopics, DescribeLogDirs and ListConfigResources.
 
 use crate::harness::{Broker, Client, Want, batch, values};
 use wire::describe_configs::{
@@ -37,7 +36,7 @@ fn grow<'a>(
     response.results.into_iter().map(|r| (r.name.into_owned(), r.error_code)).collect()
 }
 
-/// Low watermark and error of each partition, in the request's order.
+/// Sends DeleteRecords, and returns each partition's low watermark and error code in request order.
 fn delete(
     client: &mut Client,
     version: i16,
@@ -56,14 +55,14 @@ fn delete(
 }
 
 #[test]
-fn new_partitions_on_every_core_take_records_at_once_and_after_a_restart() {
+fn added_partitions_accept_records_immediately_and_after_a_restart() {
     let mut broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 2, &[]);
     assert_eq!(client.produce("t", 0, -1, &batch(&[b"old"])), (ErrorCode::None, 0));
     let answer = grow(&mut client, 3, &[("t", 6, None)], false);
     assert_eq!(answer, [("t".to_owned(), ErrorCode::None)]);
-    // Each connection is served by one of the cores: all of them know.
+    // Connections are spread across the cores, and every core must know the new partitions.
     for partition in 0..6 {
         let mut client = broker.client();
         assert_eq!(client.metadata_of("t"), (ErrorCode::None, 6));
@@ -80,7 +79,7 @@ fn new_partitions_on_every_core_take_records_at_once_and_after_a_restart() {
 }
 
 #[test]
-fn every_topic_of_a_growth_is_answered_by_name_at_every_version() {
+fn create_partitions_returns_a_result_per_topic_in_every_version() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     for version in 0..=3 {
@@ -102,7 +101,7 @@ fn every_topic_of_a_growth_is_answered_by_name_at_every_version() {
 }
 
 #[test]
-fn a_growth_that_is_only_validated_or_misplaced_changes_nothing() {
+fn create_partitions_changes_nothing_if_validate_only_or_invalid() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let mut one = |count, assignments, validate_only| {
         grow(&mut client, 3, &[("t", count, assignments)], validate_only)[0].1
@@ -120,7 +119,7 @@ fn a_growth_that_is_only_validated_or_misplaced_changes_nothing() {
 }
 
 #[test]
-fn deleted_records_are_gone_for_fetch_and_list_offsets_and_stay_gone_after_a_restart() {
+fn deleted_records_are_hidden_from_fetch_and_list_offsets_across_restarts() {
     let mut broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 3, &[]);
@@ -147,14 +146,14 @@ fn deleted_records_are_gone_for_fetch_and_list_offsets_and_stay_gone_after_a_res
         broker.restart();
     }
     let mut client = broker.client();
-    // It never goes back, and records that follow are there.
+    // The log start offset never decreases, and new records can still be appended.
     assert_eq!(delete(&mut client, 0, "t", &[(1, 3)]), [(10, ErrorCode::None)]);
     assert_eq!(client.produce("t", 1, -1, &batch(&[b"z"])), (ErrorCode::None, 10));
     assert_eq!(client.list_offset("t", 1, EARLIEST).offset, 10);
 }
 
 #[test]
-fn a_log_start_inside_a_batch_hides_only_the_records_before_it() {
+fn log_start_inside_a_batch_hides_only_the_earlier_records() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     client.produce("t", 0, -1, &batch(&[b"a", b"b", b"c"]));
     assert_eq!(delete(&mut client, 1, "t", &[(0, 2)]), [(2, ErrorCode::None)]);
@@ -164,7 +163,7 @@ fn a_log_start_inside_a_batch_hides_only_the_records_before_it() {
 }
 
 #[test]
-fn records_that_cannot_be_deleted_are_refused_partition_by_partition() {
+fn delete_records_reports_errors_per_partition() {
     let broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 2, &[]);
@@ -181,7 +180,7 @@ fn records_that_cannot_be_deleted_are_refused_partition_by_partition() {
 }
 
 #[test]
-fn records_of_a_topic_that_is_only_compacted_are_not_a_clients_to_delete() {
+fn delete_records_is_rejected_on_a_compact_only_topic() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[("cleanup.policy", "compact")]);
@@ -192,7 +191,7 @@ fn records_of_a_topic_that_is_only_compacted_are_not_a_clients_to_delete() {
 }
 
 #[test]
-fn a_topic_is_created_as_asked_or_only_validated() {
+fn create_topics_applies_the_request_or_only_validates_it() {
     let broker = Broker::start(&["num.partitions=3", "log.retention.ms=7"]);
     let mut client = broker.client();
     let mut create = |version: i16, topic: create_topics::Topic<'_>, validate_only| {
@@ -239,7 +238,8 @@ fn a_topic_is_created_as_asked_or_only_validated() {
     assert_eq!(create(2, replicated, true).0, ErrorCode::InvalidReplicationFactor);
 }
 
-/// Directory, topics with the size of each partition, and bytes of the volume: all and free.
+/// A DescribeLogDirs result: the error code, the path, the partition sizes by topic, and the volume's total and free
+/// bytes.
 type Dir = (ErrorCode, String, Vec<(String, Vec<(i32, i64)>)>, (i64, i64));
 
 fn log_dirs<'a>(client: &mut Client, version: i16, topics: Option<&[(&'a str, &'a [i32])]>) -> Dir {
@@ -263,7 +263,7 @@ fn log_dirs<'a>(client: &mut Client, version: i16, topics: Option<&[(&'a str, &'
 }
 
 #[test]
-fn the_data_directory_tells_what_each_partition_takes_and_the_volume_holds() {
+fn describe_log_dirs_reports_partition_sizes_and_volume_capacity() {
     let mut broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();
     client.create_topic("t", 2, &[]);
@@ -295,7 +295,7 @@ fn the_data_directory_tells_what_each_partition_takes_and_the_volume_holds() {
 }
 
 #[test]
-fn what_has_settings_is_listed_by_type() {
+fn list_config_resources_filters_by_type() {
     let (_broker, mut client) = Broker::with_topic(&[], "b", 1);
     client.create_topic("a", 1, &[]);
     let mut list = |version: i16, resource_types: &[i8]| {

@@ -1,5 +1,5 @@
-//! Transactions through the wire: producers of both kinds, what their partitions hold in the end, and what becomes of them when the
-//! broker dies.
+//! Tests transactions through the Kafka protocol, with both old and new (KIP-890) producers. Checks the resulting
+//! partition contents, including across broker restarts.
 
 use base::record::{BatchBuilder, BatchHeader, Codec, EndMarker, HEADER_BYTES};
 use base::{ProducerEpoch, ProducerId};
@@ -13,15 +13,15 @@ use crate::harness::{Broker, Client, produced, until};
 
 const ID: &str = "payments";
 
-/// A producer with a transactional id.
+/// A transactional producer.
 struct Producer {
     client: Client,
     name: &'static str,
     id: i64,
     epoch: i16,
-    /// The next one of each partition.
+    /// The next sequence number for each partition.
     sequences: [i32; 2],
-    /// Whether it speaks the protocol in which each end gives it another epoch.
+    /// Whether the producer uses the new protocol, which bumps its epoch at the end of every transaction.
     is_new: bool,
 }
 
@@ -59,7 +59,7 @@ impl Producer {
         answer.error_code
     }
 
-    /// Says that it will write to a partition, as older clients do.
+    /// Sends AddPartitionsToTxn, as clients of the old protocol do.
     fn add(&mut self, topic: &str, partition: i32) -> ErrorCode {
         let request = add_partitions_to_txn::Request {
             v3_and_below_transactional_id: self.name,
@@ -151,7 +151,7 @@ impl Producer {
     }
 }
 
-/// What lies in a partition: values, and how transactions ended.
+/// Returns a partition's record values, with "committed" or "aborted" for each transaction marker.
 fn log(client: &mut Client, topic: &str, partition: i32) -> Vec<String> {
     let mut told = Vec::new();
     for batch in client.batches(topic, partition) {
@@ -188,7 +188,7 @@ fn offset_of(client: &mut Client, group: &str, require_stable: bool) -> (i64, Er
 }
 
 #[test]
-fn producers_of_both_kinds_commit_and_abort_over_several_partitions() {
+fn old_and_new_protocol_producers_commit_and_abort_across_partitions() {
     for is_new in [false, true] {
         let (broker, _client) = Broker::with_topic(&[], "t", 2);
         let mut producer = Producer::begin(&broker, is_new);
@@ -208,7 +208,7 @@ fn producers_of_both_kinds_commit_and_abort_over_several_partitions() {
 }
 
 #[test]
-fn a_batch_of_no_transaction_is_refused() {
+fn batch_for_a_partition_outside_the_transaction_is_rejected() {
     let (broker, _client) = Broker::with_topic(&[], "t", 2);
     let mut producer = Producer::begin(&broker, false);
     assert_eq!(producer.write("t", 0, "never said"), ErrorCode::TransactionAbortable);
@@ -225,7 +225,7 @@ fn a_batch_of_no_transaction_is_refused() {
 }
 
 #[test]
-fn a_newer_producer_aborts_what_the_older_one_left_and_that_one_is_fenced() {
+fn new_producer_aborts_the_open_transaction_and_fences_the_old_one() {
     let (broker, mut client) = Broker::with_topic(&[], "t", 1);
     let mut old = Producer::begin(&broker, true);
     assert_eq!(old.write("t", 0, "left"), ErrorCode::None);
@@ -244,7 +244,7 @@ fn a_newer_producer_aborts_what_the_older_one_left_and_that_one_is_fenced() {
 }
 
 #[test]
-fn offsets_count_once_their_transaction_is_committed() {
+fn transactional_offsets_become_visible_only_after_commit() {
     for is_new in [false, true] {
         let (mut broker, _) = Broker::with_topic(&[], "t", 1);
         let mut producer = Producer::begin(&broker, is_new);
@@ -265,7 +265,7 @@ fn offsets_count_once_their_transaction_is_committed() {
 }
 
 #[test]
-fn a_transaction_outlives_its_broker_and_goes_on_as_it_was() {
+fn open_transaction_continues_after_a_broker_restart() {
     let (mut broker, _) = Broker::with_topic(&[], "t", 1);
     let mut producer = Producer::begin(&broker, true);
     assert_eq!(producer.write("t", 0, "a"), ErrorCode::None);
@@ -281,7 +281,7 @@ fn a_transaction_outlives_its_broker_and_goes_on_as_it_was() {
     until_log(&broker, 0, &["a", "b", "committed"]);
 }
 
-/// What a reader of committed records is told of aborted ones: where they begin.
+/// Returns the first offsets of the aborted transactions in a `read_committed` fetch.
 fn aborted(client: &mut Client) -> Vec<i64> {
     let partitions = [fetch::Partition { partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = [fetch::Topic { topic: "t", partitions: List::of(&partitions), ..Default::default() }];
@@ -298,9 +298,9 @@ fn aborted(client: &mut Client) -> Vec<i64> {
     partition.aborted_transactions.iter().flatten().map(|aborted| aborted.first_offset).collect()
 }
 
-/// An answer that is read in parts, from the disk and from memory, names each of them.
+/// The response is assembled from both disk and memory, and must list the aborted transactions of both parts.
 #[test]
-fn a_long_aborted_transaction_hides_no_shorter_one_from_readers() {
+fn fetch_lists_an_aborted_transaction_nested_in_a_longer_one() {
     let (mut broker, _) = Broker::with_topic(&[], "t", 1);
     let mut long = Producer::begin_as("long", &broker, true);
     assert_eq!(long.write("t", 0, "long"), ErrorCode::None);
@@ -318,7 +318,7 @@ fn a_long_aborted_transaction_hides_no_shorter_one_from_readers() {
 }
 
 #[test]
-fn an_administrator_ends_a_transaction_that_hangs() {
+fn administrator_can_abort_a_hanging_transaction() {
     let (broker, mut client) = Broker::with_topic(&[], "t", 1);
     let mut producer = Producer::begin(&broker, true);
     assert_eq!(producer.write("t", 0, "a"), ErrorCode::None);
@@ -343,7 +343,7 @@ fn an_administrator_ends_a_transaction_that_hangs() {
 }
 
 #[test]
-fn the_protocol_of_transactions_can_be_lowered_and_raised() {
+fn transaction_version_can_be_downgraded_and_upgraded() {
     let (mut broker, mut client) = Broker::with_topic(&[], "t", 1);
     let set = |client: &mut Client, level, upgrade_type| {
         let feature = "transaction.version";

@@ -126,7 +126,7 @@ fn stalled_readers_are_limited_per_connection_and_per_core() {
 }
 
 #[test]
-fn a_copied_report_disables_only_that_connection_and_only_in_auto_mode() {
+fn kernel_copy_disables_zero_copy_only_for_that_connection_in_auto_mode() {
     async fn sends_after_report() -> bool {
         let (socket, mut reader) = connect();
         send(&socket).unwrap();
@@ -141,7 +141,7 @@ fn a_copied_report_disables_only_that_connection_and_only_in_auto_mode() {
 }
 
 #[test]
-fn never_and_the_fallback_backends_use_plain_sends() {
+fn never_mode_and_the_fallback_backends_use_plain_sends() {
     for (ring, mode) in [
         (RingKind::Own, ZeroCopyMode::Never),
         (RingKind::Plain, ZeroCopyMode::Always),

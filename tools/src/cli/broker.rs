@@ -1,4 +1,5 @@
-//! `ringlog cluster` and `ringlog broker`: who is there, who leads what, and whether every partition is well.
+//! `ringlog cluster` and `ringlog broker`, which show the brokers, their leaderships and the health of the
+//! partitions.
 
 use clap::{Args, Subcommand};
 
@@ -27,7 +28,7 @@ inter-broker address of a running broker:
 It receives replicas of new topics. To move existing replicas to it, run:
   ringlog cluster add 4";
 
-/// `ringlog cluster`
+/// The arguments of `ringlog cluster`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = GROWING)]
 pub struct ClusterArgs {
@@ -77,13 +78,13 @@ enum ClusterCommand {
 }
 
 impl ClusterArgs {
-    /// Whether this is a broker, and no command to one.
+    /// Returns whether the subcommand runs a broker rather than acting as a client.
     pub(super) fn runs_a_broker(&self) -> bool {
         matches!(self.command, Some(ClusterCommand::Join(_)))
     }
 }
 
-/// `ringlog broker`
+/// The arguments of `ringlog broker`.
 #[derive(Args, Clone, Debug)]
 pub struct BrokerArgs {
     #[command(subcommand)]
@@ -101,7 +102,7 @@ enum BrokerCommand {
     List,
 }
 
-/// Runs `ringlog cluster`; the exit code.
+/// Runs `ringlog cluster` and returns the exit code.
 pub fn run_cluster(args: &ClusterArgs) -> anyhow::Result<u8> {
     let look = args.output.look();
     let mut cluster = match &args.command {

@@ -1,4 +1,4 @@
-//! `ringlog cluster certs`: keys and certificates for a first cluster.
+//! `ringlog cluster certs`, which generates the keys and certificates for a new cluster.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -25,10 +25,10 @@ Files and the settings that use them:
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// How long an authority holds.
+/// The validity period of a CA certificate.
 const AUTHORITY_DAYS: u32 = 7300;
 
-/// `ringlog cluster certs`
+/// The arguments of `ringlog cluster certs`.
 #[derive(clap::Args, Clone, Debug)]
 #[command(after_help = FILES)]
 pub(super) struct CertsArgs {
@@ -55,7 +55,7 @@ fn name(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// From yesterday on: clocks differ.
+/// Returns a validity period that starts a day early, to tolerate clock skew.
 fn valid_for(days: u32) -> Range<SystemTime> {
     let now = SystemTime::now();
     now - DAY..now + DAY * days
@@ -64,7 +64,7 @@ fn valid_for(days: u32) -> Range<SystemTime> {
 pub(super) fn run(args: &CertsArgs, look: OutputFormat) -> anyhow::Result<()> {
     fs::create_dir_all(&args.out).with_context(|| args.out.display().to_string())?;
     let mut written = Vec::new();
-    // Gives what the file holds afterwards.
+    // Writes a file unless it already exists, and returns the file's contents.
     let mut keep = |name: String, text: String| -> anyhow::Result<String> {
         let path = args.out.join(name);
         let shown = || path.display().to_string();
@@ -87,7 +87,7 @@ pub(super) fn run(args: &CertsArgs, look: OutputFormat) -> anyhow::Result<()> {
         keep(certificate, authority.certificate_pem(&valid_for(AUTHORITY_DAYS))?)?;
         Ok(authority)
     };
-    // Two, so that no client's certificate makes a broker.
+    // Use separate CAs, so that a client certificate cannot authenticate as a broker.
     let (outer, inner) =
         (authority("ca", "Ringlog CA")?, authority("interbroker-ca", "Ringlog interbroker CA")?);
     let valid = valid_for(args.days);

@@ -1,4 +1,4 @@
-//! `ringlog clock`: whether a running broker believes its wall clock, and the word that it is right.
+//! `ringlog clock`, which shows whether a running broker trusts its wall clock and can accept a clock jump.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::output::{OutputArgs, print_json};
 
-/// `ringlog clock`
+/// The arguments of `ringlog clock`.
 #[derive(Args, Clone, Debug)]
 pub struct ClockArgs {
     #[command(subcommand)]
@@ -33,7 +33,7 @@ enum ClockCommand {
     Accept,
 }
 
-/// A core's line of the endpoint.
+/// One core's line in the response of the `/clock` endpoint.
 #[derive(Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 struct CoreClockStatus {
@@ -44,7 +44,7 @@ struct CoreClockStatus {
     steady_in_ms: u64,
 }
 
-/// Runs the command.
+/// Runs `ringlog clock`.
 pub fn run(args: &ClockArgs) -> anyhow::Result<()> {
     let body = match args.command {
         None => admin::ask(&args.admin, &args.security, "GET", "/clock")?,
@@ -55,7 +55,7 @@ pub fn run(args: &ClockArgs) -> anyhow::Result<()> {
         .map(serde_json::from_str)
         .collect::<Result<_, _>>()
         .with_context(|| format!("{} returned an invalid clock status", args.admin))?;
-    // All cores look at the same clocks; one that looked a moment earlier may not know yet.
+    // All cores read the same clocks, but some may not have noticed a jump yet. Report the worst status.
     let worst = cores.iter().max_by_key(|core| (core.held, core.ahead_ms));
     let worst =
         worst.with_context(|| format!("the broker at {} is still starting; try again", args.admin))?;
@@ -90,7 +90,7 @@ fn text(judged: &CoreClockStatus) -> String {
     )
 }
 
-/// Days and hours, or hours and minutes.
+/// Formats a duration as days and hours, or as hours and minutes if it is under a day.
 fn span(ms: u64) -> String {
     let minutes = Duration::from_millis(ms).as_secs() / 60;
     match (minutes / (24 * 60), minutes / 60 % 24, minutes % 60) {
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_jump_is_told_with_both_times_and_the_ways_out() {
+    fn clock_jump_message_shows_both_times_and_the_remedies() {
         let wall_ms = 1_763_870_400_000;
         let ahead_ms = 10 * 86_400_000 + 3_600_000;
         let jumped = CoreClockStatus {

@@ -1,5 +1,5 @@
-//! A cluster as its administrator sees it: topics and leaders, and a connection to each broker that is
-//! opened when it is first needed. Any broker that speaks Kafka's protocol will do.
+//! The admin client of the command-line tool. It fetches topic metadata and connects to each broker on demand. It
+//! works with any Kafka-compatible broker.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -14,24 +14,24 @@ use wire::{ApiKey, ErrorCode, describe_log_dirs, list_offsets, unregister_broker
 use super::connect::ConnectionArgs;
 use super::offsets::Offsets;
 
-/// The connections.
+/// The connections to a cluster's brokers, and its last known metadata.
 pub(super) struct Cluster {
     profile: ClientProfile,
     first: Client,
     clients: HashMap<i32, Client>,
     addresses: BTreeMap<i32, String>,
-    /// As of the last look at the metadata.
+    /// The brokers in the most recent Metadata response.
     pub(super) members: BTreeMap<i32, BrokerInfo>,
-    /// None from brokers before Kafka 0.10.1.
+    /// The cluster ID, which brokers before Kafka 0.10.1 do not report.
     pub(super) id: Option<String>,
-    /// −1 where there is none, or none is told.
+    /// The controller's ID, or -1 if there is none or it is not reported.
     pub(super) controller: i32,
-    /// Whether partitions end where open transactions begin: Kafka's number of an isolation level.
+    /// The isolation level for ListOffsets. With `read_committed`, a partition ends at its last stable offset.
     pub(super) isolation_level: i8,
 }
 
 impl Cluster {
-    /// Connects to the first broker that answers and learns of the others.
+    /// Connects to the first reachable bootstrap broker and discovers the others.
     pub(super) fn connect(brokers: &ConnectionArgs) -> anyhow::Result<Cluster> {
         let profile = brokers.profile()?;
         let first = Client::connect_any(&profile.brokers, &profile.access)?;
@@ -49,22 +49,22 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The broker that was connected to first: good for all that any broker answers.
+    /// Returns the bootstrap connection, for requests that any broker can handle.
     pub(super) fn first(&mut self) -> &mut Client {
         &mut self.first
     }
 
-    /// Every broker, by id.
+    /// Returns the IDs of all brokers, in order.
     pub(super) fn nodes(&self) -> Vec<i32> {
         self.addresses.keys().copied().collect()
     }
 
-    /// Where a broker is.
+    /// Returns a broker's address, or `?` if it is unknown.
     pub(super) fn address(&self, node: i32) -> &str {
         self.addresses.get(&node).map_or("?", String::as_str)
     }
 
-    /// The connection to a broker.
+    /// Returns the connection to a broker, opening it if necessary.
     pub(super) fn node(&mut self, node: i32) -> Result<&mut Client, ClientError> {
         if !self.clients.contains_key(&node) {
             let address = self.addresses.get(&node);
@@ -90,18 +90,18 @@ impl Cluster {
         Ok(())
     }
 
-    /// Closes the connection to a broker: it broke, or rests. The next call opens another.
+    /// Closes a broken or idle connection to a broker. The next request reconnects.
     pub(super) fn forget(&mut self, node: i32) {
         self.clients.remove(&node);
     }
 
-    /// Closes all of them but the first.
+    /// Closes all connections except the bootstrap connection.
     pub(super) fn rest(&mut self) {
         self.clients.clear();
     }
 
-    /// Topics by name, or all of them, sorted. One that does not exist has its error. A connection that was closed
-    /// meanwhile, as brokers do with one that rests, is opened anew.
+    /// Returns the named topics, or all topics, sorted by name. A topic that does not exist has its error code set.
+    /// Reconnects if the broker has closed the connection, for example because it was idle.
     pub(super) fn topics(&mut self, names: Option<&[String]>) -> Result<Vec<TopicInfo>, ClientError> {
         match self.ask_for_topics(names) {
             Err(e) if e.is_connection() => {
@@ -123,7 +123,7 @@ impl Cluster {
         Ok(topics)
     }
 
-    /// The same, where every topic must exist.
+    /// Like `topics`, but fails if a topic does not exist.
     pub(super) fn existing(&mut self, names: &[String]) -> Result<Vec<TopicInfo>, ClientError> {
         let found = self.topics(Some(names))?;
         match found.iter().find(|t| t.error.is_err()) {
@@ -132,7 +132,7 @@ impl Cluster {
         }
     }
 
-    /// The topic whose name is all but that of one that is not there.
+    /// Returns a "did you mean" hint if an existing topic has a name similar to the missing one.
     fn meant(&mut self, missing: &TopicInfo) -> Option<String> {
         if missing.error != ErrorCode::UnknownTopicOrPartition {
             return None;
@@ -143,7 +143,8 @@ impl Cluster {
         near.map(|t| format!("did you mean {}?", t.name))
     }
 
-    /// Bytes on disk of each partition, all replicas together; none from brokers that do not tell.
+    /// Returns each partition's size on disk, summed over its replicas. Skips brokers that do not support
+    /// DescribeLogDirs.
     pub(super) fn sizes(&mut self) -> Result<HashMap<NamedPartition, i64>, ClientError> {
         let mut found = HashMap::new();
         for node in self.nodes() {
@@ -165,7 +166,7 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Has the cluster forget a broker.
+    /// Unregisters a broker from the cluster.
     pub(super) fn unregister(&mut self, node: i32) -> Result<(), ClientError> {
         let request = unregister_broker::Request { broker_id: node };
         let answer: unregister_broker::Response<'_> = self.first.call(&request)?;
@@ -176,8 +177,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// The offset of each partition at `timestamp`, or at one of the constants of
-    /// [`wire::list_offsets`]; −1 where no record is that late. Asked of the leaders.
+    /// Asks the leaders for each partition's offset at `timestamp`, which can also be a constant from
+    /// [`wire::list_offsets`]. The offset is -1 if no record is at or after that time.
     pub(super) fn offsets(
         &mut self,
         topics: &[TopicInfo],
@@ -213,7 +214,7 @@ impl Cluster {
         Ok(found.into())
     }
 
-    /// The broker that coordinates a group.
+    /// Returns the ID of a group's coordinator.
     pub(super) fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
         self.coordinator_of(&CoordinatorKey::Group(group.to_owned()))
     }

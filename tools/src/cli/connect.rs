@@ -11,7 +11,7 @@ use super::exit::UsageError;
 /// The broker's default listener.
 const DEFAULT: &str = "127.0.0.1:9092";
 
-/// Where the brokers are.
+/// The flags for connecting to a cluster.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct ConnectionArgs {
     /// Bootstrap brokers, comma-separated; the port defaults to 9092 [default: bootstrap.servers from --command-config
@@ -36,7 +36,7 @@ pub(super) struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
-    /// The brokers, at least one, and what connections to them are made with.
+    /// Returns the connection profile: at least one bootstrap broker, and the security settings.
     pub(super) fn profile(&self) -> Result<ClientProfile, UsageError> {
         let mut profile =
             self.security().and_then(|security| security.read()).map_err(UsageError::because)?;

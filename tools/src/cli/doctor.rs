@@ -1,4 +1,4 @@
-//! `ringlog doctor`: what this machine must have, what it has, and the fix for what it lacks.
+//! `ringlog doctor`, which checks this machine against the broker's requirements and suggests fixes.
 
 use std::fs;
 use std::os::fd::OwnedFd;
@@ -19,7 +19,7 @@ use super::exit;
 use super::output::{OutputArgs, print_json};
 use super::table::{folded, painted_table, terminal_columns};
 
-/// `ringlog doctor`
+/// The arguments of `ringlog doctor`.
 #[derive(Args, Clone, Debug)]
 pub struct DoctorArgs {
     /// Data directories to check, comma-separated [default: those of --config, or the one that `ringlog bench` uses]
@@ -32,14 +32,14 @@ pub struct DoctorArgs {
     output: OutputArgs,
 }
 
-/// How much a failed condition matters.
+/// The severity of a failed check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Severity {
-    /// A broker does not start.
+    /// The broker cannot start.
     Fatal,
-    /// It runs, slower or less sure.
+    /// The broker runs, but with lower performance or reliability.
     Warning,
-    /// Worth knowing.
+    /// The finding is informational.
     Note,
 }
 
@@ -53,7 +53,7 @@ impl Severity {
     }
 }
 
-/// One line of the table.
+/// The result of one check, shown as a table row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Finding {
     condition: &'static str,
@@ -64,22 +64,22 @@ struct Finding {
     fix: &'static str,
 }
 
-/// Pinned memory that glommio's rings need on each core before any buffer.
+/// The locked memory that glommio's rings need per core, excluding buffers.
 const MEMLOCK_BYTES_MIN: u64 = 512 << 10;
 
-/// What registered buffers need: the default pool, and a little for its own account.
+/// The locked memory needed to register buffers: the default pool plus some overhead.
 const MEMLOCK_BYTES_WANTED: u64 = 72 << 20;
 
-/// Descriptors that a broker wants for connections and segments.
+/// The recommended file descriptor limit for connections and segments.
 const NOFILE_WANTED: u64 = 65_536;
 
-/// The oldest kernel whose io_uring has all that the runtime uses.
+/// The oldest kernel whose io_uring supports everything that the runtime uses.
 const KERNEL_MIN: (u32, u32) = (5, 8);
 
-/// Free space below which nothing sensible can be stored.
+/// The minimum free disk space for a useful broker.
 const DISK_BYTES_MIN: u64 = 4 << 30;
 
-/// Runs the command; the code is 3 if a broker would not start.
+/// Runs `ringlog doctor`. Returns exit code 3 if a broker would not start.
 pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
     let sources = server::ConfigSources { file: args.config.clone(), ..server::ConfigSources::default() };
     let config = server::Config::load(&sources).map_err(server::StartError::from)?;
@@ -363,12 +363,12 @@ fn fallocate(dir: &Path) -> Finding {
     }
 }
 
-/// Opens a file for direct I/O in `dir` and removes it again.
+/// Checks that `dir` supports direct I/O, by creating and removing a file.
 fn probe_direct(dir: &Path) -> Result<(), String> {
     let path = dir.join(format!(".ringlog-doctor-{}", std::process::id()));
     let flags = OFlags::CREATE | OFlags::RDWR | OFlags::DIRECT | OFlags::CLOEXEC;
     let opened: Result<OwnedFd, _> = open(&path, flags, Mode::RUSR | Mode::WUSR);
-    // It may exist even where opening it failed.
+    // The file may have been created even if the open failed.
     let _ = unlink(&path);
     opened.map(drop).map_err(|e| format!("refused ({e})"))
 }
@@ -390,7 +390,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_condition_passes_and_fails_where_it_should() {
+    fn checks_pass_and_fail_on_the_expected_inputs() {
         assert!(kernel("6.18.44-fc x86_64").passed && !kernel("5.4.0").passed && !kernel("").passed);
         assert!(io_uring(None, true).passed && !io_uring(Some(IoUringUnavailable { errno: 1 }), true).passed);
         assert!(memlock(None).iter().all(|f| f.passed));
@@ -402,14 +402,14 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_condition_comes_with_its_fix() {
+    fn report_shows_fixes_only_for_failed_checks() {
         let shown = text(&[nofile(Some(1_024)), kernel("6.1")]);
         assert!(shown.contains("NO") && shown.contains("open files: ulimit -n 65536"), "{shown}");
         assert!(!shown.contains("install a newer kernel"), "{shown}");
     }
 
     #[test]
-    fn the_probe_leaves_nothing_behind() {
+    fn direct_io_probe_leaves_no_file() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("a directory on a disk");
         let _ = probe_direct(dir.path());
         assert_eq!(fs::read_dir(dir.path()).expect("readable").count(), 0);

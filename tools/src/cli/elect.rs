@@ -1,4 +1,4 @@
-//! `ringlog partition elect`: preferred replicas lead again; or whoever is left does, where nobody in sync is.
+//! `ringlog partition elect`, which triggers preferred or unclean leader elections.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -12,7 +12,7 @@ use super::cluster::Cluster;
 use super::names::Topics;
 use super::output::{OutputFormat, confirm, print_json};
 
-/// How long the cluster may take, ms.
+/// The timeout of an ElectLeaders request.
 const TIMEOUT_MS: i32 = 30_000;
 
 const PREFERRED: i8 = 0;
@@ -25,7 +25,7 @@ are lost permanently: the other replicas truncate them when they return.
 Consumers beyond the new log end offset resume according to auto.offset.reset.
 If you can restart a broker that has an in-sync replica, do that instead.";
 
-/// `ringlog partition elect`
+/// The arguments of `ringlog partition elect`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = UNCLEAN_HELP)]
 pub(super) struct ElectArgs {
@@ -42,7 +42,7 @@ pub(super) struct ElectArgs {
     yes: bool,
 }
 
-/// Runs the command.
+/// Runs `ringlog partition elect`.
 pub(super) fn run(cluster: &mut Cluster, args: &ElectArgs, look: OutputFormat) -> anyhow::Result<()> {
     let names = args.topics.resolve(cluster)?;
     let mut topics = cluster.existing(&names)?;
@@ -77,7 +77,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &ElectArgs, look: OutputFormat) -
     failed.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// What the election costs, as a question.
+/// Describes the possible data loss of an unclean election, for the confirmation prompt.
 fn warning(topics: &[TopicInfo]) -> String {
     let partitions =
         topics.iter().flat_map(TopicInfo::places).map(|(topic, index)| format!("{topic}/{index}"));
@@ -100,7 +100,8 @@ fn warning(topics: &[TopicInfo]) -> String {
     }
 }
 
-/// Has the preferred replicas of these partitions lead, as far as they can now.
+/// Requests a preferred leader election for these partitions. Partitions whose preferred replica cannot lead yet stay
+/// as they are.
 pub(super) fn prefer(cluster: &mut Cluster, places: &[NamedPartition]) -> Result<(), ClientError> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in places {

@@ -1,14 +1,14 @@
-//! Bytes that no keyboard has, as people write them: `\t`, `\n`, `\0`, `\x1f`.
+//! Parses backslash escapes in arguments, such as `\t`, `\n`, `\0` and `\x1f`.
 
 use std::str::Chars;
 
-/// What may stand behind a backslash, for messages.
+/// The supported escapes, for error messages.
 const KNOWN: &str = r"\t, \n, \r, \0, \\ and \xNN";
 
-/// What is written behind a backslash that has just been read.
+/// Parses the escape that follows a backslash, and returns its byte.
 ///
 /// # Errors
-/// It is none of [`KNOWN`].
+/// If the escape is not one of [`KNOWN`].
 pub(super) fn escaped(rest: &mut Chars<'_>) -> Result<u8, String> {
     match rest.next() {
         Some('t') => Ok(b'\t'),
@@ -26,7 +26,7 @@ pub(super) fn escaped(rest: &mut Chars<'_>) -> Result<u8, String> {
     }
 }
 
-/// What separates things in a line.
+/// A delimiter given on the command line, with its escapes resolved.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Delimiter(pub(super) Vec<u8>);
 
@@ -34,7 +34,7 @@ impl std::str::FromStr for Delimiter {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Delimiter, String> {
-        // Nothing else can be meant.
+        // A lone backslash can only be meant literally.
         if text == r"\" {
             return Ok(Delimiter(b"\\".to_vec()));
         }
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_delimiter_is_read_as_people_type_it() {
+    fn parses_delimiters_with_escapes() {
         let cases: [(&str, &[u8]); 10] = [
             (":", b":"),
             ("", b""),

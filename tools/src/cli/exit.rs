@@ -1,4 +1,4 @@
-//! Exit codes: the lab's table, and the code of a broker that did not start.
+//! Process exit codes. They are shared with the `perf` crate, and extended with the codes for broker startup errors.
 
 use client::ClientError;
 pub use perf::exit::{FAILED, INTERRUPTED, PRECONDITION, USAGE, UsageError};
@@ -6,7 +6,7 @@ use server::StartError;
 
 use crate::printable::printable;
 
-/// A cluster that is not well, as `cluster status` found: a check of its data, like others.
+/// The exit code of `cluster status` for an unhealthy cluster. It is the same as for other failed data checks.
 pub const UNWELL: u8 = perf::exit::DATA_CHECK;
 
 /// An error and its causes, escaped for the terminal. Local errors keep their line breaks, which lay out excerpts and
@@ -20,7 +20,7 @@ pub fn sentence(error: &anyhow::Error) -> String {
     text.lines().map(printable).collect::<Vec<_>>().join("\n")
 }
 
-/// The code of an error that ends the program.
+/// Returns the exit code for a fatal error.
 #[must_use]
 pub fn code(error: &anyhow::Error) -> u8 {
     match error.chain().find_map(|cause| cause.downcast_ref::<StartError>()) {
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_that_did_not_start_has_its_own_code() {
+    fn startup_errors_map_to_their_own_exit_codes() {
         let error = Err::<(), _>(StartError::Precondition("no io_uring".to_string())).context("serve");
         assert_eq!(code(&error.expect_err("an error")), PRECONDITION);
         assert_eq!(code(&UsageError::new("bad flag").into()), USAGE);

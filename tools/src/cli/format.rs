@@ -1,5 +1,5 @@
-//! How `consume` prints a record: by a format with verbs, or as a JSON object. What is printed in hex, base64 or JSON
-//! loses no byte, and `produce` reads it back.
+//! The output formats of `consume`: a template with `%` verbs, or one JSON object per record. The hex, base64 and
+//! JSON formats are lossless, and `produce` can read them back.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -12,26 +12,26 @@ use serde_json::{Map, Value};
 
 use super::escape::escaped;
 
-/// A record and where it stands.
+/// A record with its topic and partition.
 pub(super) struct ConsumedRecord<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) record: &'a Record<'a>,
-    /// Known only in a share group.
+    /// The delivery count, which is known only in a share group.
     pub(super) delivery_count: Option<i16>,
 }
 
-/// How bytes are written.
+/// The encoding in which key and value bytes are printed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ByteEncoding {
-    /// As they are.
+    /// The raw bytes.
     Bytes,
     Hex,
     Base64,
 }
 
 impl ByteEncoding {
-    /// How rpk says it behind a verb, as in `%v{hex}`.
+    /// The suffixes that select an encoding after a verb, as in rpk's `%v{hex}`.
     const NAMED: [(&str, ByteEncoding); 2] =
         [("{hex}", ByteEncoding::Hex), ("{base64}", ByteEncoding::Base64)];
 
@@ -59,12 +59,12 @@ pub(super) enum TemplatePart {
     DeliveryCount,
 }
 
-/// A parsed format.
+/// A parsed output format.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Format {
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// A text with verbs.
+    /// A template of literal text and `%` verbs.
     Parts(Vec<TemplatePart>),
 }
 
@@ -79,7 +79,7 @@ impl FromStr for Format {
             "text" => return whole(ByteEncoding::Bytes),
             "hex" => return whole(ByteEncoding::Hex),
             "base64" => return whole(ByteEncoding::Base64),
-            // A word alone would be printed for each record, which nobody wants.
+            // A plain word would be printed literally for every record, so it is probably a mistyped format name.
             word if word.len() > 2 && word.bytes().all(|b| b.is_ascii_alphabetic()) => {
                 return Err(format!(
                     "unknown format {text}: use json, text, hex, base64, or a template such as %k=%v\\n"
@@ -129,7 +129,7 @@ impl FromStr for Format {
     }
 }
 
-/// What stands behind a verb about its bytes; anything else is text.
+/// Parses an optional encoding suffix after a verb. Anything else is left as literal text.
 fn coding(rest: &mut Chars<'_>) -> ByteEncoding {
     let found = ByteEncoding::NAMED.iter().find(|(name, _)| rest.as_str().starts_with(name));
     let Some((name, coding)) = found else { return ByteEncoding::Bytes };
@@ -144,7 +144,7 @@ impl Format {
             Format::Json => return envelope.json(out),
             Format::Parts(parts) => parts,
         };
-        // As kcat: the size of a null is -1.
+        // As in kcat, the size of a null is -1.
         let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |b| b.len() as i64);
         for part in parts {
             match part {
@@ -172,7 +172,8 @@ impl Format {
     }
 }
 
-/// Adds bytes under a name; where they are no UTF-8, beside the text with replacement characters also `NAME_base64`, whole.
+/// Inserts `bytes` as a string field. If they are not valid UTF-8, the string is lossy and the exact bytes are added
+/// as `NAME_base64`.
 fn insert(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     let text = bytes.map(String::from_utf8_lossy);
     let is_whole = matches!(text, None | Some(Cow::Borrowed(_)));
@@ -183,7 +184,7 @@ fn insert(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
 }
 
 impl ConsumedRecord<'_> {
-    /// One line.
+    /// Writes the record as one line of JSON.
     pub(super) fn json(&self, out: &mut impl Write) -> io::Result<()> {
         let mut object = Map::new();
         object.insert("topic".to_string(), self.topic.into());
@@ -213,7 +214,7 @@ mod tests {
 
     use super::*;
 
-    /// Prints one record with a format, or as JSON.
+    /// Formats a sample record with `format`, or as JSON if it is `None`.
     fn printed(format: Option<&str>) -> String {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.push(1_700, Some(b"k"), Some(b"value"), &[(b"h", Some(b"1")), (b"n", None)]);
@@ -233,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn verbs_become_what_they_stand_for() {
+    fn template_verbs_expand_to_record_fields() {
         assert_eq!(
             printed(Some("%t/%p@%o %T %k=%v (%K,%V) %h%%\\n")),
             "orders/3@0 1700 k=value (1,5) h=1,n=NULL%\n"
@@ -241,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_printed_in_hex_and_base64() {
+    fn bytes_can_be_printed_as_hex_or_base64() {
         assert_eq!(printed(Some(r"%k{hex}=%v{base64}\x21")), "6b=dmFsdWU=!");
         assert_eq!(
             (printed(Some("hex")), printed(Some("base64"))),
@@ -251,14 +252,14 @@ mod tests {
     }
 
     #[test]
-    fn the_word_json_means_json_and_text_the_value() {
+    fn named_formats_json_and_text_are_recognized() {
         assert_eq!(printed(Some("json")), printed(None));
         assert_eq!(printed(Some("JSON")), printed(None));
         assert_eq!(printed(Some("text")), "value\n");
     }
 
     #[test]
-    fn what_is_no_text_has_its_bytes_beside() {
+    fn non_utf8_bytes_get_an_extra_base64_field() {
         let mut object = Map::new();
         insert(&mut object, "value", Some(&[b'a', 0xFF]));
         insert(&mut object, "key", Some("ü".as_bytes()));
@@ -266,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn an_envelope_is_one_line_of_json() {
+    fn json_format_prints_one_line_per_record() {
         let line = printed(None);
         let value: Value = serde_json::from_str(&line).expect("json");
         assert_eq!(
@@ -276,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_verb_is_refused() {
+    fn unknown_verbs_and_format_names_are_rejected() {
         assert!(
             "%q".parse::<Format>().is_err()
                 && "yaml".parse::<Format>().is_err()

@@ -1,4 +1,4 @@
-//! `ringlog cluster init`: the first users, whom nobody could log in to make.
+//! `ringlog cluster init`, which creates the first SCRAM users before any client can authenticate.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::exit::UsageError;
 use super::output::{OutputFormat, print_json};
 
-/// `ringlog cluster init`
+/// The arguments of `ringlog cluster init`.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct InitArgs {
     /// New or existing data directory of any one broker in the cluster; with several, the one for its metadata
@@ -28,7 +28,7 @@ pub(super) struct InitArgs {
 }
 
 pub(super) fn run(args: &InitArgs, look: OutputFormat) -> anyhow::Result<()> {
-    // Not a parser of clap's, whose errors would quote the password.
+    // Parse these here rather than in clap, whose error messages would include the password.
     let users: Option<Credentials> = args.add_scram.iter().map(|text| user(text)).collect();
     let users = users.ok_or_else(|| {
         UsageError::new(format!(

@@ -118,7 +118,7 @@ pub struct Cli {
     pub command: Option<Command>,
 }
 
-/// How log lines look.
+/// The format of log output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum LogFormat {
     /// Human-readable text
@@ -127,7 +127,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// What the binary can do.
+/// The subcommands of `ringlog`.
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
     /// Run a broker
@@ -192,7 +192,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether nothing is left to do when nobody reads what it prints.
+    /// Returns whether the command should simply exit on SIGPIPE.
     fn ends_with_its_reader(&self) -> bool {
         if let Command::Cluster(args) = self {
             return !args.runs_a_broker();
@@ -219,10 +219,10 @@ impl Command {
     }
 }
 
-/// Parses the command line and runs what it asks for.
+/// Parses the command line and runs the subcommand.
 pub fn main() -> ExitCode {
     if std::env::args_os().collect::<Vec<_>>().windows(2).any(|words| words == ["-X", "help"]) {
-        // A reader that has gone has seen enough.
+        // Ignore errors, because the reader of a pipe may exit early.
         let _ = std::io::stdout().write_all(security::help().as_bytes());
         return ExitCode::SUCCESS;
     }
@@ -244,7 +244,8 @@ pub fn main() -> ExitCode {
         }
     }
     if cli.command.as_ref().is_some_and(Command::ends_with_its_reader) {
-        // Without it, printing for a reader that has gone is a panic. Consumers mind it themselves: they commit.
+        // Restore the default SIGPIPE action, or printing to a closed pipe would panic. The consumer handles a closed
+        // pipe itself, because it must commit offsets.
         let always = Arc::new(AtomicBool::new(true));
         if let Err(error) = signal_hook::flag::register_conditional_default(SIGPIPE, always) {
             eprintln!("ringlog: cannot install the SIGPIPE handler: {error}");
@@ -292,7 +293,7 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// What the lab asks of the settings of the broker that is in this binary.
+/// The hooks through which the benchmark commands validate settings for the embedded broker.
 const SETTINGS: BrokerSettingChecks = BrokerSettingChecks {
     is_of_topics: |name| topic_settings::DEFS.iter().any(|def| def.name == name),
     check: |sets| {
@@ -304,8 +305,7 @@ const SETTINGS: BrokerSettingChecks = BrokerSettingChecks {
     },
 };
 
-/// Which log lines are written: those that `RINGLOG_LOG` chooses, or `RUST_LOG`; `info` and above unless one of them
-/// says otherwise.
+/// Returns the log filter from `RINGLOG_LOG`, or else from `RUST_LOG`. The default level is `info`.
 fn log_filter() -> Result<EnvFilter, exit::UsageError> {
     match std::env::var("RINGLOG_LOG") {
         Ok(chosen) if !chosen.is_empty() => EnvFilter::try_new(&chosen).map_err(|e| {
@@ -318,12 +318,12 @@ fn log_filter() -> Result<EnvFilter, exit::UsageError> {
     }
 }
 
-/// Log lines go to standard error.
+/// Initializes logging to standard error.
 fn start_log(format: Option<LogFormat>, filter: EnvFilter) {
     let terminal = std::io::stderr().is_terminal();
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let format = format.unwrap_or(if terminal { LogFormat::Pretty } else { LogFormat::Json });
-    // Only a second start could fail, and there is one.
+    // This can fail only if logging is initialized twice, which never happens.
     let _ = match format {
         LogFormat::Pretty => builder.with_ansi(terminal).compact().try_init(),
         LogFormat::Json => builder.json().with_span_list(false).try_init(),

@@ -1,4 +1,4 @@
-//! The topics or groups that a command is about.
+//! Selects the topics or groups that a command applies to.
 
 use clap::Args;
 
@@ -9,8 +9,8 @@ use super::pattern::Pattern;
 pub(super) type Topics = Names<false>;
 pub(super) type Groups = Names<true>;
 
-/// Names as arguments. Kafka's tools want each after `--topic` or `--group`, so that is understood too: a
-/// conflict excuses what is required.
+/// Topic or group names as positional arguments. For compatibility with Kafka's tools, `--topic` or `--group` works
+/// too. That flag conflicts with the positional argument, so clap then no longer requires the latter.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Names<const GROUPS: bool> {
     /// Names, or patterns that match existing names: NAME, NAME* or ^REGEX
@@ -25,20 +25,20 @@ pub(super) struct Names<const GROUPS: bool> {
 }
 
 impl<const GROUPS: bool> Names<GROUPS> {
-    /// All of them, however they were given.
+    /// Returns the names from either the positional arguments or the flag.
     pub(super) fn all(&self) -> &[String] {
         if self.named.is_empty() { &self.names } else { &self.named }
     }
 
-    /// The names that they stand for, of those `there`. A name that is not a pattern stays, there or not.
+    /// Expands the patterns against the existing names in `there`. A literal name is kept even if it does not exist.
     ///
     /// # Errors
-    /// A pattern is none, or stands for nothing.
+    /// If a pattern is invalid or matches nothing.
     pub(super) fn among(&self, there: &[String]) -> anyhow::Result<Vec<String>> {
         let mut found: Vec<String> = Vec::new();
         for text in self.all() {
             let pattern: Pattern = text.parse().map_err(UsageError::new)?;
-            // Groups may be called anything: who names one that is there means it.
+            // Group IDs can contain pattern characters, so an exact match takes precedence.
             if !pattern.is_open() || there.contains(text) {
                 found.push(text.clone());
                 continue;
@@ -55,22 +55,23 @@ impl<const GROUPS: bool> Names<GROUPS> {
         Ok(found)
     }
 
-    /// Whether one of them may stand for several.
+    /// Returns whether any argument is a pattern.
     pub(super) fn is_open(&self) -> bool {
         self.all().iter().any(|text| text.parse::<Pattern>().map_or(true, |pattern| pattern.is_open()))
     }
 }
 
-/// `orders.*` means one thing to a shell and another to Kafka's tools.
+/// Returns a hint for a pattern that matched nothing. `orders.*` is a glob here, but a regular expression in Kafka's
+/// tools.
 pub(super) fn hint(text: &str) -> &'static str {
     if text.starts_with('^') { "" } else { " (a regular expression begins with ^)" }
 }
 
 impl Topics {
-    /// The topics that they stand for.
+    /// Expands the arguments into topic names.
     ///
     /// # Errors
-    /// As [`Names::among`].
+    /// See [`Names::among`].
     pub(super) fn resolve(&self, cluster: &mut Cluster) -> anyhow::Result<Vec<String>> {
         let there = if self.is_open() { cluster.topics(None)? } else { Vec::new() };
         self.among(&there.into_iter().map(|t| t.name).collect::<Vec<_>>())

@@ -1,4 +1,4 @@
-//! Offsets of partitions, as their leaders told them.
+//! The results of ListOffsets requests.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use client::metadata::NamedPartition;
 use client::{ClientError, refused};
 use wire::ErrorCode;
 
-/// For each partition that was asked for: its offset, or why there is none.
+/// The offset or error code of each requested partition.
 #[derive(Default)]
 pub(super) struct Offsets(HashMap<NamedPartition, Result<i64, ErrorCode>>);
 
@@ -17,15 +17,15 @@ impl From<HashMap<NamedPartition, Result<i64, ErrorCode>>> for Offsets {
 }
 
 impl Offsets {
-    /// A partition's offset, if its leader told it.
+    /// Returns a partition's offset, or `None` if its leader did not return one.
     pub(super) fn known(&self, place: &NamedPartition) -> Option<i64> {
         self.0.get(place).copied().and_then(Result::ok)
     }
 
-    /// A partition's offset.
+    /// Returns a partition's offset.
     ///
     /// # Errors
-    /// The leader's, or UNKNOWN_TOPIC_OR_PARTITION where it told nothing.
+    /// The leader's error, or `UNKNOWN_TOPIC_OR_PARTITION` if the response omitted the partition.
     pub(super) fn of(&self, place: &NamedPartition) -> Result<i64, ClientError> {
         let code = match self.0.get(place) {
             Some(Ok(offset)) => return Ok(*offset),

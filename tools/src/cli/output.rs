@@ -8,10 +8,10 @@ use serde_json::{Map, Value};
 use super::exit::UsageError;
 use crate::printable::{printable, printable_json};
 
-/// The version of the JSON that `--format json` prints: raised when a key goes or changes its meaning.
+/// The schema version of `--format json`. Increase it when a key is removed or changes its meaning.
 const SCHEMA_VERSION: u32 = 1;
 
-/// How results look.
+/// The output format for results.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum OutputFormat {
     /// Human-readable text
@@ -21,13 +21,13 @@ pub(crate) enum OutputFormat {
 }
 
 impl OutputFormat {
-    /// Whether programs read it.
+    /// Returns whether the output is JSON.
     pub(crate) fn is_json(self) -> bool {
         self == OutputFormat::Json
     }
 }
 
-/// The flag, for every command that prints results.
+/// The output format flags, shared by all commands that print results.
 #[derive(clap::Args, Clone, Copy, Debug)]
 pub(crate) struct OutputArgs {
     /// Output format
@@ -46,13 +46,13 @@ pub(crate) struct OutputArgs {
 }
 
 impl OutputArgs {
-    /// How results look, whichever way it was said.
+    /// Returns the output format selected by `--format` or `--json`.
     pub(crate) fn look(self) -> OutputFormat {
         if self.json { OutputFormat::Json } else { self.format }
     }
 }
 
-/// Prints one object, its schema's version first.
+/// Prints a JSON object with `schema_version` followed by `fields`.
 pub(super) fn print_json<const N: usize>(fields: [(&str, Value); N]) {
     let mut object = Map::new();
     object.insert("schema_version".to_owned(), SCHEMA_VERSION.into());
@@ -60,7 +60,7 @@ pub(super) fn print_json<const N: usize>(fields: [(&str, Value); N]) {
     println!("{}", printable_json(&Value::Object(object)));
 }
 
-/// Asks before something is lost. `what` is what would be done, as in "delete topic orders".
+/// Asks the user to confirm a destructive action. `what` describes it, for example "delete topic orders".
 pub(super) fn confirm(what: &str) -> anyhow::Result<()> {
     if !std::io::stdin().is_terminal() {
         return Err(UsageError::new("cannot ask for confirmation without a terminal; pass --yes").into());

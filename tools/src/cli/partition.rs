@@ -16,7 +16,7 @@ use super::reassign::{OngoingReassignment, moves};
 use super::replica_lag::ReplicaLags;
 use super::table::{table_within, terminal_columns};
 
-/// `ringlog partition`
+/// The arguments of `ringlog partition`.
 #[derive(Args, Clone, Debug)]
 pub struct PartitionArgs {
     #[command(subcommand)]
@@ -86,7 +86,8 @@ fn json_of(
     each(topics).map(one).collect::<Vec<_>>().into()
 }
 
-/// As a table in so many columns. A replica that lacks nothing is not named under LAG.
+/// Formats the partitions as a table of at most `room` terminal columns. The LAG column omits replicas that are
+/// caught up.
 fn text_of(
     topics: &[TopicInfo],
     moves: &HashMap<NamedPartition, OngoingReassignment>,
@@ -120,7 +121,7 @@ mod tests {
     use crate::cli::replica_lag::ReplicaLag;
 
     #[test]
-    fn a_partition_on_its_way_fits_a_terminal() {
+    fn reassigning_partition_fits_in_a_terminal() {
         let partition =
             PartitionInfo { index: 0, leader: 1, epoch: 7, replicas: vec![4, 2, 1], isr: vec![1, 2] };
         let partitions = vec![partition];

@@ -1,15 +1,15 @@
-//! Names as people type them: one name, `orders-*` as in a shell, or a regular expression that begins with `^`, as in
-//! kcat and every librdkafka client.
+//! Name patterns: a literal name, a shell-style glob such as `orders-*`, or a regular expression that starts with
+//! `^`, as in kcat and librdkafka.
 
 use std::str::FromStr;
 
 use regex::Regex;
 
-/// One name, or all that look like it.
+/// A literal name, a glob or a regular expression.
 #[derive(Clone, Debug)]
 pub(super) struct Pattern {
     text: String,
-    /// None for a name that stands for itself.
+    /// The compiled pattern, or `None` for a literal name.
     like: Option<Regex>,
 }
 
@@ -39,17 +39,18 @@ impl FromStr for Pattern {
 }
 
 impl Pattern {
-    /// As it was typed.
+    /// Returns the pattern as it was typed.
     pub(super) fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether it may stand for several names.
+    /// Returns whether this is a glob or regular expression rather than a literal name.
     pub(super) fn is_open(&self) -> bool {
         self.like.is_some()
     }
 
-    /// Whether it stands for this name. The broker's own, which begin with `__`, must be meant.
+    /// Returns whether the pattern matches `name`. Internal names, which start with `__`, match only patterns that
+    /// also start with `__`.
     pub(super) fn takes(&self, name: &str) -> bool {
         let own = name.starts_with("__") && !self.text.trim_start_matches('^').starts_with("__");
         name == self.text || self.like.as_ref().is_some_and(|like| !own && like.is_match(name))
@@ -61,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_takes_what_people_mean() {
+    fn patterns_match_literals_globs_and_regular_expressions() {
         let cases: [(&str, &[&str]); 7] = [
             ("orders", &["orders"]),
             ("orders*", &["orders", "orders.eu", "orders-us"]),

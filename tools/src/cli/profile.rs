@@ -80,7 +80,7 @@ struct CreateProfileArgs {
     settings: Vec<String>,
 }
 
-/// Runs the command.
+/// Runs `ringlog profile`.
 pub fn run(args: &ProfileArgs) -> anyhow::Result<()> {
     let (store, format) = (ProfileStore::of_user()?, args.output.look());
     let message = match args.command.as_ref().unwrap_or(&ProfileCommand::List) {

@@ -1,4 +1,4 @@
-//! Who leads the metadata of a cluster, and which of its brokers are out of reach, by Kafka's own requests.
+//! Finds a cluster's active controller and its unreachable brokers, using standard Kafka requests.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +8,21 @@ use wire::{ApiKey, ErrorCode, describe_cluster, describe_quorum};
 
 use super::cluster::Cluster;
 
-/// What Kafka calls the topic of the metadata, which has one partition.
+/// The name of Kafka's metadata topic, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The first version in which brokers that are out of reach can be asked for (KIP-1073).
+/// The first DescribeCluster version that can include fenced brokers (KIP-1073).
 const VERSION_WITH_FENCED: i16 = 2;
 
-/// The brokers or controllers that decide on the metadata.
+/// The state of the metadata quorum.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Quorum {
-    /// Who leads them; `None` where nobody who answers does.
+    /// The active controller, or `None` if no reachable node leads the quorum.
     pub(super) leader: Option<i32>,
-    /// All of them, by id; empty without a leader.
+    /// The IDs of the voters. Empty if there is no active controller.
     pub(super) voters: Vec<i32>,
-    /// Without a leader, brokers of the metadata that did not answer: it cannot change when too many are gone.
+    /// If there is no active controller, the listed brokers that did not respond. The metadata still lists them,
+    /// because it cannot change without a quorum.
     pub(super) silent: Vec<i32>,
     /// The reasons that stopping another node is unsafe.
     pub(super) problems: Vec<String>,
@@ -57,7 +58,7 @@ impl Cluster {
         Ok(controllers.collect())
     }
 
-    /// The metadata quorum; `None` where there is none, as with ZooKeeper, or none is told.
+    /// Describes the metadata quorum. Returns `None` if the cluster does not report one, as with ZooKeeper.
     pub(super) fn quorum(&mut self) -> Result<Option<Quorum>, ClientError> {
         match ask(self.first())? {
             QuorumResponse::Leader(quorum) => return Ok(Some(quorum)),
@@ -65,7 +66,7 @@ impl Cluster {
             QuorumResponse::NotLeader => {}
         }
         let mut headless = Quorum::default();
-        // Kafka's brokers pass the question on; ours answer for themselves.
+        // Kafka brokers forward this request to the controller, but Ringlog brokers do not, so try each broker.
         for node in self.nodes() {
             match self.node(node).and_then(ask) {
                 Ok(QuorumResponse::Leader(mut quorum)) => {
@@ -84,7 +85,8 @@ impl Cluster {
         Ok(Some(headless))
     }
 
-    /// Brokers of the cluster that its metadata does not list, for they are out of reach; where each was, if that is told.
+    /// Returns the brokers that the Metadata response omits because they are unreachable, with their last address if
+    /// it is known.
     pub(super) fn out_of_reach(
         &mut self,
         topics: &[TopicInfo],
@@ -110,7 +112,8 @@ impl Cluster {
         Ok(found)
     }
 
-    /// The partitions that each core of each broker leads. Only Ringlog tells, and only who may describe the cluster.
+    /// Returns the number of partitions that each core of each broker leads. Only Ringlog reports this, and only to
+    /// clients that may describe the cluster.
     pub(super) fn leads_by_core(&mut self) -> Result<BTreeMap<i32, Vec<i32>>, ClientError> {
         let client = self.first();
         if client.versions().of(ApiKey::DescribeCluster).is_none() {
@@ -123,10 +126,10 @@ impl Cluster {
     }
 }
 
-/// What one broker says of the quorum.
+/// One broker's response to DescribeQuorum.
 enum QuorumResponse {
     Leader(Quorum),
-    /// Another one leads it, or nobody.
+    /// This broker is not the active controller. Another may be, or there may be none.
     NotLeader,
     Nothing,
 }

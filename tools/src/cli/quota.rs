@@ -1,4 +1,4 @@
-//! `ringlog quota`: how much users, client ids and addresses may take (KIP-546).
+//! `ringlog quota`, which manages the quotas of users, client IDs and IP addresses (KIP-546).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,13 +16,13 @@ use super::exit::UsageError;
 use super::output::{OutputArgs, print_json};
 use super::table::table;
 
-/// The types of an entity's parts.
+/// The entity types that a quota can apply to.
 const TYPES: [&str; 3] = ["user", "client-id", "ip"];
 
-/// Whom a quota is for: a name by type, `None` for the default of that type.
+/// A quota entity, as a name for each entity type. `None` means the default entity of that type.
 type Entity = BTreeMap<String, Option<String>>;
 
-/// `ringlog quota`
+/// The arguments of `ringlog quota`.
 #[derive(Args, Clone, Debug)]
 pub struct QuotaArgs {
     #[command(subcommand)]
@@ -75,7 +75,7 @@ enum QuotaCommand {
     },
 }
 
-/// The flags that name an entity.
+/// The flags that select a quota entity.
 #[derive(Args, Clone, Debug)]
 struct QuotaEntityArgs {
     /// Quota entity: a user
@@ -96,7 +96,7 @@ struct QuotaEntityArgs {
 }
 
 impl QuotaEntityArgs {
-    /// Empty if no flag is given.
+    /// Returns the entity that the flags select, which is empty if none is given.
     fn parts(&self) -> Result<Entity, UsageError> {
         let named = TYPES.into_iter().zip([&self.user, &self.client_id, &self.ip].map(Option::as_deref));
         let mut parts: Vec<_> = named.filter(|(_, name)| name.is_some()).collect();
@@ -134,10 +134,10 @@ fn limit(text: &str) -> Result<(String, f64), String> {
     Ok((key.to_owned(), amount))
 }
 
-/// Runs the command.
+/// Runs `ringlog quota`.
 ///
 /// # Errors
-/// Flags that name no entity, no connection, or the broker's refusal.
+/// If the flags do not select a valid entity, the connection fails, or the broker rejects the request.
 pub fn run(args: &QuotaArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let (client, is_json) = (cluster.first(), args.output.look().is_json());
@@ -207,14 +207,14 @@ fn show(quotas: &Quotas, is_json: bool) {
     print!("{}", table(&["ENTITY", "QUOTA", "VALUE"], &rows.collect::<Vec<_>>()));
 }
 
-/// `user=alice client-id=<default>`
+/// Formats an entity, for example as `user=alice client-id=<default>`.
 fn in_words(entity: &Entity) -> String {
     let parts =
         entity.iter().rev().map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("<default>")));
     parts.collect::<Vec<_>>().join(" ")
 }
 
-/// What is done to the quotas of one entity.
+/// The changes to one entity's quotas.
 struct QuotaChange {
     entity: Entity,
     set: BTreeMap<String, f64>,

@@ -1,4 +1,4 @@
-//! Replicas on their way to other brokers: which there are, and how they are set on it or taken back.
+//! Lists, starts and cancels partition reassignments.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,20 +8,20 @@ use wire::{ApiKey, ErrorCode, alter_partition_reassignments as alter, list_parti
 
 use super::cluster::Cluster;
 
-/// How long the cluster may take, ms.
+/// The timeout of a reassignment request.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Replicas on their way: those that come, and those that go.
+/// The replicas that a reassignment in progress is adding and removing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct OngoingReassignment {
     pub(super) adding: Vec<i32>,
     pub(super) removing: Vec<i32>,
 }
 
-/// The replicas that partitions shall have; `None` takes back what is on its way.
+/// The target replicas of each partition. `None` cancels a reassignment in progress.
 pub(super) type ReassignmentTargets = BTreeMap<NamedPartition, Option<Vec<i32>>>;
 
-/// What is on its way; nothing from brokers that do not know the question.
+/// Returns the reassignments in progress. The map is empty if the broker does not support listing them.
 pub(super) fn moves(
     cluster: &mut Cluster,
 ) -> Result<HashMap<NamedPartition, OngoingReassignment>, ClientError> {
@@ -43,10 +43,11 @@ pub(super) fn moves(
     Ok(found)
 }
 
-/// Sets replicas on their way, or takes them back. Partitions that were deleted meanwhile, and moves that have ended, need nothing.
+/// Starts or cancels reassignments. Deleted partitions, and cancellations of reassignments that have already
+/// finished, are ignored.
 ///
 /// # Errors
-/// The first partition that the cluster refuses to move.
+/// The error of the first partition that the cluster refuses to reassign.
 pub(super) fn reassign(cluster: &mut Cluster, wanted: &ReassignmentTargets) -> Result<(), ClientError> {
     let mut topics: BTreeMap<&str, Vec<alter::Partition>> = BTreeMap::new();
     for ((topic, index), replicas) in wanted {

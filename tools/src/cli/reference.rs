@@ -1,4 +1,4 @@
-//! `ringlog completions` and `ringlog man`: what shells and `man` know of us, from the command line's own
+//! `ringlog completions` and `ringlog man`, which generate shell completions and manual pages from the command-line
 //! definition.
 
 use std::io::{self, Write};
@@ -10,21 +10,21 @@ use clap_complete::Shell;
 
 use super::Cli;
 
-/// `ringlog completions`
+/// The arguments of `ringlog completions`.
 #[derive(Args, Clone, Debug)]
 pub struct CompletionsArgs {
     /// Target shell; for example: ringlog completions bash > /etc/bash_completion.d/ringlog
     shell: Shell,
 }
 
-/// Prints completions.
+/// Prints the shell completion script.
 pub fn completions(args: &CompletionsArgs) -> anyhow::Result<()> {
     let mut out = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "ringlog", &mut out);
     Ok(io::stdout().write_all(&out)?)
 }
 
-/// `ringlog man`
+/// The arguments of `ringlog man`.
 #[derive(Args, Clone, Debug)]
 pub struct ManArgs {
     /// Write ringlog.1 and one page per command to this directory instead of printing ringlog.1
@@ -32,7 +32,7 @@ pub struct ManArgs {
     dir: Option<PathBuf>,
 }
 
-/// Prints the page, or writes all.
+/// Prints the main manual page, or writes all pages to a directory.
 pub fn man(args: &ManArgs) -> anyhow::Result<()> {
     let Some(dir) = &args.dir else {
         let mut out = Vec::new();

@@ -1,4 +1,4 @@
-//! How far replicas are behind their leaders, by what each broker tells of its own disk.
+//! Computes how far replicas lag behind their leaders, from each broker's DescribeLogDirs response.
 
 use std::collections::HashMap;
 
@@ -11,23 +11,24 @@ use wire::{describe_log_dirs, list_offsets};
 use super::cluster::Cluster;
 use super::time_lag::written_at;
 
-/// What one replica lacks.
+/// The lag of one replica.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct ReplicaLag {
-    /// As its leader has last told it.
+    /// The lag in offsets, based on the replica's latest update from its leader.
     pub(super) offsets: i64,
-    /// By how much it is smaller than its leader's; 0 while it is in sync, for each deletes and compacts in its own time.
+    /// How much smaller the replica is than the leader's. This is 0 for an in-sync replica, because replicas delete
+    /// and compact independently.
     pub(super) bytes: Option<u64>,
-    /// How long the oldest record that it lacks has been waiting.
+    /// The age of the oldest record that the replica lacks.
     pub(super) seconds: Option<f64>,
 }
 
-/// Of each partition and broker. One that does not answer tells nothing.
+/// The lag of each replica, by partition and broker. Replicas on unresponsive brokers are omitted.
 #[derive(Default)]
 pub(super) struct ReplicaLags(pub(super) HashMap<(NamedPartition, i32), ReplicaLag>);
 
 impl ReplicaLags {
-    /// Asks the brokers.
+    /// Queries the brokers for the lag of every replica of `topics`.
     pub(super) fn learn(cluster: &mut Cluster, topics: &[TopicInfo]) -> ReplicaLags {
         let told = sizes_and_lags(cluster);
         let mut found = HashMap::new();
@@ -50,7 +51,8 @@ impl ReplicaLags {
         lags
     }
 
-    /// Of one broker's replicas that are out of sync. Whoever may not read those topics is told the rest.
+    /// Adds the lag in seconds for one broker's out-of-sync replicas. A user who may not read those topics still gets
+    /// the other figures.
     fn learn_seconds(&mut self, cluster: &mut Cluster, topics: &[TopicInfo], node: i32) {
         let behind =
             self.0.iter().filter(|((_, at), lag)| *at == node && lag.seconds.is_none() && lag.offsets > 0);
@@ -71,7 +73,7 @@ impl ReplicaLags {
         self.0.get(&(place.clone(), node))
     }
 
-    /// Adds `lag`, `lag_bytes` and `lag_seconds` to a partition's object, each by broker.
+    /// Adds the `lag`, `lag_bytes` and `lag_seconds` fields to a partition's JSON object, each keyed by broker.
     pub(super) fn with_json(
         &self,
         mut object: Value,
@@ -88,7 +90,7 @@ impl ReplicaLags {
         object
     }
 
-    /// The replicas that lack offsets, as `BROKER:OFFSETS`.
+    /// Formats the lagging replicas as `BROKER:OFFSETS`.
     pub(super) fn offsets_text(&self, place: &NamedPartition, partition: &PartitionInfo) -> String {
         let behind = partition.replicas.iter().filter_map(|node| match self.of(place, *node) {
             Some(ReplicaLag { offsets: 0, .. }) => None,
@@ -98,7 +100,7 @@ impl ReplicaLags {
         behind.collect::<Vec<_>>().join(" ")
     }
 
-    /// The replicas that are out of sync, with bytes and seconds as far as they are known.
+    /// Formats the out-of-sync replicas with their lag in bytes and seconds, where known.
     pub(super) fn text(&self, place: &NamedPartition, partition: &PartitionInfo) -> String {
         let one = |node: &i32| {
             let ReplicaLag { bytes, seconds, .. } = self.of(place, *node).copied().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `ringlog serve` and `ringlog cluster join`: the broker.
+//! `ringlog serve` and `ringlog cluster join`, which run a broker.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use server::config::{Config, ConfigSources};
 
 use super::settings;
 
-/// `ringlog serve`
+/// The arguments of `ringlog serve`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
 Settings apply in this order, highest precedence first: flags, --set, RINGLOG_*
@@ -40,7 +40,7 @@ pub struct ServeArgs {
     stop_at_eof: bool,
 }
 
-/// `ringlog cluster join`
+/// The arguments of `ringlog cluster join`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct JoinArgs {
     /// Inter-broker addresses (interbroker.listen) of existing brokers, comma-separated (sets
@@ -57,7 +57,7 @@ pub(super) struct JoinArgs {
     serve: ServeArgs,
 }
 
-/// Runs a broker that joins others, or has joined them before.
+/// Runs a broker that joins an existing cluster, or has already joined it.
 pub(super) fn join(args: &JoinArgs) -> anyhow::Result<()> {
     let mut serve = args.serve.clone();
     serve.set.push(format!("controller.quorum.bootstrap.servers={}", args.known));
@@ -67,7 +67,7 @@ pub(super) fn join(args: &JoinArgs) -> anyhow::Result<()> {
 }
 
 impl ServeArgs {
-    /// Where settings come from.
+    /// Returns the configuration sources for these arguments and the environment `env`.
     fn sources(&self, env: Vec<(String, String)>) -> ConfigSources {
         let data = self.data.as_ref().map(|dir| dir.to_string_lossy().into_owned());
         let given = [("log.dirs", &data), ("listeners", &self.listen), ("server.cores", &self.cores)];
@@ -81,15 +81,15 @@ impl ServeArgs {
     }
 }
 
-/// Runs a broker until it is told to stop.
+/// Runs a broker until it receives a stop signal.
 pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
-    // A name or value that is not text is none of our settings.
+    // Skip variables that are not valid UTF-8, since they cannot be settings.
     let env = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let config = Config::load(&args.sources(env.collect())).map_err(server::StartError::from)?;
     if args.list_settings {
         return match std::io::stdout().write_all(settings::list(&config).as_bytes()) {
-            // Whoever reads it has seen enough.
+            // A closed pipe is not an error, because its reader may exit early.
             Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => Err(e.into()),
             _ => Ok(()),
         };
@@ -100,9 +100,9 @@ pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
     Ok(server::run(Config { host_probe: Some(perf::bench::remote::probe_host), ..config })?)
 }
 
-/// Waits for the end of standard input, then asks this process to stop as a signal would.
+/// Waits for the end of standard input, and then sends SIGTERM to this process.
 fn stop_at_eof() {
-    // An input that cannot be read has ended too.
+    // Treat a read error as the end of input.
     let _ = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
     let _ = kill_process(getpid(), Signal::TERM);
 }
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_stand_for_settings_and_win() {
+    fn dedicated_flags_override_set_options() {
         let line =
             "serve --data /d --listen 127.0.0.1:0 --cores 0 --set num.partitions=4 --set log.dirs=/other";
         let args = Line::parse_from(line.split(' ')).args;

@@ -1,15 +1,15 @@
-//! `ringlog serve --list-settings`: every setting of a broker with what it is and does.
+//! `ringlog serve --list-settings`, which prints every broker setting with its value and description.
 
 use std::fmt::Write;
 
 use metadata::config::{Def, Origin, Support, broker};
 use server::Config;
 
-/// Columns of a terminal that is not wide.
+/// The line width, which fits an 80-column terminal.
 const WIDTH: usize = 79;
 
-/// Every setting with the value that holds and where it comes from; those that change nothing come last, without a
-/// text of their own.
+/// Lists every setting with its effective value and source. Settings that have no effect come last, without a
+/// description.
 pub(super) fn list(config: &Config) -> String {
     let mut out = String::new();
     let (works, idle): (Vec<&Def>, Vec<&Def>) = broker::defs()
@@ -49,7 +49,7 @@ fn line(out: &mut String, config: &Config, def: &Def) {
     writeln!(out, "{}={value}{from}", def.name).expect("a String takes any text");
 }
 
-/// Indented lines of at most [`WIDTH`] columns.
+/// Appends `text` as indented lines of at most [`WIDTH`] columns.
 fn wrap(out: &mut String, text: &str) {
     let mut column = 0;
     for word in text.split_whitespace() {

@@ -1,4 +1,4 @@
-//! How a cluster is: its brokers, who leads its metadata, and every partition that lacks a leader or a replica.
+//! Reports a cluster's status: its brokers, its active controller, and every offline or under-replicated partition.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write;
@@ -15,32 +15,32 @@ use super::reassign::{OngoingReassignment, moves};
 use super::replica_lag::ReplicaLags;
 use super::table::{counted, folded, painted_table, table_within};
 
-/// Partitions that are named for people; programs get all of them.
+/// The maximum number of partitions in text output. JSON output lists all of them.
 const ROWS_MAX: usize = 20;
 
-/// All that is known of a cluster at one moment.
+/// A snapshot of a cluster's status.
 pub(super) struct ClusterStatus {
     id: Option<String>,
-    /// As metadata has it; −1 for none.
+    /// The controller ID from the Metadata response, or -1 if there is none.
     controller: i32,
     members: BTreeMap<i32, BrokerInfo>,
-    /// Brokers that nobody reaches, and where each was.
+    /// The unreachable brokers, with their last known addresses.
     out_of_reach: BTreeMap<i32, Option<BrokerInfo>>,
     quorum: Option<Quorum>,
     controllers: BTreeMap<i32, DedicatedController>,
     topics: Vec<TopicInfo>,
-    /// Replicas on their way to other brokers: nobody misses those that are yet to come.
+    /// The reassignments in progress. Replicas that are still being added do not count as missing.
     moves: HashMap<NamedPartition, OngoingReassignment>,
     lags: ReplicaLags,
-    /// Of the brokers that tell.
+    /// The number of partitions led by each core, for the brokers that report it.
     leads_by_core: BTreeMap<i32, Vec<i32>>,
 }
 
-/// A partition that lacks something.
+/// An offline or under-replicated partition, with its topic.
 type PartitionRef<'a> = (&'a TopicInfo, &'a PartitionInfo);
 
 impl ClusterStatus {
-    /// Asks the brokers.
+    /// Queries the brokers for the cluster's status.
     pub(super) fn learn(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
         // This request makes the broker catch up with the active controller, so it must come first.
         let quorum = cluster.quorum()?;
@@ -49,7 +49,7 @@ impl ClusterStatus {
         let (id, controller, mut members) = (cluster.id.clone(), cluster.controller, cluster.members.clone());
         let silent = quorum.iter().flat_map(|quorum| &quorum.silent);
         out_of_reach.extend(silent.map(|node| (*node, members.remove(node))));
-        // A cluster that keeps its moves from this user still has a status.
+        // The status is still useful if this user may not list reassignments.
         let moves = moves(cluster).unwrap_or_default();
         let (lags, leads_by_core) = (ReplicaLags::default(), cluster.leads_by_core()?);
         Ok(ClusterStatus {
@@ -66,9 +66,9 @@ impl ClusterStatus {
         })
     }
 
-    /// Asks how far replicas are behind too, where any is.
+    /// Adds the replica lags, if any partition is under-replicated.
     pub(super) fn with_lags(self, cluster: &mut Cluster) -> ClusterStatus {
-        // A broker that stands still is listed until it is fenced, and nobody shall wait for it then.
+        // Without an active controller, a hung broker is never fenced and stays listed, so querying it would block.
         if self.is_headless() || self.under_replicated().is_empty() {
             return self;
         }
@@ -91,13 +91,13 @@ impl ClusterStatus {
         self.partitions().filter(lacks).collect()
     }
 
-    /// Those without a leader first.
+    /// Returns the offline partitions, followed by the under-replicated ones.
     fn unwell(&self) -> Vec<PartitionRef<'_>> {
         let behind = self.under_replicated().into_iter().filter(|(_, p)| p.leader >= 0);
         self.leaderless().into_iter().chain(behind).collect()
     }
 
-    /// Whether the quorum has no leader: not where no quorum is told.
+    /// Returns whether the cluster reports a quorum that has no active controller.
     fn is_headless(&self) -> bool {
         self.quorum.as_ref().is_some_and(|quorum| quorum.leader.is_none())
     }
@@ -115,7 +115,8 @@ impl ClusterStatus {
             && self.controllers.values().all(|controller| !controller.is_fenced)
     }
 
-    /// The broker that Kafka calls the active controller. Where controllers are no brokers, metadata names any broker.
+    /// Returns the active controller. With dedicated controllers, the Metadata response names an arbitrary broker
+    /// instead.
     fn controller(&self) -> Option<i32> {
         let told = Some(self.controller).filter(|node| *node >= 0);
         match &self.quorum {
@@ -129,13 +130,13 @@ impl ClusterStatus {
         }
     }
 
-    /// Partitions that a broker leads, and that it holds.
+    /// Returns the number of partitions that a broker leads, and the number of replicas that it hosts.
     fn counts(&self, node: i32) -> (usize, usize) {
         let leads = self.partitions().filter(|(_, p)| p.leader == node).count();
         (leads, self.partitions().filter(|(_, p)| p.replicas.contains(&node)).count())
     }
 
-    /// The brokers that are there.
+    /// Returns the reachable brokers as JSON.
     pub(super) fn brokers_json(&self) -> Value {
         let controller = self.controller();
         let one = |(node, b): (&i32, &BrokerInfo)| {
@@ -179,7 +180,7 @@ impl ClusterStatus {
         }
     }
 
-    /// Prints everything as one object.
+    /// Prints the whole status as one JSON object.
     pub(super) fn print_json(&self) {
         let names = |which: Vec<PartitionRef<'_>>| -> Value {
             which.iter().map(|(t, p)| format!("{}/{}", t.name, p.index)).collect::<Vec<_>>().into()
@@ -209,7 +210,7 @@ impl ClusterStatus {
         ]);
     }
 
-    /// The brokers as a table, in so many columns.
+    /// Formats the brokers as a table of at most `room` terminal columns.
     pub(super) fn brokers(&self, room: Option<usize>) -> String {
         let there = self.members.iter().map(|(node, b)| (*node, Some(b), self.role(*node).to_owned()));
         let away = |(node, b): (&i32, _)| (*node, b, paint(VerdictStyle::Bad, "unreachable"));
@@ -227,7 +228,7 @@ impl ClusterStatus {
         painted_table(room, &["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "ROLE"], &rows)
     }
 
-    /// Everything for people, in so many columns.
+    /// Formats the whole status as text of at most `room` terminal columns.
     pub(super) fn text(&self, room: Option<usize>) -> String {
         let mut out = format!("cluster {}\n{}", self.id.as_deref().unwrap_or("-"), self.brokers(room));
         out.push_str(&self.controllers_table(room));
@@ -308,7 +309,8 @@ mod tests {
         BrokerInfo { host: "broker.example".to_owned(), port, rack: None }
     }
 
-    /// Three brokers, the third of which is there or not, and a topic of partitions with these leaders and in-sync replicas.
+    /// Builds the status of three brokers and a topic with the given leaders and ISRs. Broker 3 is unreachable unless
+    /// `is_whole` is set.
     fn status(is_whole: bool, partitions: &[(i32, &[i32])]) -> ClusterStatus {
         let mut members: BTreeMap<i32, BrokerInfo> =
             (1..=3).map(|node| (node, broker(9090 + node))).collect();
@@ -338,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_cluster_is_well() {
+    fn fully_replicated_cluster_is_healthy() {
         let status = status(true, &[(1, &[1, 2, 3]), (2, &[3, 2, 1])]);
         let text = status.text(Some(80));
         assert!(status.is_well() && text.contains("\nhealthy: every partition"), "{text}");
@@ -376,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_and_the_worst_first() {
+    fn problems_are_listed_with_the_most_severe_first() {
         let mut status = status(false, &[(1, &[1, 2]), (-1, &[3]), (2, &[2, 1, 3])]);
         let lag = ReplicaLag { offsets: 9, bytes: Some(3 << 20), seconds: Some(12.4) };
         status.lags.0.insert((("orders".to_owned(), 0), 3), lag);
@@ -393,14 +395,14 @@ mod tests {
     }
 
     #[test]
-    fn of_many_partitions_the_first_are_shown_and_the_rest_is_counted() {
+    fn long_partition_list_is_truncated_with_a_count() {
         let text = status(false, &[(1, &[1, 2][..]); 50]).text(None);
         assert_eq!(text.matches("\norders ").count(), ROWS_MAX, "{text}");
         assert!(text.ends_with("\nand 30 more (--format json lists all)\n"), "{text}");
     }
 
     #[test]
-    fn a_quorum_without_a_leader_is_wrong_and_one_that_is_not_told_is_not() {
+    fn leaderless_quorum_is_unhealthy_but_an_unreported_one_is_not() {
         let mut status = status(true, &[(1, &[1, 2, 3])]);
         status.quorum = Some(Quorum::default());
         let text = status.text(None);

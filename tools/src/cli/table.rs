@@ -1,4 +1,4 @@
-//! Tables for people: as wide as the terminal where they are read in one, and whole lines in a pipe.
+//! Formats text tables. They are wrapped to the terminal's width, but not when written to a pipe.
 
 use std::io::IsTerminal;
 
@@ -8,13 +8,13 @@ use perf::color::columns;
 
 use crate::printable::printable;
 
-/// Between two columns.
+/// The number of spaces between columns.
 const GAP: usize = 2;
 
-/// No column is made narrower than this.
+/// The minimum width to which a column can be shrunk.
 const COLUMN_MIN: usize = 10;
 
-/// Columns of the terminal that standard output is; none in a pipe or a file.
+/// Returns the terminal's width, or `None` if standard output is not a terminal.
 pub(super) fn terminal_columns() -> Option<usize> {
     let out = std::io::stdout();
     if !out.is_terminal() {
@@ -29,7 +29,7 @@ pub(super) fn table(heads: &[&str], rows: &[Vec<String>]) -> String {
     table_within(terminal_columns(), heads, rows)
 }
 
-/// How wide each column is by its widest cell.
+/// Returns the width of each column's widest cell.
 fn widths(heads: &[&str], rows: &[Vec<String>]) -> Vec<usize> {
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| columns(cell));
@@ -38,12 +38,12 @@ fn widths(heads: &[&str], rows: &[Vec<String>]) -> Vec<usize> {
     (0..heads.len()).map(width).collect()
 }
 
-/// How many columns the table takes if nothing is broken.
+/// Returns the table's width without wrapping.
 pub(super) fn table_columns(heads: &[&str], rows: &[Vec<String>]) -> usize {
     widths(heads, &escaped(rows)).iter().sum::<usize>() + GAP * heads.len().saturating_sub(1)
 }
 
-/// As [`table`], in so many columns.
+/// Like [`table`], but wraps to at most `room` terminal columns.
 pub(super) fn table_within(room: Option<usize>, heads: &[&str], rows: &[Vec<String>]) -> String {
     painted_table(room, heads, &escaped(rows))
 }
@@ -78,7 +78,7 @@ pub(super) fn painted_table(room: Option<usize>, heads: &[&str], rows: &[Vec<Str
     out
 }
 
-/// Takes from the widest columns until all fit, or none can give more.
+/// Shrinks the widest columns until the total fits in `room` or all are at the minimum width.
 fn narrow(widths: &mut [usize], room: usize) {
     while widths.iter().sum::<usize>() > room {
         let Some(widest) = widths.iter_mut().max().filter(|width| **width > COLUMN_MIN) else { return };
@@ -86,7 +86,7 @@ fn narrow(widths: &mut [usize], room: usize) {
     }
 }
 
-/// A cell in lines of at most `width` columns, broken behind a space or a mark where there is one.
+/// Wraps a cell into lines of at most `width` columns, preferably after a space or punctuation.
 fn broken(cell: &str, width: usize) -> Vec<String> {
     if columns(cell) <= width {
         return vec![cell.to_owned()];
@@ -104,12 +104,12 @@ fn broken(cell: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// So many of them, as people say it: `1 member`, `2 members`.
+/// Formats a count with a singular or plural noun, such as `1 member` or `2 members`.
 pub(super) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// A text in lines that fit the terminal, broken behind `joint`; those behind the first begin with two spaces.
+/// Wraps `text` at occurrences of `joint` to fit the terminal. Continuation lines are indented by two spaces.
 pub(super) fn folded(text: &str, joint: &str, room: Option<usize>) -> String {
     let (mut out, mut at) = (String::new(), 0);
     for part in text.split(joint) {
@@ -136,13 +136,13 @@ mod tests {
     }
 
     #[test]
-    fn columns_line_up() {
+    fn columns_are_aligned() {
         let rows = [row(&["a", "1"]), row(&["long", "22"])];
         assert_eq!(table_within(None, &["NAME", "N"], &rows), "NAME  N\na     1\nlong  22\n");
     }
 
     #[test]
-    fn a_table_fits_its_terminal_and_loses_nothing() {
+    fn table_wraps_to_the_terminal_without_losing_text() {
         let long = "consumer.session.timeout.ms, consumer.heartbeat.interval.ms and what follows from them";
         let rows = [row(&["retention.ms", "604800000", long]), row(&["a", "b", "short"])];
         let heads = ["SETTING", "VALUE", "WHAT IT DOES"];
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_goes_on_below() {
+    fn long_line_wraps_with_an_indent() {
         let line = "pay  Stable · classic · lag 2";
         assert_eq!(folded(line, " · ", Some(24)), "pay  Stable · classic\n  lag 2");
         assert_eq!(folded(line, " · ", None), line);

@@ -1,4 +1,4 @@
-//! Moments and stretches of time as people and Kafka's tools write them.
+//! Parses timestamp and duration arguments, including the formats of Kafka's tools.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -7,13 +7,16 @@ use load::clock::wall_ms;
 use perf::bench::quantity::DurationArg;
 use perf::report::calendar::{parse_unix_ms, utc};
 
-/// A moment in ms since the epoch: `2026-11-22T07:12:30`, `2026-11-22`, with `.123`, `Z` or `+01:00` behind, UTC unless it
-/// says otherwise, as in Kafka's tools; or a number since the epoch, in the unit that its size tells: `date +%s` counts
-/// seconds, Kafka ms, other tools µs and ns.
+/// A timestamp argument, in milliseconds since the Unix epoch.
+///
+/// It can be a date such as `2026-11-22` or `2026-11-22T07:12:30`, optionally followed by `.123`, `Z` or `+01:00`. As
+/// in Kafka's tools, the default time zone is UTC. It can also be a Unix timestamp in seconds, milliseconds,
+/// microseconds or nanoseconds, whose unit is inferred from its magnitude.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TimestampArg(pub(super) i64);
 
-/// A stretch of time: `90s`, `2h`, `1h30m`, `7d`, or ISO 8601 as Kafka's tools want it, `PT1H30M`, `P7D`.
+/// A duration argument such as `90s`, `2h`, `1h30m` or `7d`. ISO 8601 durations such as `PT1H30M` and `P7D` work too,
+/// as in Kafka's tools.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TimeAgoArg(pub(super) Duration);
 
@@ -25,7 +28,7 @@ impl FromStr for TimestampArg {
         if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
             return since_epoch(text).map(TimestampArg);
         }
-        // `date +%s.%N`
+        // Accept fractional seconds, as printed by `date +%s.%N`.
         if let Some((seconds, fraction)) = text.split_once('.')
             && seconds.len() == 10
             && !fraction.is_empty()
@@ -43,8 +46,8 @@ impl FromStr for TimestampArg {
 }
 
 impl TimestampArg {
-    /// Says on standard error which time is meant where it is one that hardly anybody means: a topic whose producers
-    /// count from zero has such times, a slip of the unit looks like one.
+    /// Prints the interpreted time on standard error if it is before 2001. Such a time is valid for producers that
+    /// count from zero, but often means that the unit was wrong.
     pub(super) fn tell_if_unlikely(self) {
         if (1..YEAR_2001_MS).contains(&self.0) {
             eprintln!("note: the time was interpreted as {}", utc(self.0.unsigned_abs()));
@@ -52,16 +55,17 @@ impl TimestampArg {
     }
 }
 
-/// 10⁹ seconds since the epoch, where numbers of seconds have got their tenth digit.
+/// The time in 2001 when Unix timestamps in seconds reached ten digits.
 const YEAR_2001_MS: i64 = 1_000_000_000_000;
 
-/// What a number since the epoch is in ms. Between 1973 and 5138 seconds, ms, µs and ns never have the same number of
-/// digits; what is left are small numbers, which count ms from zero, and some that can only be slips.
+/// Converts a Unix timestamp of unknown unit to milliseconds. Between 1973 and 5138, seconds, milliseconds,
+/// microseconds and nanoseconds never have the same number of digits. Small numbers are taken as milliseconds, and
+/// other ambiguous values are rejected.
 fn since_epoch(digits: &str) -> Result<i64, String> {
     const SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
     const MILLIS: std::ops::Range<i64> = 100_000_000_000..100_000_000_000_000;
     const MICROS: std::ops::Range<i64> = 100_000_000_000_000..100_000_000_000_000_000;
-    /// Some minutes behind the epoch.
+    /// Numbers below this are taken as milliseconds, within minutes of the epoch.
     const SMALL: i64 = 1_000_000;
     let number: i64 = digits.parse().map_err(|_| format!("timestamp {digits} is too large"))?;
     match number {
@@ -78,7 +82,7 @@ fn since_epoch(digits: &str) -> Result<i64, String> {
 }
 
 impl TimeAgoArg {
-    /// So long ago, in ms since the epoch.
+    /// Returns the time this long ago, in milliseconds since the Unix epoch.
     pub(super) fn before_now(self) -> i64 {
         wall_ms().saturating_sub(i64::try_from(self.0.as_millis()).unwrap_or(i64::MAX)).max(0)
     }
@@ -90,7 +94,7 @@ impl FromStr for TimeAgoArg {
     fn from_str(text: &str) -> Result<TimeAgoArg, String> {
         let seconds = match text.strip_prefix(['P', 'p']) {
             Some(iso) => iso_seconds(&iso.to_ascii_uppercase()),
-            // A number alone, and words as the lab has them.
+            // First try the duration syntax of the benchmark commands, which also accepts a plain number.
             None => match text.parse::<DurationArg>() {
                 Ok(span) => return Ok(TimeAgoArg(span.0)),
                 Err(_) => human_seconds(text),
@@ -102,7 +106,7 @@ impl FromStr for TimeAgoArg {
     }
 }
 
-/// `1h30m`, `7d`, `1d 12h`: numbers, each with its unit.
+/// Parses a sequence of numbers with units, such as `1h30m`, `7d` or `1d 12h`, into seconds.
 fn human_seconds(text: &str) -> Option<f64> {
     const UNITS: [(&str, f64); 6] =
         [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3_600.0), ("d", 86_400.0), ("w", 604_800.0)];
@@ -143,11 +147,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_read_as_people_write_them() {
+    fn parses_timestamps_and_rejects_ambiguous_ones() {
         let cases = [
             ("0", 0),
             ("3000", 3_000),
-            // As `date +%s`, `+%s%3N`, `+%s%6N`, `+%s%N` and `+%s.%N` print it.
+            // These are the outputs of `date +%s`, `+%s%3N`, `+%s%6N`, `+%s%N` and `+%s.%N`.
             ("1795331550", 1_795_331_550_000),
             ("1795331550123", 1_795_331_550_123),
             ("1795331550123456", 1_795_331_550_123),
@@ -168,7 +172,7 @@ mod tests {
         }
         let dates =
             ["", "yesterday", "2026-13-01", "2025-02-29", "2026-11-22T24:00:00", "2026-11-22T07:12:30+99:00"];
-        // A date without its joints, seconds of the last century, a number with a digit too many or too few.
+        // These are a date without separators, seconds before 2001, and numbers with the wrong number of digits.
         let numbers = ["20261122", "946684800", "17953315501", "99999999999999999999"];
         for bad in dates.into_iter().chain(numbers) {
             assert!(bad.parse::<TimestampArg>().is_err(), "{bad}");
@@ -176,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn stretches_are_read_as_people_and_as_kafka_write_them() {
+    fn parses_short_and_iso_8601_durations() {
         let cases = [
             ("90s", 90),
             ("2h", 7_200),

@@ -1,8 +1,7 @@
-//! Lag in seconds: how long the oldest record that a group has not read, or a replica lacks, has been waiting.
+//! Computes lag in seconds, which is the age of the oldest record that a group has not consumed or a replica lacks.
 //!
-//! Only the record itself knows when it was written, so the record at that offset is fetched and
-//! its timestamp read: exact, on any broker. A partition that has nothing to read lags 0 s; where the
-//! record has no timestamp, or cannot be read, nothing is claimed.
+//! The record at that offset is fetched for its timestamp, which is exact and works with any broker. A partition that
+//! is caught up has a lag of 0 s. The lag is unknown if the record is unreadable or has no timestamp.
 
 use std::collections::HashMap;
 
@@ -13,19 +12,19 @@ use wire::{ErrorCode, List, fetch};
 
 use super::cluster::Cluster;
 
-/// Partitions in one fetch.
+/// The maximum number of partitions per fetch.
 const PARTITIONS_PER_FETCH: usize = 64;
 
-/// Bytes of each that are wanted: enough for the first batch of most.
+/// The fetch size per partition, which is enough for the first batch of most partitions.
 const PARTITION_BYTES: i32 = 64 << 10;
 
-/// The most that one fetch brings, but for a first batch that is larger.
+/// The maximum size of a fetch response, unless its first batch is larger.
 const FETCH_BYTES: i32 = 4 << 20;
 
-/// The most that one compressed batch may inflate to.
+/// The maximum decompressed size of a batch.
 const INFLATED_BYTES_MAX: usize = 64 << 20;
 
-/// When the first record at or behind each offset was written, ms since the epoch.
+/// Returns the timestamp of the first record at or after each offset, in milliseconds since the Unix epoch.
 pub(super) fn written_at(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
@@ -40,7 +39,8 @@ pub(super) fn written_at(
             let asked = &waiting[..waiting.len().min(PARTITIONS_PER_FETCH)];
             let read = fetch_first(cluster, leader, topics, asked, from)?;
             let first = waiting[0].clone();
-            // Brokers bring the first partition's batch whatever its size, so each turn settles one.
+            // A broker returns the first partition's batch regardless of its size, so every iteration completes at
+            // least one partition.
             waiting.retain(|place| *place != first && !read.contains_key(place));
             found.extend(read.into_iter().filter_map(|(place, time)| Some((place, time?))));
         }
@@ -48,7 +48,7 @@ pub(super) fn written_at(
     Ok(found)
 }
 
-/// One fetch: the partitions that it settled, and the time where it could be read.
+/// Sends one fetch. Returns the partitions that need no further fetch, each with its timestamp if that was readable.
 fn fetch_first(
     cluster: &mut Cluster,
     leader: i32,
@@ -107,7 +107,7 @@ fn fetch_first(
     Ok(found)
 }
 
-/// The timestamp of the first record at or behind `offset` in these batches.
+/// Returns the timestamp of the first record at or after `offset` in these batches.
 fn timestamp_at(mut bytes: &[u8], offset: i64) -> Option<i64> {
     while let Some((header, total)) = BatchHeader::peek(bytes).and_then(|h| Some((h, h.total_bytes()?))) {
         let batch = bytes.get(..total)?;

@@ -1,4 +1,4 @@
-//! `ringlog txn`: transactional ids and what they have open. Everything is asked with Kafka's own requests.
+//! `ringlog txn`, which inspects transactional IDs and their open transactions, using only standard Kafka requests.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -17,13 +17,14 @@ use super::output::{OutputArgs, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;
 
-/// What whoever fences a producer asks for as its own time-out, ms: it never begins a transaction.
+/// The transaction timeout in the InitProducerId request that fences a producer. No transaction is ever started with
+/// it.
 const TIMEOUT_MS: i32 = 60_000;
 
-/// The longest time that brokers give a transaction by default, s: one that is open for longer may hang.
+/// The default maximum transaction timeout of a broker. A transaction that stays open for longer may be hanging.
 const TIMEOUT_SECONDS_MAX: u32 = 900;
 
-/// `ringlog txn`
+/// The arguments of `ringlog txn`.
 #[derive(Args, Clone, Debug)]
 pub struct TxnArgs {
     #[command(subcommand)]
@@ -83,7 +84,7 @@ enum TxnCommand {
     },
 }
 
-/// Runs the command.
+/// Runs `ringlog txn`.
 pub fn run(args: &TxnArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let is_json = args.output.look().is_json();
@@ -164,10 +165,10 @@ pub fn run(args: &TxnArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Producer, state, coordinator.
+/// A transaction's producer ID, state and coordinator.
 type TransactionListing = (i64, String, i32);
 
-/// Every broker lists the ids that it coordinates.
+/// Lists the transactional IDs. Every broker is queried, because each returns only the IDs that it coordinates.
 fn list(cluster: &mut Cluster, states: &[String]) -> anyhow::Result<BTreeMap<String, TransactionListing>> {
     let mut found = BTreeMap::new();
     for node in cluster.nodes() {
@@ -194,7 +195,7 @@ fn list(cluster: &mut Cluster, states: &[String]) -> anyhow::Result<BTreeMap<Str
     Ok(found)
 }
 
-/// A transaction in full.
+/// The result of DescribeTransactions for one transactional ID.
 struct TransactionDescription {
     id: String,
     state: String,
@@ -231,7 +232,7 @@ fn describe(cluster: &mut Cluster, id: &str) -> Result<TransactionDescription, C
 }
 
 impl TransactionDescription {
-    /// When it began, ms since the epoch; none without one.
+    /// Returns the start time in milliseconds since the Unix epoch, or `None` if no transaction is open.
     fn since(&self) -> Option<i64> {
         (self.started_ms >= 0 && !self.topics.is_empty()).then_some(self.started_ms)
     }
@@ -260,7 +261,7 @@ fn as_row(found: &TransactionDescription) -> Vec<String> {
     ]
 }
 
-/// A transaction that is open in a partition, and that no coordinator knows.
+/// A transaction that is open in a partition but unknown to its coordinator.
 struct HangingTransaction {
     topic: String,
     partition: i32,
@@ -290,7 +291,8 @@ impl HangingTransaction {
     }
 }
 
-/// What is open in the partitions of some topics, was last written to so long ago, and is part of no transaction (KIP-664).
+/// Finds the hanging transactions in `topics` (KIP-664). These are open in a partition, have had no write for
+/// `older_ms`, and are unknown to their coordinator.
 fn hanging(
     cluster: &mut Cluster,
     topics: &[Pattern],
@@ -335,15 +337,15 @@ fn hanging(
     Ok(found)
 }
 
-/// Who begins under a transactional id has what was open aborted, and whoever had it is fenced.
+/// Fences the current producer of a transactional ID and aborts its open transaction, by sending InitProducerId.
 fn fence(cluster: &mut Cluster, id: &str) -> Result<(), ClientError> {
-    // Who asks for an id that nobody has would make it.
+    // Check that the ID exists first, because InitProducerId would create it.
     describe(cluster, id)?;
     let (code, _) = cluster.take_over_transactional_id(id, TIMEOUT_MS)?;
     if code.is_err() { Err(refused(format!("abort the transaction of {id}"), code, None)) } else { Ok(()) }
 }
 
-/// A transaction that no coordinator knows of ends in a partition (KIP-664).
+/// Aborts a hanging transaction in one partition (KIP-664).
 fn end_hanging(cluster: &mut Cluster, producer: i64, topic: &str, partition: i32) -> anyhow::Result<()> {
     let known = cluster.existing(&[topic.to_owned()])?.remove(0);
     let Some(place) = known.partitions.iter().find(|p| p.index == partition) else {

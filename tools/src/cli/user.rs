@@ -1,4 +1,5 @@
-//! `ringlog user`: who can log in by SCRAM (KIP-554). A password is salted and hashed here; the broker never sees it.
+//! `ringlog user`, which manages SCRAM credentials (KIP-554). Passwords are salted and hashed locally, so the broker
+//! never sees them.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -23,7 +24,7 @@ use super::table::table;
 /// The flags whose value is a password.
 pub(super) const PASSWORD_FLAGS: &[&str] = &["-p", "--password", "--new-password"];
 
-/// `ringlog user`
+/// The arguments of `ringlog user`.
 #[derive(Args, Clone, Debug)]
 pub struct UserArgs {
     #[command(subcommand)]
@@ -86,7 +87,7 @@ struct NewPassword {
     iterations: Option<u32>,
 }
 
-/// A user's mechanisms, and the iterations of each.
+/// A user's SCRAM mechanisms, each with its iteration count.
 type Credentials = BTreeMap<Hash, u32>;
 
 fn hash(text: &str) -> Result<Hash, &'static str> {
@@ -96,7 +97,7 @@ fn hash(text: &str) -> Result<Hash, &'static str> {
     }
 }
 
-/// Kafka's number for a mechanism.
+/// Returns the mechanism's code in the Kafka protocol.
 fn code(hash: Hash) -> i8 {
     match hash {
         Hash::Sha256 => 1,
@@ -104,10 +105,11 @@ fn code(hash: Hash) -> i8 {
     }
 }
 
-/// Runs the command.
+/// Runs `ringlog user`.
 ///
 /// # Errors
-/// A user that is there already or is not, no password, no connection, or the broker's refusal.
+/// If the user already exists or is missing, no password is given, the connection fails, or the broker rejects the
+/// request.
 pub fn run(args: &UserArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let (client, is_json) = (cluster.first(), args.output.look().is_json());
@@ -209,7 +211,7 @@ impl NewPassword {
     }
 }
 
-/// One change at a time: Kafka refuses a request that names a user twice.
+/// Sends one credential change. Changes are sent separately, because Kafka rejects a request that names a user twice.
 fn alter(
     client: &mut Client,
     request: &alter_user_scram_credentials::Request<'_>,
@@ -221,14 +223,14 @@ fn alter(
     })
 }
 
-/// What a user has, of one mechanism or of all.
+/// Returns a user's credentials, limited to the mechanism `only` if it is given.
 fn credentials(client: &mut Client, name: &str, only: Option<Hash>) -> Result<Credentials, ClientError> {
     let mut found = describe(client, Some(name))?.remove(name).unwrap_or_default();
     found.retain(|hash, _| only.is_none_or(|only| only == *hash));
     Ok(found)
 }
 
-/// One user, or all.
+/// Returns the credentials of the named user, or of all users.
 fn describe(client: &mut Client, name: Option<&str>) -> Result<BTreeMap<String, Credentials>, ClientError> {
     use describe_user_scram_credentials::{Request, Response, User};
     let answer: Response<'_> = client.call(&Request { users: name.map(|name| vec![User { name }]) })?;

@@ -1,4 +1,4 @@
-//! Reading the batches of a segment one after another, in memory bounded by one batch.
+//! Reads the batches of a segment sequentially, holding only one in memory at a time.
 
 use std::io::{self, Read};
 
@@ -6,23 +6,23 @@ use base::Offset;
 use base::record::{BatchHeader, HEADER_BYTES, crc_matches};
 use storage::log::scan::flaw;
 
-/// What stands at a position of a segment.
+/// The result of reading at one position in a segment.
 pub(super) enum SegmentItem {
-    /// A whole batch; its checksum may still fail.
+    /// A complete batch, whose checksum has not been verified.
     Batch(StoredBatch),
-    /// The bytes end exactly here.
+    /// The end of the segment.
     End,
-    /// Only zeroes up to the end: space that is allocated and not used.
+    /// Only zeroes remain, which are unused preallocated space.
     Unused,
-    /// No batch can begin here.
+    /// The bytes are not a valid batch, for the given reason.
     Broken(&'static str),
 }
 
-/// One batch as it is stored.
+/// A batch as stored in a segment.
 pub(super) struct StoredBatch {
-    /// Where it begins.
+    /// The batch's position in the segment.
     pub(super) position: u64,
-    /// All of it.
+    /// The whole encoded batch.
     pub(super) bytes: Vec<u8>,
 }
 
@@ -36,7 +36,7 @@ impl StoredBatch {
     }
 }
 
-/// A walk over a segment's bytes.
+/// A sequential reader of a segment's batches.
 pub(super) struct BatchScanner<R> {
     from: R,
     position: u64,
@@ -45,22 +45,22 @@ pub(super) struct BatchScanner<R> {
 }
 
 impl<R: Read> BatchScanner<R> {
-    /// Walks `end` bytes of a segment that begins at `base`.
+    /// Creates a scanner for the first `end` bytes of a segment with base offset `base`.
     pub(super) fn new(from: R, end: u64, base: Offset) -> BatchScanner<R> {
         BatchScanner { from, position: 0, end, least: base }
     }
 
-    /// Where the next batch begins.
+    /// Returns the position of the next batch.
     pub(super) fn position(&self) -> u64 {
         self.position
     }
 
-    /// The offset that the next batch may not lie below.
+    /// Returns the lowest valid base offset for the next batch.
     pub(super) fn next_offset(&self) -> Offset {
         self.least
     }
 
-    /// The next batch. After anything else the walk is over.
+    /// Reads the next item. Any result other than a batch ends the scan.
     pub(super) fn next(&mut self) -> io::Result<SegmentItem> {
         let left = self.end - self.position;
         if left == 0 {
@@ -78,7 +78,7 @@ impl<R: Read> BatchScanner<R> {
             return Ok(SegmentItem::Broken(what));
         }
         let (total, next) = (header.total_bytes().unwrap_or(HEADER_BYTES), header.next_offset());
-        // Grows as bytes arrive, so that a length that lies costs no memory.
+        // The buffer grows only as bytes are read, so a corrupt length cannot cause a large allocation.
         self.read_up_to((total - HEADER_BYTES) as u64, &mut bytes)?;
         if bytes.len() < total {
             return Ok(SegmentItem::Broken("the file ends inside a batch"));

@@ -1,4 +1,4 @@
-//! A core's two checkpoints: which one a start goes by, and what is wrong with the other.
+//! Loads a core's two checkpoints, selects the one that recovery would use, and reports invalid ones.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -24,17 +24,17 @@ pub(super) fn journaled_states(
     read.now_or_never().expect("a read-only disk never waits").unwrap_or_default()
 }
 
-/// The checkpoints of a core.
+/// The checkpoint files of one core.
 #[derive(Default)]
 pub(super) struct Checkpoints {
-    /// The newest that verifies.
+    /// The newest valid checkpoint.
     pub(super) newest: Option<Checkpoint>,
-    /// Those that do not, and why.
+    /// The invalid checkpoint files, each with its error.
     broken: Vec<(PathBuf, CheckpointDecodeError)>,
 }
 
 impl Checkpoints {
-    /// Reads them.
+    /// Reads both checkpoint files of a core.
     pub(super) fn read(core_dir: &Path) -> anyhow::Result<Checkpoints> {
         let mut found = Checkpoints::default();
         for slot in 0..2 {
@@ -61,9 +61,9 @@ impl Checkpoints {
             .unwrap_or_default()
     }
 
-    /// Says what is wrong with those that do not verify. One is passed over in favour of the other, and the
-    /// only one there ever was is torn: what it should have held is in the journal still, which is checked on
-    /// its own. Without any, nothing says what the segments hold.
+    /// Reports the invalid checkpoints. One invalid checkpoint counts as a torn write, because recovery can use the
+    /// other one or replay the journal, which is verified separately. Two count as corruption, because nothing else
+    /// describes the segments.
     pub(super) fn tell<W: Write>(&self, report: &mut Report, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
         for (path, flaw) in &self.broken {
             let file = path.display().to_string();

@@ -1,7 +1,7 @@
-//! `ringlog log damage`: what a broker has found damaged.
+//! `ringlog log damage`, which lists the corruption that a broker has already detected.
 //!
-//! A stopped broker's directory says it in its checkpoints, which hold the list as of the last one
-//! taken; a running broker says it on its admin endpoint. Nothing is searched for: that is `verify`.
+//! For a stopped broker, the list comes from its latest checkpoints. For a running broker, it comes from the admin
+//! endpoint. This command does not scan any data, unlike `verify`.
 
 use std::fs;
 use std::io::Write;
@@ -17,7 +17,7 @@ use super::lines::LinePrinter;
 use super::verify::Report;
 use super::verify::data_dir::image;
 
-/// `ringlog log damage`
+/// The arguments of `ringlog log damage`.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct DamageArgs {
     /// Data directories of a stopped broker (comma-separated)
@@ -30,7 +30,7 @@ pub(super) struct DamageArgs {
     security: SecurityArgs,
 }
 
-/// Lists it; returns how many damages there are.
+/// Lists the known corruption, and returns the number of entries.
 pub(super) fn damage<W: Write>(args: &DamageArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let damages = match (&args.admin, &args.path) {
         (Some(admin), _) => ask(admin, &args.security, out)?,
@@ -54,7 +54,7 @@ fn read<W: Write>(list: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<u64> 
         let checkpoints = Checkpoints::read(&dir)?;
         checkpoints.tell(&mut unread, out)?;
         for state in checkpoints.newest.into_iter().flat_map(|c| c.partitions) {
-            // A partition of a deleted topic may stand in a checkpoint still.
+            // A checkpoint can still list a partition of a deleted topic.
             let Some(topic) = image.topic_by_id(state.key.topic) else { continue };
             let whose = [("topic", Value::from(topic.name.as_str())), ("partition", state.key.index.into())];
             for range in state.corrupt_ranges.as_slice() {
@@ -89,7 +89,7 @@ fn read<W: Write>(list: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<u64> 
     Ok(damages + unread.damages)
 }
 
-/// The lines of a running broker's `/damage`, as they are or for people.
+/// Prints the entries from a running broker's `/damage` endpoint, and returns their number.
 fn ask<W: Write>(admin: &str, security: &SecurityArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let body = perf::admin::ask(admin, security, "GET", "/damage")?;
     let mut damages = 0;
@@ -97,7 +97,8 @@ fn ask<W: Write>(admin: &str, security: &SecurityArgs, out: &mut LinePrinter<W>)
         let Value::Object(object) = serde_json::from_str(line)? else {
             anyhow::bail!("{admin} returned an invalid /damage response: {line:?}");
         };
-        // In the order in which files are listed too; topicId is for the few whose topic is gone.
+        // Print the same fields, in the same order, as for a data directory. `topicId` is omitted, since it matters
+        // only for deleted topics.
         let names = [
             "topic",
             "partition",

@@ -1,4 +1,4 @@
-//! `ringlog log dump`: each kind of file as lines.
+//! `ringlog log dump`, which prints the contents of each kind of storage file.
 
 use std::io::{BufReader, Write};
 use std::path::Path;
@@ -21,10 +21,10 @@ use super::indexes::entries;
 use super::journals::{Journal, JournalContents};
 use super::lines::{LinePrinter, text_or_hex};
 
-/// No batch is inflated to more, in bytes.
+/// The maximum decompressed size of a batch.
 const INFLATE_BYTES_MAX: usize = 256 << 20;
 
-/// Shows every file; returns how many damages were met.
+/// Dumps all given files, and returns the number of corruptions found.
 pub(super) fn dump<W: Write>(args: &DumpArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let mut damages = 0;
     let mut opener = SegmentOpener::default();
@@ -137,7 +137,7 @@ fn dump_segment<W: Write>(
     }
 }
 
-/// One batch, in the words of `kafka-dump-log`.
+/// Dumps one batch, using the field names of `kafka-dump-log`.
 pub(super) fn dump_batch<W: Write>(
     batch: &StoredBatch,
     args: &DumpArgs,
@@ -284,7 +284,7 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter<W>
                     ("journaled", entry.payload.len().into()),
                 ],
             )?;
-            // The records of an extent are in its segment.
+            // Only batch entries contain records. An extent's records are in its segment.
             if (args.records || args.data) && entry.kind == EntryKind::Batch {
                 dump_records(
                     &StoredBatch { position: place.position, bytes: entry.payload.to_vec() },
@@ -296,13 +296,13 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter<W>
         position += view.header.disk_bytes() as u64;
     }
     if journal.claims_frame(position) {
-        // Torn or damaged: only its core's other files can tell, so `verify` does.
+        // Telling a torn frame from a corrupt one needs the core's other files, so leave that to `verify`.
         out.line("broken", "Torn or corrupt frame", &[("position", position.into())])?;
     }
     Ok(0)
 }
 
-/// Where partitions ended that the frame before has something of.
+/// Dumps a log ends entry, which lists the log end offsets of partitions in the previous frame.
 fn dump_ends<W: Write>(entry: &JournalEntry<'_>, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
     for end in entry.log_ends() {
         let (partition, generation) = (end.key().to_string().into(), end.generation().into());
@@ -312,7 +312,7 @@ fn dump_ends<W: Write>(entry: &JournalEntry<'_>, out: &mut LinePrinter<W>) -> an
     Ok(())
 }
 
-/// Up to where readers saw partitions that other brokers have too.
+/// Dumps the stored high watermarks of replicated partitions.
 fn dump_shown<W: Write>(shown: &[HighWatermarkEntry], out: &mut LinePrinter<W>) -> anyhow::Result<()> {
     for shown in shown {
         let (partition, epoch) = (shown.key().to_string().into(), shown.epoch().0.into());
@@ -384,7 +384,7 @@ fn dump_checkpoint<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter
     Ok(0)
 }
 
-/// One line per producer.
+/// Dumps the producer state, with one line per producer.
 pub(super) fn dump_producers<W: Write>(
     table: &ProducerTable,
     out: &mut LinePrinter<W>,
@@ -410,7 +410,7 @@ pub(super) fn dump_producers<W: Write>(
     Ok(())
 }
 
-/// One line per leader epoch.
+/// Dumps the leader epochs, with one line per epoch.
 pub(super) fn dump_epochs<W: Write>(epochs: &LeaderEpochs, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
     for start in epochs.as_slice() {
         out.line("epoch", "", &[("epoch", start.epoch.0.into()), ("startOffset", start.start.0.into())])?;

@@ -9,7 +9,7 @@ use server::StoredDirs;
 /// The size limit of a file that is read into memory at once.
 const SMALL_FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// The file itself, or a directory's files by name.
+/// Returns `path` itself if it is a file, or the directory's files sorted by name.
 pub(super) fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if !fs::metadata(path).with_context(|| path.display().to_string())?.is_dir() {
         return Ok(vec![path.to_owned()]);

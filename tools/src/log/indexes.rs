@@ -1,16 +1,16 @@
-//! The entries of a whole index, and whether they agree with the batches.
+//! Parses index files and checks their entries against a segment's batches.
 
 use std::collections::BTreeMap;
 
 use base::Offset;
 use storage::log::index::{Entry, OffsetEntry, TimeEntry};
 
-/// Where batches begin and what they hold, noted while their segment is read.
+/// The positions, offsets and timestamps of the batches found while scanning a segment.
 #[derive(Default)]
 pub(super) struct ScannedBatches {
-    /// Position → last offset.
+    /// Maps each batch's position to its last offset.
     by_position: BTreeMap<u64, Offset>,
-    /// Last offset → largest timestamp.
+    /// Maps each batch's last offset to its maximum timestamp.
     by_last_offset: BTreeMap<Offset, i64>,
 }
 
@@ -20,7 +20,7 @@ impl ScannedBatches {
         self.by_last_offset.insert(last, max_timestamp);
     }
 
-    /// What is wrong with an offset index, and at which byte.
+    /// Checks an offset index, and returns the byte position and description of the first error.
     pub(super) fn check_offsets(&self, base: Offset, bytes: &[u8]) -> Option<(u64, String)> {
         if !bytes.len().is_multiple_of(OffsetEntry::BYTES) {
             return Some((bytes.len() as u64, "the file ends inside an entry".to_owned()));
@@ -53,7 +53,7 @@ impl ScannedBatches {
         None
     }
 
-    /// What is wrong with a time index, and at which byte.
+    /// Checks a time index, and returns the byte position and description of the first error.
     pub(super) fn check_times(&self, base: Offset, bytes: &[u8]) -> Option<(u64, String)> {
         if !bytes.len().is_multiple_of(TimeEntry::BYTES) {
             return Some((bytes.len() as u64, "the file ends inside an entry".to_owned()));
@@ -87,7 +87,7 @@ impl ScannedBatches {
     }
 }
 
-/// The entries in the bytes of an index file; a last, incomplete one is left out.
+/// Parses the entries of an index file, ignoring an incomplete last entry.
 pub(super) fn entries<E: Entry>(bytes: &[u8]) -> impl Iterator<Item = E> {
     bytes.chunks_exact(E::BYTES).map(E::read)
 }

@@ -7,31 +7,31 @@ use std::path::Path;
 use anyhow::Context;
 use storage::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView};
 
-/// No journal file is larger, in bytes: a bound for reading one whole.
+/// The maximum size of a journal file. It bounds memory use, because the file is read in full.
 const JOURNAL_BYTES_MAX: u64 = 4 << 30;
 
-/// What stands in a journal file.
+/// The result of reading a journal file.
 pub(super) enum JournalContents {
-    /// A header, or a first frame that tells as much.
+    /// The file has a valid header, or a valid first frame that substitutes for it.
     Journal(Journal),
-    /// It was prepared and never used.
+    /// The file was preallocated but never used.
     Unused,
-    /// Neither its header nor its first frame verifies.
+    /// Both the header and the first frame are invalid.
     Broken,
-    /// It is of a later format.
+    /// The file has an unsupported newer format.
     Newer,
 }
 
-/// One journal file that tells where its frames begin.
+/// A journal file whose header is known.
 pub(super) struct Journal {
-    /// Its header, or what its first frame says in its place.
+    /// The file's header, or one reconstructed from its first frame.
     pub(super) header: FileHeader,
-    /// All of it.
+    /// The contents of the whole file.
     pub(super) bytes: Vec<u8>,
 }
 
 impl Journal {
-    /// Reads a journal file as a start does: where its header does not verify, its first frame stands in.
+    /// Reads a journal file. As in recovery, the first frame substitutes for an invalid header.
     pub(super) fn read(path: &Path) -> anyhow::Result<JournalContents> {
         let length = fs::metadata(path)?.len();
         anyhow::ensure!(
@@ -57,21 +57,23 @@ impl Journal {
                 JournalContents::Broken
             });
         };
-        // Nothing here asks for the core.
+        // The core number is not needed here, so use 0.
         let sequence = frame.header.sequence().max(1);
         let mark = frame.header.flush_mark().min(sequence - 1);
         let header = FileHeader::new(0, frame.header.incarnation(), sequence, mark);
         Ok(JournalContents::Journal(Journal { header, bytes }))
     }
 
-    /// The frame at a position, if one of this incarnation verifies there under the number it claims.
+    /// Returns the frame at `position` if it is valid and has this file's incarnation. Any sequence number is
+    /// accepted.
     pub(super) fn frame(&self, position: u64) -> Option<FrameView<'_>> {
         let rest = self.bytes.get(usize::try_from(position).ok()?..)?;
         let claimed = FrameHeader::peek(rest)?.sequence();
         FrameView::verify(rest, self.header.incarnation(), claimed).ok()
     }
 
-    /// Whether a frame header of this incarnation stands at a position, valid or not.
+    /// Returns whether there is a frame header with this file's incarnation at `position`, even if the frame is
+    /// invalid.
     pub(super) fn claims_frame(&self, position: u64) -> bool {
         usize::try_from(position)
             .ok()

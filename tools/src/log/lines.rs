@@ -1,4 +1,4 @@
-//! What is shown, for people or as JSON: one definition of each line serves both.
+//! Prints output lines as text or JSON, from a single definition of each line.
 
 use std::io::{self, BufWriter, Write};
 
@@ -6,22 +6,22 @@ use serde_json::{Map, Value};
 
 use crate::printable::{printable, printable_json};
 
-/// A sink of lines.
+/// A writer of text or JSON lines.
 pub(super) struct LinePrinter<W: Write> {
     to: BufWriter<W>,
     json: bool,
 }
 
 impl<W: Write> LinePrinter<W> {
-    /// Lines for people, `name: value name: value …`, or one JSON object each.
+    /// Creates a printer that writes `name: value` pairs, or one JSON object per line if `json` is set.
     pub(super) fn new(to: W, json: bool) -> LinePrinter<W> {
         LinePrinter { to: BufWriter::new(to), json }
     }
 
-    /// Writes one line. `kind` says in JSON what it is about; people see `lead` before the fields.
+    /// Writes one line. JSON output includes `kind`, while text output starts with `lead`.
     ///
     /// # Errors
-    /// The sink's.
+    /// If the write fails.
     pub(super) fn line(&mut self, kind: &str, lead: &str, fields: &[(&str, Value)]) -> io::Result<()> {
         if self.json {
             let mut object = Map::new();
@@ -41,10 +41,10 @@ impl<W: Write> LinePrinter<W> {
         writeln!(self.to)
     }
 
-    /// Writes a line that says that something is damaged.
+    /// Writes a line that reports corruption.
     ///
     /// # Errors
-    /// The sink's.
+    /// If the write fails.
     pub(super) fn damage(&mut self, file: &str, position: Option<u64>, what: &str) -> io::Result<()> {
         let mut fields = vec![("file", Value::from(file))];
         fields.extend(position.map(|p| ("position", Value::from(p))));
@@ -52,16 +52,16 @@ impl<W: Write> LinePrinter<W> {
         self.line("damage", "DAMAGE", &fields)
     }
 
-    /// Flushes what was buffered.
+    /// Flushes the buffered output.
     ///
     /// # Errors
-    /// The sink's.
+    /// If the write fails.
     pub(super) fn finish(mut self) -> io::Result<()> {
         self.to.flush()
     }
 }
 
-/// Bytes as text where they are, else as hexadecimal digits.
+/// Returns the bytes as a string if they are printable UTF-8, and as hex digits otherwise.
 pub(super) fn text_or_hex(bytes: Option<&[u8]>) -> Value {
     let Some(bytes) = bytes else { return Value::Null };
     match std::str::from_utf8(bytes) {
@@ -84,14 +84,14 @@ mod tests {
     }
 
     #[test]
-    fn people_and_machines_read_the_same_facts() {
+    fn text_and_json_output_have_the_same_fields() {
         assert_eq!(shown(false), "offset: 5 key: a b\nDAMAGE file: x.log position: 7 what: bad\n");
         let first: Value = serde_json::from_str(shown(true).lines().next().expect("a line")).expect("JSON");
         assert_eq!(first, serde_json::json!({"kind": "entry", "offset": 5, "key": "a b"}));
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_digits() {
+    fn non_text_bytes_are_printed_as_hex() {
         assert_eq!(text_or_hex(None), Value::Null);
         assert_eq!(text_or_hex(Some(b"caf\xC3\xA9")), Value::from("café"));
         assert_eq!(text_or_hex(Some(b"\x00\xFF")), Value::from("00ff"));

@@ -40,10 +40,10 @@ pub(crate) use verify::data_dir::missing_files;
 
 use crate::cli::output::OutputArgs;
 
-/// The exit code that says "damage found".
+/// The exit code when corruption is found.
 pub const EXIT_DAMAGE: u8 = 5;
 
-/// `ringlog log …`
+/// The arguments of `ringlog log`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct LogArgs {
     #[command(subcommand)]
@@ -69,7 +69,7 @@ enum LogCommand {
     Salvage(salvage::SalvageArgs),
 }
 
-/// `ringlog log dump`
+/// The arguments of `ringlog log dump`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct DumpArgs {
     /// Files or directories to dump
@@ -83,26 +83,26 @@ pub struct DumpArgs {
     data: bool,
 }
 
-/// `ringlog log verify`
+/// The arguments of `ringlog log verify`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct VerifyArgs {
     /// Data directories of a stopped broker (comma-separated), or the directory of one partition
     path: PathBuf,
 }
 
-/// Runs the command, writing to standard output.
+/// Runs `ringlog log`, writing to standard output.
 ///
 /// # Errors
-/// A file that cannot be read, or standard output closed early.
+/// If a file cannot be read or standard output is closed early.
 pub fn run(args: LogArgs) -> anyhow::Result<ExitCode> {
     let damages = run_to(&args, std::io::stdout().lock())?;
     Ok(if damages == 0 { ExitCode::SUCCESS } else { ExitCode::from(EXIT_DAMAGE) })
 }
 
-/// Runs the command, writing to `to`. Returns how many damages were found.
+/// Runs `ringlog log`, writing to `to`. Returns the number of corruptions found.
 ///
 /// # Errors
-/// As [`run`].
+/// See [`run`].
 pub fn run_to(args: &LogArgs, to: impl Write) -> anyhow::Result<u64> {
     let json = args.output.look().is_json();
     match &args.command {

@@ -11,7 +11,7 @@ use server::cores::CpuSelection;
 
 use super::files::{core_dirs, data_dirs};
 
-/// `ringlog log seal`
+/// The arguments of `ringlog log seal`.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct SealArgs {
     /// Data directories of a stopped broker (comma-separated)
@@ -21,7 +21,7 @@ pub(super) struct SealArgs {
 /// Seals the directory. Returns the number of cores whose journals were drained.
 ///
 /// # Errors
-/// If it is no data directory, or is in use, or a disk operation fails.
+/// If the path is not a data directory, the directory is in use, or a disk operation fails.
 pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
     let dirs = data_dirs(&args.path)?;
     let cores = dirs.all.iter().map(|(dir, _)| cores_of(dir)).sum::<anyhow::Result<usize>>()?;
@@ -38,7 +38,7 @@ pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
     ];
     let mut config = Config::load(&ConfigSources { flags, ..ConfigSources::default() })
         .map_err(server::StartError::from)?;
-    // There may be fewer CPUs here than the broker had.
+    // Run all cores on CPU 0, because this machine may have fewer CPUs than the broker used.
     config.cores = CpuSelection::These(vec![0; cores]);
     if dirs.all.len() > 1 {
         config.shards = cores;

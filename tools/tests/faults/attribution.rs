@@ -14,7 +14,7 @@ use crate::harness::{directory, until_within};
 use crate::process::{PATIENCE, Process};
 use crate::rig::{Fault, Rig};
 
-/// Much longer than the scheduling delays of a busy machine.
+/// The duration of a fault. It is much longer than the scheduling delays of a busy machine.
 const FAULT: Duration = Duration::from_secs(3);
 
 /// A benchmark that runs until it is interrupted.

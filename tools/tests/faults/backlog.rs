@@ -192,10 +192,10 @@ fn segments_are_complete(data: &Path, producers: &[Producer]) -> bool {
 }
 
 #[test]
-fn a_power_cut_keeps_the_backlog_and_the_flushed_relaxed_records() {
+fn power_loss_keeps_the_backlog_and_the_flushed_relaxed_records() {
     let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
     let mut producers = build_backlog(start(&rig.data(), &[]), |broker| {
-        // Relaxed records would still be acknowledged after the cut.
+        // Relaxed records would still be acknowledged after the simulated power loss.
         broker.signal(Signal::STOP);
         rig.cut_power();
         broker.kill();
@@ -216,7 +216,7 @@ fn a_power_cut_keeps_the_backlog_and_the_flushed_relaxed_records() {
 }
 
 #[test]
-fn kills_during_the_backfill_and_a_power_cut_after_it_lose_nothing() {
+fn kills_during_backfill_and_a_later_power_loss_lose_nothing() {
     let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
     let mut producers = build_backlog(start(&rig.data(), &[]), Process::kill);
     crash_at(&rig.data(), "after write log");

@@ -1,5 +1,5 @@
-//! `ringlog serve` on a file system of its own that fills up: an ext4 on a loop device. Needs root; without it
-//! these tests fail and say so, for a check that did not run has not passed.
+//! Tests `ringlog serve` on a small ext4 loop device that fills up. These tests need root. Without it they fail
+//! rather than skip, because a test that did not run has not passed.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -12,18 +12,18 @@ use wire::{ErrorCode, Message, Reader, delete_records};
 
 const MIB: u64 = 1 << 20;
 
-/// Bytes of the file system.
+/// Size of the file system in bytes.
 const DISK: u64 = 224 * MIB;
 const FLOOR: u64 = 32 * MIB;
 const BALLAST: u64 = 24 * MIB;
 
-/// A small file system, mounted.
+/// A small mounted file system.
 struct SmallDisk {
     at: PathBuf,
     _dir: tempfile::TempDir,
 }
 
-/// Runs a command that must work.
+/// Runs a command as root and panics if it fails.
 #[track_caller]
 fn must(program: &str, args: &[&str]) {
     let done = as_root(program).args(args).output();
@@ -44,7 +44,7 @@ impl SmallDisk {
         File::create(&image).and_then(|file| file.set_len(DISK)).expect("a file");
         fs::create_dir(&at).expect("a directory");
         let text = |path: &Path| path.to_str().expect("a plain path").to_owned();
-        // No blocks are set aside for root: what is free is free for everybody.
+        // `-m 0` reserves no blocks for root, so all users see the same free space.
         must("mkfs.ext4", &["-q", "-F", "-m", "0", "-b", "4096", &text(&image)]);
         must("mount", &["-o", "loop", &text(&image), &text(&at)]);
         must("chmod", &["777", &text(&at)]);
@@ -60,7 +60,7 @@ impl SmallDisk {
         fs.f_bavail * fs.f_frsize
     }
 
-    /// Somebody else takes all that is left but `leave` bytes.
+    /// Fills the disk with an unrelated file until only `leave` bytes are free. Returns the file's path.
     fn fill(&self, leave: u64) -> PathBuf {
         let path = self.at.join("of-somebody-else");
         let file = File::create(&path).expect("a file");
@@ -74,7 +74,7 @@ impl SmallDisk {
             }
         }
         if leave == 0 {
-            // The last blocks, byte by byte.
+            // Use up the last blocks with ordinary writes.
             let mut rest = File::create(self.at.join("of-somebody-else-too")).expect("a name");
             while rest.write_all(&[7; 4096]).and_then(|()| rest.sync_all()).is_ok() {}
         }
@@ -107,7 +107,7 @@ fn start(disk: &SmallDisk) -> Process {
     Process::start(&disk.data(), "0,1", &set)
 }
 
-/// `ringlog config`, which must work.
+/// Runs `ringlog config` and asserts that it succeeds.
 fn config(broker: &Process, args: &[&str]) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     command.arg("config").args(args).args(["--brokers", &broker.addr.to_string()]);
@@ -119,7 +119,7 @@ fn coordinator(client: &mut Client) {
     until("the coordinator", || client.committed("g", "t").is_some());
 }
 
-/// Everything of a partition goes.
+/// Deletes all records of a partition.
 fn delete_records(client: &mut Client, partition: i32) -> ErrorCode {
     let partitions = vec![delete_records::Partition { partition_index: partition, offset: -1 }];
     let topics = vec![delete_records::Topic { name: "t", partitions }];
@@ -128,7 +128,7 @@ fn delete_records(client: &mut Client, partition: i32) -> ErrorCode {
     response.topics[0].partitions[0].error_code
 }
 
-/// The last record of a partition that ends at `end` is there.
+/// Asserts that the partition's end offset is `end` and that its last record can be fetched.
 #[track_caller]
 fn ends_at(client: &mut Client, partition: i32, end: i64) {
     assert_eq!(client.list_offset("t", partition, -1).offset, end);
@@ -137,11 +137,12 @@ fn ends_at(client: &mut Client, partition: i32, end: i64) {
     assert_eq!(values(&records).last().map(|(offset, _)| *offset), Some(end - 1));
 }
 
-/// Produces to both partitions until both cores say that the disk is nearly full: how many records each took.
+/// Produces to both partitions until both cores report a nearly full disk. Returns the number of records that each
+/// partition accepted.
 fn produce_to_the_floor(broker: &Process, client: &mut Client) -> [i64; 2] {
     let records = batch(&[&[7; 250_000]]);
     let mut counts = [0, 0];
-    // However slow the disk is: it has an end.
+    // No timeout is needed: even a slow disk eventually fills.
     while broker.metric_of_cores("ringlog_disk_level") != [1, 1] {
         for turn in 0..20 {
             let partition = turn % 2;
@@ -155,7 +156,7 @@ fn produce_to_the_floor(broker: &Process, client: &mut Client) -> [i64; 2] {
 }
 
 #[test]
-fn producers_are_refused_in_time_and_everything_else_goes_on() {
+fn nearly_full_disk_rejects_produces_but_serves_other_requests() {
     let disk = SmallDisk::make();
     let broker = start(&disk);
     let mut client = broker.client();
@@ -166,7 +167,7 @@ fn producers_are_refused_in_time_and_everything_else_goes_on() {
     let mut counts = produce_to_the_floor(&broker, &mut client);
     assert!(counts[0] + counts[1] > 300, "{counts:?} records of 250 kB are few for this disk");
     for (partition, count) in (0..).zip(&mut counts) {
-        // Where a large one finds no room a small one may, until the next look at the disk.
+        // A small record may still fit where a large one was rejected, until the next free-space check.
         until("a refusal of a small record", || {
             let taken = client.produce("t", partition, -1, &batch(&[b"x"])).0 == ErrorCode::None;
             *count += i64::from(taken);
@@ -182,17 +183,17 @@ fn producers_are_refused_in_time_and_everything_else_goes_on() {
     );
     assert_eq!(broker.metric_of_cores("ringlog_disk_floor_bytes"), [FLOOR, FLOOR]);
     assert!(disk.free() > FLOOR / 2, "{} bytes are left", disk.free());
-    // The reserve.
+    // Offset commits still succeed, because they may use the reserved space.
     assert_eq!(client.commit("g", "t", count), ErrorCode::None);
     assert_eq!(client.committed("g", "t"), Some(count));
     ends_at(&mut client, 0, count);
-    // A lower floor holds at once, and the old one again without it.
+    // Lowering the free-space threshold takes effect at once, and deleting the override restores the old one.
     config(&broker, &["set", "broker", "ringlog.disk.floor.bytes=1048576"]);
     until("service", || client.produce("t", 1, -1, &batch(&[b"x"])).0 == ErrorCode::None);
     config(&broker, &["delete", "broker", "ringlog.disk.floor.bytes"]);
     let large = batch(&[&[7; 250_000]]);
     until("a refusal", || client.produce("t", 1, -1, &large).0 == ErrorCode::KafkaStorageError);
-    // Space comes back by a deletion, and with it the producers.
+    // Deleting records frees space, so produces succeed again.
     assert_eq!(delete_records(&mut client, 0), ErrorCode::None);
     until("service", || client.produce("t", 1, -1, &batch(&[b"x"])).0 == ErrorCode::None);
     assert_eq!(client.list_offset("t", 0, -2).offset, count);
@@ -200,16 +201,18 @@ fn producers_are_refused_in_time_and_everything_else_goes_on() {
 }
 
 #[test]
-fn the_reserve_that_is_given_up_is_not_spent_on_new_records() {
+fn released_ballast_is_not_used_for_new_records() {
     let disk = SmallDisk::make();
     let broker = start(&disk);
-    // Below what the ballast is given up at (16 MiB), so that it is not the floor that keeps the disk from getting there.
+    // Set the produce threshold below the 16 MiB at which the ballast is released, so that free space can drop that
+    // far.
     config(&broker, &["set", "broker", &format!("ringlog.disk.floor.bytes={}", 13 * MIB)]);
     let mut client = broker.client();
     client.create_topic("t", 2, &[("segment.bytes", "4194304")]);
     until("the ballast", || broker.metric_of_cores("ringlog_disk_ballast_bytes")[0] == BALLAST);
     produce_to_the_floor(&broker, &mut client);
-    // Each core refuses by what it has let in, so they may stop above that: by how much depends on what is unwritten.
+    // Each core counts accepted but unwritten bytes when it rejects produces, so free space may stay above 16 MiB.
+    // Use up the difference with another file.
     let other = File::create(disk.at.join("of-somebody-else")).expect("a file");
     let mut taken = 0;
     until("the ballast given up", || {
@@ -221,7 +224,7 @@ fn the_reserve_that_is_given_up_is_not_spent_on_new_records() {
     });
     until("its bytes", || broker.metric_of_cores("ringlog_disk_free_bytes")[0] > BALLAST);
     until("a higher floor", || broker.metric_of_cores("ringlog_disk_floor_bytes") == [13 * MIB + BALLAST; 2]);
-    // Up to 3 MiB are free above that floor. Those are the producers', and they take all that they get.
+    // Up to 3 MiB are free above the raised threshold. Let the producers use all of it.
     let large = batch(&[&[7; 250_000]]);
     for partition in [0, 1] {
         until("a refusal", || client.produce("t", partition, -1, &large).0 == ErrorCode::KafkaStorageError);
@@ -233,7 +236,7 @@ fn the_reserve_that_is_given_up_is_not_spent_on_new_records() {
 }
 
 #[test]
-fn a_disk_that_others_fill_to_the_last_byte_stops_nothing_that_was_acknowledged() {
+fn disk_filled_by_another_process_loses_no_acknowledged_records() {
     let disk = SmallDisk::make();
     let broker = start(&disk);
     let mut client = broker.client();
@@ -258,7 +261,7 @@ fn a_disk_that_others_fill_to_the_last_byte_stops_nothing_that_was_acknowledged(
     until("the ballast given up", || broker.metric_of_cores("ringlog_disk_ballast_bytes")[0] == 0);
     until("commits", || client.commit("g", "t", 6) == ErrorCode::None);
     ends_at(&mut client, 0, acked[0]);
-    // It ends without a word, and others take what the ballast gave.
+    // The broker crashes, and another process takes the space that the ballast released.
     broker.kill();
     fs::remove_file(disk.at.join("of-somebody-else-too")).expect("removed");
     disk.fill(8 * MIB);
@@ -270,7 +273,7 @@ fn a_disk_that_others_fill_to_the_last_byte_stops_nothing_that_was_acknowledged(
     coordinator(&mut client);
     assert_eq!(client.committed("g", "t"), Some(6));
     assert_eq!(client.produce("t", 0, -1, &records).0, ErrorCode::KafkaStorageError);
-    // Trimming is possible, and is enough.
+    // Deleting data still works, and frees enough space.
     assert_eq!(delete_records(&mut client, 0), ErrorCode::None);
     assert_eq!(client.delete_topic("t"), ErrorCode::None);
     fs::remove_file(disk.at.join("of-somebody-else")).expect("removed");
@@ -281,7 +284,7 @@ fn a_disk_that_others_fill_to_the_last_byte_stops_nothing_that_was_acknowledged(
 }
 
 #[test]
-fn a_broker_starts_on_a_disk_without_a_free_byte() {
+fn broker_starts_on_a_completely_full_disk() {
     let disk = SmallDisk::make();
     let broker = start(&disk);
     let mut client = broker.client();

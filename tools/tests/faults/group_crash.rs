@@ -1,4 +1,4 @@
-//! A broker that is killed while its groups rebalance keeps every offset that it acknowledged.
+//! Tests that a broker killed during group rebalances keeps every acknowledged offset commit.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,19 +10,19 @@ use wire::{ErrorCode, Message, Reader, join_group, leave_group, sync_group};
 
 const GROUPS: usize = 10;
 
-/// Commits of each group that are acknowledged before the broker is killed.
+/// Number of acknowledged commits per group before the broker is killed.
 const COMMITS_BEFORE: u64 = 12;
 
 const SETTINGS: [&str; 5] = [
     "memory.pool_bytes=33554432",
     "journal.first_file_bytes=4194304",
     "group.initial.rebalance.delay.ms=0",
-    // Those who were killed with their broker are waited for no longer than this.
+    // Allow short sessions, so that members from before the kill expire quickly.
     "group.min.session.timeout.ms=100",
     "offsets.topic.num.partitions=8",
 ];
 
-/// A connection of a group's member.
+/// A group member's connection.
 struct Member(Client);
 
 impl Member {
@@ -30,7 +30,8 @@ impl Member {
         Client::try_connect(addr).map(Member)
     }
 
-    /// Joins and syncs, assigning as the leader does: member id, and the generation if that came to be.
+    /// Sends JoinGroup and SyncGroup, and assigns partitions if this member is the leader. Returns the member ID, and
+    /// the generation if the rebalance completed.
     fn take_part(&mut self, group: &str, member: &str) -> Result<(String, Option<i32>), Gone> {
         let request = join_group::Request {
             group_id: group,
@@ -70,7 +71,7 @@ impl Member {
     }
 }
 
-/// Looks for the coordinators of all groups, until each serves.
+/// Waits until the coordinator of every group is available.
 fn coordinators(addr: SocketAddr) {
     let mut client = Client::connect(addr);
     for number in 0..GROUPS {
@@ -79,17 +80,17 @@ fn coordinators(addr: SocketAddr) {
     }
 }
 
-/// What one group did.
+/// The commit progress of one group.
 #[derive(Debug, Default)]
 struct Done {
-    /// The last offset that was acknowledged.
+    /// The last acknowledged offset.
     acknowledged: i64,
-    /// The last that was sent.
+    /// The last offset sent.
     sent: i64,
     rebalances: u64,
 }
 
-/// A member that stays, commits three times in each generation and joins again. Ends with the broker.
+/// Runs a long-lived member that commits three times per generation and then rejoins, until the broker dies.
 fn stay(addr: SocketAddr, group: &str, commits: &AtomicU64, done: &mut Done) -> Result<(), Gone> {
     let mut line = Member::to(addr)?;
     let mut member = String::new();
@@ -108,7 +109,7 @@ fn stay(addr: SocketAddr, group: &str, commits: &AtomicU64, done: &mut Done) -> 
     }
 }
 
-/// A member that comes and goes. Ends with the broker.
+/// Runs a member that repeatedly joins and leaves, until the broker dies.
 fn come_and_go(addr: SocketAddr, group: &str) -> Result<(), Gone> {
     let mut line = Member::to(addr)?;
     loop {

@@ -1,4 +1,4 @@
-//! One idempotent producer: what it sent, what it was told, and what a log must hold of it.
+//! An idempotent test producer that tracks its sent and acknowledged records, and checks the log against them.
 
 #![allow(dead_code, reason = "each test file uses its own part of this")]
 
@@ -13,25 +13,25 @@ use wire::{ApiKey, ErrorCode, Message, Reader, init_producer_id};
 
 use crate::harness::{Client, Gone, PATIENCE, Want, produced, values};
 
-/// Batches of one producer that are under way at a time: a broker remembers the last five.
+/// Maximum number of in-flight batches per producer. The broker deduplicates only the last five.
 const WINDOW: usize = 3;
 
-/// How a producer's records look.
+/// A test producer's configuration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape {
     pub(crate) topic: &'static str,
     pub(crate) partition: i32,
-    /// A record's value has this many bytes, and up to a quarter more.
+    /// Minimum value size in bytes. Values are up to 25% larger.
     pub(crate) bytes: usize,
-    /// How many keys it has in turn; 0 for none.
+    /// Number of keys to cycle through, or 0 for records without keys.
     pub(crate) keys: u32,
-    /// How long it rests after each acknowledgement: what is written must be read again and again.
+    /// Delay after each acknowledgement. This keeps the log small, because tests read it back repeatedly.
     pub(crate) rest: Duration,
-    /// Whether the disk may fail before its broker does.
+    /// Whether `KAFKA_STORAGE_ERROR` is expected, because the disk may fail before the broker is killed.
     pub(crate) may_fail: bool,
 }
 
-/// One producer. Its records are numbered; each is a batch, and its sequence is its number.
+/// An idempotent producer. Each record is sent as its own batch, with the record's number as its sequence number.
 #[derive(Clone, Debug)]
 pub(crate) struct Lane {
     /// Whether the broker has responded with a storage error.
@@ -40,14 +40,14 @@ pub(crate) struct Lane {
     number: usize,
     producer: i64,
     epoch: i16,
-    /// The offset of each record that was acknowledged, by its number.
+    /// The offset of each acknowledged record, indexed by record number.
     pub(crate) acknowledged: Vec<i64>,
-    /// Records that were sent, acknowledged or not.
+    /// Number of records sent, whether acknowledged or not.
     pub(crate) sent: u32,
 }
 
 impl Lane {
-    /// A producer that has its id.
+    /// Creates a producer and obtains its producer ID.
     pub(crate) fn open(client: &mut Client, number: usize, shape: Shape) -> Lane {
         let request = init_producer_id::Request {
             transactional_id: None,
@@ -68,7 +68,7 @@ impl Lane {
     fn value(&self, record: u32) -> Vec<u8> {
         let begins = format!("{}/{record}/", self.number);
         let bytes = self.shape.bytes + record as usize * 7919 % (self.shape.bytes / 4);
-        // Not resized, which takes a step a byte where nothing is optimised.
+        // Avoid `resize`, which fills byte by byte in unoptimized builds.
         let mut value = vec![record as u8; bytes.max(begins.len())];
         value[..begins.len()].copy_from_slice(begins.as_bytes());
         value
@@ -95,8 +95,8 @@ impl Lane {
         Ok(())
     }
 
-    /// Sends record after record until the connection ends, those first that an earlier connection left without
-    /// an answer.
+    /// Produces until the connection closes, starting with the records that an earlier connection left
+    /// unacknowledged.
     pub(crate) fn run(&mut self, addr: SocketAddr, acknowledged: &AtomicU64) -> Result<(), Gone> {
         let mut line = Client::try_connect(addr)?;
         for record in self.acknowledged.len() as u32..self.sent {
@@ -115,13 +115,13 @@ impl Lane {
         }
     }
 
-    /// Sends what it has no answer for once more, as a client does whose broker came back, and one record that
-    /// was acknowledged, which must have the offset that it had.
+    /// Resends the unacknowledged records, as a client does after a broker restart. Also resends one acknowledged
+    /// record and asserts that it keeps its original offset.
     pub(crate) fn resume(&mut self, addr: SocketAddr) {
         let mut line = Client::try_connect(addr).expect("a broker");
         line.stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         if let Some(&offset) = self.acknowledged.last() {
-            // Sent again, it would be put back if it were lost.
+            // Check the end offset first, because resending a lost record would append it again and hide the loss.
             let end = line.list_offset(self.shape.topic, self.shape.partition, -1).offset;
             assert!(offset < end, "{:?}: {offset} was acknowledged, and the log ends at {end}", self.shape);
             let frame = self.frame(&mut line, self.acknowledged.len() as u32 - 1);
@@ -136,14 +136,15 @@ impl Lane {
         }
     }
 
-    /// Whose record a value is: the producer's number and the record's.
+    /// Extracts the producer number and the record number from a value.
     fn parse(value: &[u8]) -> (usize, u32) {
         let mut parts = value.splitn(3, |&b| b == b'/').map(|part| std::str::from_utf8(part).unwrap_or(""));
         let mut next = || parts.next().expect("a part").parse::<u32>().expect("a number");
         (next() as usize, next())
     }
 
-    /// Holds what a partition has against what this producer was told. All of it must have been answered.
+    /// Checks the partition's contents against this producer's acknowledgements. All sent records must have been
+    /// acknowledged.
     pub(crate) fn check(&self, log: &Log) {
         let shape = self.shape;
         let mine = log.records.iter().filter_map(|(offset, value)| {
@@ -160,7 +161,7 @@ impl Lane {
             assert_eq!(self.acknowledged.get(record as usize), Some(&offset), "{shape:?}: where {record} is");
         }
         for (record, &offset) in (0..).zip(&self.acknowledged) {
-            // A later record of its key takes a record's place.
+            // Compaction may have removed the record if a later one has the same key.
             let replaced = self.shape.keys > 0 && record + self.shape.keys < self.sent;
             let there = found.contains_key(&record) || replaced || offset < log.start;
             assert!(there, "{shape:?}: {record}, acknowledged at {offset}, is gone; start {}", log.start);
@@ -168,7 +169,7 @@ impl Lane {
     }
 }
 
-/// What a partition holds.
+/// The contents of a partition.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Log {
     pub(crate) start: i64,
@@ -177,12 +178,11 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// How many records there are.
     pub(crate) fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Reads all of a partition.
+    /// Reads the whole partition.
     pub(crate) fn read(client: &mut Client, topic: &str, partition: i32) -> Log {
         let start = client.list_offset(topic, partition, -2).offset;
         let mut log =
@@ -192,7 +192,7 @@ impl Log {
             let (error, _, bytes) = client.fetch(topic, partition, from, Want::default());
             assert_eq!(error, ErrorCode::None, "{topic}/{partition} at {from} of {start}..{}", log.end);
             let records = values(&bytes);
-            // The records of compacted batches may all be gone.
+            // Compaction can leave batches without any records.
             let next = records.last().map(|(offset, _)| offset + 1).max(batches_end(&bytes));
             from = next.unwrap_or_else(|| panic!("{topic}/{partition}: nothing at {from} of {}", log.end));
             log.records.extend(records);
@@ -201,7 +201,7 @@ impl Log {
     }
 }
 
-/// The offset behind the last batch.
+/// Returns the offset after the last batch in `bytes`.
 fn batches_end(mut bytes: &[u8]) -> Option<i64> {
     let mut end = None;
     while let Some(header) = base::record::BatchHeader::peek(bytes) {

@@ -1,4 +1,4 @@
-//! A data directory that goes away under a running broker: removed, renamed, replaced, mounted over, whole or in part.
+//! Tests a running broker whose data directory, or part of it, is removed, renamed, replaced or mounted over.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ const SETTINGS: [&str; 4] = [
     "group.initial.rebalance.delay.ms=0",
 ];
 
-/// A broker that has acknowledged records and a commit, on the files of an earlier life.
+/// Starts a broker on the files of an earlier run, and has it acknowledge records and an offset commit.
 fn started(data: &Path) -> Process {
     let broker = Process::start(data, "0,1", &SETTINGS);
     assert_eq!(broker.client().create_topic("t", 2, &[]), ErrorCode::None);
@@ -36,7 +36,7 @@ fn started(data: &Path) -> Process {
     broker
 }
 
-/// It says once what is lost and what to do, and takes nothing any more.
+/// Asserts that the broker rejects all writes, and logs the lost path and the remedy exactly once.
 #[track_caller]
 fn is_offline(mut broker: Process, lost: &Path) {
     let name = lost.display().to_string();
@@ -50,9 +50,9 @@ fn is_offline(mut broker: Process, lost: &Path) {
     }
     assert_eq!(client.create_topic("u", 1, &[]), ErrorCode::KafkaStorageError);
     assert_eq!(client.commit("g", "t", 1), ErrorCode::KafkaStorageError);
-    // What memory holds is read on.
+    // Records in memory can still be fetched.
     assert_eq!(client.fetch("t", 0, 1, Want::default()).0, ErrorCode::None);
-    // Long enough for everything that is done again and again to complain.
+    // Wait long enough for every periodic task to have a chance to log an error.
     std::thread::sleep(Duration::from_secs(2));
     let said = broker.said();
     let complaints: Vec<&str> = said.lines().filter(|line| !line.contains("\"INFO\"")).collect();
@@ -63,7 +63,7 @@ fn is_offline(mut broker: Process, lost: &Path) {
 }
 
 #[test]
-fn a_directory_that_is_removed_whole_or_in_part_takes_the_broker_offline() {
+fn removing_all_or_part_of_the_data_directory_takes_the_broker_offline() {
     for part in ["", "lock", "meta", "cores/1", "topics"] {
         let dir = directory();
         let data = dir.path().join("data");
@@ -75,7 +75,7 @@ fn a_directory_that_is_removed_whole_or_in_part_takes_the_broker_offline() {
 }
 
 #[test]
-fn a_directory_in_the_place_of_another_is_not_written_to_and_the_old_one_has_everything() {
+fn replacement_data_directory_is_not_written_and_the_original_keeps_all_data() {
     let dir = directory();
     let (data, away) = (dir.path().join("data"), dir.path().join("away"));
     let broker = started(&data);
@@ -96,7 +96,7 @@ fn a_directory_in_the_place_of_another_is_not_written_to_and_the_old_one_has_eve
     broker.stop();
 }
 
-/// A file system in memory over a directory, as long as this lives.
+/// An in-memory file system mounted over a directory. It is unmounted on drop.
 struct Mounted(PathBuf);
 
 impl Mounted {
@@ -114,7 +114,7 @@ impl Drop for Mounted {
 }
 
 #[test]
-fn a_file_system_that_is_mounted_over_the_directory_takes_the_broker_offline() {
+fn mounting_over_the_data_directory_takes_the_broker_offline() {
     let dir = directory();
     let data = dir.path().join("data");
     let broker = started(&data);

@@ -1,4 +1,5 @@
-//! Brokers that are killed, starved, or given a disk that fails: one program, one module a fault.
+//! Fault tests for broker processes that are killed, short of resources or on a failing disk. Each module covers one
+//! kind of fault.
 
 mod attribution;
 mod backlog;

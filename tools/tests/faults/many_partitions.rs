@@ -1,4 +1,4 @@
-//! Many partitions on a broker that may have few files open.
+//! Tests many partitions on a broker with a low open-file limit.
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -16,11 +16,11 @@ const SETTINGS: [&str; 5] = [
     "ringlog.disk.ballast.bytes=1048576",
 ];
 
-/// A record of this size fills a block, and one of the other does not.
+/// A `LARGE` record fills a disk block, while a `SMALL` one does not.
 const LARGE: usize = 5000;
 const SMALL: usize = 100;
 
-/// `serve` on one core, which may have so many files open.
+/// Returns a command for a single-core broker that may open at most `limit` files.
 fn serve(data: &Path, limit: u32) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("ulimit -n {limit} && exec \"$0\" \"$@\"")]);
@@ -33,19 +33,19 @@ fn start(data: &Path, limit: u32) -> Process {
     Process::run(&mut serve(data, limit)).expect("a broker")
 }
 
-/// Waits until the page, which is a little behind, knows of so many records.
+/// Waits until the metrics, which lag slightly, report at least `records` appended records.
 fn until_appended(broker: &Process, records: u64) {
     until("the records on the page", || broker.metric("ringlog_records_appended") >= records);
 }
 
-/// Bytes of files that its threads asked to be read so far.
+/// Returns the number of bytes that the broker process has read from storage so far.
 fn bytes_read(broker: &Process) -> u64 {
     let io = std::fs::read_to_string(format!("/proc/{}/io", broker.pid())).expect("of a child");
     let line = io.lines().find_map(|line| line.strip_prefix("read_bytes: "));
     line.and_then(|bytes| bytes.parse().ok()).expect("a number")
 }
 
-/// What is written to a partition in a round.
+/// Returns the value to produce to partition `index` in `round`.
 fn value(index: i32, round: i32, bytes: usize) -> Vec<u8> {
     let mut value = format!("{index}:{round}:").into_bytes();
     value.resize(bytes, b'.');
@@ -76,7 +76,7 @@ fn three_hundred_partitions_are_written_and_read_with_128_descriptors() {
     let read_back = |client: &mut Client| {
         for index in 0..PARTITIONS {
             for round in 0..ROUNDS {
-                // No more than one batch at a time: each comes from where it lies.
+                // Fetch one batch at a time, so that each is read from its own location.
                 let want = Want { partition_max_bytes: 1, ..Want::default() };
                 let (error, end, records) = client.fetch("many", index, i64::from(round), want);
                 assert_eq!((error, end), (ErrorCode::None, i64::from(ROUNDS)), "partition {index}");
@@ -99,7 +99,7 @@ fn three_hundred_partitions_are_written_and_read_with_128_descriptors() {
 }
 
 #[test]
-fn a_start_on_a_thousand_written_partitions_opens_none_of_their_files() {
+fn startup_with_a_thousand_partitions_opens_no_segment_files() {
     const PARTITIONS: i32 = 1000;
     let dir = directory();
     let data = dir.path().join("data");
@@ -115,7 +115,7 @@ fn a_start_on_a_thousand_written_partitions_opens_none_of_their_files() {
     let broker = start(&data, 1024);
     assert_eq!(broker.metric("ringlog_files_opened"), 0);
     assert_eq!(broker.metric("ringlog_partitions"), PARTITIONS as u64);
-    // Journal and checkpoint, and the binary itself if the machine had forgotten it.
+    // Startup reads only the journal, the checkpoint and, if it is not in the page cache, the binary itself.
     let read = bytes_read(&broker);
     assert!(read < 64 << 20, "{read} bytes were read");
     let mut client = broker.client();
@@ -125,12 +125,12 @@ fn a_start_on_a_thousand_written_partitions_opens_none_of_their_files() {
 }
 
 #[test]
-fn connections_take_no_descriptors_from_segments() {
+fn connections_cannot_use_up_the_descriptors_for_segments() {
     let dir = directory();
     let broker = start(&dir.path().join("data"), 128);
     let mut client = broker.client();
     assert_eq!(client.create_topic("many", 100, &[]), ErrorCode::None);
-    // More than there are descriptors for: those above are closed as they come.
+    // Open more connections than there are descriptors for. The broker closes the excess ones immediately.
     let crowd: Vec<TcpStream> = (0..200).filter_map(|_| TcpStream::connect(broker.addr).ok()).collect();
     write_each(&mut client, "many", 100, 0, LARGE);
     write_each(&mut client, "many", 100, 1, LARGE);
@@ -141,7 +141,7 @@ fn connections_take_no_descriptors_from_segments() {
 }
 
 #[test]
-fn a_limit_that_is_too_low_is_one_sentence_with_the_fix() {
+fn too_low_open_file_limit_fails_with_a_one_line_remedy() {
     let dir = directory();
     let output = serve(&dir.path().join("data"), 64).output().expect("a shell");
     let said = String::from_utf8_lossy(&output.stderr);

@@ -1,4 +1,4 @@
-//! `ringlog serve` as a process, for tests of what happens to one: it is signalled, killed, stopped, starved.
+//! Runs `ringlog serve` as a child process, so that tests can signal, kill, pause or limit it.
 
 #![allow(dead_code, reason = "each test file uses its own part of this")]
 
@@ -12,10 +12,10 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::harness::{Client, page, samples};
 
-/// How long anything may take to come right.
+/// Default timeout when waiting for a condition.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A broker process. It is killed with its value.
+/// A broker process. It is killed on drop.
 pub(crate) struct Process {
     child: Child,
     pub(crate) addr: SocketAddr,
@@ -24,14 +24,14 @@ pub(crate) struct Process {
     _stdout: BufReader<ChildStdout>,
 }
 
-/// A process that ended before it served.
+/// A broker process that exited before it became ready.
 #[derive(Debug)]
 pub(crate) struct Ended {
     pub(crate) status: ExitStatus,
     pub(crate) said: String,
 }
 
-/// The arguments of `ringlog` for a broker on these CPUs.
+/// Returns the `ringlog` arguments that start a broker on the CPUs in `cores`.
 pub(crate) fn serve(data: &Path, cores: &str, set: &[&str]) -> Vec<String> {
     let mut args: Vec<String> =
         ["serve", "--listen", "127.0.0.1:0", "--cores", cores, "--data"].map(str::to_owned).to_vec();
@@ -43,7 +43,7 @@ pub(crate) fn serve(data: &Path, cores: &str, set: &[&str]) -> Vec<String> {
 }
 
 impl Process {
-    /// Starts one; it must come to serve.
+    /// Starts a broker, and panics if it does not become ready.
     #[track_caller]
     pub(crate) fn start(data: &Path, cores: &str, set: &[&str]) -> Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
@@ -54,7 +54,7 @@ impl Process {
         }
     }
 
-    /// Runs a command that ends in a broker.
+    /// Runs a command that eventually executes a broker, and waits until the broker is ready or exits.
     pub(crate) fn run(command: &mut Command) -> Result<Process, Ended> {
         let log = tempfile::NamedTempFile::new().expect("a temporary file");
         let said = Stdio::from(log.reopen().expect("the same file"));
@@ -78,17 +78,17 @@ impl Process {
         self.child.id()
     }
 
-    /// What it wrote to its log so far.
+    /// Returns the broker's log output so far.
     pub(crate) fn said(&self) -> String {
         std::fs::read_to_string(self.log.path()).unwrap_or_default()
     }
 
-    /// A page of the admin endpoint without its head.
+    /// Returns the HTTP response body for `path` on the admin endpoint.
     pub(crate) fn text(&self, path: &str) -> String {
         self.page(path).split_once("\r\n\r\n").expect("HTTP").1.to_owned()
     }
 
-    /// A page of the admin endpoint.
+    /// Returns the full HTTP response for `path` on the admin endpoint.
     pub(crate) fn page(&self, path: &str) -> String {
         page(self.admin, path)
     }
@@ -98,7 +98,7 @@ impl Process {
         self.metric_of_cores(name).iter().sum()
     }
 
-    /// A metric of each core.
+    /// Returns the per-core values of a metric.
     pub(crate) fn metric_of_cores(&self, name: &str) -> Vec<u64> {
         samples(&self.page("/metrics"), name).into_iter().map(|value| value as u64).collect()
     }
@@ -107,7 +107,7 @@ impl Process {
         kill_process(Pid::from_child(&self.child), signal).expect("a process");
     }
 
-    /// Its status once it has ended by itself; `None` after `limit`.
+    /// Waits for the process to exit and returns its status, or `None` if it is still running after `limit`.
     pub(crate) fn ended_within(&mut self, limit: Duration) -> Option<ExitStatus> {
         let end = Instant::now() + limit;
         while Instant::now() < end {
@@ -119,13 +119,13 @@ impl Process {
         None
     }
 
-    /// SIGKILL.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(mut self) {
         self.child.kill().expect("SIGKILL");
         self.child.wait().expect("its end");
     }
 
-    /// SIGTERM, and a clean end.
+    /// Sends SIGTERM and asserts that the broker exits successfully.
     #[track_caller]
     pub(crate) fn stop(mut self) {
         self.signal(Signal::TERM);
@@ -141,7 +141,7 @@ impl Drop for Process {
     }
 }
 
-/// A command with root's rights, if this process may have them.
+/// Returns a command that runs `program` as root, through `sudo -n` if necessary.
 pub(crate) fn as_root(program: &str) -> Command {
     if rustix::process::geteuid().is_root() {
         return Command::new(program);

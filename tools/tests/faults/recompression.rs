@@ -1,4 +1,5 @@
-//! A broker that is killed while it compresses batches anew keeps what it acknowledged, in order and once.
+//! Tests that a broker killed while it recompresses batches keeps all acknowledged records, in order and without
+//! duplicates.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -12,11 +13,12 @@ use crate::process::Process;
 const SETTINGS: [&str; 3] =
     ["memory.pool_bytes=33554432", "journal.first_file_bytes=4194304", "compression.type=zstd"];
 
-/// Batches that a producer sends, and has under way.
+/// Total number of batches that the producer sends.
 const BATCHES: usize = 400;
 const IN_FLIGHT: usize = 5;
 
-/// Large ones, which are compressed beside their core, and small ones in turn.
+/// Returns the number of records in a batch. Large batches, which are compressed on a separate thread, alternate with
+/// small ones.
 fn records_of(batch: usize) -> usize {
     if batch.is_multiple_of(3) { 1000 } else { 2 }
 }
@@ -25,7 +27,7 @@ fn value(number: i64) -> Vec<u8> {
     format!("{number} and {}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15_u64 as i64)).repeat(3).into_bytes()
 }
 
-/// The batches of an idempotent producer with their first offsets.
+/// Returns an idempotent producer's batches with their base offsets.
 fn batches() -> Vec<(i64, Vec<u8>)> {
     let mut next = 0;
     let one = |batch: usize| {
@@ -59,7 +61,7 @@ fn send(broker: &Process, batches: &[(i64, Vec<u8>)], acknowledged: &AtomicUsize
 }
 
 #[test]
-fn what_was_acknowledged_outlives_a_kill() {
+fn acknowledged_batches_survive_a_kill_during_recompression() {
     let dir = directory();
     let batches = batches();
     let acknowledged = AtomicUsize::new(0);
@@ -77,7 +79,7 @@ fn what_was_acknowledged_outlives_a_kill() {
     let known = acknowledged.load(Ordering::Relaxed);
     let end = broker.client().list_offset("t", 0, -1).offset;
     assert!(end >= batches[known].0, "{end} of {known} acknowledged batches");
-    // The producer goes on with the first that had no answer, whether it was kept or not.
+    // The producer resumes with the first unacknowledged batch, whether or not the broker stored it.
     assert_eq!(send(&broker, &batches[known..], &acknowledged), Ok(()));
     let stored = broker.client().batches("t", 0);
     let codec = |batch: &Vec<u8>| BatchHeader::peek(batch).and_then(|header| header.attributes().codec());

@@ -1,4 +1,5 @@
-//! Relaxed topics, which are acknowledged from the page cache: a killed broker, a power cut, little memory, a slow disk.
+//! Tests relaxed topics, which are acknowledged from the page cache, against a broker kill, a power cut, low memory
+//! and a slow disk.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,14 +21,14 @@ const SMALL: [&str; 4] = [
     "log.scrub.io.max.bytes.per.second=0",
 ];
 
-/// As in Kafka: no number of records brings a flush about.
+/// The `flush.messages` value that never triggers a flush, as in Kafka.
 const NEVER: u64 = i64::MAX as u64;
 
-/// Bytes of records whose frames are short, and long.
+/// Record sizes in bytes that produce short and long journal frames.
 const SIZES: [usize; 2] = [12_000, 200_000];
 
-/// Producers of records of these sizes, a partition each, until they have `bytes` acknowledged. Then `end` comes, and the broker
-/// is killed under them.
+/// Runs one producer per record size, each on its own partition, until `bytes` are acknowledged. Then calls `end` and
+/// kills the broker under load.
 fn load(process: Process, flush_messages: u64, sizes: &[usize], bytes: u64, end: impl FnOnce()) -> Vec<Lane> {
     let mut client = process.client();
     let flush_messages = flush_messages.to_string();
@@ -41,7 +42,8 @@ fn load(process: Process, flush_messages: u64, sizes: &[usize], bytes: u64, end:
     let mut lanes: Vec<Lane> = sizes.iter().enumerate().map(lane).collect();
     let (addr, counts) = (process.addr, sizes.iter().map(|_| AtomicU64::new(0)).collect::<Vec<_>>());
     std::thread::scope(|scope| {
-        // In here: a check that fails ends the broker, and with it the producers.
+        // Move the process into the scope, so that a failed assertion kills the broker and thereby stops the
+        // producers.
         let process = process;
         for (lane, count) in lanes.iter_mut().zip(&counts) {
             scope.spawn(move || lane.run(addr, count));
@@ -49,7 +51,7 @@ fn load(process: Process, flush_messages: u64, sizes: &[usize], bytes: u64, end:
         let each =
             || counts.iter().zip(sizes).map(|(count, size)| count.load(Ordering::Relaxed) * *size as u64);
         until_within(4 * PATIENCE, "the load is taken", || each().sum::<u64>() >= bytes);
-        // Nothing is acknowledged behind the end.
+        // Pause the broker, so that it acknowledges nothing after `end` is called.
         process.signal(Signal::STOP);
         end();
         process.kill();
@@ -71,18 +73,18 @@ fn killed_under_load(data: &Path, bytes: u64) {
 }
 
 #[test]
-fn a_broker_that_is_killed_between_checkpoints_has_lost_nothing() {
+fn kill_between_checkpoints_loses_no_relaxed_records() {
     killed_under_load(&directory().path().join("data"), 50 << 20);
 }
 
 #[test]
-fn a_disk_that_is_slower_than_the_producers_holds_them_back() {
+fn slow_disk_applies_backpressure_to_producers() {
     let rig = Rig::slow(Fault::Errors, 5);
     killed_under_load(&rig.data(), 24 << 20);
 }
 
 #[test]
-fn a_journal_that_is_larger_than_the_memory_of_its_cgroup_kills_nobody() {
+fn journal_larger_than_the_cgroup_limit_causes_no_oom_kill() {
     let cage = Cage::build("relaxed");
     let dir = directory();
     let data = dir.path().join("data");
@@ -91,7 +93,8 @@ fn a_journal_that_is_larger_than_the_memory_of_its_cgroup_kills_nobody() {
     assert_eq!(cage.kills(), 0);
 }
 
-/// Records that each partition lost with the power. What is left is the beginning of what it had.
+/// Returns the number of records that each partition loses in a power cut. Asserts that the remaining records are a
+/// prefix of the log.
 fn lost_with_the_power(flush_messages: u64) -> Vec<usize> {
     let mut rig = Rig::with(Fault::PowerLoss);
     let process = Process::start(&rig.data(), "0", &SMALL);
@@ -110,7 +113,7 @@ fn lost_with_the_power(flush_messages: u64) -> Vec<usize> {
 }
 
 #[test]
-fn a_power_cut_takes_what_flush_messages_allows_and_no_more_than_the_journal_holds() {
+fn power_cut_loss_is_bounded_by_flush_messages_and_journal_size() {
     let lost = lost_with_the_power(20);
     assert!(lost.iter().all(|lost| *lost < 20), "{lost:?}");
     let lost = lost_with_the_power(NEVER);

@@ -1,5 +1,5 @@
-//! A disk that fails on demand: a file behind a filter of nbdkit, seen through FUSE as a file again, as a
-//! loop device, with ext4 on it.
+//! A disk that fails on demand. An image file is served through an nbdkit filter, exposed as a file again with FUSE,
+//! attached to a loop device and mounted as ext4.
 
 #![allow(dead_code, reason = "each test file uses its own part of this")]
 
@@ -12,21 +12,21 @@ use std::time::{Duration, Instant};
 
 const DISK_BYTES: u64 = 256 << 20;
 
-/// How long each part may take to appear.
+/// Timeout for each layer of the disk to become available.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What a disk can do to its file system.
+/// The kind of fault that the disk can inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
-    /// Reads or writes fail while they are told to.
+    /// Reads or writes fail on demand.
     Errors,
-    /// Nothing is answered while it is told so.
+    /// All I/O hangs on demand.
     Hang,
-    /// What was not flushed is lost when the power goes.
+    /// Unflushed writes are lost in a simulated power cut.
     PowerLoss,
 }
 
-/// The rig. Its parts go in the opposite order with it.
+/// A fault-injecting disk. Its layers are torn down in reverse order on drop.
 pub(crate) struct Rig {
     dir: tempfile::TempDir,
     fault: Fault,
@@ -42,7 +42,7 @@ impl Rig {
         Rig::with(Fault::Errors)
     }
 
-    /// As [`Rig::build`], for any fault.
+    /// Like [`Rig::build`], but for any kind of fault.
     pub(crate) fn with(fault: Fault) -> Rig {
         Rig::slow(fault, 0)
     }
@@ -61,8 +61,8 @@ impl Rig {
         let mut rig = Rig { dir, fault, nbdkit: None, fuse: None, device: None, mounted: false };
         let image = rig.path("image");
         fs::File::create(&image).and_then(|f| f.set_len(DISK_BYTES)).map_err(|e| e.to_string())?;
-        // Without a journal of its own, which only a power cut needs: one that cannot be written makes ext4
-        // read-only for good, and what is tested here is the broker.
+        // Only the power cut needs an ext4 journal. Otherwise disable it, because a failed journal write makes ext4
+        // permanently read-only, which would hide the broker's own error handling.
         let journal = if fault == Fault::PowerLoss { "has_journal" } else { "^has_journal" };
         run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0", "-O", journal]).arg(&image))?;
         let socket = rig.path("socket");
@@ -95,7 +95,7 @@ impl Rig {
         rig.device = Some(device.trim().to_owned());
         let mount = rig.path("mount");
         fs::create_dir(&mount).map_err(|e| e.to_string())?;
-        // ext4's own commits would flush the disk behind our back every five seconds.
+        // By default, ext4's periodic commits would flush the disk every five seconds and hide missing flushes.
         let options = if fault == Fault::PowerLoss { "commit=300" } else { "errors=continue" };
         run(Command::new("mount").args(["-o", options]).arg(device.trim()).arg(&mount))?;
         rig.mounted = true;
@@ -122,13 +122,13 @@ impl Rig {
         self.dir.path().join(name)
     }
 
-    /// A data directory on the disk.
+    /// Returns the path of a data directory on the disk.
     pub(crate) fn data(&self) -> PathBuf {
         self.path("mount").join("data")
     }
 
-    /// Nothing is answered until what this gives is dropped. Begin it after the process that uses the disk: that
-    /// cannot end before the disk answers, so it must be dropped first when a test fails.
+    /// Makes all I/O hang until the returned guard is dropped. Create the guard after the process that uses the disk,
+    /// so that a failing test drops the guard first: the process cannot exit while its I/O hangs.
     pub(crate) fn hang(&self) -> Hang<'_> {
         self.pause(b"p", b'P');
         Hang { rig: self }
@@ -143,15 +143,15 @@ impl Rig {
         assert_eq!(said[0], answer);
     }
 
-    /// SIGKILL for the process that holds the disk's cache.
+    /// Simulates a power cut by killing nbdkit, which holds the disk's write cache.
     pub(crate) fn cut_power(&mut self) {
         let nbdkit = self.nbdkit.as_mut().expect("it runs");
         nbdkit.kill().expect("SIGKILL");
         nbdkit.wait().expect("its end");
     }
 
-    /// The data directory as it is after a power cut, on a file system that was checked. Whoever used
-    /// it must have ended.
+    /// Runs `e2fsck` after a power cut, remounts the file system and returns the data directory. All processes that
+    /// used the disk must have exited.
     pub(crate) fn after_power_cut(&mut self) -> PathBuf {
         self.take_down();
         let (image, mount) = (self.path("image"), self.path("mount"));
@@ -166,12 +166,12 @@ impl Rig {
         self.data()
     }
 
-    /// Whether every write fails from now on.
+    /// Sets whether all writes fail.
     pub(crate) fn fail_writes(&self, fail: bool) {
         trigger(&self.path("fail-writes"), fail);
     }
 
-    /// Whether every read fails from now on.
+    /// Sets whether all reads fail.
     pub(crate) fn fail_reads(&self, fail: bool) {
         trigger(&self.path("fail-reads"), fail);
     }
@@ -207,7 +207,7 @@ impl Rig {
     }
 }
 
-/// While it lives the disk answers nothing.
+/// Guard that keeps the disk hanging until it is dropped.
 pub(crate) struct Hang<'a> {
     rig: &'a Rig,
 }
@@ -239,7 +239,7 @@ fn trigger(path: &Path, on: bool) {
     }
 }
 
-/// What a command printed, if it succeeded.
+/// Runs a command and returns its standard output, or its error message if it fails.
 fn run(command: &mut Command) -> Result<String, String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command.output().map_err(|e| format!("{name}: {e}"))?;

@@ -1,14 +1,16 @@
-//! Data that earlier versions left opens, whole. `tests/data/stored` has a directory for each commit whose formats were
-//! released: one after SIGKILL, one after a clean stop.
+//! Tests that data written by earlier versions opens intact. `tests/data/stored` has two data directories for each
+//! commit whose formats were released: one after SIGKILL and one after a clean shutdown.
 //!
-//! In each, `kept` has two partitions of 200 records, 40 in each codec in turn, by idempotent producers; those of partition 0
-//! below offset 5 were deleted. `table` is compacted, with seven keys. The group `payments` stands at 77 and 12.
+//! In each, the topic `kept` has two partitions of 200 records from idempotent producers, 40 per codec. Partition 0's
+//! records below offset 5 were deleted. The topic `table` is compacted and has seven keys. The group `payments` has
+//! committed offsets 77 and 12.
 //!
-//! The archives of 502ff03 hold three brokers, each with a replica of every partition. They add the topic `ledger`, with an
-//! aborted transaction between two committed ones, and the SCRAM user `alice`, who has a quota.
+//! The archives of 502ff03 hold three brokers, each with a replica of every partition. They add the topic `ledger`,
+//! with an aborted transaction between two committed ones, and the SCRAM user `alice`, with a quota.
 //!
-//! The archives of 6fe3e52 hold one broker with two disks. Much of the topic `bulk` is in the journal backlog of both, the
-//! topic `relaxed` has one record, and the share group `workers` has accepted four of the ten records of `jobs`.
+//! The archives of 6fe3e52 hold one broker with two disks. Much of the topic `bulk` is in the journal backlog of
+//! both, the topic `relaxed` has one record, and the share group `workers` has accepted four of the ten records of
+//! `jobs`.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -23,12 +25,12 @@ const SETTINGS: [&str; 5] = [
     "memory.pool_bytes=16777216",
     "ringlog.disk.ballast.bytes=0",
     "ringlog.disk.floor.bytes=0",
-    // However old the directory is by now.
+    // Disable expiry, because the stored data keeps getting older.
     "offsets.retention.minutes=2147483647",
     "log.retention.ms=-1",
 ];
 
-/// What a command of ours prints about this broker.
+/// Runs a `ringlog` command against the broker and returns its standard output.
 fn ringlog(process: &Process, args: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     let done = command.args(args).args(["-b", &process.addr.to_string()]).output().expect("the binary runs");
@@ -36,7 +38,7 @@ fn ringlog(process: &Process, args: &[&str]) -> String {
     String::from_utf8(done.stdout).expect("text")
 }
 
-/// Everything that the directory must hold.
+/// Asserts that the broker serves all the data that the archive should contain.
 fn check(process: &Process, case: &str) {
     for (partition, first) in [("0", 5), ("1", 0)] {
         let read = ["consume", "-t", "kept", "-p", partition, "-e", "-f", "%o %k %s\n"];
@@ -93,7 +95,7 @@ fn is_healthy(broker: &Process) -> bool {
 }
 
 #[test]
-fn a_broker_of_format_version_1_opens_whole() {
+fn broker_data_of_format_version_1_opens_without_loss() {
     open_archives("3bdcc8b", |data, case| {
         let process = Process::start(data, "0", &SETTINGS);
         check(&process, case);
@@ -102,7 +104,7 @@ fn a_broker_of_format_version_1_opens_whole() {
 }
 
 #[test]
-fn a_cluster_of_format_version_2_opens_whole() {
+fn cluster_data_of_format_version_2_opens_without_loss() {
     open_archives("502ff03", |data, case| {
         let brokers = start_cluster(data);
         until("every ISR is full", || brokers.iter().all(is_healthy));
@@ -119,7 +121,7 @@ fn a_cluster_of_format_version_2_opens_whole() {
 }
 
 #[test]
-fn a_broker_of_format_version_3_opens_whole() {
+fn broker_data_of_format_version_3_opens_without_loss() {
     open_archives("6fe3e52", |data, case| {
         let disks = format!("{0}/disk-1,{0}/disk-2", data.display());
         let verified = Command::new(env!("CARGO_BIN_EXE_ringlog")).args(["log", "verify", &disks]).output();

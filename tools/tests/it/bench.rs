@@ -1,4 +1,4 @@
-//! `ringlog bench` with a broker of its own: the main job, from start to cleaned-up end.
+//! End-to-end tests of `ringlog bench` with a broker that it starts itself, from startup to cleanup.
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -7,13 +7,13 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::place::directory;
 
-/// Runs a short bench with its data and its report below `dir`.
+/// Runs a short benchmark that keeps its data and report in `dir`.
 fn bench(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
     let short = ["--warmup", "200ms", "--duration", "1s", "--disk-budget", "100MiB"];
     bench_with(dir, &[&short[..], args].concat())
 }
 
-/// Runs a bench of this length with its data and its report below `dir`.
+/// Runs a benchmark that keeps its data and report in `dir`. `args` must set the duration.
 pub(crate) fn bench_with(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
     let (data, out) = (dir.join("data"), dir.join("run"));
     let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
@@ -26,7 +26,7 @@ pub(crate) fn bench_with(dir: &Path, args: &[&str]) -> (Output, serde_json::Valu
         .output()
         .expect("the binary runs");
     let said = String::from_utf8_lossy(&output.stderr);
-    // A machine that is busy with other tests may be late: an invalid run is as good here.
+    // Accept an invalid run (exit code 6), because other tests on the machine can delay the generator.
     assert!(matches!(output.status.code(), Some(0 | 6)), "{:?} {said}", output.status);
     assert_eq!(std::fs::read_dir(&data).expect("perf/data").count(), 0, "the data is gone");
     let report = serde_json::from_slice(&output.stdout).expect("report.json");
@@ -43,7 +43,7 @@ pub(crate) fn is_clean(report: &serde_json::Value) {
 }
 
 #[test]
-fn an_open_loop_on_a_broker_of_our_own_is_checked_and_reported() {
+fn open_loop_on_a_local_broker_is_verified_and_reported() {
     let dir = directory();
     let (_, report) = bench(dir.path(), &["--rate", "2000"]);
     is_clean(&report);
@@ -56,7 +56,7 @@ fn an_open_loop_on_a_broker_of_our_own_is_checked_and_reported() {
     assert!(times.iter().all(|t| t["count"].as_u64() > Some(0)), "{stages}");
     assert!(stages["flush_bytes"]["min"].as_f64() >= Some(4000.0), "{stages}");
     assert!(stages["cores"][0]["busy_share"].as_f64() > Some(0.0), "{stages}");
-    // Where the directory lies on a disk that counts, the broker wrote more to it than was acknowledged.
+    // If the disk provides I/O statistics, they must show more bytes written than were acknowledged.
     let disk = &report["disk"];
     assert!(disk.is_null() || disk["intervals"].as_array().is_some_and(|i| !i.is_empty()), "{disk}");
     if let Some(times) = disk["write_amplification"].as_f64() {
@@ -71,7 +71,7 @@ fn an_open_loop_on_a_broker_of_our_own_is_checked_and_reported() {
 }
 
 #[test]
-fn a_closed_loop_is_read_back_and_a_relaxed_topic_says_so() {
+fn closed_loop_is_verified_and_reports_relaxed_durability() {
     let dir = directory();
     let args =
         ["--mode", "produce", "--depth", "4", "--producers", "2", "--relaxed", "1000", "--idempotence"];
@@ -82,7 +82,7 @@ fn a_closed_loop_is_read_back_and_a_relaxed_topic_says_so() {
 }
 
 #[test]
-fn what_is_in_memory_is_read_again_and_again() {
+fn fetch_hot_mode_rereads_the_preloaded_records() {
     let dir = directory();
     let (_, report) = bench(dir.path(), &["--mode", "fetch-hot", "--preload", "2MiB", "--depth", "2"]);
     let check = &report["check"];
@@ -91,7 +91,7 @@ fn what_is_in_memory_is_read_again_and_again() {
 }
 
 #[test]
-fn a_setting_that_the_broker_refuses_is_said_in_its_words() {
+fn invalid_broker_setting_is_reported_with_the_brokers_error() {
     let dir = directory();
     let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .args(["bench", "--set", "num.partitons=4", "--rate", "10", "--duration", "1s", "--data"])
@@ -105,7 +105,8 @@ fn a_setting_that_the_broker_refuses_is_said_in_its_words() {
     assert!(said.contains("num.partitons"), "{said}");
 }
 
-/// A bench of an hour whose broker is ready, and that broker's process.
+/// Starts a one-hour benchmark and waits until its broker is ready. Returns the benchmark process and the broker's
+/// PID.
 fn endless(data: &Path, out: &Path) -> (Child, Pid) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .args([
@@ -139,30 +140,30 @@ fn endless(data: &Path, out: &Path) -> (Child, Pid) {
 }
 
 #[test]
-fn a_bench_that_is_killed_takes_its_broker_along_and_the_next_one_removes_the_data() {
+fn killed_bench_stops_its_broker_and_the_next_run_removes_the_data() {
     let dir = directory();
     let data = dir.path().join("data");
     let (mut child, broker) = endless(&data, &dir.path().join("killed"));
     child.kill().expect("it runs");
     child.wait().expect("it ended");
     let began = std::time::Instant::now();
-    // Until somebody takes its end from the kernel, it is there without a command line.
+    // Until it is reaped, the broker remains as a zombie with an empty command line.
     let command = format!("/proc/{}/cmdline", broker.as_raw_nonzero());
     while std::fs::read(&command).is_ok_and(|command| !command.is_empty()) {
         assert!(began.elapsed().as_secs() < 60, "the broker runs on");
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
     assert_eq!(std::fs::read_dir(&data).expect("perf/data").count(), 1);
-    // It looks at the folder itself.
+    // The `bench` helper asserts that the data directory is empty afterwards.
     bench(dir.path(), &["--rate", "500"]);
 }
 
 #[test]
-fn a_broker_that_dies_ends_the_bench_with_4_and_a_partial_report() {
+fn broker_crash_ends_the_bench_with_exit_code_4_and_a_partial_report() {
     let dir = directory();
     let (data, out) = (dir.path().join("data"), dir.path().join("run"));
     let (child, broker) = endless(&data, &out);
-    // Long enough for the load to begin; if it has not, the bench fails to connect, which is 4 too.
+    // Give the load time to start. If it has not, the benchmark fails to connect, which also gives exit code 4.
     std::thread::sleep(std::time::Duration::from_secs(1));
     kill_process(broker, Signal::KILL).expect("it runs");
     let output = child.wait_with_output().expect("it ends");
@@ -177,7 +178,7 @@ fn a_broker_that_dies_ends_the_bench_with_4_and_a_partial_report() {
 }
 
 #[test]
-fn a_broken_limit_ends_with_99_and_stands_in_the_report() {
+fn slo_violation_exits_with_99_and_appears_in_the_report() {
     let dir = directory();
     let workload = dir.path().join("limits.toml");
     let text = "rate = 500\nrate-plan-is-not-here = 1\n";
@@ -210,7 +211,7 @@ fn a_broken_limit_ends_with_99_and_stands_in_the_report() {
 }
 
 #[test]
-fn retention_that_crosses_the_run_loses_nothing_and_says_what_expired() {
+fn records_deleted_by_retention_count_as_expired_not_lost() {
     let dir = directory();
     let args = [
         "--mode",
@@ -249,13 +250,13 @@ fn retention_that_crosses_the_run_loses_nothing_and_says_what_expired() {
 }
 
 #[test]
-fn files_of_the_openmessaging_benchmark_run_as_they_are() {
+fn openmessaging_benchmark_files_run_unmodified() {
     let dir = directory();
     let omb = Path::new(env!("CARGO_MANIFEST_DIR")).join("../perf/tests/data/omb");
     let (workload, driver) =
         (omb.join("workloads/backlog.yaml"), omb.join("driver-kafka/kafka-latency.yaml"));
     let (workload, driver) = (workload.to_str().expect("utf-8"), driver.to_str().expect("utf-8"));
-    // A hundred gigabytes and five minutes are for people.
+    // Override the workload's 100 GB and five minutes, which are too much for a test.
     let args = ["--workload", workload, "--driver", driver, "--preload", "4MiB", "--rate", "1000"];
     let (output, report) = bench(dir.path(), &args);
     let check = &report["check"];
@@ -267,7 +268,7 @@ fn files_of_the_openmessaging_benchmark_run_as_they_are() {
 }
 
 #[test]
-fn one_of_three_brokers_is_killed_and_the_report_says_what_that_cost() {
+fn killing_one_of_three_brokers_is_reported_as_a_failover() {
     let dir = directory();
     let load = ["--rate", "1000", "--warmup", "200ms", "--duration", "2s", "--disk-budget", "50MiB"];
     let (_, report) = bench_with(dir.path(), &[&["--nodes", "3", "--kill-one"][..], &load].concat());

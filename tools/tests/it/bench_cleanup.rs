@@ -13,7 +13,8 @@ fn bench(dir: &Path, arguments: &str) -> Output {
     command.args(arguments.split(' ')).current_dir(dir).output().expect("the binary runs")
 }
 
-/// Exit code 6 only says that the machine was too busy for valid figures.
+/// Asserts that the benchmark finished. Exit code 6 is accepted, because it only means that the machine was too busy
+/// for valid figures.
 #[track_caller]
 fn assert_finished(output: &Output) {
     assert!(matches!(output.status.code(), Some(0 | 6)), "{output:?}");

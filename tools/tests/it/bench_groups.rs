@@ -133,7 +133,7 @@ fn share_groups_accept_every_record_and_count_redeliveries() {
 }
 
 #[test]
-fn the_lag_of_a_queue_is_what_its_workers_have_not_processed() {
+fn share_group_lag_counts_the_unprocessed_records() {
     let dir = directory();
     let (_broker, address) = start_broker();
     let out = dir.path().join("share");

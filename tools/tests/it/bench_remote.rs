@@ -1,4 +1,4 @@
-//! What `ringlog bench --brokers` reports about a broker that it did not start.
+//! Tests the report of `ringlog bench --brokers` about a broker that it did not start.
 
 use serde_json::Value;
 

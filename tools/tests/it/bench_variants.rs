@@ -1,4 +1,4 @@
-//! `ringlog bench` in transactions and over TLS.
+//! Tests `ringlog bench` with transactions and with TLS.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::bench::{bench_with, is_clean};
 use crate::place::directory;
 
-/// The report of a short load whose every record was read.
+/// Runs a short benchmark, asserts that every record was read back, and returns the report.
 #[track_caller]
 fn checked(flags: &str) -> Value {
     let line = format!("--warmup 0 --duration 500ms --producers 2 --partitions 3 {flags}");
@@ -19,7 +19,7 @@ fn checked(flags: &str) -> Value {
 }
 
 #[test]
-fn a_transaction_has_as_many_records_as_was_asked_for() {
+fn transactions_contain_the_requested_number_of_records() {
     let report = checked("--transactional 40 --depth 5 --bytes 1GiB");
     let transactions = &report["transactions"];
     assert_eq!(transactions["protocol"], 2);
@@ -31,7 +31,7 @@ fn a_transaction_has_as_many_records_as_was_asked_for() {
 }
 
 #[test]
-fn a_broker_without_the_second_protocol_gets_the_first() {
+fn bench_falls_back_to_transaction_protocol_version_1() {
     use wire::update_features::{FeatureUpdate, Request, Response};
     const SAFE_DOWNGRADE: i8 = 2;
     let broker = crate::harness::Broker::start(&[]);
@@ -46,7 +46,7 @@ fn a_broker_without_the_second_protocol_gets_the_first() {
     let answer: Response<'_> =
         client.call(&Request { feature_updates: vec![update], ..Default::default() }).unwrap();
     assert_eq!(answer.error_code, wire::ErrorCode::None);
-    // No batch is full before its transaction ends.
+    // The long linger ensures that no batch fills up before its transaction ends.
     let report =
         checked(&format!("--brokers {address} --transactional 10ms --rate 500 --keys 9 --linger 1h"));
     assert_eq!(
@@ -65,7 +65,7 @@ fn batches_larger_than_any_buffer_pass_through_tls() {
 }
 
 #[test]
-fn what_does_not_go_together_is_refused() {
+fn incompatible_options_are_rejected() {
     let dir = crate::harness::directory();
     for (flags, says) in [
         ("--transactional --acks 1", "--acks all"),

@@ -1,4 +1,4 @@
-//! What `ringlog bench` concludes about a remote broker, and how its reports compare with those of an earlier release.
+//! Tests the verdicts of `ringlog bench` for a remote broker, and comparisons with reports from an earlier release.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::brokers::{Broker, ports};
 use crate::place::directory;
 
-/// A run, a curve and a search as that build saved them, without whitespace and details of the host.
+/// A run, a curve and a search saved by an earlier build, without whitespace and details of the host.
 const SAVED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/reports-6fe3e52");
 
 fn ringlog(dir: &Path, line: &str) -> Output {

@@ -1,4 +1,4 @@
-//! Several `ringlog serve` on this machine that talk to each other, and who is refused among them.
+//! Tests clusters of local `ringlog serve` processes, including the rejection of unauthorized peers.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -10,7 +10,7 @@ use crate::harness::{PATIENCE, directory, until};
 
 const SECRET: &str = "known to all of them";
 
-/// A broker with a directory of its own.
+/// A broker process with its own data directory.
 pub(crate) struct Broker {
     id: usize,
     log: PathBuf,
@@ -19,7 +19,8 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// `ports` are where brokers 1, 2 … connect to each other, `listen` where clients connect to this one.
+    /// Starts a broker. `ports` lists the inter-broker ports of brokers 1, 2 and so on, and `listen` is this broker's
+    /// client port.
     fn start(dir: &Path, id: usize, ports: &[u16], listen: u16, secret: &str) -> Broker {
         let voters: Vec<String> =
             (1..).zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
@@ -31,7 +32,8 @@ impl Broker {
         Broker::start_with(dir, id, listen, &talks)
     }
 
-    /// One more, that talks to others at a port of its own, and knows the port of one of them, or none.
+    /// Starts a broker with the inter-broker port `own`. If `known` is set, the broker joins the cluster through that
+    /// inter-broker port.
     pub(crate) fn join(dir: &Path, id: usize, (own, known): (u16, Option<u16>), listen: u16) -> Broker {
         let known = known.map(|port| format!("127.0.0.1:{port}")).unwrap_or_default();
         let talks = [
@@ -50,7 +52,7 @@ impl Broker {
         Broker::start_by(command, dir, id, listen)
     }
 
-    /// As [`Broker::join`], by `ringlog cluster join`.
+    /// Like [`Broker::join`], but uses `ringlog cluster join`.
     pub(crate) fn join_by_command(dir: &Path, id: usize, (own, known): (u16, u16), listen: u16) -> Broker {
         let command = format!("cluster join 127.0.0.1:{known} --id {id} --interbroker {own} --set");
         let command = command.split(' ').map(str::to_owned).chain([format!("interbroker.secret={SECRET}")]);
@@ -129,7 +131,7 @@ pub(crate) fn ports<const N: usize>() -> [u16; N] {
     [(); N].map(|()| free.next().expect("a free port"))
 }
 
-/// What a command of `ringlog` prints, run against `brokers` with `input`.
+/// Runs a `ringlog` command against `brokers` with `input` on stdin, and returns its standard output.
 #[track_caller]
 pub(crate) fn ringlog(brokers: &str, arguments: &str, input: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
@@ -180,7 +182,7 @@ fn sorted(read: &str) -> Vec<&str> {
 }
 
 #[test]
-fn a_fourth_broker_joins_three_serves_a_partition_and_comes_back() {
+fn fourth_broker_joins_leads_a_partition_and_rejoins_after_restart() {
     let (dir, [a, b, c, moved, own, d, e, f, listen]) = (directory(), ports::<9>());
     let clients = [d, e, f];
     let mut brokers = [1, 2, 3].map(|id| Broker::start(dir.path(), id, &[a, b, c], clients[id - 1], SECRET));
@@ -199,7 +201,7 @@ fn a_fourth_broker_joins_three_serves_a_partition_and_comes_back() {
     let leads = ringlog(&all, "broker list", "");
     let row = leads.lines().find(|line| line.starts_with('4')).expect("it is there");
     assert!(row.split_whitespace().nth(3).is_some_and(|leads| leads != "0"), "it leads some: {leads}");
-    // It comes back at another port, and the broker that it first knew is gone.
+    // Restart the fourth broker on another port, while the broker that it bootstrapped from is down.
     fourth.kill();
     brokers[0].kill();
     let said = fourth.said("ready BROKERS=");
@@ -214,7 +216,7 @@ fn a_fourth_broker_joins_three_serves_a_partition_and_comes_back() {
 }
 
 #[test]
-fn two_brokers_join_one_that_was_alone_and_has_data() {
+fn two_brokers_join_a_standalone_broker_that_has_data() {
     let (dir, [a, b, c, d, e, f]) = (directory(), ports::<6>());
     let mut first = Broker::start_with(dir.path(), 1, d, &[]);
     first.until_said("ready BROKERS=", 1);
@@ -238,7 +240,7 @@ fn two_brokers_join_one_that_was_alone_and_has_data() {
 }
 
 #[test]
-fn a_topic_gets_three_replicas_while_it_is_written_and_outlives_its_first_broker() {
+fn topic_grown_to_three_replicas_under_load_survives_losing_its_first_broker() {
     let (dir, [a, b, c, d, e, f]) = (directory(), ports::<6>());
     let listen = [d, e, f];
     let mut brokers = [1, 2, 3].map(|id| Broker::start(dir.path(), id, &[a, b, c], listen[id - 1], SECRET));
@@ -277,7 +279,7 @@ fn a_topic_gets_three_replicas_while_it_is_written_and_outlives_its_first_broker
 }
 
 #[test]
-fn who_does_not_know_the_secret_is_refused_in_a_sentence_at_both_ends() {
+fn wrong_interbroker_secret_is_rejected_and_logged_by_both_brokers() {
     let (dir, [a, b, c, d]) = (directory(), ports::<4>());
     let one = Broker::start(dir.path(), 1, &[a, b], c, SECRET);
     let two = Broker::start(dir.path(), 2, &[a, b], d, "known to one of them");
@@ -288,7 +290,7 @@ fn who_does_not_know_the_secret_is_refused_in_a_sentence_at_both_ends() {
 }
 
 #[test]
-fn a_secret_behind_set_counts_and_is_not_in_the_process_list() {
+fn secret_passed_with_set_works_and_is_hidden_from_the_process_list() {
     let (dir, [a, b, c, d]) = (directory(), ports::<4>());
     let first = Broker::join(dir.path(), 1, (a, None), c);
     first.until_said("ready BROKERS=", 1);
@@ -302,20 +304,20 @@ fn a_secret_behind_set_counts_and_is_not_in_the_process_list() {
 }
 
 #[test]
-fn a_client_that_comes_to_the_port_for_brokers_is_told_apart() {
+fn kafka_client_on_the_interbroker_port_is_disconnected_and_logged() {
     let (dir, [own, listen]) = (directory(), ports::<2>());
     let broker = Broker::start(dir.path(), 1, &[own], listen, SECRET);
     broker.until_said("ready BROKERS=", 1);
     let mut client = TcpStream::connect(SocketAddr::from(([127, 0, 0, 1], own))).expect("it listens");
     client.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    // ApiVersions, as every client begins.
+    // An ApiVersions request, which every client sends first.
     client.write_all(b"\0\0\0\x11\0\x12\0\x03\0\0\0\x01\0\x04kcat\0\0\0").expect("sent");
     client.read_to_end(&mut Vec::new()).expect("it is closed");
     broker.until_said("clients connect to a port of `listeners`", 1);
 }
 
 #[test]
-fn a_cluster_outlives_the_broker_that_it_began_with() {
+fn cluster_survives_the_loss_of_its_first_broker() {
     let (dir, [a, b, c, d, e, f]) = (directory(), ports::<6>());
     let at = [d, e, f].map(|port| format!("127.0.0.1:{port}"));
     let mut first = Broker::join(dir.path(), 1, (a, None), d);
@@ -340,14 +342,14 @@ fn a_cluster_outlives_the_broker_that_it_began_with() {
     let rest = at[1..].join(",");
     assert_eq!(ringlog(&rest, "consume -t new --exit", ""), "made\n");
     assert_eq!(ringlog(&rest, "consume -t old --exit", ""), "kept\n");
-    // The same broker on an empty disk joins the others, and votes again.
+    // The first broker rejoins with an empty disk and becomes a voter again.
     drop(first);
     let first = Broker::join(dir.path(), 1, (a, Some(b)), d);
     first.until_said("this broker is now a metadata quorum voter", 1);
 }
 
 #[test]
-fn a_partition_whose_only_replica_in_sync_is_gone_goes_on_with_what_is_left_if_that_is_asked_for() {
+fn requested_unclean_election_recovers_a_partition_without_a_live_isr() {
     let (dir, [a, b, c, d, e, f]) = (directory(), ports::<6>());
     let listen = [d, e, f];
     let mut brokers = [1, 2, 3].map(|id| Broker::start(dir.path(), id, &[a, b, c], listen[id - 1], SECRET));
@@ -376,7 +378,7 @@ fn a_partition_whose_only_replica_in_sync_is_gone_goes_on_with_what_is_left_if_t
     assert_eq!(said, 1, "once, by whoever was asked");
     assert_eq!(ringlog(&all, "consume -t orders --exit", ""), "kept\n");
     ringlog(&all, "produce -t orders", "new\n");
-    // Whoever had everything comes back, and has what the others have.
+    // The former leader, which had all records, returns and truncates its log to match the new leader.
     brokers[has_all - 1].start_again();
     until("both are in sync", || describe()["isr"].as_array().map(Vec::len) == Some(2));
     brokers[has_all - 1].until_said(r#"they are lost","topic":"orders","partition":0,"records":1,"#, 1);
@@ -394,6 +396,6 @@ fn a_partition_whose_only_replica_in_sync_is_gone_goes_on_with_what_is_left_if_t
     let entry = listed.lines().find_map(|line| line.split_once(" path: ")).expect("an entry").1;
     assert!(log_tool(&["dump", "--data"], Path::new(entry)).contains("payload: lost"), "{listed}");
     brokers[has_some - 1].kill();
-    // Nobody has noticed yet: who reads now is sent to the dead broker first.
+    // The failure is not detected yet, so this consumer is first directed to the dead broker.
     assert_eq!(ringlog(&all, "consume -t orders --exit", ""), "kept\nnew\n");
 }

@@ -1,5 +1,5 @@
-//! The command line from outside: names that are promised, exit codes, and records through a broker
-//! in memory.
+//! Black-box tests of the command line: stable flag names, exit codes, and producing and consuming with an in-memory
+//! broker.
 
 use std::io::Write;
 use std::path::Path;
@@ -31,11 +31,11 @@ fn ends_with(args: &[&str], code: i32, says: &str) {
 }
 
 #[test]
-fn the_flags_of_bench_have_the_names_that_scripts_rely_on() {
+fn bench_flag_names_stay_stable_for_scripts() {
     let command = Cli::command();
     let bench = command.find_subcommand("bench").expect("bench");
     let names: Vec<&str> = bench.get_arguments().filter_map(clap::Arg::get_long).collect();
-    // A promise is not broken by a flag more.
+    // These flags must exist. Adding others is allowed.
     let promised = [
         "acks",
         "arrivals",
@@ -93,12 +93,12 @@ fn the_flags_of_bench_have_the_names_that_scripts_rely_on() {
 }
 
 #[test]
-fn the_command_line_is_sound() {
+fn clap_definition_is_valid() {
     Cli::command().debug_assert();
 }
 
 #[test]
-fn every_workload_file_is_read() {
+fn every_workload_file_parses() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").join("perf/workloads");
     let mut count = 0;
     for entry in std::fs::read_dir(dir).expect("workloads") {
@@ -117,7 +117,7 @@ fn every_workload_file_is_read() {
 }
 
 #[test]
-fn wrong_usage_ends_with_2() {
+fn usage_errors_exit_with_2() {
     ends_with(&["bench", "--no-such-flag"], 2, "--no-such-flag");
     ends_with(&["bench", "--record-size", "10"], 2, "24 bytes");
     ends_with(&["bench", "--duration", "soon"], 2, "not a time");
@@ -125,7 +125,7 @@ fn wrong_usage_ends_with_2() {
 }
 
 #[test]
-fn a_disk_that_cannot_take_the_run_ends_with_3_before_anything_starts() {
+fn unsuitable_disk_exits_with_3_before_the_run_starts() {
     let out = tempfile::tempdir().expect("a directory");
     let out = out.path().to_str().expect("utf-8");
     let memory = tempfile::tempdir_in("/dev/shm").expect("a directory in memory");
@@ -142,7 +142,7 @@ fn a_disk_that_cannot_take_the_run_ends_with_3_before_anything_starts() {
 }
 
 #[test]
-fn a_broker_that_is_not_there_ends_with_4() {
+fn unreachable_broker_exits_with_4() {
     let out = tempfile::tempdir().expect("a directory");
     let out = out.path().to_str().expect("utf-8");
     ends_with(&["bench", "--brokers", "127.0.0.1:1", "--out", out], 4, "cannot connect to 127.0.0.1:1");
@@ -150,7 +150,7 @@ fn a_broker_that_is_not_there_ends_with_4() {
 }
 
 #[test]
-fn a_bench_of_any_broker_checks_every_record_and_leaves_a_report() {
+fn bench_of_an_external_broker_verifies_all_records_and_writes_a_report() {
     let broker = NullBroker::start(true).expect("a broker in memory");
     let dir = tempfile::tempdir().expect("a directory");
     let out = dir.path().join("run");
@@ -159,7 +159,7 @@ fn a_bench_of_any_broker_checks_every_record_and_leaves_a_report() {
     let args =
         ["bench", "-b", &address, "--out", out, "--duration", "500ms", "--warmup", "100ms", "--rate", "2000"];
     let output = ringlog(&[&args[..], &["--json"]].concat(), "");
-    // A machine that is busy with other tests may be late: an invalid run is as good here.
+    // Accept an invalid run (exit code 6), because other tests on the machine can delay the generator.
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(matches!(output.status.code(), Some(0 | 6)), "{:?} {said}", output.status);
     let printed: serde_json::Value =
@@ -176,7 +176,7 @@ fn a_bench_of_any_broker_checks_every_record_and_leaves_a_report() {
 }
 
 #[test]
-fn an_interrupted_bench_still_writes_its_report_marked_partial() {
+fn interrupted_bench_writes_a_partial_report() {
     let broker = NullBroker::start(true).expect("a broker in memory");
     let dir = tempfile::tempdir().expect("a directory");
     let out = dir.path().join("run");
@@ -198,7 +198,7 @@ fn an_interrupted_bench_still_writes_its_report_marked_partial() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the binary runs");
-    // Its topic exists once the load is about to start.
+    // The benchmark creates its topic just before the load starts.
     while !broker.has_topics() {
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
@@ -215,7 +215,7 @@ fn an_interrupted_bench_still_writes_its_report_marked_partial() {
 }
 
 #[test]
-fn lines_go_into_a_topic_and_come_out_again() {
+fn produced_lines_are_consumed_unchanged() {
     let broker = NullBroker::start(true).expect("a broker in memory");
     let address = broker.address();
     let sent = ringlog(
@@ -243,7 +243,7 @@ fn lines_go_into_a_topic_and_come_out_again() {
 }
 
 #[test]
-fn a_fixed_key_is_for_lines_without_one() {
+fn fixed_key_applies_only_to_lines_without_a_key() {
     let broker = NullBroker::start(true).expect("a broker in memory");
     let address = broker.address();
     let to = ["-b", &address, "-t", "orders"];
@@ -255,7 +255,7 @@ fn a_fixed_key_is_for_lines_without_one() {
 }
 
 #[test]
-fn a_line_is_sent_although_its_writer_goes_on() {
+fn produce_sends_complete_lines_while_stdin_is_still_open() {
     let broker = NullBroker::start(true).expect("a broker in memory");
     let address = broker.address();
     let to = ["-b", &address, "-t", "log", "-p", "0"];

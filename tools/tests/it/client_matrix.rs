@@ -1,5 +1,6 @@
-//! The table of `server/tests/clients/clients.md` is what `server/tests/clients/matrix/results.json` says: the last kept run of
-//! real clients against a real broker. `UPDATE_DOCS=1 cargo test --workspace --test it client_matrix` writes it anew.
+//! Checks that the table in `server/tests/clients/clients.md` matches `server/tests/clients/matrix/results.json`, the
+//! last saved run of real clients against a real broker. `UPDATE_DOCS=1 cargo test --workspace --test it
+//! client_matrix` regenerates the table.
 
 use std::path::Path;
 
@@ -8,11 +9,12 @@ use serde_json::Value;
 const BEGIN: &str = "<!-- the matrix begins: server/tests/clients/run matrix -->\n";
 const END: &str = "<!-- the matrix ends -->";
 
-/// The clients, one row each and one column a scenario; the tools, one row a scenario; then why a cell is not plainly green.
+/// Renders a table of clients (one row per client, one column per scenario), a table of tools (one row per scenario),
+/// and notes on the cells that did not simply pass.
 fn page(results: &Value) -> String {
     let clients = results["clients"].as_object().expect("clients by name");
     let heading = |scenario: &Value| text(&results["headings"][text(scenario)]).to_owned();
-    // Who does other scenarios than the first client has a table of its own.
+    // An entry whose scenarios differ from the first client's gets its own table.
     let columns = &clients.values().next().expect("a client")["scenarios"];
     let (mut page, mut tools, mut notes) = (String::new(), String::new(), Vec::new());
     let headings: Vec<String> = list(columns).iter().map(heading).collect();
@@ -56,14 +58,14 @@ fn text(value: &Value) -> &str {
     value.as_str().expect("a text")
 }
 
-/// What stands between the two marks, and where.
+/// Returns the byte range between the `BEGIN` and `END` markers.
 fn between(page: &str) -> std::ops::Range<usize> {
     let begin = page.find(BEGIN).expect("the mark of the beginning") + BEGIN.len();
     begin..begin + page[begin..].find(END).expect("the mark of the end")
 }
 
 #[test]
-fn the_page_shows_the_kept_run_of_the_clients() {
+fn client_table_matches_the_saved_results() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tools has a parent");
     let kept =
         std::fs::read_to_string(root.join("server/tests/clients/matrix/results.json")).expect("the results");
@@ -81,7 +83,7 @@ fn the_page_shows_the_kept_run_of_the_clients() {
 }
 
 #[test]
-fn a_cell_that_changed_changes_the_table() {
+fn changed_result_changes_the_table() {
     let row = |scenario: &str, is: &str| {
         serde_json::json!({"language": "C", "version": "1", "date": "2026-01-01", "scenarios": [scenario],
                            "cells": {scenario: {"is": is, "why": "a | b"}}})

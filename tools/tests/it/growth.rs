@@ -1,4 +1,4 @@
-//! A cluster changes its size while a producer writes, and each record is there in the end, in its order.
+//! Tests that resizing a cluster under load keeps every record, in order.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::brokers::{Broker, ports, ringlog};
 use crate::harness::{directory, until};
 
-/// Brokers that join each other, on ports of their own.
+/// A growing cluster, with ports reserved for each of its brokers.
 struct Growing<'a> {
     dir: &'a Path,
     between: [u16; 4],
@@ -31,13 +31,13 @@ impl<'a> Growing<'a> {
         broker
     }
 
-    /// Where clients find the first, or any.
+    /// Returns the client addresses of the brokers in `ids`, separated by commas.
     fn at(&self, ids: &[usize]) -> String {
         ids.iter().map(|id| format!("127.0.0.1:{}", self.clients[id - 1])).collect::<Vec<_>>().join(",")
     }
 }
 
-/// Somebody who writes numbered lines to one partition each, for as long as it is asked to.
+/// A background producer that writes numbered lines on request.
 struct Writer {
     process: Child,
     input: Option<ChildStdin>,
@@ -62,7 +62,7 @@ impl Writer {
         }
     }
 
-    /// What it has sent, all of which was taken.
+    /// Stops the producer, asserts that all records were accepted, and returns the lines that it sent.
     fn end(mut self) -> Vec<String> {
         drop(self.input.take());
         assert!(self.process.wait().expect("it ends").success(), "every record was taken");
@@ -70,7 +70,7 @@ impl Writer {
     }
 }
 
-/// A command that works while the test goes on.
+/// A command that runs in the background.
 struct Working {
     process: Child,
     says: mpsc::Receiver<String>,
@@ -100,7 +100,7 @@ impl Working {
         panic!("it never said {what:?}, but {said:?}");
     }
 
-    /// Its exit code, and what it printed.
+    /// Waits for the command to exit, and returns its exit code and standard output.
     fn end(mut self) -> (Option<i32>, String) {
         let mut out = String::new();
         self.process.stdout.take().expect("a pipe").read_to_string(&mut out).expect("text");
@@ -112,7 +112,7 @@ fn json_of(brokers: &str, arguments: &str) -> Value {
     serde_json::from_str(&ringlog(brokers, &format!("{arguments} --format json"), "")).expect("an object")
 }
 
-/// Partitions that each broker leads and holds, by id.
+/// Returns each broker's ID, leader count and replica count.
 fn loads(brokers: &str) -> Vec<(i64, i64, i64)> {
     let told = json_of(brokers, "broker list");
     let number = |broker: &Value, key: &str| broker[key].as_i64().expect("a number");
@@ -120,7 +120,7 @@ fn loads(brokers: &str) -> Vec<(i64, i64, i64)> {
     told["brokers"].as_array().expect("a list").iter().map(row).collect()
 }
 
-/// Limits of copying that somebody has set.
+/// Returns the replication throttle settings that are currently set.
 fn limits(brokers: &str) -> Vec<Value> {
     let told = json_of(brokers, "config list");
     let all = told["configs"].as_array().expect("a list").clone();
@@ -130,7 +130,7 @@ fn limits(brokers: &str) -> Vec<Value> {
 }
 
 #[test]
-fn one_broker_grows_to_three_gives_them_all_it_has_and_is_stopped_for_good() {
+fn single_broker_grows_to_three_and_is_then_decommissioned() {
     let dir = directory();
     let growing = Growing::new(dir.path());
     let mut first = growing.start(1);
@@ -169,7 +169,7 @@ fn one_broker_grows_to_three_gives_them_all_it_has_and_is_stopped_for_good() {
 }
 
 #[test]
-fn a_broker_that_is_added_is_waited_for_and_gets_its_share() {
+fn cluster_add_waits_for_the_new_broker_and_rebalances_onto_it() {
     let dir = directory();
     let growing = Growing::new(dir.path());
     let _first = growing.start(1);
@@ -187,14 +187,14 @@ fn a_broker_that_is_added_is_waited_for_and_gets_its_share() {
 }
 
 #[test]
-fn a_machine_is_exchanged_for_another_though_it_alone_voted() {
+fn only_voter_can_be_replaced_by_another_broker() {
     let dir = directory();
     let growing = Growing::new(dir.path());
     let mut first = growing.start(1);
     let all = growing.at(&[1, 2]);
     ringlog(&all, "topic create orders --partitions 2", "");
     ringlog(&all, "produce -t orders -p 0", "kept\n");
-    // A group has its offsets in a topic that gets replicas by itself.
+    // The group's offsets are in an internal topic, which gains replicas automatically.
     ringlog(&all, "consume -t orders -g readers --exit", "");
     let _second = growing.start(2);
     let leaving = Working::start(&all, "cluster drain 1");
@@ -208,7 +208,7 @@ fn a_machine_is_exchanged_for_another_though_it_alone_voted() {
 }
 
 #[test]
-fn a_voter_that_leaves_while_another_is_dead_leaves_a_quorum_behind() {
+fn decommissioning_a_voter_while_another_is_down_keeps_a_quorum() {
     let dir = directory();
     let growing = Growing::new(dir.path());
     let [mut first, _second, mut third] = [1, 2, 3].map(|id| growing.start(id));
@@ -225,7 +225,7 @@ fn a_voter_that_leaves_while_another_is_dead_leaves_a_quorum_behind() {
 }
 
 #[test]
-fn who_stops_a_rebalance_finds_nothing_left_of_it_and_can_go_on() {
+fn interrupted_rebalance_is_cleaned_up_and_can_be_resumed() {
     let dir = directory();
     let growing = Growing::new(dir.path());
     let _first = growing.start(1);
@@ -235,7 +235,7 @@ fn who_stops_a_rebalance_finds_nothing_left_of_it_and_can_go_on() {
     ringlog(&all, "produce -t orders -p 1", &lines);
     ringlog(&all, "produce -t orders -p 0", &lines);
     let _second = growing.start(2);
-    // As slow as it gets: it is under way when it is stopped.
+    // Throttle heavily, so that the rebalance is still in progress when it is interrupted.
     let working = Working::start(&all, "cluster rebalance --throttle 1000");
     working.until_said("step 1 of 1");
     until("it is under way", || {
@@ -256,7 +256,7 @@ fn who_stops_a_rebalance_finds_nothing_left_of_it_and_can_go_on() {
     assert_eq!(working.end().0, Some(130));
     assert_eq!(limits(&all), Vec::<Value>::new());
     assert_eq!(loads(&all), [(1, 2, 2), (2, 0, 0)]);
-    // The same killed: the next one cleans up.
+    // If the command is killed instead, the next run cleans up after it.
     let mut working = Working::start(&all, "cluster rebalance --throttle 1000");
     working.until_said("step 1 of 1");
     until("it is limited", || limits(&all).len() == 4);

@@ -1,4 +1,4 @@
-//! `ringlog log` against partition directories made of the engine's own formats.
+//! Tests `ringlog log` on partition directories built with the engine's own encoders.
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +18,7 @@ fn of_kind<'a>(lines: &'a [Value], kind: &str) -> Vec<&'a Value> {
 const BATCHES: i64 = 100;
 const BASE: i64 = 500;
 
-/// A partition with one segment of 100 batches of 2 records each, from offset 500 on.
+/// Writes a partition with one segment of 100 two-record batches, starting at offset 500.
 fn write_partition(dir: &Path) {
     let mut log = Vec::new();
     let mut index = IndexTail::new(Offset(BASE));
@@ -62,7 +62,7 @@ fn partition() -> tempfile::TempDir {
     dir
 }
 
-/// Changes a file of the partition and says how many damages `verify` then finds.
+/// Applies `change` to one of the partition's files, and returns the number of corruptions that `verify` finds.
 fn damages_after(kind: SegmentFile, change: impl FnOnce(&mut Vec<u8>)) -> u64 {
     let dir = partition();
     let path = dir.path().join(kind.name(Offset(BASE)));
@@ -96,7 +96,7 @@ fn dump_shows_every_file_of_a_partition() {
 }
 
 #[test]
-fn a_sound_partition_verifies() {
+fn intact_partition_verifies() {
     let dir = partition();
     let (damages, lines) = ringlog(&["verify", dir.path().to_str().expect("text")]);
     assert_eq!(damages, 0, "{lines:?}");
@@ -106,14 +106,14 @@ fn a_sound_partition_verifies() {
 }
 
 #[test]
-fn allocated_space_is_not_damage() {
+fn preallocated_space_is_not_corruption() {
     for kind in [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex] {
         assert_eq!(damages_after(kind, |bytes| bytes.resize(1 << 20, 0)), 0, "{kind:?}");
     }
 }
 
 #[test]
-fn a_flipped_bit_is_found_wherever_it_lies() {
+fn flipped_bit_is_detected_anywhere_in_any_file() {
     let length = |kind: SegmentFile| {
         let dir = partition();
         fs::metadata(dir.path().join(kind.name(Offset(BASE)))).expect("written before").len() as usize
@@ -128,7 +128,7 @@ fn a_flipped_bit_is_found_wherever_it_lies() {
 }
 
 #[test]
-fn a_missing_end_is_found() {
+fn truncated_file_is_detected() {
     assert!(damages_after(SegmentFile::Log, |bytes| bytes.truncate(bytes.len() - 1)) > 0);
     assert!(damages_after(SegmentFile::Index, |bytes| bytes.truncate(bytes.len() - 1)) > 0);
     assert!(damages_after(SegmentFile::Snapshot, Vec::clear) > 0);

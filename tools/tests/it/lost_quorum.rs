@@ -6,7 +6,7 @@ use crate::brokers::{Broker, ports, ringlog};
 use crate::harness::directory;
 
 #[test]
-fn the_last_broker_is_read_then_recovered_after_confirmation_and_takes_a_replacement() {
+fn last_broker_serves_reads_recovers_after_confirmation_and_accepts_a_replacement() {
     let (dir, [a, b, c, d, e, f]) = (directory(), ports::<6>());
     let start = |id: usize, read_only: bool| {
         let settings = [

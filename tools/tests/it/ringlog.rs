@@ -1,4 +1,4 @@
-//! `ringlog log` with JSON output, run in the test's own process.
+//! Runs `ringlog log` with JSON output inside the test process.
 
 use clap::Parser;
 use serde_json::Value;
@@ -10,7 +10,7 @@ struct Cli {
     log: LogArgs,
 }
 
-/// Runs it: the damages it counts, and the lines.
+/// Runs `ringlog log` and returns the number of corruptions found and the output lines.
 pub(crate) fn ringlog(arguments: &[&str]) -> (u64, Vec<Value>) {
     let cli = Cli::parse_from(["log"].iter().chain(arguments).chain(&["--json"]));
     let mut out = Vec::new();

@@ -1,4 +1,5 @@
-//! Brokers with the certificates of `ringlog cluster certs`: between each other, towards clients, and at their pages.
+//! Tests the certificates from `ringlog cluster certs` on inter-broker connections, client listeners and the admin
+//! endpoint.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -11,10 +12,10 @@ use auth::tls::{Ciphers, ClientTlsOptions};
 use crate::brokers::{Broker, ports, ringlog};
 use crate::harness::{Client, PATIENCE, directory, until};
 
-/// Commands that need no broker are told one all the same.
+/// A dummy address for commands that need no broker, because the test helper always passes one.
 const NOWHERE: &str = "127.0.0.1:1";
 
-/// Makes keys for this machine and the client `ops`: where they are.
+/// Generates certificates for this machine and the client `ops`, and returns their directory.
 fn certs(dir: &Path) -> String {
     ringlog(NOWHERE, &format!("cluster certs --out {} --host 127.0.0.1 --client ops", dir.display()), "");
     dir.display().to_string()
@@ -28,7 +29,7 @@ fn clients_log_in(keys: &str) -> Vec<String> {
     ]
 }
 
-/// Gives broker 1 an administrator: the flags that log him in.
+/// Creates an administrator on broker 1, and returns the flags that authenticate as that user.
 fn first_user(dir: &str) -> String {
     ringlog(
         NOWHERE,
@@ -55,7 +56,7 @@ fn connect(keys: &str, port: u16, identity: Option<&str>) -> StreamOwned<ClientC
 }
 
 #[test]
-fn brokers_of_one_authority_replicate_and_audit_and_no_other_gets_in() {
+fn brokers_with_one_ca_replicate_and_audit_and_reject_other_certificates() {
     let (dir, all) = (directory(), ports::<8>());
     let (between, listen) = all.split_at(4);
     let keys = certs(dir.path());
@@ -74,7 +75,7 @@ fn brokers_of_one_authority_replicate_and_audit_and_no_other_gets_in() {
     };
     let mut brokers = [1, 2, 3].map(|id| start(id, "127.0.0.1-interbroker.pem", "interbroker-ca.pem"));
     brokers.iter().for_each(|broker| broker.until_said("ready BROKERS=", 1));
-    // The stranger must trust its own CA, or it would not start.
+    // The intruding broker must trust its own CA, or it would not start.
     let both = ["ca.pem", "interbroker-ca.pem"].map(|name| std::fs::read(dir.path().join(name)).unwrap());
     std::fs::write(dir.path().join("both.pem"), both.concat()).unwrap();
     let stranger = start(4, "127.0.0.1.pem", "both.pem");
@@ -87,7 +88,7 @@ fn brokers_of_one_authority_replicate_and_audit_and_no_other_gets_in() {
         ringlog(&format!("127.0.0.1:{}", listen[id - 1]), &format!("{line} {admin}"), input)
     };
     at(1, "topic create orders --partitions 3 --replication-factor 3", "");
-    // Each broker has something to tell, whichever leads the topic.
+    // Give every broker an event to audit, regardless of which one leads the topic.
     for &port in &listen[..3] {
         let metadata = [0, 0, 0, 14, 0, 3, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
         let (mut unknown, mut answer) = (connect(&keys, port, None), Vec::new());
@@ -111,7 +112,7 @@ fn brokers_of_one_authority_replicate_and_audit_and_no_other_gets_in() {
 }
 
 #[test]
-fn handshakes_that_stall_keep_nobody_out_and_pages_want_a_certificate() {
+fn stalled_handshakes_block_no_clients_and_admin_endpoint_needs_a_certificate() {
     let (dir, [listen, pages]) = (directory(), ports::<2>());
     let keys = certs(dir.path());
     let admin = first_user(&keys);

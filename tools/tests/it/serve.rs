@@ -1,4 +1,4 @@
-//! `ringlog serve` as a process: what keeps it from starting, and how signals end it.
+//! Tests the `ringlog serve` process: startup failures and shutdown by signal.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ const OPENAT: i64 = 257;
 
 const SETTINGS: [&str; 2] = ["memory.pool_bytes=33554432", "journal.first_file_bytes=4194304"];
 
-/// It ended with code 3, and said one sentence with the fix.
+/// Asserts that the broker exited with code 3 and a one-line error that contains `fix`.
 #[track_caller]
 pub(crate) fn is_refused(output: &Output, fix: &str) {
     let said = String::from_utf8_lossy(&output.stderr);
@@ -55,7 +55,7 @@ fn only_io_uring_needs_lockable_memory() {
 }
 
 #[test]
-fn soft_limits_are_raised_and_connections_beyond_the_hard_one_are_told_of() {
+fn soft_limits_are_raised_and_connections_above_the_hard_limit_are_logged() {
     let dir = directory();
     let mut command = Command::new("sh");
     command
@@ -74,8 +74,9 @@ fn soft_limits_are_raised_and_connections_beyond_the_hard_one_are_told_of() {
 }
 
 #[test]
-fn a_file_system_without_direct_io_is_one_sentence_with_the_fix() {
-    // As a file system without it answers; none that everybody may mount is at hand.
+fn missing_direct_io_support_fails_with_a_one_line_remedy() {
+    // Use seccomp to fail `O_DIRECT` opens with EINVAL, because an unprivileged test cannot mount a file system that
+    // lacks direct I/O.
     let direct =
         SeccompCondition::new(2, SeccompCmpArgLen::Dword, SeccompCmpOp::MaskedEq(O_DIRECT), O_DIRECT);
     let rule = SeccompRule::new(vec![direct.expect("a condition")]).expect("a rule");
@@ -86,11 +87,10 @@ pub(crate) fn start(data: &Path, set: &[&str]) -> Process {
     Process::start(data, "0", &[&SETTINGS, set].concat())
 }
 
-/// Offset and value of each record that was acknowledged.
+/// The offset and value of each acknowledged record.
 pub(crate) type Acked = Vec<(i64, Vec<u8>)>;
 
-/// Produces record after record to a partition until the broker goes away; what was
-/// acknowledged.
+/// Produces to a partition until the broker disconnects, and returns the acknowledged records.
 fn produce_until_it_goes(addr: SocketAddr, partition: i32, acknowledged: &AtomicUsize) -> Acked {
     let mut line = Client::try_connect(addr).expect("a connection");
     let mut acked = Vec::new();
@@ -107,7 +107,7 @@ fn produce_until_it_goes(addr: SocketAddr, partition: i32, acknowledged: &Atomic
     acked
 }
 
-/// Every acknowledged record is at its offset.
+/// Asserts that every acknowledged record is stored at its offset.
 #[track_caller]
 pub(crate) fn all_are_there(addr: SocketAddr, partition: i32, acked: &[(i64, Vec<u8>)]) {
     let mut client = Client::connect(addr);
@@ -127,7 +127,7 @@ pub(crate) fn all_are_there(addr: SocketAddr, partition: i32, acked: &[(i64, Vec
     }
 }
 
-/// Signals a broker while producers run; its status, and what each producer had acknowledged.
+/// Signals a broker while producers run. Returns its exit status and each producer's acknowledged records.
 pub(crate) fn stop_under_load(
     broker: &mut Process,
     signals: impl FnOnce(&Process),
@@ -155,7 +155,8 @@ pub(crate) fn stop_under_load(
     })
 }
 
-/// What the first of two brokers said.
+/// Sends SIGTERM under load, restarts the broker and checks the acknowledged records. Returns the log from before the
+/// restart.
 fn drains_and_keeps_what_was_acknowledged(set: &[&str]) -> String {
     let dir = directory();
     let data = dir.path().join("data");
@@ -170,12 +171,12 @@ fn drains_and_keeps_what_was_acknowledged(set: &[&str]) -> String {
 }
 
 #[test]
-fn sigterm_while_producers_run_drains_and_keeps_what_was_acknowledged() {
+fn sigterm_under_load_drains_and_keeps_acknowledged_records() {
     drains_and_keeps_what_was_acknowledged(&[]);
 }
 
 #[test]
-fn a_broker_on_the_rings_of_older_kernels_drains_too() {
+fn broker_also_drains_with_the_fallback_rings_for_older_kernels() {
     for (ring, word) in [("server.ring=plain", "plain"), ("server.ring=glommio", "glommio's")] {
         if !can_check_io_uring(ring) {
             is_refused(&try_serve(&[ring]), "io_uring is unavailable");
@@ -187,7 +188,7 @@ fn a_broker_on_the_rings_of_older_kernels_drains_too() {
 }
 
 #[test]
-fn a_sigterm_that_comes_twice_is_one_wish_to_stop() {
+fn two_sigterms_in_quick_succession_count_as_one() {
     let dir = directory();
     for _ in 0..3 {
         let mut broker = start(&dir.path().join("data"), &[]);
@@ -199,30 +200,30 @@ fn a_sigterm_that_comes_twice_is_one_wish_to_stop() {
 }
 
 #[test]
-fn a_further_sigterm_ends_a_drain_at_once_and_loses_nothing_acknowledged() {
+fn later_sigterm_aborts_the_drain_without_losing_acknowledged_records() {
     const BIG: usize = 512 * 1024;
     const FETCHES: usize = 60;
     let dir = directory();
     let data = dir.path().join("data");
-    // Longer than this test waits for anything.
+    // Use timeouts that cannot expire during the test.
     let mut broker = start(&data, &["server.stop_ms=600000", "net.send_stall_ms=600000"]);
     let mut stuck = Client::connect(broker.addr);
     stuck.create_topic("big", 1, &[]);
     for _ in 0..2 {
         assert_eq!(stuck.produce("big", 0, -1, &batch(&[&vec![7; BIG]])).0, ErrorCode::None);
     }
-    // Answers of a megabyte each that nobody reads: more than the sockets take.
+    // Queue 1 MB responses that the client never reads, until they exceed the socket buffers.
     for _ in 0..FETCHES {
         stuck.send_fetch("big", 0, 0, Want::default());
     }
     let addr = broker.addr;
     let (status, acked) = stop_under_load(&mut broker, |broker| {
         broker.signal(Signal::TERM);
-        // It has begun to drain once it accepts nobody, and the reader keeps it from ending.
+        // The drain has begun once the broker refuses connections. The stalled consumer keeps it from finishing.
         while std::net::TcpStream::connect(addr).is_ok() {
             std::thread::sleep(Duration::from_millis(5));
         }
-        // Within a second it would say the same once more.
+        // A second SIGTERM within one second would count as a duplicate of the first.
         std::thread::sleep(Duration::from_millis(1_100));
         broker.signal(Signal::TERM);
     });

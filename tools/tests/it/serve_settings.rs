@@ -1,4 +1,4 @@
-//! `ringlog serve` and where its settings come from.
+//! Tests the sources of the settings of `ringlog serve`.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,14 +9,14 @@ use metadata::config::broker;
 
 use crate::harness::directory;
 
-/// What a broker says from its start to its stop: its ready line and its log.
+/// A broker's output from startup to shutdown: its ready line and its log.
 struct Said {
     ready: String,
     log: String,
 }
 
 impl Said {
-    /// The address for clients.
+    /// Returns the client address from the ready line.
     fn brokers(&self) -> &str {
         self.ready
             .trim_end()
@@ -32,7 +32,7 @@ fn command(args: &[&str]) -> Command {
     command
 }
 
-/// Starts a broker, does `meanwhile` once it is ready, and stops it.
+/// Starts a broker, calls `meanwhile` once it is ready, and stops it.
 fn serve(mut command: Command, meanwhile: impl FnOnce(&str)) -> Said {
     command.args(["--cores", "0", "--stop-at-eof"]);
     let mut child = command
@@ -58,7 +58,7 @@ fn data(dir: &Path) -> String {
 }
 
 #[test]
-fn a_broker_starts_from_kafkas_own_file_and_says_once_what_has_no_effect() {
+fn broker_starts_from_kafka_server_properties_and_logs_ignored_settings_once() {
     let dir = directory();
     let file = dir.path().join("server.properties");
     let text = format!(
@@ -76,7 +76,7 @@ fn a_broker_starts_from_kafkas_own_file_and_says_once_what_has_no_effect() {
 }
 
 #[test]
-fn a_listener_without_a_host_serves_every_interface_and_tells_a_name_that_leads_here() {
+fn listener_without_a_host_binds_all_interfaces_and_advertises_a_reachable_name() {
     let dir = directory();
     let args = ["--data", &data(dir.path()), "--listen", "PLAINTEXT://:0"];
     let said = serve(command(&args), |ready| {
@@ -92,7 +92,7 @@ fn a_listener_without_a_host_serves_every_interface_and_tells_a_name_that_leads_
 }
 
 #[test]
-fn an_ipv6_address_is_told_in_brackets() {
+fn ipv6_address_is_printed_in_brackets() {
     let dir = directory();
     let said = serve(command(&["--data", &data(dir.path()), "--listen", "[::1]:0"]), |_| {});
     if TcpListener::bind("[::1]:0").is_ok() {
@@ -107,7 +107,7 @@ fn list(command: &mut Command) -> Output {
 }
 
 #[test]
-fn every_setting_is_listed_with_its_value_and_where_that_comes_from() {
+fn every_setting_is_listed_with_its_value_and_source() {
     let mut command = command(&["--set", "num.partitions=4"]);
     let output = list(command.env("RINGLOG_KAFKA__NUM_PARTITIONS", "5").env("RINGLOG_NET__FRAME_MS", "7"));
     let text = String::from_utf8(output.stdout).expect("text");
@@ -122,7 +122,7 @@ fn every_setting_is_listed_with_its_value_and_where_that_comes_from() {
 }
 
 #[test]
-fn log_lines_are_chosen_by_a_variable_of_our_own() {
+fn ringlog_log_variable_filters_log_lines() {
     let dir = directory();
     let args = ["--data", &data(dir.path()), "--listen", "127.0.0.1:0", "--log-format", "json"];
     let log = |chosen: &str| {

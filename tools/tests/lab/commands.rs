@@ -1,4 +1,5 @@
-//! The lab away from its checkout: workloads by name, two sides in turns, and what a machine that spoils runs gets told.
+//! Tests the benchmark commands outside a checkout: built-in workloads, interleaved comparisons and advice after
+//! invalid runs.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +9,7 @@ use serde_json::Value;
 
 use crate::place::{Place, directory};
 
-/// Runs it in this folder, whose `home` is the user's.
+/// Runs `ringlog` in `place`, with its `home` subdirectory as `XDG_DATA_HOME`.
 fn ringlog(place: &Place, args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .current_dir(place.path())
@@ -27,12 +28,12 @@ fn json(path: &Path) -> Value {
     serde_json::from_str(&text).expect("JSON")
 }
 
-/// Short runs that leave the disk alone, and the options of a series.
+/// Options for short runs that put little load on the disk, followed by the options for a series of runs.
 const SHORT: [&str; 8] =
     ["--warmup", "0s", "--duration", "250ms", "--record-size", "100", "--quiet-max", "0s"];
 
 #[test]
-fn a_workload_runs_by_its_name_in_an_empty_folder() {
+fn built_in_workload_runs_by_name_in_an_empty_directory() {
     let place = directory();
     let output = ringlog(
         &place,
@@ -61,7 +62,7 @@ fn the_built_in_workloads_are_listed_printed_and_suggested() {
 }
 
 #[test]
-fn another_brokers_description_is_found_without_a_checkout() {
+fn versus_finds_broker_definitions_without_a_checkout() {
     let place = directory();
     let output = ringlog(&place, &["bench", "versus", "nobody"]);
     let said = text(&output.stderr);
@@ -69,12 +70,12 @@ fn another_brokers_description_is_found_without_a_checkout() {
 }
 
 #[test]
-fn two_settings_take_turns_and_end_in_a_verdict() {
+fn comparing_two_settings_interleaves_runs_and_gives_a_verdict() {
     let place = directory();
     let command = ["bench", "compare", "partitions=2", "partitions=3 rate=900", "--null", "--rate", "1000"];
     let output = ringlog(&place, &[&command[..], &SHORT, &["--out", "out", "--html", "page.html"]].concat());
     let (said, noted) = (text(&output.stdout), text(&output.stderr));
-    // Whether a busy machine makes one of them look slower is not the question.
+    // Accept any verdict, because a busy machine can make either side look slower.
     assert!(matches!(output.status.code(), Some(0 | 6 | 10)), "{said}{noted}");
     assert!(said.contains("\nVERDICT  ") && said.contains("5 pairs, interleaved"), "{said}{noted}");
     let document = json(&place.path().join("out/comparison.json"));
@@ -101,7 +102,7 @@ fn two_settings_take_turns_and_end_in_a_verdict() {
 }
 
 #[test]
-fn two_binaries_are_compared_and_one_pair_is_no_verdict() {
+fn comparing_two_binaries_with_one_pair_gives_no_verdict() {
     let place = directory();
     let other = place.path().join("other-ringlog");
     fs::hard_link(env!("CARGO_BIN_EXE_ringlog"), &other)
@@ -120,7 +121,7 @@ fn two_binaries_are_compared_and_one_pair_is_no_verdict() {
 }
 
 #[test]
-fn sides_that_are_equal_or_nothing_at_all_are_refused() {
+fn identical_or_invalid_sides_are_rejected() {
     let place = directory();
     for (sides, words) in [
         (&["partitions=2", "partitions=2"][..], "A and B are the same"),
@@ -135,9 +136,9 @@ fn sides_that_are_equal_or_nothing_at_all_are_refused() {
 }
 
 #[test]
-fn a_noise_floor_that_cannot_be_had_is_given_up_after_the_second_run() {
+fn noise_measurement_gives_up_after_two_invalid_runs() {
     let place = directory();
-    // More than any broker takes: none of the runs counts.
+    // No broker can reach this rate, so every run is invalid.
     let command = ["bench", "noise", "--null", "--rate", "90000000", "--bytes", "2MB", "--out", "out"];
     let output = ringlog(&place, &[&command[..], &SHORT].concat());
     let said = text(&output.stderr);
@@ -147,7 +148,7 @@ fn a_noise_floor_that_cannot_be_had_is_given_up_after_the_second_run() {
 }
 
 #[test]
-fn a_run_that_does_not_count_says_what_still_holds_and_what_to_type() {
+fn invalid_run_reports_usable_results_and_next_steps() {
     let place = directory();
     let command = ["bench", "--null", "--rate", "90000000", "--bytes", "2MB", "--out", "out"];
     let output = ringlog(&place, &[&command[..], &SHORT[..6]].concat());

@@ -14,12 +14,12 @@ use serde_json::Value;
 
 static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample::run(7));
 
-/// Samples per interval: enough for p99.9 of a run.
+/// Samples per interval, enough for a run to have a p99.9.
 const SAMPLES: u64 = 6_000;
-/// Microseconds from one run's start to the next one's.
+/// Milliseconds between the starts of consecutive runs.
 const STEP_MS: u64 = 40_000;
 
-/// Latencies spread evenly between 100 µs and 1.1 ms, times a factor.
+/// Returns latencies spread evenly between 100 µs and 1.1 ms, multiplied by `factor`.
 fn samples(factor: f64) -> Histogram<u64> {
     let mut histogram = latency_histogram();
     for i in 0..SAMPLES {
@@ -29,7 +29,7 @@ fn samples(factor: f64) -> Histogram<u64> {
     histogram
 }
 
-/// The `position`th run of a day, whose latencies are the factor's.
+/// Returns run number `position` of a series, with its latencies multiplied by `factor`.
 fn a_run(position: u64, factor: f64) -> Run {
     let mut run = SAMPLE.clone();
     run.document.started_unix_ms += position * STEP_MS;
@@ -48,19 +48,19 @@ fn a_run(position: u64, factor: f64) -> Run {
     run
 }
 
-/// Writes a run whose facts or samples were changed into its folder below `dir`.
+/// Recomputes the summary of a modified run, and writes the run to its own directory in `dir`.
 fn keep(dir: &Path, run: &Run) {
     run.clone().concluded().write(&dir.join(&run.document.run_id)).expect("written");
 }
 
-/// A folder with one run per report.
+/// Writes `runs` to the directory `name` in `root`, and returns its path.
 fn folder(root: &Path, name: &str, runs: &[Run]) -> PathBuf {
     let dir = root.join(name);
     runs.iter().for_each(|run| keep(&dir, run));
     dir
 }
 
-/// Two folders of runs that took turns, with these latency factors.
+/// Writes two directories of interleaved runs, with the latency factors in `a` and `b`.
 fn two_sides(root: &Path, a: &[f64], b: &[f64]) -> (PathBuf, PathBuf) {
     let of = |factors: &[f64], offset: u64| -> Vec<Run> {
         factors.iter().enumerate().map(|(i, factor)| a_run(2 * i as u64 + offset, *factor)).collect()
@@ -108,7 +108,7 @@ fn row<'a>(document: &'a Value, metric: &str) -> &'a Value {
     rows.iter().find(|row| row["metric"] == metric).unwrap_or_else(|| panic!("no {metric}"))
 }
 
-/// Five runs that differ by a percent or so among themselves.
+/// Latency factors for five runs that differ by about 1%.
 const STEADY: [f64; 5] = [1.0, 1.01, 0.99, 1.005, 0.995];
 
 #[test]
@@ -130,7 +130,7 @@ fn a_slower_side_is_a_regression_with_exit_code_10() {
 }
 
 #[test]
-fn a_faster_side_is_no_regression_and_the_words_are_the_same_each_time() {
+fn faster_side_is_not_a_regression_and_the_output_is_deterministic() {
     let root = root();
     two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor * 0.8));
     let said = compared(root.path(), &[]);
@@ -142,7 +142,7 @@ fn a_faster_side_is_no_regression_and_the_words_are_the_same_each_time() {
 }
 
 #[test]
-fn equal_sides_say_what_could_have_been_seen() {
+fn equal_sides_report_the_detection_limit() {
     let root = root();
     two_sides(root.path(), &STEADY, &[1.01, 0.99, 1.0, 0.995, 1.005]);
     let said = compared(root.path(), &[]);
@@ -164,7 +164,7 @@ fn too_few_pairs_get_no_verdict_and_exit_code_6() {
 }
 
 #[test]
-fn unlike_runs_are_refused_unless_forced() {
+fn incomparable_runs_are_rejected_unless_forced() {
     type Change = fn(&mut RunReport);
     let changes: [(&str, Change); 4] = [
         ("the machines differ", |report| report.machine.hardware_id = "0000ffff".to_string()),
@@ -190,7 +190,7 @@ fn unlike_runs_are_refused_unless_forced() {
 }
 
 #[test]
-fn another_seed_is_the_same_load_and_settings_that_differ_are_listed() {
+fn different_seed_is_comparable_and_differing_settings_are_listed() {
     let root = root();
     let (_, b) = two_sides(root.path(), &STEADY, &STEADY);
     let mut odd = a_run(9, 1.0);
@@ -206,7 +206,7 @@ fn another_seed_is_the_same_load_and_settings_that_differ_are_listed() {
 }
 
 #[test]
-fn a_failed_data_check_outranks_speed() {
+fn failed_data_check_takes_precedence_over_speed() {
     let root = root();
     let (_, b) = two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor * 0.5));
     let mut broken = a_run(9, 0.5);
@@ -218,7 +218,7 @@ fn a_failed_data_check_outranks_speed() {
 }
 
 #[test]
-fn an_invalid_run_is_kept_and_said() {
+fn invalid_run_is_included_with_a_warning() {
     let root = root();
     let (_, b) = two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor * 5.0));
     let mut late = a_run(9, 5.0);
@@ -234,7 +234,7 @@ fn an_invalid_run_is_kept_and_said() {
 }
 
 #[test]
-fn a_change_within_the_stored_noise_is_no_change() {
+fn change_within_the_stored_noise_floor_is_not_reported() {
     let root = root();
     let noisy: Vec<Run> =
         (0..12).map(|i| a_run(i, if i % 2 == 0 { 1.0 } else { 1.0 + 0.03 * (i % 5) as f64 })).collect();
@@ -255,7 +255,7 @@ fn a_change_within_the_stored_noise_is_no_change() {
     let said = compared(root.path(), &[]);
     assert_eq!(said.code, Some(0), "{}", said.out);
     assert!(said.out.contains("12 identical runs of this workload"), "{}", said.out);
-    // Where a checkout has floors, they are read as before.
+    // Noise floors in a checkout's `perf/noise` are read too.
     fs::create_dir_all(root.path().join("perf")).expect("a folder");
     fs::rename(root.path().join("home/ringlog/noise"), root.path().join("perf/noise")).expect("moved");
     let said = compared(root.path(), &[]);
@@ -263,7 +263,7 @@ fn a_change_within_the_stored_noise_is_no_change() {
 }
 
 #[test]
-fn disturbed_runs_make_a_floor_only_where_that_is_asked_for() {
+fn runs_with_steal_time_count_for_the_noise_floor_only_with_disturbed() {
     let root = root();
     let taken = |position| {
         let mut run = a_run(position, 1.0 + 0.01 * (position % 3) as f64);
@@ -281,7 +281,7 @@ fn disturbed_runs_make_a_floor_only_where_that_is_asked_for() {
 }
 
 #[test]
-fn noise_needs_ten_equal_runs() {
+fn noise_floor_needs_ten_identical_runs() {
     let root = root();
     two_sides(root.path(), &STEADY, &STEADY);
     let said = ringlog(root.path(), &["report", "noise", "a"]);
@@ -306,7 +306,7 @@ fn histograms_of_a_side_are_merged_and_never_averaged() {
 }
 
 #[test]
-fn runs_that_did_not_take_turns_are_named() {
+fn runs_that_were_not_interleaved_are_flagged() {
     let root = root();
     let first: Vec<Run> = (0..5).map(|i| a_run(i, 1.0)).collect();
     let second: Vec<Run> = (5..10).map(|i| a_run(i, 1.0)).collect();
@@ -317,7 +317,7 @@ fn runs_that_did_not_take_turns_are_named() {
 }
 
 #[test]
-fn slips_of_the_user_have_exit_code_2() {
+fn usage_errors_exit_with_2() {
     let root = root();
     two_sides(root.path(), &STEADY, &STEADY);
     fs::create_dir(root.path().join("empty")).expect("a folder");
@@ -339,7 +339,7 @@ fn slips_of_the_user_have_exit_code_2() {
 }
 
 #[test]
-fn files_that_do_not_belong_together_are_refused() {
+fn histogram_log_that_does_not_match_its_report_is_rejected() {
     let root = root();
     let (a, _) = two_sides(root.path(), &STEADY, &STEADY);
     let log = a.join("run-00/latency.hlog");
@@ -355,7 +355,7 @@ fn files_that_do_not_belong_together_are_refused() {
 }
 
 #[test]
-fn a_page_is_drawn_again_from_its_data() {
+fn html_page_is_regenerated_identically_from_the_run_files() {
     let root = root();
     let (a, _) = two_sides(root.path(), &STEADY, &STEADY);
     let file = a.join("run-00/index.html");
@@ -366,7 +366,7 @@ fn a_page_is_drawn_again_from_its_data() {
     assert_eq!(fs::read_to_string(&file).expect("a page"), drawn);
 }
 
-/// Every `<data data-key="…" value="…">` of a page.
+/// Returns the key and value of every `<data data-key="…" value="…">` element in a page.
 fn figures(page: &str) -> Vec<(String, String)> {
     let quoted = |text: &str, name: &str| {
         let (_, rest) = text.split_once(&format!("{name}=\"")).expect("the attribute is there");
@@ -379,7 +379,7 @@ fn figures(page: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn figures_on_the_page_of_a_comparison_equal_its_json() {
+fn comparison_page_values_match_the_json() {
     let root = root();
     two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor * 0.8));
     let said = compared(root.path(), &["--json", "--html", "page.html"]);
@@ -400,7 +400,7 @@ fn figures_on_the_page_of_a_comparison_equal_its_json() {
 }
 
 #[test]
-fn the_page_of_a_comparison_is_offline_small_and_escaped() {
+fn comparison_page_is_self_contained_small_and_escaped() {
     const HOSTILE: &str = "<img src=x onerror=alert(1)>";
     let root = root();
     let reports = |offset: u64| -> Vec<Run> {
@@ -428,7 +428,7 @@ fn the_page_of_a_comparison_is_offline_small_and_escaped() {
 }
 
 #[test]
-fn runs_and_imports_are_overlaid_and_names_stay_text() {
+fn runs_and_imports_are_overlaid_and_names_are_escaped() {
     let root = root();
     two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor * 1.2));
     fs::write(root.path().join("omb.json"), include_str!("../../../perf/examples/data/omb.json")).unwrap();

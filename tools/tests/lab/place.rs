@@ -1,12 +1,12 @@
-//! Where a bench of a test runs, and that it runs alone.
+//! Gives each benchmark test a working directory, and keeps these tests from running concurrently.
 
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A bench keeps two cores busy: several at once would only measure each other.
+/// Serializes the benchmarks. Each keeps two cores busy, so concurrent ones would distort each other's results.
 static ALONE: Mutex<()> = Mutex::new(());
 
-/// A directory on a disk, and the machine while it lives.
+/// A temporary directory on a real disk, which also holds the benchmark lock until it is dropped.
 pub(crate) struct Place {
     dir: tempfile::TempDir,
     _alone: MutexGuard<'static, ()>,

@@ -1,4 +1,4 @@
-//! The lab's own proof, on a tiny load: a broker that stands still shows as long as it stood still.
+//! Tests `ringlog bench self-check` with a tiny load: a broker pause must appear in the latencies at its full length.
 
 use std::process::Command;
 
@@ -23,7 +23,7 @@ fn number(value: &serde_json::Value, key: &str) -> f64 {
 /// A busy machine can only make records later, so the lower bounds hold on every run. The upper bound depends on the machine:
 /// the unit test of `self_check::arithmetic` checks it on a virtual clock, and `.ci/long` requires it of a release build.
 #[test]
-fn a_stop_is_never_understated_and_the_verdict_follows_from_the_figures() {
+fn pause_is_never_understated_and_the_verdict_matches_the_figures() {
     let (proof, code) = proof(&["--rate", "3000", "--duration", "5s", "--stop", "500ms"]);
     assert!(number(&proof, "max_us") >= number(&proof, "stop_s") * 1e6, "{proof}");
     let rows = proof["rows"].as_array().expect("rows");
@@ -38,7 +38,7 @@ fn a_stop_is_never_understated_and_the_verdict_follows_from_the_figures() {
 }
 
 #[test]
-fn a_stop_that_cannot_be_seen_is_refused() {
+fn pause_too_short_to_affect_p99_is_rejected() {
     let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .args(["bench", "self-check", "--duration", "200s", "--stop", "1s"])
         .output()

@@ -1,11 +1,11 @@
-//! One load again and again, or at one rate after the other.
+//! Tests series of runs: the same load repeated, or run at several rates.
 
 use std::process::Command;
 
 use crate::place::directory;
 
 #[test]
-fn ten_equal_runs_leave_a_noise_floor_and_nothing_else() {
+fn ten_identical_runs_store_a_noise_floor_and_clean_up_their_data() {
     let dir = directory();
     let noise = |args: &[&str]| {
         Command::new(env!("CARGO_BIN_EXE_ringlog"))
@@ -35,7 +35,7 @@ fn ten_equal_runs_leave_a_noise_floor_and_nothing_else() {
     assert_eq!(noise(&["--floors"]).status.code(), Some(2));
     let output = noise(&[]);
     let said = String::from_utf8_lossy(&output.stderr);
-    // Where other tests make runs invalid, too few are left, and that is said.
+    // If other tests invalidate too many runs, the command reports that and exits with 6.
     assert!(matches!(output.status.code(), Some(0 | 6)), "{said}");
     assert_eq!(std::fs::read_dir(dir.path().join("data")).expect("perf/data").count(), 0, "the data is gone");
     if !output.status.success() {
@@ -52,7 +52,7 @@ fn ten_equal_runs_leave_a_noise_floor_and_nothing_else() {
 }
 
 #[test]
-fn a_search_and_a_curve_leave_one_document_and_a_folder_for_each_rate() {
+fn search_and_curve_write_one_document_and_a_directory_per_rate() {
     let dir = directory();
     let run = |question: &[&str]| {
         let out = dir.path().join(question[0]);
@@ -75,7 +75,7 @@ fn a_search_and_a_curve_leave_one_document_and_a_folder_for_each_rate() {
         }
         (output, curve, points)
     };
-    // A machine that is busy with other tests may meet no limit at all: 99.
+    // A machine that is busy with other tests may meet no limit at all, which gives exit code 99.
     let (output, curve, points) = run(&["search", "--limit", "p50=1s", "--tolerance", "30%", "--steps", "3"]);
     let code = if points.iter().any(|point| point["held"] == true) { 0 } else { 99 };
     assert_eq!(output.status.code(), Some(code), "{output:?}");

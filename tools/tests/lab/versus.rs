@@ -1,10 +1,10 @@
-//! `ringlog bench versus ringlog`: the lab's self-check. Two equal brokers, a tiny load, the whole chain.
+//! End-to-end test of `ringlog bench versus ringlog`, which compares two identical brokers under a tiny load.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// One tiny row, rules that end at once, and a goal that two equal brokers cannot reach.
+/// A suite with one tiny row, limits that end each run quickly, and a goal that identical brokers cannot reach.
 const LAB: &str = r#"
 [rule]
 window = "250ms"
@@ -81,7 +81,7 @@ fn document(dir: &Path) -> serde_json::Value {
 }
 
 #[test]
-fn equal_brokers_take_turns_and_a_finished_row_is_kept() {
+fn identical_brokers_are_interleaved_and_a_finished_row_is_kept() {
     let place = crate::harness::directory();
     let dir = place.path();
     lab(dir);
@@ -137,7 +137,7 @@ fn equal_brokers_take_turns_and_a_finished_row_is_kept() {
 }
 
 #[test]
-fn rows_with_a_load_in_common_share_its_slots() {
+fn rows_with_the_same_load_share_its_runs() {
     let place = crate::harness::directory();
     let dir = place.path();
     lab(dir);

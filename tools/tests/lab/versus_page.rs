@@ -1,4 +1,4 @@
-//! The page of two brokers in turns: its figures are those of `versus.json`, and it stays offline and small.
+//! Tests that the HTML page of `bench versus` matches `versus.json`, and is self-contained and small.
 
 use std::fs;
 use std::process::Command;
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample::run(7));
 
-/// A short run whose latencies are spread between 100 µs and 1.1 ms, times a factor.
+/// Returns a short run with latencies spread between 100 µs and 1.1 ms, multiplied by `slowness`.
 fn a_run(position: u64, slowness: f64) -> Run {
     let mut run = SAMPLE.clone();
     run.document.run_id = format!("run-{position}");
@@ -26,7 +26,8 @@ fn a_run(position: u64, slowness: f64) -> Run {
     run.concluded()
 }
 
-/// The document in a folder of its own, changed, and the page that the binary draws from it.
+/// Writes a sample report, modified by `change`, to a temporary directory. Returns the directory, the JSON and the
+/// page that the binary renders from it.
 fn drawn(change: impl FnOnce(&mut VersusReport)) -> (tempfile::TempDir, Value, String) {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut document = versus::write(dir.path(), a_run).expect("written");
@@ -44,7 +45,7 @@ fn drawn(change: impl FnOnce(&mut VersusReport)) -> (tempfile::TempDir, Value, S
 }
 
 #[test]
-fn figures_on_the_page_equal_versus_json() {
+fn page_values_match_versus_json() {
     let (_dir, document, page) = drawn(|_| {});
     let mut keys = Vec::new();
     for element in page.split("<data data-key=\"").skip(1) {
@@ -63,7 +64,7 @@ fn figures_on_the_page_equal_versus_json() {
 }
 
 #[test]
-fn a_row_shows_slots_curves_warm_ups_goals_and_notes() {
+fn row_shows_its_runs_curves_warm_ups_goals_and_notes() {
     let (_dir, _, page) = drawn(|_| {});
     assert!(page.contains("1 of 2 goals reached") && page.contains(">MISSED<"));
     assert!(page.contains("it has no mode that flushes"));
@@ -73,7 +74,7 @@ fn a_row_shows_slots_curves_warm_ups_goals_and_notes() {
 }
 
 #[test]
-fn a_slot_whose_files_are_gone_is_named_and_not_drawn() {
+fn run_with_missing_files_is_reported_and_not_plotted() {
     let (dir, document, _) = drawn(|_| {});
     let folder = document["rows"][0]["slots"][0]["folder"].as_str().expect("a folder");
     fs::remove_file(dir.path().join(folder).join("latency.hlog")).expect("removed");
@@ -83,7 +84,7 @@ fn a_slot_whose_files_are_gone_is_named_and_not_drawn() {
 }
 
 #[test]
-fn many_hostile_rows_stay_offline_small_and_escaped() {
+fn page_with_many_malicious_rows_stays_self_contained_small_and_escaped() {
     const HOSTILE: &str = "<img src=x onerror=alert(1)>";
     let (_dir, _, page) = drawn(|document| {
         let mut row = document.rows[0].clone();

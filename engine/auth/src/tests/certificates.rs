@@ -1,4 +1,4 @@
-//! Stores as people have them, names in certificates, and handshakes that succeed or do not.
+//! Tests for key stores, certificate names and certificate verification in handshakes.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ const STORE: Option<&str> = Some("store-secret");
 const KEY: Option<&str> = Some("key-secret");
 
 #[test]
-fn stores_of_java_and_openssl_open_with_their_passwords_alone() {
+fn java_and_openssl_key_stores_open_only_with_the_right_password() {
     for (bytes, store, key) in [(JKS, STORE, KEY), (P12, STORE, None), (PEM, None, KEY)] {
         let found = identities(bytes, store, key).unwrap();
         assert_eq!(found.len(), 1);
@@ -39,7 +39,7 @@ fn stores_of_java_and_openssl_open_with_their_passwords_alone() {
 }
 
 #[test]
-fn pem_keys_under_triple_des_open_and_older_ones_name_their_way_out() {
+fn triple_des_pem_keys_load_and_older_ciphers_get_a_helpful_error() {
     let old: [&[u8]; 2] = [include_bytes!("stores/pkcs12-3des.pem"), include_bytes!("stores/pbes2-3des.pem")];
     for bytes in old {
         let side = ServerTlsOptions {
@@ -56,7 +56,7 @@ fn pem_keys_under_triple_des_open_and_older_ones_name_their_way_out() {
 }
 
 #[test]
-fn trust_stores_give_their_certificates() {
+fn certificates_load_from_all_trust_store_formats() {
     let [jks, p12]: [&[u8]; 2] = [include_bytes!("stores/trust.jks"), include_bytes!("stores/trust.p12")];
     for (bytes, password) in [(jks, STORE), (jks, None), (p12, STORE), (JKS, None), (PEM, None)] {
         assert_eq!(certificates(bytes, password).unwrap().len(), 1);
@@ -64,13 +64,13 @@ fn trust_stores_give_their_certificates() {
 }
 
 #[test]
-fn names_are_written_as_java_writes_them() {
+fn distinguished_names_match_the_java_format() {
     let cert = &certificates(JKS, None).unwrap()[0];
     assert_eq!(distinguished_name(cert).unwrap(), "CN=broker one,OU=a\\+b,O=Example,C=DE");
 }
 
 #[test]
-fn mapping_rules_are_kafkas() {
+fn principal_mapping_rules_match_kafka() {
     let rules = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/, RULE:^CN=(.*?),OU=(.*?),O=.*$/$1@$2/L, DEFAULT";
     let rules = MappingRules::parse(rules).unwrap();
     assert_eq!(rules.apply("CN=kafka,OU=ServiceUsers,O=Org").unwrap(), "kafka");
@@ -110,7 +110,7 @@ fn a_rule_that_reaches_the_backtracking_limit_rejects_the_client() {
     assert_eq!(rules.apply(&format!("CN={}", "a".repeat(64))), None);
 }
 
-/// An authority, and who it speaks for.
+/// A test certificate authority that issues identities.
 pub(super) struct World {
     authority: CertifiedIssuer<'static, KeyPair>,
 }
@@ -151,7 +151,7 @@ impl World {
     }
 }
 
-/// Lets both ends speak until neither has more to say: whether both agreed.
+/// Runs a handshake between a server and a client, and returns the server's connection if it succeeds.
 fn meet(
     server: &ServerTlsOptions,
     client: &ClientTlsOptions,
@@ -190,7 +190,7 @@ fn handshake(
 }
 
 #[test]
-fn brokers_are_trusted_by_their_authority_their_name_and_their_time() {
+fn client_verifies_broker_issuer_hostname_and_validity_period() {
     let (world, other) = (World::new(), World::new());
     let broker =
         |identity: Identity| ServerTlsOptions { identities: vec![identity], ..ServerTlsOptions::default() };
@@ -211,7 +211,7 @@ fn brokers_are_trusted_by_their_authority_their_name_and_their_time() {
 }
 
 #[test]
-fn of_several_identities_clients_see_the_one_they_called() {
+fn server_selects_its_certificate_by_sni() {
     let world = World::new();
     let identities = vec![world.signs("inside", |_| {}), world.signs("outside", |_| {})];
     let server = ServerTlsOptions { identities, ..ServerTlsOptions::default() };
@@ -221,8 +221,8 @@ fn of_several_identities_clients_see_the_one_they_called() {
 }
 
 #[test]
-fn a_certificate_that_signed_itself_is_trusted_where_it_is_known_itself() {
-    // As `openssl req -x509` makes it: one that could sign others.
+fn self_signed_certificate_is_trusted_only_if_in_the_trust_store() {
+    // Like a certificate from `openssl req -x509`, this one has the CA flag set.
     let mut params = CertificateParams::new(vec!["broker".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().unwrap();
@@ -241,7 +241,7 @@ fn a_certificate_that_signed_itself_is_trusted_where_it_is_known_itself() {
 }
 
 #[test]
-fn clients_show_certificates_where_they_must() {
+fn client_auth_setting_controls_whether_a_certificate_is_required() {
     let (world, other) = (World::new(), World::new());
     let server = |client_auth| ServerTlsOptions {
         identities: vec![world.signs("broker", |_| {})],
@@ -280,13 +280,13 @@ fn clients_show_certificates_where_they_must() {
     meet(&server(ClientAuth::Required), &world.client(Some(revoked)), "broker").unwrap();
 }
 
-/// What `openssl x509 -req` has made for `CN=broker`, and who is trusted.
+/// Reads a PEM fixture of the X.509 v1 tests: a `CN=broker` certificate from `openssl x509 -req`, or the trusted CAs.
 pub(super) fn of_version_one(name: &str) -> Vec<u8> {
     std::fs::read(format!("{}/src/tests/stores/version-one/{name}.pem", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
 #[test]
-fn certificates_of_version_one_count_where_a_trusted_authority_has_signed_them() {
+fn x509_v1_certificate_is_accepted_only_if_signed_by_a_trusted_ca() {
     let own = |name| identities(&of_version_one(name), None, None).unwrap().remove(0);
     let trusted = certificates(&of_version_one("trusted"), None).unwrap();
     for version in ["TLSv1.2", "TLSv1.3"] {
@@ -307,7 +307,8 @@ fn certificates_of_version_one_count_where_a_trusted_authority_has_signed_them()
         meet(&server("rsa"), &client("curve"), "broker").unwrap();
         meet(&server("curve"), &client("rsa"), "BROKER").unwrap();
         assert!(meet(&server("rsa"), &client("curve"), "elsewhere").is_err(), "another name");
-        // The second names the trusted authority, and another key has signed it; the third is of one that may sign other names alone.
+        // "forged" names the trusted CA but is signed by another key. "constrained" is from a CA whose name
+        // constraints exclude it.
         for wrong in ["expired", "forged", "constrained"] {
             assert!(meet(&server("rsa"), &client(wrong), "broker").is_err(), "a client's: {wrong}");
             assert!(meet(&server(wrong), &client("rsa"), "broker").is_err(), "a broker's: {wrong}");
@@ -320,7 +321,7 @@ fn certificates_of_version_one_count_where_a_trusted_authority_has_signed_them()
 }
 
 #[test]
-fn who_shows_a_certificate_of_version_one_without_its_key_is_refused() {
+fn x509_v1_certificate_without_its_private_key_is_rejected() {
     let (world, own) = (World::new(), identities(&of_version_one("curve"), None, None).unwrap().remove(0));
     let provider = Ciphers::default().provider().unwrap();
     let other = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_der();
@@ -342,7 +343,7 @@ fn who_shows_a_certificate_of_version_one_without_its_key_is_refused() {
 }
 
 #[test]
-fn versions_and_cipher_suites_are_chosen_by_their_names() {
+fn tls_versions_and_cipher_suites_are_selected_by_name() {
     let world = World::new();
     let with = |versions: &[&str], suites: &[&str]| {
         let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();

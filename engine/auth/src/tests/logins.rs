@@ -1,4 +1,4 @@
-//! Passwords: the example of the RFC, both ends against each other, and what must not work.
+//! Tests for SASL and JAAS: the RFC's test vector, the client against the broker, and invalid input.
 
 use crate::jaas::LoginModule;
 use crate::sasl::{Login, LoginError, Mechanism, Secret};
@@ -20,7 +20,7 @@ fn log_in(hash: Hash, user: &str, password: &str, credential: Credential) -> Res
 }
 
 #[test]
-fn the_example_of_rfc_7677() {
+fn scram_matches_the_rfc_7677_test_vector() {
     let salt = [91, 109, 153, 104, 157, 18, 53, 142, 236, 160, 75, 20, 18, 54, 250, 129];
     let credential = Credential::of_password(Hash::Sha256, "pencil", salt.to_vec(), 4096);
     let first = ClientFirst::parse(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").unwrap();
@@ -35,7 +35,7 @@ fn the_example_of_rfc_7677() {
 }
 
 #[test]
-fn passwords_prove_themselves_under_both_hashes() {
+fn scram_accepts_only_the_right_password_with_both_hashes() {
     for hash in [Hash::Sha256, Hash::Sha512] {
         log_in(hash, "al,ice=", "se,cret", salted(hash, "se,cret")).unwrap();
         assert_eq!(log_in(hash, "alice", "wrong", salted(hash, "right")), Err(ScramError::Proof));
@@ -46,7 +46,7 @@ fn passwords_prove_themselves_under_both_hashes() {
 }
 
 #[test]
-fn a_broker_that_does_not_know_the_password_is_found_out() {
+fn scram_client_rejects_a_broker_without_the_credential() {
     let (mut client, first) = Client::begin(Hash::Sha256, "alice", "secret", false, "nonce".to_owned());
     let first = ClientFirst::parse(&first).unwrap();
     let (_, challenge) = Exchange::begin(Hash::Sha256, &first, salted(Hash::Sha256, "?"), "other");
@@ -59,7 +59,7 @@ fn a_broker_that_does_not_know_the_password_is_found_out() {
 }
 
 #[test]
-fn messages_that_are_none_are_refused() {
+fn malformed_scram_messages_are_rejected() {
     for wrong in
         ["", "n", "n,,", "n,,n=,r=x", "n,,n=a", "n,,r=x,n=a", "x,,n=a,r=x", "n,b=c,n=a,r=x", "n,,n=a=b,r=x"]
     {
@@ -83,7 +83,7 @@ fn messages_that_are_none_are_refused() {
 }
 
 #[test]
-fn a_client_says_what_each_mechanism_wants() {
+fn sasl_client_sends_the_expected_messages_for_each_mechanism() {
     let password =
         Secret::Password { user: "alice".to_owned(), password: "secret".to_owned(), is_token: false };
     let (mut plain, first) = Login::begin(Mechanism::Plain, &password, String::new()).unwrap();
@@ -103,7 +103,7 @@ fn a_client_says_what_each_mechanism_wants() {
 }
 
 #[test]
-fn logins_are_read_as_kafka_writes_them() {
+fn jaas_config_is_parsed_like_kafka() {
     let text = "org.apache.kafka.common.security.plain.PlainLoginModule required \\\n username=\"admin\"\n password='a \"b\" \\' c;' user_alice=plain user_bob=\"x=y\";";
     let module = LoginModule::parse(&text.replace("\\\n", "\n")).unwrap();
     assert_eq!(module.class, "PlainLoginModule");

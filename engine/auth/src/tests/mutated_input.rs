@@ -1,4 +1,5 @@
-//! Every reader of bytes from outside, given sound ones with a few changes: none panics, and what was signed counts only as it was.
+//! Feeds slightly mutated valid input to every parser of external data. No parser may panic or accept modified signed
+//! data.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -15,10 +16,10 @@ use crate::tls::Ciphers;
 use crate::token::{KeySet, Rules, of_message, verify};
 use crate::x509_v1::Issuers;
 
-/// Of a property that makes keys.
+/// The number of cases for property tests that generate keys.
 pub(super) const CASES: u32 = 64;
 
-/// At a place: a byte is put in, taken out or changed, or all ends there.
+/// A list of mutations. Each inserts, removes or changes a byte at a position, or truncates the input there.
 pub(super) type Edits = Vec<(Index, u8, u8)>;
 
 pub(super) fn edits() -> impl Strategy<Value = Edits> {
@@ -48,7 +49,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
-    fn a_key_store_gives_its_own_key_or_none(which in 0..4usize, edits in edits()) {
+    fn mutated_key_store_never_yields_a_different_key(which in 0..4usize, edits in edits()) {
         let stores: [(&[u8], &str); 4] = [
             (include_bytes!("stores/broker.jks"), "key-secret"),
             (include_bytes!("stores/broker.p12"), "store-secret"),
@@ -58,14 +59,14 @@ proptest! {
         let ((sound, key), store) = (stores[which], Some("store-secret"));
         let spoilt = spoil(sound, &edits);
         let _ = certificates(&spoilt, None);
-        // PEM has no checksum.
+        // PEM has no checksum, so only JKS and PKCS12 can detect every change.
         if let (Ok(found), 0 | 1) = (identities(&spoilt, store, Some(key)), which) {
             prop_assert_eq!(&found[0].key, &identities(sound, store, Some(key)).unwrap()[0].key);
         }
     }
 
     #[test]
-    fn a_token_counts_only_as_it_was_signed(edits in edits(), part in 0..4) {
+    fn mutated_oauth_token_is_rejected(edits in edits(), part in 0..4) {
         let (issuer, rules) = (Issuer::new(), Rules { issuer: None, audiences: Vec::new(), skew_seconds: 30, subject_claim: "sub".to_owned() });
         let (header, claims) = (r#"{"alg":"ES256","kid":"one"}"#, r#"{"sub":"alice","iat":1,"nbf":2,"exp":1800000060}"#);
         let sound = issuer.issue(header, claims);
@@ -87,7 +88,7 @@ proptest! {
 
 proptest! {
     #[test]
-    fn a_certificate_of_version_one_counts_only_as_it_was_signed(name in prop::sample::select(&["rsa", "curve"][..]), edits in edits()) {
+    fn mutated_x509_v1_certificate_is_rejected(name in prop::sample::select(&["rsa", "curve"][..]), edits in edits()) {
         let trusted = certificates(&of_version_one("trusted"), None).unwrap();
         let algorithms = Ciphers::default().provider().unwrap().signature_verification_algorithms;
         let sound = certificates(&of_version_one(name), None).unwrap().remove(0);
@@ -101,7 +102,7 @@ proptest! {
     }
 
     #[test]
-    fn a_list_of_revocations_that_cannot_be_read_lets_nobody_in(edits in edits()) {
+    fn unreadable_crl_rejects_the_certificate(edits in edits()) {
         let algorithms = Ciphers::default().provider().unwrap().signature_verification_algorithms;
         let own = crate::certificate::parse(&certificates(&of_version_one("rsa"), None).unwrap()[0]).unwrap();
         let _ = revocations(&spoil(&of_version_one("revoked"), &edits));
@@ -113,14 +114,14 @@ proptest! {
     }
 
     #[test]
-    fn no_message_of_scram_can_be_changed_on_its_way(which in 0..4, edits in edits()) {
+    fn mutated_scram_message_fails_authentication(which in 0..4, edits in edits()) {
         thread_local! {
             static CREDENTIAL: Credential = Credential::of_password(Hash::Sha256, "secret", b"salt".to_vec(), 4096);
         }
         let is_changed = std::cell::Cell::new(false);
         let way = |nth, sound: Vec<u8>| {
             let spoilt = if nth == which { spoil(&sound, &edits) } else { sound.clone() };
-            // What follows the broker's proof behind a comma is left to extensions.
+            // Data appended to the server signature after a comma is an extension, which the client ignores.
             let is_extended = nth == 3 && spoilt.starts_with(&[&sound[..], b","].concat());
             is_changed.set(is_changed.get() || spoilt != sound && !is_extended);
             spoilt
@@ -136,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn a_bearers_message_gives_only_what_stands_in_it(edits in edits()) {
+    fn mutated_oauthbearer_message_yields_only_a_token_it_contains(edits in edits()) {
         let spoilt = spoil(b"n,a=alice,\x01auth=Bearer to.k.en\x01more=1\x01\x01", &edits);
         if let Ok((token, _)) = of_message(&spoilt) {
             prop_assert!(!token.contains('\x01') && String::from_utf8_lossy(&spoilt).contains(token));
@@ -144,7 +145,7 @@ proptest! {
     }
 
     #[test]
-    fn an_entry_of_jaas_is_the_same_in_a_file(edits in edits()) {
+    fn jaas_file_entries_round_trip_through_the_setting_format(edits in edits()) {
         let entry = r#"a.PlainLoginModule required /* why */ username="ad\"min" user_bob='x;y' n=1;"#;
         let file = spoil_text(&format!("Other {{ b.Module optional; }};\n// note\nKafkaServer {{ {entry} }};"), &edits);
         let _ = LoginModule::parse(&spoil_text(entry, &edits));
@@ -154,7 +155,7 @@ proptest! {
     }
 
     #[test]
-    fn mapping_rules_that_end_with_the_default_name_everybody(edits in edits(), name in "(CN=|OU=|,|\\$1|é|[a-c]){0,8}") {
+    fn mapping_rules_ending_in_default_match_every_name(edits in edits(), name in "(CN=|OU=|,|\\$1|é|[a-c]){0,8}") {
         let rules = spoil_text(r"RULE:^CN=(.*?),OU=(a\/b|c).*$/$1@$2/L", &edits);
         if let Ok(rules) = MappingRules::parse(&format!("{rules}, DEFAULT")) {
             prop_assert!(rules.apply(&name).is_some());

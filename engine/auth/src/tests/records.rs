@@ -1,4 +1,5 @@
-//! Our records against those of rustls, as a server and as a client, under every cipher; and against what no rustls would send.
+//! Tests Ringlog's record layer against rustls, as server and client and with every cipher suite, and against records
+//! that rustls would never send.
 
 use std::io::{Read, Write};
 
@@ -21,7 +22,8 @@ const SUITES: [(&str, &str); 6] = [
     ("TLSv1.2", "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"),
 ];
 
-/// Both ends of one suite, ours as the server or as the client.
+/// Creates the endpoints for one cipher suite: Ringlog's handshake, a Ringlog peer and a rustls peer. `ours_serves`
+/// makes the first the server.
 fn ends(suite: usize, ours_serves: bool) -> (Handshake, Handshake, Connection) {
     let (world, (version, suite)) = (World::new(), SUITES[suite]);
     let ciphers = Ciphers { versions: vec![version.to_owned()], suites: vec![suite.to_owned()] };
@@ -38,11 +40,11 @@ fn ends(suite: usize, ours_serves: bool) -> (Handshake, Handshake, Connection) {
     }
 }
 
-/// Ours, and rustls at the other end.
+/// A connection between Ringlog's record layer and rustls.
 struct Pair {
     ours: Records,
     theirs: Connection,
-    /// On its way to ours.
+    /// The bytes in flight from rustls to Ringlog.
     wire: Vec<u8>,
 }
 
@@ -54,7 +56,7 @@ fn said(theirs: &mut Connection) -> Vec<u8> {
     bytes
 }
 
-/// Gives what rustls makes of these bytes.
+/// Feeds `bytes` to rustls and returns the decrypted plaintext.
 fn hear(theirs: &mut Connection, mut bytes: &[u8]) -> Result<Vec<u8>, Error> {
     let mut plain = Vec::new();
     while !bytes.is_empty() {
@@ -66,7 +68,8 @@ fn hear(theirs: &mut Connection, mut bytes: &[u8]) -> Result<Vec<u8>, Error> {
     Ok(plain)
 }
 
-/// Opens all that is there, which comes `step` bytes at a time, into `room` bytes at a time: what it gave, and why it stopped if it failed.
+/// Decrypts `wire`, which arrives `step` bytes at a time, into a buffer of `room` bytes. Returns the plaintext and
+/// the error, if any.
 fn open_all(ours: &mut Records, wire: &[u8], step: usize, room: usize) -> (Vec<u8>, Option<Error>) {
     let (mut plain, mut raw, mut into) = (Vec::new(), Vec::new(), vec![0; room]);
     for more in wire.chunks(step) {
@@ -86,7 +89,7 @@ fn open_all(ours: &mut Records, wire: &[u8], step: usize, room: usize) -> (Vec<u
 }
 
 impl Pair {
-    /// The other end has `early` to say as soon as it may, and its bytes come `step` at a time.
+    /// Completes a handshake. rustls sends the `early` data as soon as it can, and its bytes arrive `step` at a time.
     fn meet(suite: usize, ours_serves: bool, early: &[u8], step: usize) -> Pair {
         let (mut ours, _, mut theirs) = ends(suite, ours_serves);
         theirs.set_buffer_limit(None);
@@ -127,7 +130,7 @@ impl Pair {
     }
 }
 
-/// Ours at both ends: the server's records and the client's.
+/// Connects Ringlog's implementation to itself, and returns the server's and the client's record layer.
 fn both_ours(suite: usize) -> (Records, Records) {
     let (mut server, mut client, _) = ends(suite, true);
     for _ in 0..3 {
@@ -146,7 +149,7 @@ fn bytes(count: usize) -> Vec<u8> {
     (0..count).map(|at| (at % 251) as u8).collect()
 }
 
-/// Around the sizes at which something changes.
+/// Generates sizes near the record layer's thresholds.
 fn size() -> impl Strategy<Value = usize> {
     prop_oneof![1..40usize, 1020..1030usize, 16380..16390usize, 1..50_000usize]
 }
@@ -155,7 +158,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
-    fn rustls_reads_what_we_send_and_we_what_it_sends_however_it_is_divided(
+    fn records_interoperate_with_rustls_under_any_fragmentation(
         (suite, ours_serves, renews) in (0..SUITES.len(), any::<bool>(), any::<bool>()),
         sizes in vec(prop_oneof![Just(0), size()], 1..24),
         (early, at_once, step, room) in (size(), size(), size(), size()),
@@ -177,7 +180,7 @@ proptest! {
     }
 
     #[test]
-    fn of_records_that_were_changed_nothing_is_given_and_nothing_behind_them(
+    fn no_plaintext_is_returned_from_or_after_a_tampered_record(
         suite in 0..SUITES.len(), edits in edits(), room in 1..300usize,
     ) {
         let (mut server, mut client) = both_ours(suite);
@@ -188,7 +191,7 @@ proptest! {
     }
 
     #[test]
-    fn who_has_the_key_brings_nothing_but_data_to_the_reader(
+    fn only_application_data_records_reach_the_reader(
         suite in 0..SUITES.len(), records in vec((20..25u8, vec(prop::sample::select(&[0u8, 1, 2, 4, 24, 90][..]), 0..7)), 1..6),
     ) {
         let (server, client) = both_ours(suite);
@@ -199,11 +202,11 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_hello_never_ends_in_an_agreement(suite in 0..SUITES.len(), edits in edits()) {
+    fn tampered_client_hello_never_completes_a_handshake(suite in 0..SUITES.len(), edits in edits()) {
         let (mut server, _, mut theirs) = ends(suite, true);
         let hello = said(&mut theirs);
         let spoilt = spoil(&hello, &edits);
-        // The version in the head of its record is not part of what both sign.
+        // The version in the record header is not part of the signed transcript.
         prop_assume!(!spoilt.get(5..).is_some_and(|behind| behind.starts_with(&hello[5..])));
         server.hear(&spoilt);
         for _ in 0..3 {
@@ -217,16 +220,16 @@ proptest! {
 }
 
 #[test]
-fn a_key_of_tls_1_2_that_has_sent_all_that_it_may_sends_no_more() {
+fn tls12_key_stops_sending_at_its_record_limit() {
     let mut pair = Pair::meet(3, true, &[], 999);
     pair.ours.sent_max = 4;
     let sent: Vec<bool> = (0..4).map(|_| pair.send(&[b"record"], 1).is_ok()).collect();
-    // The handshake has sent one, and one is left for the last word.
+    // The handshake used one record, and one is reserved for the closing alert.
     assert_eq!(sent, [true, true, false, false]);
 }
 
 #[test]
-fn records_that_bring_nothing_are_counted() {
+fn consecutive_empty_records_are_limited() {
     for (count, is_taken) in [(32, true), (33, false)] {
         let (mut server, mut client) = both_ours(0);
         let mut wire: Vec<u8> = (0..count).flat_map(|_| client.seal_any(23, &[])).collect();
@@ -237,7 +240,7 @@ fn records_that_bring_nothing_are_counted() {
 }
 
 #[test]
-fn the_other_end_is_told_what_was_wrong() {
+fn corrupt_record_triggers_a_bad_record_mac_alert() {
     let mut pair = Pair::meet(1, true, b"early", 9999);
     *pair.wire.last_mut().unwrap() ^= 1;
     assert_eq!(pair.receive(b"behind", 999, 99), (Vec::new(), Some(Error::DecryptError)));
@@ -254,7 +257,7 @@ fn the_other_end_is_told_what_was_wrong() {
 }
 
 #[test]
-fn a_hello_that_is_refused_without_an_alert_ends_its_handshake_and_nothing_else() {
+fn client_hello_rejected_without_an_alert_does_not_panic() {
     let hello = said(&mut ends(0, true).2);
     let (world, mut without_alert) = (World::new(), 0);
     let config =
@@ -272,7 +275,7 @@ fn a_hello_that_is_refused_without_an_alert_ends_its_handshake_and_nothing_else(
 }
 
 #[test]
-fn a_hello_in_records_of_a_few_bytes_is_understood() {
+fn client_hello_fragmented_into_tiny_records_is_accepted() {
     let (mut server, _, mut theirs) = ends(0, true);
     let mut out = Vec::new();
     for part in said(&mut theirs)[5..].chunks(3) {

@@ -1,4 +1,4 @@
-//! Signed tokens: good ones, and those that somebody made up.
+//! Tests for valid and forged OAuth tokens.
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;
@@ -12,7 +12,7 @@ use crate::token::{Claims, KeySet, Rules, TokenError, of_message, verify};
 
 pub(super) struct Issuer {
     key: EcdsaKeyPair,
-    /// As JWKS has them, and read.
+    /// The issuer's public keys as a JWKS document.
     pub(super) keys: String,
     pub(super) set: KeySet,
 }
@@ -40,7 +40,7 @@ impl Issuer {
 }
 
 #[test]
-fn a_token_counts_if_all_of_it_fits() {
+fn token_is_accepted_only_if_its_signature_and_claims_are_valid() {
     let issuer = Issuer::new();
     let rules = Rules {
         issuer: Some("https://issuer".to_owned()),
@@ -82,7 +82,7 @@ fn a_token_counts_if_all_of_it_fits() {
 }
 
 #[test]
-fn the_message_around_a_token() {
+fn token_is_extracted_from_the_oauthbearer_message() {
     assert_eq!(of_message(b"n,,\x01auth=Bearer a.b.c\x01\x01"), Ok(("a.b.c", None)));
     assert_eq!(of_message(b"n,a=bob,\x01x=y\x01auth=bearer a.b.c\x01\x01"), Ok(("a.b.c", Some("bob"))));
     for wrong in [

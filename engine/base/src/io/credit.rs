@@ -1,14 +1,14 @@
-//! Who may hold how much of a core's I/O memory: the same on a real disk and on a simulated one.
+//! Accounting for a core's I/O memory, shared by the real disk and the simulated disk.
 //!
-//! Nothing is allocated without a credit for its rounded size, so what is out never exceeds the pool. A credit is given
-//! back when it is dropped.
+//! Every buffer needs a credit for its rounded size, so the buffers taken from the pool never exceed the pool's size.
+//! A credit is released when it is dropped.
 //!
-//! | who | gets |
+//! | Use | Policy |
 //! |---|---|
-//! | a writer | what is free, at once or not at all |
-//! | a reader | its turn: readers hold half of the pool at most, and never what the writer needs to empty it |
-//! | a large read | its turn in a queue of its own, for memory beside the pool |
-//! | a large batch | memory beside the pool at once: whoever takes it sees to its bounds |
+//! | Write | Takes free memory immediately, or fails |
+//! | Read | Waits in FIFO order. Reads hold at most half of the pool, and never the segment writer's reserve. |
+//! | Large read | Waits in a separate queue for memory outside the pool |
+//! | Large batch | Takes memory outside the pool immediately. The caller must limit the amount. |
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -17,32 +17,33 @@ use std::rc::Rc;
 use super::{BLOCK, IO_BYTES_MAX, READERS_SHARE, WRITER_SHARE};
 use crate::Signal;
 
-/// The I/O memory of one core, as a number of bytes.
+/// Tracks how many bytes of one core's I/O memory are in use.
 #[derive(Debug)]
 pub struct Credits {
     size: usize,
     free: Cell<usize>,
     readers: Cell<usize>,
-    /// Bytes that large reads hold beside the pool.
+    /// Bytes that large reads hold outside the pool.
     beside: Cell<usize>,
     freed: Signal,
-    /// Reads that wait, oldest first: a large one is not overtaken for ever. Those beside the pool have the second.
+    /// Waiting reads, in FIFO order so that a large read cannot starve. Queue 0 is for pool memory, and queue 1 for
+    /// memory outside the pool.
     queues: [RefCell<VecDeque<u64>>; 2],
     next_ticket: Cell<u64>,
 }
 
-/// Whose bytes a credit is for.
+/// The budget that a credit is charged to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Account {
     Writer,
     Reader,
-    /// Beside the pool, and bounded by who takes them.
+    /// Memory outside the pool, limited by the caller.
     Beside,
-    /// The same, of a reader.
+    /// Memory outside the pool, held by a large read.
     ReaderBeside,
 }
 
-/// The right to a number of bytes. Whoever holds a buffer holds its credit, dropped after it.
+/// A reservation of I/O memory. The owner of a buffer holds its credit, and must drop the buffer first.
 #[derive(Debug)]
 pub struct Credit {
     credits: Rc<Credits>,
@@ -51,7 +52,7 @@ pub struct Credit {
 }
 
 impl Credits {
-    /// A pool of so many bytes.
+    /// Creates the accounting for a pool of `size` bytes.
     #[must_use]
     pub fn new(size: usize) -> Rc<Credits> {
         Rc::new(Credits {
@@ -65,48 +66,49 @@ impl Credits {
         })
     }
 
-    /// Its size in bytes.
+    /// Returns the pool's size in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.size
     }
 
-    /// Bytes without an owner.
+    /// Returns the number of unreserved bytes.
     #[must_use]
     pub fn free(&self) -> usize {
         self.free.get()
     }
 
-    /// Bytes that reads hold.
+    /// Returns the number of pool bytes held by reads.
     #[must_use]
     pub fn readers(&self) -> usize {
         self.readers.get()
     }
 
-    /// What a buffer of `len` bytes costs.
+    /// Returns the credit that a buffer of `len` bytes needs.
     ///
     /// # Panics
-    /// If there are no such buffers.
+    /// If `len` is 0 or above `IO_BYTES_MAX`.
     #[must_use]
     pub fn cost(len: usize) -> usize {
         assert!(len > 0 && len <= IO_BYTES_MAX, "invalid buffer size of {len} bytes");
         len.next_power_of_two().max(BLOCK)
     }
 
-    /// A writer's credit, if there is one.
+    /// Reserves `bytes` for a write. Returns `None` if the pool has too little free memory.
     #[must_use]
     pub fn try_take(self: &Rc<Self>, bytes: usize) -> Option<Credit> {
         self.free.set(self.free.get().checked_sub(bytes)?);
         Some(self.credit(bytes, Account::Writer))
     }
 
-    /// Credit beside the pool.
+    /// Returns a credit for memory outside the pool. The caller must limit the total.
     #[must_use]
     pub fn take_beside(self: &Rc<Self>, bytes: usize) -> Credit {
         self.credit(bytes, Account::Beside)
     }
 
-    /// A reader's credit, as soon as there is one: first come, first served, and never of what the writer needs.
+    /// Waits until `bytes` can be reserved for a read. Reads are served in FIFO order, and never use the segment
+    /// writer's reserve.
     pub async fn lease(self: &Rc<Self>, bytes: usize) -> Credit {
         let place = self.join(0);
         loop {
@@ -136,8 +138,8 @@ impl Credits {
         })
     }
 
-    /// Readers' credit beside the pool, one for each of these costs: as soon as all of it and what others hold so stay
-    /// within `max` bytes, or nobody holds any.
+    /// Reserves memory outside the pool for a large read, and returns one credit per entry of `costs`. Waits until
+    /// all large reads together fit in `max` bytes, or until no other large read holds memory.
     pub async fn lease_beside(self: &Rc<Self>, costs: Vec<usize>, max: usize) -> Vec<Credit> {
         let (bytes, place) = (costs.iter().sum::<usize>(), self.join(1));
         loop {
@@ -151,7 +153,7 @@ impl Credits {
         }
     }
 
-    /// Ends when some credit was given back.
+    /// Waits until a credit is released.
     pub async fn until_freed(&self) {
         self.freed.wait().await;
     }
@@ -169,7 +171,7 @@ impl Credits {
 }
 
 impl Credit {
-    /// How many bytes it is for.
+    /// Returns the number of reserved bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -196,7 +198,7 @@ impl Drop for Credit {
     }
 }
 
-/// A waiting reader's place in a queue, given up when its future ends or is dropped.
+/// A waiting read's position in a queue. Dropping the slot removes the read from the queue.
 struct WaiterSlot<'a> {
     credits: &'a Credits,
     queue: &'a RefCell<VecDeque<u64>>,

@@ -25,23 +25,22 @@ pub use runtime::{Chunk, Loan, Runtime};
 
 use crate::{CoreId, Instant, PartitionKey, TopicId};
 
-/// Every direct transfer starts and ends on a multiple of this, in bytes.
+/// The alignment of direct I/O, in bytes. Every direct read and write starts and ends on a multiple of it.
 pub const BLOCK: usize = 4096;
 
-/// No direct transfer and no buffer is larger, in bytes. Larger ones pin pool memory and delay
-/// others behind them.
+/// The maximum size of a buffer and of one direct read or write, in bytes. Larger operations would pin pool memory
+/// and delay the I/O queued after them.
 pub const IO_BYTES_MAX: usize = 256 * 1024;
 
-/// Readers may hold at most this part of a pool (one over this number), so that consumers which stop reading
-/// never stop producers.
+/// Reads may hold at most `1 / READERS_SHARE` of the buffer pool, so that stalled consumers cannot block producers.
 pub const READERS_SHARE: usize = 2;
 
-/// This part of a pool (one over this number) is taken neither by appends nor by readers, so that the writer can always
-/// empty what they fill.
+/// Appends and reads leave `1 / WRITER_SHARE` of the buffer pool free, so that the segment writer always has the
+/// memory that it needs to drain the pool.
 pub const WRITER_SHARE: usize = 8;
 
-/// A path inside the data directory: `/`-separated, relative, built by the engine alone.
-/// Nothing a client sends ever becomes part of one.
+/// A relative, `/`-separated path inside the data directory. Only the engine builds these paths, and they never
+/// contain client input.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FileName(String);
 
@@ -62,43 +61,43 @@ impl FileName {
         FileName(path)
     }
 
-    /// `cores/<core>`.
+    /// Returns `cores/<core>`.
     #[must_use]
     pub fn core_dir(core: CoreId) -> FileName {
         FileName::new(format!("cores/{}", core.0))
     }
 
-    /// `topics/<topic uuid>`.
+    /// Returns `topics/<topic uuid>`.
     #[must_use]
     pub fn topic_dir(topic: TopicId) -> FileName {
         FileName::new(format!("topics/{topic}"))
     }
 
-    /// `topics/<topic uuid>/<partition>`.
+    /// Returns `topics/<topic uuid>/<partition>`.
     #[must_use]
     pub fn partition_dir(key: PartitionKey) -> FileName {
         FileName::new(format!("topics/{}/{}", key.topic, key.index))
     }
 
-    /// The entry `name` in this directory.
+    /// Returns the path of the entry `name` in this directory.
     #[must_use]
     pub fn join(&self, name: impl fmt::Display) -> FileName {
         FileName::new(format!("{}/{name}", self.0))
     }
 
-    /// The directory that holds this entry; `None` at the top.
+    /// Returns the parent directory, or `None` for a top-level entry.
     #[must_use]
     pub fn parent(&self) -> Option<FileName> {
         self.0.rsplit_once('/').map(|(dir, _)| FileName(dir.to_owned()))
     }
 
-    /// The last component.
+    /// Returns the last path component.
     #[must_use]
     pub fn base(&self) -> &str {
         self.0.rsplit_once('/').map_or(self.0.as_str(), |(_, base)| base)
     }
 
-    /// The path as text.
+    /// Returns the path as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -120,13 +119,13 @@ impl fmt::Display for FileName {
 /// How to open a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Open {
-    /// It must exist.
+    /// The file must already exist.
     Existing,
-    /// It is created if missing; its name is durable only after [`Disk::sync_dir`].
+    /// The file is created if it is missing. Its directory entry is durable only after [`Disk::sync_dir`].
     OrCreate,
 }
 
-/// Which operation failed.
+/// The kind of disk operation that failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "each is the operation of the same name")]
 pub enum DiskOp {
@@ -144,25 +143,25 @@ pub enum DiskOp {
     Replace,
 }
 
-/// Why it failed.
+/// The cause of a failed disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFault {
     /// No such file or directory.
     NotFound,
-    /// ENOSPC or a quota.
+    /// `ENOSPC`, or an exceeded disk quota.
     NoSpace,
-    /// EMFILE or ENFILE: the process, or the machine, has too many files open. It says nothing of the file.
+    /// `EMFILE` or `ENFILE`: the process or the system has too many open files. The file itself may be healthy.
     NoDescriptor,
-    /// EIO and everything else the kernel reports.
+    /// `EIO`, or any other kernel error.
     Io,
-    /// No completion within the operation's deadline. Its buffer stays out of the pool until
-    /// the completion arrives.
+    /// The operation did not complete before its deadline. Its buffer returns to the pool only when the operation
+    /// completes.
     Timeout,
-    /// More bytes were there than the caller allowed.
+    /// The file is larger than the caller's limit.
     TooLarge,
 }
 
-/// A failed disk operation: what, on which file, why.
+/// A failed disk operation, with its file and cause.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{op:?} of {file} failed: {fault:?} (errno {errno})")]
 pub struct DiskError {
@@ -170,27 +169,27 @@ pub struct DiskError {
     pub op: DiskOp,
     /// The file or directory.
     pub file: FileName,
-    /// The cause, as far as decisions need it.
+    /// The cause, classified for error handling.
     pub fault: DiskFault,
-    /// The kernel's number, 0 if there is none.
+    /// The OS error number, or 0 if there is none.
     pub errno: i32,
 }
 
 impl DiskError {
-    /// What no call of the kernel failed at, and is an I/O error all the same.
+    /// Creates an I/O error for a problem that the engine detected itself, although no system call failed.
     #[must_use]
     pub fn found(op: DiskOp, file: FileName) -> DiskError {
         DiskError { op, file, fault: DiskFault::Io, errno: 0 }
     }
 }
 
-/// A result of a disk operation.
+/// The result of a disk operation.
 pub type DiskResult<T> = Result<T, DiskError>;
 
 /// One entry of a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DirEntry {
-    /// Its full name.
+    /// The entry's path, relative to the data directory.
     pub name: FileName,
     /// Whether it is a directory.
     pub is_dir: bool,
@@ -198,39 +197,39 @@ pub struct DirEntry {
     pub len: u64,
 }
 
-/// The space of a file system, in bytes.
+/// The size and free space of a file system, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSpace {
-    /// What we may still write.
+    /// Bytes available to the broker.
     pub free: u64,
-    /// All that there is.
+    /// The file system's total size.
     pub total: u64,
 }
 
-/// A disk with one directory tree and a bounded pool of I/O memory, used by one core.
+/// A directory tree and a bounded pool of I/O buffers, used by one core.
 ///
-/// Lengths and positions of [`Disk::write`] and [`Disk::read`] are multiples of [`BLOCK`].
-/// A write that returned is not durable: only [`Disk::flush`] makes it so. A created, renamed or
-/// removed name is durable only after `sync_dir` of its directory.
+/// Lengths and positions of [`Disk::write`] and [`Disk::read`] are multiples of [`BLOCK`]. A completed write is
+/// durable only after [`Disk::flush`]. Creating, renaming or removing a file is durable only after `sync_dir` on its
+/// directory.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
 pub trait Disk: Clone + 'static {
-    /// Memory that its owner fills. Its capacity is fixed at `take`; contents start undefined
-    /// (recycled), so fill or zero what will be written.
+    /// A writable buffer, whose capacity is fixed by `take`. Buffers are recycled and start with arbitrary contents,
+    /// so the caller must fill or zero every byte that will be written.
     type Buf: DerefMut<Target = [u8]> + 'static;
-    /// Sealed memory: cheap to clone, gives its bytes back to the pool when the last clone drops.
+    /// An immutable buffer that is cheap to clone. Its memory returns to the pool when the last clone is dropped.
     type Chunk: Clone + Deref<Target = [u8]> + 'static;
     /// An open file. Dropping the last clone closes it.
     type File: Clone + 'static;
 
-    /// Takes a buffer of at least `len` bytes (rounded up to a power of two, at least [`BLOCK`])
-    /// from the pool. `None` when the pool has no credit left: back-pressure, not failure.
+    /// Takes a buffer of at least `len` bytes from the pool, rounded up to a power of two and at least [`BLOCK`].
+    /// Returns `None` if the pool is exhausted, which the caller should treat as backpressure rather than an error.
     ///
     /// # Panics
     /// If `len` is 0 or above [`IO_BYTES_MAX`].
     fn take(&self, len: usize) -> Option<Self::Buf>;
 
-    /// As `take`, beside the pool: for a batch that the pool has no room for. Whoever takes such buffers bounds how
-    /// many there are.
+    /// Like `take`, but allocates outside the pool, for a batch that does not fit in it. The caller must limit the
+    /// number of such buffers.
     fn take_beside(&self, len: usize) -> Self::Buf {
         self.take(len).expect("a disk without memory beside its pool is given batches that fit it")
     }
@@ -245,49 +244,49 @@ pub trait Disk: Clone + 'static {
         None
     }
 
-    /// Freezes the first `len` bytes of a buffer. `len` must be a multiple of [`BLOCK`] if the
-    /// chunk is to be written.
+    /// Converts the first `len` bytes of a buffer into an immutable chunk. `len` must be a multiple of [`BLOCK`] if
+    /// the chunk will be written.
     fn seal(&self, buf: Self::Buf, len: usize) -> Self::Chunk;
 
-    /// Bytes of pool still free: what `take` may hand out at most.
+    /// Returns the pool's free bytes, which is the most that `take` can hand out.
     fn pool_free(&self) -> usize;
 
-    /// The pool's size in bytes.
+    /// Returns the pool's size in bytes.
     fn pool_size(&self) -> usize;
 
-    /// Segment files that the shard on this disk keeps open at most, those in use aside: its share of the
-    /// descriptors that the process may have.
+    /// Returns how many segment files this disk's shard may keep open, not counting files in use. This is the shard's
+    /// share of the process's file descriptor limit.
     fn files_max(&self) -> usize;
 
-    /// The time at which the last completion was seen, by the monotonic clock that [`crate::base::Now`] has
-    /// too. Steps are timed with it, and which way bytes take follows from it; nothing that is promised does.
+    /// Returns the time at which the last I/O completion was seen, on the same monotonic clock as
+    /// [`crate::base::Now`]. The engine uses it to measure I/O latency and to choose between I/O paths. No
+    /// correctness guarantee depends on it.
     fn now(&self) -> Instant;
 
-    /// Lets everything else on this core go on, what waits for completions included, before the caller does,
-    /// and rests beside others: how long work that nobody waits for is done in steps.
+    /// Yields to all other tasks on this core, including those that wait for I/O completions, and also sleeps if the
+    /// core is busy. Background jobs call this between steps.
     async fn pause(&self);
 
-    /// Comes before each step of long work that somebody waits for: where this core writes and has worked for long enough, everything
-    /// else goes first. Nothing rests.
+    /// Yields to other tasks if this core is writing and has used up its time slice. Long foreground jobs call this
+    /// before each step. Unlike `pause`, it never sleeps.
     async fn give_way(&self);
 
     /// Opens a file for direct reads and writes.
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<Self::File>;
-    /// The file's length in bytes.
+    /// Returns the file's length in bytes.
     async fn len(&self, file: &Self::File) -> DiskResult<u64>;
     /// Whether `name` no longer exists, is shorter than `len`, or is another file than `open`. False if that is unknown.
     async fn is_lost(&self, _name: &FileName, _open: Option<&Self::File>, _len: u64) -> bool {
         false
     }
-    /// Gives the file blocks up to `len` bytes and makes it at least that long. The new bytes
-    /// read as zero.
+    /// Allocates blocks for the first `len` bytes of the file, extending it if necessary. The new bytes read as zero.
     async fn allocate(&self, file: &Self::File, len: u64) -> DiskResult<()>;
     /// Like `allocate`, but need not fill the holes before the block position `from`, which is below `len`.
     async fn allocate_from(&self, file: &Self::File, from: u64, len: u64) -> DiskResult<()> {
         let _ = from;
         self.allocate(file, len).await
     }
-    /// Writes a whole chunk at a block position.
+    /// Writes a whole chunk at a block-aligned position.
     async fn write(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()>;
     /// As `write`, but through the page cache: the bytes survive the process, and a later `flush` makes them durable.
     ///
@@ -300,8 +299,8 @@ pub trait Disk: Clone + 'static {
         self.write_cached(file, at, chunk).await?;
         self.flush(file).await
     }
-    /// Reads `len` bytes at a block position; shorter at the end of the file. A read that finds no memory beside
-    /// what is the writer's ([`WRITER_SHARE`]) waits for some.
+    /// Reads `len` bytes at a block-aligned position, or fewer at the end of the file. Waits for memory rather than
+    /// using the segment writer's reserve ([`WRITER_SHARE`]).
     async fn read(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk>;
     /// Like [`Disk::read`], but uses a leased buffer of at least `len` bytes. A disk that implements
     /// [`Disk::try_lease`] must override this so that it never waits for memory.
@@ -315,14 +314,16 @@ pub trait Disk: Clone + 'static {
         drop(buf);
         self.read(file, at, len).await
     }
-    /// As `read`, by way of the system's memory, where the bytes stay as long as that has room. It says nothing of what the disk
-    /// holds now, and may wait for a CPU that nobody else wants.
+    /// Like `read`, but through the OS page cache. The result may be cached, so it does not show what the disk
+    /// currently holds. The read may have to wait for an idle CPU.
     async fn read_cached(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk> {
         self.read(file, at, len).await
     }
-    /// As `read` for each of `parts`, position and length, into memory beside the pool: for a batch that readers
-    /// have no room for. All of it is there before the first transfer begins. Such reads wait for each other where
-    /// they would hold too much, until what the others read is given back, and nobody else waits for them.
+    /// Reads each `(position, length)` in `parts` into memory outside the pool, for a batch that exceeds the pool's
+    /// read budget.
+    ///
+    /// All memory is reserved before the first read starts. If these large reads would hold too much memory together,
+    /// they wait until earlier ones release theirs. They never block other operations.
     async fn read_beside(&self, file: &Self::File, parts: &[(u64, usize)]) -> Vec<DiskResult<Self::Chunk>> {
         let mut chunks = Vec::with_capacity(parts.len());
         for &(at, len) in parts {
@@ -330,47 +331,50 @@ pub trait Disk: Clone + 'static {
         }
         chunks
     }
-    /// Makes every write that returned before this call durable, and the length with it.
+    /// Makes the file's length, and every write that completed before this call, durable.
     async fn flush(&self, file: &Self::File) -> DiskResult<()>;
-    /// Flushes the file. From its start on, so many bytes are overwritten *in place* from then on: a write to them changes nothing but
-    /// blocks that hold flushed bytes. 0 where the disk writes elsewhere, or does not tell.
+    /// Flushes the file, and returns how many bytes from its start can now be overwritten *in place*, meaning that a
+    /// write changes only already flushed data blocks and no file system metadata. Returns 0 if the file system may
+    /// relocate writes or does not report its layout.
     async fn bytes_in_place(&self, file: &Self::File) -> DiskResult<u64> {
         let _ = file;
         Ok(0)
     }
-    /// As `flush`, and the same for what was overwritten in place in `others`: there a flush of any file does.
+    /// Like `flush`, but also makes the in-place overwrites in `others` durable. Flushing any file on the device is
+    /// enough for such writes.
     async fn flush_with(&self, file: &Self::File, others: &[Self::File]) -> DiskResult<()> {
         let _ = others;
         self.flush(file).await
     }
-    /// As `flush`, for many files at once (one file-system sync where that is cheaper).
+    /// Like `flush`, for many files at once. Syncs the whole file system instead if that is cheaper.
     async fn flush_all(&self, files: &[Self::File]) -> DiskResult<()>;
-    /// As `flush_all`, and nothing else is written for it.
+    /// Like `flush_all`, but never syncs the whole file system, so no other dirty data is written.
     async fn flush_each(&self, files: &[Self::File]) -> DiskResult<()> {
         self.flush_all(files).await
     }
-    /// Cuts the file to `len` bytes. Not durable before `flush`.
+    /// Truncates the file to `len` bytes. The change is durable only after `flush`.
     async fn truncate(&self, file: &Self::File, len: u64) -> DiskResult<()>;
 
-    /// Renames a file or directory within the tree, replacing a file of that name.
+    /// Renames a file or directory within the data directory, replacing any file named `to`.
     async fn rename(&self, from: &FileName, to: &FileName) -> DiskResult<()>;
-    /// As `rename`, to a name that is free now. Where it may be carried out after its time-out, it replaces nothing that has come since.
+    /// Like `rename`, for a target that does not exist yet. If the rename times out and completes later, it does not
+    /// replace a file that was created in the meantime.
     async fn rename_to_new(&self, from: &FileName, to: &FileName) -> DiskResult<()> {
         self.rename(from, to).await
     }
-    /// Removes a file, or a directory with all it holds. Removing what is not there succeeds.
+    /// Removes a file, or a directory and its contents. Succeeds if the path does not exist.
     async fn remove(&self, name: &FileName) -> DiskResult<()>;
-    /// Creates a directory and its missing parents and makes all their names durable.
+    /// Creates a directory and its missing parents, and makes their directory entries durable.
     async fn make_dir(&self, dir: &FileName) -> DiskResult<()>;
-    /// Creates a directory and its missing parents. Their names are durable only after `sync_all`
-    /// (or `sync_dir` of every holder).
+    /// Creates a directory and its missing parents. They are durable only after `sync_all`, or after `sync_dir` on
+    /// every parent.
     async fn add_dir(&self, dir: &FileName) -> DiskResult<()>;
-    /// As `flush_all`, and every name that was created, changed or removed before this call becomes
-    /// durable with them: one file-system sync, whatever their number.
+    /// Like `flush_all`, but also makes all earlier file creations, renames and removals durable. Costs one file
+    /// system sync, regardless of the number of files.
     async fn sync_all(&self, files: &[Self::File]) -> DiskResult<()>;
-    /// Makes the names in a directory durable.
+    /// Makes the entries of a directory durable.
     async fn sync_dir(&self, dir: &FileName) -> DiskResult<()>;
-    /// The entries of a directory, sorted by name; empty if it does not exist.
+    /// Lists a directory's entries, sorted by name. Returns an empty list if the directory does not exist.
     async fn list(&self, dir: &FileName) -> DiskResult<Vec<DirEntry>>;
     /// The length of each file, or `None` if it does not exist.
     async fn lengths(&self, files: Vec<FileName>) -> DiskResult<Vec<Option<u64>>> {
@@ -384,16 +388,17 @@ pub trait Disk: Clone + 'static {
         Ok(lengths)
     }
 
-    /// Replaces a small file atomically and durably: after a crash it holds the old bytes or the
-    /// new, never a mixture.
+    /// Replaces a small file atomically and durably. After a crash it has either the old or the new contents, never a
+    /// mixture.
     async fn replace(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()>;
-    /// Reads a small file whole; `None` if it does not exist, [`DiskFault::TooLarge`] above `max`.
+    /// Reads a whole small file. Returns `None` if it does not exist, and fails with [`DiskFault::TooLarge`] if it
+    /// exceeds `max` bytes.
     async fn read_small(&self, name: &FileName, max: usize) -> DiskResult<Option<Vec<u8>>>;
-    /// How much space the file system has.
+    /// Returns the file system's total and free space.
     async fn space(&self) -> DiskResult<DiskSpace>;
 }
 
-/// A part of a chunk, shared by reference count: what tails hold and fetches send.
+/// A reference-counted byte range of a chunk. In-memory log tails and fetch responses hold record data in this form.
 pub struct Slice<C> {
     chunk: C,
     start: u32,
@@ -407,26 +412,27 @@ impl<C: Clone> Clone for Slice<C> {
 }
 
 impl<C: Deref<Target = [u8]>> Slice<C> {
-    /// The bytes `start..start + len` of a chunk.
+    /// Creates a slice of the bytes `start..start + len` of `chunk`.
     ///
     /// # Panics
-    /// If they do not lie inside it.
+    /// If the range is out of bounds.
     #[must_use]
     pub fn new(chunk: C, start: usize, len: usize) -> Slice<C> {
         assert!(start + len <= chunk.len(), "slice {start}+{len} of a chunk of {}", chunk.len());
         Slice { chunk, start: start as u32, len: len as u32 }
     }
 
-    /// Where its chunk begins: the same for all slices that keep the same memory from the pool.
+    /// Returns the start address of the underlying chunk. Slices that pin the same pool buffer return the same
+    /// address.
     #[must_use]
     pub fn buffer(&self) -> *const u8 {
         self.chunk.as_ptr()
     }
 
-    /// The bytes `start..start + len` of this slice.
+    /// Returns the bytes `start..start + len` of this slice.
     ///
     /// # Panics
-    /// If they do not lie inside it.
+    /// If the range is out of bounds.
     #[must_use]
     pub fn slice(&self, start: usize, len: usize) -> Slice<C>
     where

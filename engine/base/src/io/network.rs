@@ -1,7 +1,7 @@
-//! The third door: connections to other brokers of the cluster.
+//! The traits for connections to the other brokers of the cluster.
 //!
-//! `server` opens it onto TCP, `sim` onto connections that are refused, stall and break from a seed. One contract suite
-//! (`sim::contract`) runs against both.
+//! `server` implements them with TCP. `sim` implements them with simulated connections that are refused, stall and
+//! break according to a seed. The tests in `sim::contract` run against both.
 
 use std::fmt;
 
@@ -13,46 +13,48 @@ pub trait Pieces {
     fn pieces(&self) -> SmallVec<[&[u8]; 32]>;
 }
 
-/// Where connections to other brokers begin and come in, on one core.
+/// Opens and accepts inter-broker connections on one core.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
 pub trait Network: Clone + 'static {
     /// A connection.
     type Link: Link;
 
-    /// Connects to the port where another broker takes connections of brokers. This may take as long as it likes: who waits
-    /// for it gives up.
+    /// Connects to another broker's inter-broker port. There is no timeout, so the caller must apply its own.
     ///
     /// # Errors
     /// [`LinkError::Unreachable`].
     async fn dial(&self, to: &Address) -> Result<Self::Link, LinkError>;
 
-    /// The next connection that somebody dialled, whoever that is.
+    /// Waits for the next incoming connection. The peer is not authenticated yet.
     async fn accept(&self) -> Self::Link;
 }
 
-/// A connection: frames in order in both directions, each whole or not at all. It loses nothing but its end. Dropping it
-/// ends it; what was sent before still arrives, unless the machine or the network fails.
+/// A bidirectional connection that delivers whole frames in order. A frame is lost only if all later frames are lost
+/// too.
 ///
-/// One task may wait to receive while another sends, no more.
+/// Dropping the link closes it. Frames that were already sent still arrive, unless the machine or the network fails.
+/// At most one task may receive and one task may send at a time.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
 pub trait Link: 'static {
-    /// A connection on its way to another core of this broker.
+    /// A connection that is being transferred to another core of this broker.
     type Moving: Send + 'static;
 
-    /// Goes on with a connection that another core began, from where that one left off.
+    /// Resumes a connection that another core handed over, at the position where that core stopped.
     fn adopt(moving: Self::Moving) -> Self;
 
-    /// The connection for another core. Nobody waits for it here any more.
+    /// Detaches the connection so that another core can adopt it. No task on this core may still be waiting on it.
     ///
     /// # Errors
-    /// [`LinkError::Ended`] also where there is no descriptor left.
+    /// [`LinkError::Ended`] if the connection is closed or the process has run out of file descriptors.
     fn hand_over(self) -> Result<Self::Moving, LinkError>;
 
-    /// Who is at the other end, for the log.
+    /// Returns a description of the remote peer, for logging.
     fn peer(&self) -> String;
 
-    /// Sends one frame, whose parts follow each other, from where they lie. Ends when they may be given back; the frame is
-    /// on its way then. A peer that takes nothing holds this up for ever: given up half-way, the connection ends.
+    /// Sends the concatenation of the slices in `frame` as one frame, without joining them first. Returns once the
+    /// frame is in flight and the slices are no longer needed.
+    ///
+    /// Waits indefinitely if the peer stops reading. Cancelling a partly sent frame closes the connection.
     ///
     /// # Errors
     /// [`LinkError::Ended`].
@@ -69,18 +71,18 @@ pub trait Link: 'static {
         self.send(&frame).await
     }
 
-    /// The next frame. Its memory grows as its bytes come. Given up, it has taken nothing.
+    /// Receives the next frame, allocating memory as its bytes arrive. Cancelling the call loses no data.
     ///
     /// # Errors
-    /// [`LinkError::Ended`] behind the last frame; [`LinkError::TooLong`] before one of more than `bytes_max` bytes, and from
-    /// then on.
+    /// [`LinkError::Ended`] after the last frame. [`LinkError::TooLong`] if the next frame exceeds `bytes_max`, and
+    /// on every later call.
     async fn receive(&self, bytes_max: usize) -> Result<Vec<u8>, LinkError>;
 }
 
-/// Where a broker takes connections of others.
+/// The address at which a broker accepts inter-broker connections.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Address {
-    /// A host name or an address, without brackets.
+    /// A host name or an IP address, without brackets.
     pub host: String,
     /// The port.
     pub port: u16,
@@ -95,16 +97,16 @@ impl fmt::Display for Address {
     }
 }
 
-/// Why there is no connection, or none any more.
+/// The reason that a connection could not be opened or was closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LinkError {
-    /// Nobody takes connections there, or the way there is cut.
+    /// No process is listening at the address, or the network path is down.
     #[error("the broker cannot be reached ({0})")]
     Unreachable(String),
-    /// The other side ended it, or the way there was cut.
+    /// The peer closed the connection, or the network path failed.
     #[error("the connection was closed")]
     Ended,
-    /// The other side announces a frame longer than it may send: this many bytes.
+    /// The peer announced a frame of this many bytes, which exceeds the limit.
     #[error("a frame of {0} bytes exceeds the size limit")]
     TooLong(u32),
 }

@@ -1,51 +1,52 @@
-//! Whether what was opened is still where it was opened.
+//! Detects that an open file or directory is no longer at its original path.
 //!
-//! An open file takes writes and flushes long after its name is gone. So a broker that does not look at the names
-//! acknowledges records that no start will ever find.
+//! An open file accepts writes and flushes even after it is unlinked. Without checking its paths, a broker would
+//! acknowledge records that are gone after a restart.
 //!
-//! | at the path of what was opened lies now | verdict |
+//! | The path now refers to | Result |
 //! |---|---|
-//! | the same inode of the same file system | it is there |
-//! | nothing | lost: it was removed, renamed, or its file system unmounted |
-//! | another inode | lost: it was replaced |
-//! | another file system | lost: something was mounted over it, or it was unmounted |
-//! | something that the kernel cannot look at | nothing new: the operations that fail there tell |
+//! | The same inode on the same file system | Present |
+//! | Nothing | Lost: removed, renamed or unmounted |
+//! | Another inode | Lost: replaced |
+//! | Another file system | Lost: mounted over or unmounted |
+//! | Something that the kernel cannot inspect | No result; failing I/O operations will report the problem |
 
-/// What tells a file or directory from every other for as long as somebody has it open.
+/// Uniquely identifies a file or directory for as long as it is open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FileId {
-    /// The file system.
+    /// The device number of the file system.
     pub device: u64,
-    /// Its number there.
+    /// The inode number.
     pub inode: u64,
 }
 
-/// What lies at a path.
+/// The result of looking up a path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PathState {
-    /// This.
+    /// The file with this identity is at the path.
     File(FileId),
-    /// Nothing.
+    /// The path does not exist.
     Nothing,
-    /// The kernel does not say.
+    /// The lookup failed, so the state of the path is unknown.
     Unknown,
 }
 
 /// How a part of the data directory was lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PathLoss {
-    /// Its path leads nowhere.
+    /// The path no longer exists.
     #[error("no longer exists: it was removed, renamed or unmounted")]
     Gone,
-    /// Its path leads to another file.
+    /// The path now refers to a different file.
     #[error("was replaced after this broker opened it")]
     Replaced,
-    /// Its path leads to another file system.
+    /// The path is now on a different file system.
     #[error("is now on another file system: it was unmounted or mounted over after this broker opened it")]
     Covered,
 }
 
-/// Whether what was opened at a path is lost.
+/// Compares an open file with the current state of its path. Returns how the file was lost, or `None` if no loss is
+/// detected.
 #[must_use]
 pub fn loss(opened: FileId, seen: PathState) -> Option<PathLoss> {
     match seen {
@@ -62,12 +63,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_inode_of_the_same_file_system_is_the_same() {
+    fn path_is_lost_unless_device_and_inode_match() {
         let opened = FileId { device: 7, inode: 12 };
         for (seen, lost) in [
             (PathState::File(opened), None),
             (PathState::File(FileId { inode: 13, ..opened }), Some(PathLoss::Replaced)),
-            // A root directory has the same number on each file system.
+            // Root directories of different file systems can have the same inode number.
             (PathState::File(FileId { device: 8, ..opened }), Some(PathLoss::Covered)),
             (PathState::Nothing, Some(PathLoss::Gone)),
             (PathState::Unknown, None),

@@ -1,14 +1,16 @@
-//! Making durable what a start has read.
+//! Rewrites data that was read at startup, to make sure that it is durable.
 
 use super::{BLOCK, Disk, DiskResult, IO_BYTES_MAX};
 
-/// Writes the bytes that were read at a block position there again, zeros up to the next block behind them, and flushes them.
+/// Rewrites `bytes`, which were read from the block-aligned position `at`, and flushes them. The last block is padded
+/// with zeros.
 ///
-/// A flush alone does not do. Where an earlier process had one that failed, reads may show what the disk has let go of, and no later flush
-/// brings it back. A power cut in between does no harm: each sector holds the same bytes before and after.
+/// A flush alone is not enough. If a flush failed in an earlier process, reads can return data that never reached the
+/// disk, and no later flush writes it. A power loss during the rewrite is harmless, because each sector holds the
+/// same bytes before and after.
 ///
 /// # Errors
-/// The disk's.
+/// If the write or the flush fails.
 pub async fn write_again<D: Disk>(disk: &D, file: &D::File, at: u64, bytes: &[u8]) -> DiskResult<()> {
     for (part, at) in bytes.chunks(IO_BYTES_MAX).zip((at..).step_by(IO_BYTES_MAX)) {
         let padded = part.len().next_multiple_of(BLOCK);

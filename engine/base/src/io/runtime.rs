@@ -1,7 +1,7 @@
-//! The second door: what runs the jobs of a core, and what a core needs of its process.
+//! The trait for a core's executor and the process services that a core needs.
 //!
-//! `server` opens it onto an executor on io_uring, `sim` onto virtual time from a seed. Whatever the node knows of
-//! clocks, tasks, threads, chance and other cores it knows from here.
+//! `server` implements it with an io_uring executor, and `sim` with virtual time and a seed. The engine reaches
+//! clocks, tasks, threads, randomness and other cores only through this trait.
 
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -14,52 +14,52 @@ use uuid::Uuid;
 use super::{Disk, Slice};
 use crate::{Instant, Now};
 
-/// Runs the jobs of one core, all on one thread.
+/// Runs the tasks of one core on a single thread.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
 pub trait Runtime: Clone + 'static {
-    /// The disk of the core.
+    /// The core's disk.
     type Disk: Disk;
-    /// The socket of a client's connection, which may be given to another core.
+    /// A client connection's socket, which can be transferred to another core.
     type Socket: fmt::Debug + Send + 'static;
-    /// Record bytes of another core.
+    /// Record bytes borrowed from another core.
     type Loan: Loan<<Self::Disk as Disk>::Chunk>;
-    /// A job that can be stopped.
+    /// A handle to a task that can be cancelled.
     type Job: 'static;
-    /// A piece of work that began.
+    /// A token for a section of synchronous work in progress.
     type Work;
 
-    /// Both clocks.
+    /// Returns the current monotonic and wall-clock time.
     fn now(&self) -> Now;
 
-    /// The monotonic clock alone.
+    /// Reads only the monotonic clock.
     fn monotonic(&self) -> Instant;
 
-    /// How long the machine has slept since the start.
+    /// Returns how long the machine has been suspended since startup.
     fn asleep(&self) -> Duration;
 
-    /// Whether something keeps the wall clock right.
+    /// Returns whether the wall clock is synchronized with an external time source.
     fn is_clock_synchronised(&self) -> bool;
 
-    /// Runs a job beside whoever calls. It ends by itself, or with the core.
+    /// Spawns a detached task, which runs until it finishes or the core stops.
     fn spawn(&self, job: impl Future<Output = ()> + 'static);
 
-    /// The same, until it is stopped.
+    /// Spawns a task and returns a handle for cancelling it.
     fn start(&self, job: impl Future<Output = ()> + 'static) -> Self::Job;
 
-    /// Ends a job where it waits.
+    /// Cancels a task at its current await point.
     async fn stop(&self, job: Self::Job);
 
-    /// Ends after this time.
+    /// Sleeps for the given duration.
     async fn sleep(&self, time: Duration);
 
-    /// Waits for the next multiple of `every` on the monotonic clock: jobs that look at something from time to time wake an
-    /// idle core together.
+    /// Sleeps until the next multiple of `every` on the monotonic clock. This aligns periodic tasks, so that they
+    /// wake an idle core only once.
     async fn beat(&self, every: Duration) {
         let every = every.as_nanos().max(1) as u64;
         self.sleep(Duration::from_nanos(every - self.monotonic().0 % every)).await;
     }
 
-    /// What comes of a job, unless it takes longer than that: then it is given up.
+    /// Runs `job` with a timeout. Cancels it and returns `None` if it takes longer than `limit`.
     async fn limited<T>(&self, limit: Duration, job: impl Future<Output = T>) -> Option<T> {
         let (mut job, mut timer) = (pin!(job), pin!(self.sleep(limit)));
         poll_fn(|cx| match job.as_mut().poll(cx) {
@@ -69,34 +69,36 @@ pub trait Runtime: Clone + 'static {
         .await
     }
 
-    /// Begins a piece of work: synchronous, without an await before [`Runtime::end_work`].
+    /// Starts a section of synchronous work. The caller must not await before calling [`Runtime::end_work`].
     fn begin_work(&self) -> Self::Work;
 
-    /// Ends it. Where the tasks of the core have worked for long enough, completions and timers have their turn first.
+    /// Ends a section of synchronous work. If the core's time slice is used up, yields so that I/O completions and
+    /// timers are handled first.
     async fn end_work(&self, work: Self::Work);
 
-    /// Does work that would hold up the core beside it. Whoever calls bounds how much there is at a time.
+    /// Runs `work` off the core's thread, so that it cannot stall the core. The caller must limit how many such calls
+    /// are in flight.
     async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T;
 
-    /// 122 random bits that nobody can guess.
+    /// Returns a UUID with 122 unpredictable random bits.
     fn random_id(&self) -> Uuid;
 }
 
-/// Memory that holds records, sealed.
+/// The immutable buffer type that holds records in runtime `R`.
 pub type Chunk<R> = <<R as Runtime>::Disk as Disk>::Chunk;
 
-/// Slices borrowed from another core, whose owner keeps them until they are released. Dropping it releases them.
+/// Slices borrowed from another core, which keeps them alive until the loan is dropped.
 pub trait Loan<C>: Sized + 'static {
-    /// Where the bytes of one slice lie.
+    /// The location of one slice's bytes, in a form that can be sent to another core.
     type Lent: Send + 'static;
 
-    /// Lends the bytes of a slice, which its owner keeps until the loan is released.
+    /// Lends the bytes of a slice. The owner must keep the slice alive until the loan is released.
     fn lend(slice: &Slice<C>) -> Self::Lent;
 
-    /// A loan of these slices; `release` runs once, when it ends.
+    /// Creates a loan of `slices`. `release` runs once, when the loan is dropped.
     fn new(slices: Vec<Self::Lent>, release: impl FnOnce() + 'static) -> Self;
 
-    /// The bytes of slice `index`.
+    /// Returns the bytes of slice `index`.
     ///
     /// # Panics
     /// If there is no such slice.

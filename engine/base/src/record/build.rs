@@ -1,4 +1,4 @@
-//! New batches.
+//! Builds new record batches.
 
 use zerocopy::IntoBytes;
 
@@ -7,8 +7,8 @@ use super::header::{Attributes, BatchHeader, Codec, Fields, HEADER_BYTES, seal_c
 use super::varint;
 use crate::{ProducerEpoch, ProducerId};
 
-/// Collects records and writes them as one batch. Reusable: [`BatchBuilder::finish`] leaves it
-/// empty with its memory kept.
+/// Collects records and encodes them as one batch. [`BatchBuilder::finish`] resets the builder and keeps its memory
+/// for reuse.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     codec: Codec,
@@ -21,7 +21,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A builder of batches without a producer.
+    /// Creates a builder for batches without a producer ID.
     #[must_use]
     pub fn new(codec: Codec) -> BatchBuilder {
         BatchBuilder {
@@ -35,17 +35,18 @@ impl BatchBuilder {
         }
     }
 
-    /// Sets the producer's fields of the next batch; `sequence` is its first record's.
+    /// Sets the producer fields of the next batch. `sequence` is the first record's sequence number.
     pub fn set_producer(&mut self, id: ProducerId, epoch: ProducerEpoch, sequence: i32) {
         self.producer = (id.0, epoch.0, sequence);
     }
 
-    /// Marks the next batches as part of a transaction, or not.
+    /// Sets whether the following batches are transactional.
     pub fn set_transactional(&mut self, transactional: bool) {
         self.attributes = if transactional { Attributes::TRANSACTIONAL } else { 0 };
     }
 
-    /// Adds a record. The first one's timestamp (ms) is the base of the others.
+    /// Adds a record with a timestamp in milliseconds. The first record's timestamp becomes the batch's base
+    /// timestamp.
     ///
     /// # Panics
     /// If a key, value or header is 2 GiB or longer.
@@ -87,13 +88,13 @@ impl BatchBuilder {
         self.count += 1;
     }
 
-    /// Records added since the last batch.
+    /// Returns the number of records in the current batch.
     #[must_use]
     pub fn count(&self) -> i32 {
         self.count
     }
 
-    /// Bytes of the batch so far, before compression.
+    /// Returns the current batch's size before compression.
     #[must_use]
     pub fn bytes(&self) -> usize {
         HEADER_BYTES + self.records.len()
@@ -125,7 +126,7 @@ impl BatchBuilder {
         self.count = 0;
     }
 
-    /// The batch; begins a new one.
+    /// Returns the encoded batch and begins a new one.
     ///
     /// # Panics
     /// If no record was added.

@@ -1,52 +1,51 @@
-//! The four codecs of Kafka, with a bound on what comes out.
+//! Kafka's four compression codecs, with a limit on the decompressed size.
 //!
-//! | codec | container |
+//! | Codec | Container format |
 //! |---|---|
 //! | gzip | RFC 1952 members |
-//! | snappy | snappy-java's: 16 bytes of header, then {i32 length, raw snappy block}; plain raw snappy is read too |
-//! | lz4 | LZ4 frame; we write independent 64 KiB blocks (Java's decoder refuses linked ones) |
+//! | snappy | snappy-java's: a 16-byte header, then blocks of an i32 length and raw snappy data. Raw snappy is also accepted. |
+//! | lz4 | An LZ4 frame. Ringlog writes independent 64 KiB blocks, because Java's decoder rejects linked ones. |
 //! | zstd | zstd frames |
 
 use std::io::{self, Read, Write};
 
 use super::header::Codec;
 
-/// Why bytes could not be inflated.
+/// The reason that decompression failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InflateError {
-    /// More would come out than the caller allows.
+    /// The decompressed size exceeds the caller's limit.
     #[error("the decompressed size exceeds {max} bytes")]
     TooLarge {
         /// The caller's limit.
         max: usize,
     },
-    /// The bytes are not what the codec writes.
+    /// The compressed data is corrupt.
     #[error("the compressed data is corrupt")]
     Damaged,
-    /// Nobody defined this codec.
+    /// The codec ID is not defined by Kafka.
     #[error("unknown codec")]
     UnknownCodec,
 }
 
-/// The largest zstd window accepted, as a power of two: zstd's own default limit, which Kafka keeps
-/// too. Only pages that output has reached become resident.
+/// The base-2 logarithm of the largest accepted zstd window. This is zstd's default limit, which Kafka also uses.
+/// Only the pages that the output reaches become resident.
 pub(super) const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 /// The level that Kafka's producers use by default.
 pub(super) const ZSTD_LEVEL: i32 = 3;
 
-/// What snappy-java writes before its blocks: magic, version 1, compatible from version 1.
+/// snappy-java's stream header: the magic, version 1, and minimum compatible version 1.
 const XERIAL_HEADER: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
 const XERIAL_MAGIC_BYTES: usize = 8;
-/// Uncompressed bytes of a block, as snappy-java cuts them.
+/// The uncompressed block size that snappy-java uses.
 const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
 
-/// A snappy element of 3 bytes copies at most 64, so no honest length claims more than this many
-/// times its input.
+/// The maximum compression ratio of valid snappy data. A 3-byte element copies at most 64 bytes.
 const SNAPPY_RATIO_MAX: usize = 22;
 
-/// Inflates `bytes` to at most `max_out` bytes. Memory grows with what has come out, not with what
-/// a header claims.
+/// Decompresses `bytes` to at most `max_out` bytes. Memory grows with the actual output, not with the size that a
+/// header claims.
 ///
 /// # Errors
 /// See [`InflateError`].
@@ -66,38 +65,37 @@ pub fn inflate(codec: Codec, bytes: &[u8], max_out: usize) -> Result<Vec<u8>, In
     }
 }
 
-/// How an LZ4 frame begins: magic, then flags.
+/// The magic number of an LZ4 frame. It is followed by a flags byte:
 ///
-/// | bits of the flags | |
+/// | Bits | Meaning |
 /// |---|---|
-/// | 7–6 | version, 01 |
-/// | 5 | blocks are independent |
-/// | 4, 3, 2 | checksum of each block, size of the content, checksum of the content |
-/// | 1–0 | reserved, dictionary |
+/// | 7–6 | Version, 01 |
+/// | 5 | Blocks are independent |
+/// | 4, 3, 2 | Block checksums, content size, content checksum |
+/// | 1–0 | Reserved, dictionary |
 const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 const LZ4_FLAGS_CHECKED: u8 = 0b1110_0011;
 const LZ4_FLAGS_WANTED: u8 = 0b0110_0000;
 
-/// Flags of parts that a frame may have: a checksum behind each block, the size of its content, a checksum of it.
+/// The flags for a frame's optional fields: block checksums, the content size and the content checksum.
 const LZ4_BLOCK_CHECKSUM: u8 = 1 << 4;
 const LZ4_CONTENT_SIZE: u8 = 1 << 3;
 const LZ4_CONTENT_CHECKSUM: u8 = 1 << 2;
 
-/// Whether LZ4 bytes are what Kafka's own decoder demands: one frame of independent blocks, without a
-/// dictionary, with its end mark. A batch that is not would be stored and then stop every Java consumer; our
-/// decoder takes a frame without an end.
+/// Returns whether Kafka's Java decoder accepts this LZ4 data: a single frame of independent blocks, with an end mark
+/// and no dictionary. Ringlog's decoder is more lenient, but storing any other batch would stall every Java consumer.
 pub(super) fn is_lz4_for_all(bytes: &[u8]) -> bool {
     let flags = bytes.strip_prefix(&LZ4_MAGIC).and_then(|rest| rest.first());
     flags.is_some_and(|&flags| flags & LZ4_FLAGS_CHECKED == LZ4_FLAGS_WANTED && lz4_frame_ends(bytes, flags))
 }
 
-/// Whether the frame's end mark is there: goes from block to block without a look into one.
+/// Returns whether the data ends with the frame's end mark. Follows the block lengths without decompressing.
 fn lz4_frame_ends(bytes: &[u8], flags: u8) -> bool {
     let has = |flag: u8, len: usize| if flags & flag == 0 { 0 } else { len };
-    // Magic, flags, the largest block, the content's size, the checksum of these.
+    // Skip the header: magic, flags, maximum block size, optional content size and header checksum.
     let mut at = LZ4_MAGIC.len() + 2 + has(LZ4_CONTENT_SIZE, 8) + 1;
     while let Some(len) = bytes.get(at..).and_then(|rest| rest.first_chunk::<4>()) {
-        // The highest bit marks a block that is stored as it is.
+        // The top bit marks an uncompressed block.
         let len = u32::from_le_bytes(*len) & !(1 << 31);
         at += 4 + len as usize;
         if len == 0 {
@@ -126,7 +124,7 @@ pub(super) fn inflate_single_lz4_block(frame: &[u8], out: &mut [u8]) -> Option<u
     lz4_flex::block::decompress_into(block, &mut out[..limit]).ok().filter(|&bytes| bytes > 0)
 }
 
-/// Whether snappy bytes begin as snappy-java's own reader demands: with a version from 1 on, or without a header.
+/// Returns whether snappy-java accepts the start of this data: a header with version 1 or later, or no header.
 pub(super) fn is_snappy_for_all(bytes: &[u8]) -> bool {
     let header = bytes.strip_prefix(&XERIAL_HEADER[..XERIAL_MAGIC_BYTES]);
     header.is_none_or(|rest| rest.first_chunk::<4>().is_some_and(|version| i32::from_be_bytes(*version) >= 1))
@@ -138,39 +136,41 @@ pub fn compress(codec: Codec, bytes: &[u8], out: &mut Vec<u8>) {
     encode(plain, bytes.len(), out, |to| to.write_all(bytes)).expect("writing to memory does not fail");
 }
 
-/// A codec and how hard it tries.
+/// A codec and its compression level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compression {
-    /// The codec.
+    /// The compression codec.
     pub codec: Codec,
-    /// For gzip 0 to 9, for lz4 1 to 17, for zstd up to 22. More is smaller and slower, except that lz4's default is its
-    /// fastest; what is out of the range is the default. Snappy has one level only.
+    /// The level: 0 to 9 for gzip, 1 to 17 for lz4, and up to 22 for zstd. Snappy has no levels. Higher levels are
+    /// slower and compress better, except that lz4's default is its fastest. An out-of-range level selects the
+    /// default.
     pub level: i32,
 }
 
 impl Compression {
-    /// A codec at the level that Kafka's producers use by default.
+    /// Returns `codec` with the default level of Kafka's producers.
     #[must_use]
     pub fn of(codec: Codec) -> Compression {
         Compression { codec, level: if codec == Codec::Zstd { ZSTD_LEVEL } else { -1 } }
     }
 }
 
-/// Kafka's default level for lz4, which stands for the fastest: each other one is of the slower kind.
+/// Kafka's default lz4 level, which selects the fast compressor. All other levels use the slower, high-compression
+/// one.
 const LZ4_LEVEL: i32 = 9;
 const LZ4_LEVEL_MAX: i32 = 17;
 
-/// A zstd encoder looks back this far at most, as a power of two: the highest levels would take some hundred MiB
-/// for tables otherwise.
+/// The base-2 logarithm of the largest window used for zstd compression. The highest levels would otherwise allocate
+/// hundreds of MiB of tables.
 const ZSTD_ENCODER_WINDOW_LOG_MAX: u32 = 22;
 
-/// The first zstd level that would look back further.
+/// The lowest zstd level whose default window exceeds that limit.
 const ZSTD_LEVEL_WITH_LARGER_WINDOW: i32 = 17;
 
 /// Compresses the `plain_bytes` bytes that `feed` writes, into `out`.
 ///
 /// # Errors
-/// Those of `feed` and `out`, and zstd's if other than so many bytes were written.
+/// If `feed` or `out` fails. With zstd, also if `feed` does not write exactly `plain_bytes` bytes.
 pub(super) fn encode<W: Write>(
     to: Compression,
     plain_bytes: usize,
@@ -214,7 +214,7 @@ pub(super) fn encode<W: Write>(
         }
         Codec::Zstd => {
             let mut encoder = zstd::stream::write::Encoder::new(out, to.level)?;
-            // Its tables fit the size then, and so does the memory of whoever inflates it.
+            // Declaring the size lets both the encoder and later decoders allocate only as much memory as needed.
             encoder.set_pledged_src_size(Some(plain_bytes as u64))?;
             if to.level >= ZSTD_LEVEL_WITH_LARGER_WINDOW {
                 encoder.window_log(ZSTD_ENCODER_WINDOW_LOG_MAX)?;
@@ -261,7 +261,7 @@ impl<W: Write> Write for XerialWriter<W> {
     }
 }
 
-/// Reads a decoder to its end, or to one byte more than allowed.
+/// Reads a decoder to its end. Fails as soon as the output exceeds `max_out`.
 fn drain(mut decoder: impl Read, max_out: usize) -> Result<Vec<u8>, InflateError> {
     let mut out = Vec::new();
     let limit = (max_out as u64).saturating_add(1);
@@ -284,29 +284,29 @@ fn inflate_snappy(bytes: &[u8], max_out: usize) -> Result<Vec<u8>, InflateError>
     Ok(out)
 }
 
-/// The blocks of a snappy stream, one after the other.
+/// Iterates over the blocks of a snappy stream.
 pub(super) struct SnappyBlocks<'a> {
-    /// All of it, where there is no header: one block without a length, as librdkafka writes it.
+    /// The whole input if it has no header. librdkafka writes such a single block without a length prefix.
     raw: Option<&'a [u8]>,
     rest: &'a [u8],
-    /// Bytes that may still come out, and could at first.
+    /// The remaining allowance of decompressed bytes, out of `max`.
     left: usize,
     max: usize,
     decoder: snap::raw::Decoder,
 }
 
-/// One of them.
+/// One compressed block of a snappy payload.
 pub(super) struct SnappyBlock<'a> {
     bytes: &'a [u8],
-    /// Bytes that it claims to inflate to: within what snappy can reach, and what may come out.
+    /// The block's declared decompressed size, already checked against snappy's maximum ratio and the output limit.
     pub(super) plain_bytes: usize,
 }
 
 impl<'a> SnappyBlocks<'a> {
-    /// Those of `bytes`, which may inflate to `max` bytes together.
+    /// Starts reading the blocks of `bytes`, which may decompress to at most `max` bytes in total.
     pub(super) fn of(bytes: &'a [u8], max: usize) -> Result<SnappyBlocks<'a>, InflateError> {
         let (raw, rest) = if bytes.starts_with(&XERIAL_HEADER[..XERIAL_MAGIC_BYTES]) {
-            // The two version numbers have never been anything else.
+            // Skip the two version numbers, since the format has never changed.
             (None, bytes.get(XERIAL_HEADER.len()..).ok_or(InflateError::Damaged)?)
         } else {
             (Some(bytes), &[][..])
@@ -314,7 +314,7 @@ impl<'a> SnappyBlocks<'a> {
         Ok(SnappyBlocks { raw, rest, left: max, max, decoder: snap::raw::Decoder::new() })
     }
 
-    /// The next one, if there is one.
+    /// Returns the next block, or `None` at the end of the stream.
     pub(super) fn next(&mut self) -> Result<Option<SnappyBlock<'a>>, InflateError> {
         let bytes = match self.raw.take() {
             Some(all) => all,
@@ -335,7 +335,7 @@ impl<'a> SnappyBlocks<'a> {
         Ok(Some(SnappyBlock { bytes, plain_bytes }))
     }
 
-    /// Inflates a block into exactly as many bytes as it claims.
+    /// Decompresses a block into `out`. Fails unless the output has exactly the declared size.
     pub(super) fn inflate(&mut self, block: &SnappyBlock<'_>, out: &mut [u8]) -> Result<(), InflateError> {
         let len = self.decoder.decompress(block.bytes, out).map_err(|_| InflateError::Damaged)?;
         if len == block.plain_bytes { Ok(()) } else { Err(InflateError::Damaged) }

@@ -1,7 +1,7 @@
-//! Codecs with memory that is used again: for whoever inflates and compresses batch after batch.
+//! Reusable compressors and decompressors, for code that processes many batches in a row.
 //!
-//! zstd's tables and windows cost more to make than a batch of 16 KiB costs to inflate. A compressor
-//! that is told the size beforehand, as here, takes tables that fit it.
+//! Creating zstd's tables and window costs more than decompressing a 16 KiB batch. The compressor is given the input
+//! size in advance, so that it sizes its tables to fit.
 
 use std::fmt;
 
@@ -10,20 +10,20 @@ use zstd::stream::raw::{Decoder, InBuffer, Operation, OutBuffer};
 use super::codec::{InflateError, ZSTD_LEVEL, ZSTD_WINDOW_LOG_MAX, compress, inflate};
 use super::header::{BatchHeader, Codec, HEADER_BYTES};
 
-/// Memory for inflated records grows by at least this much at once, in bytes.
+/// The minimum number of bytes by which the decompression buffer grows.
 const GROW_BYTES: usize = 64 * 1024;
 
-/// What is kept between two batches at most, in bytes: one that inflates to more gives its memory back.
+/// The largest buffer that is kept between batches, in bytes. A larger one is freed.
 const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Inflates the records of one batch after the other.
+/// A reusable decompressor for record batches.
 #[derive(Default)]
 pub struct Inflater {
     plain: Vec<u8>,
     zstd: Option<Decoder<'static>>,
 }
 
-/// Compresses the records of one batch after the other.
+/// A reusable compressor for record batches.
 #[derive(Default)]
 pub struct Deflater {
     packed: Vec<u8>,
@@ -43,11 +43,11 @@ impl fmt::Debug for Deflater {
 }
 
 impl Inflater {
-    /// The bytes of a batch's records: borrowed if they are not compressed, else inflated to at most
-    /// `max_out` bytes.
+    /// Returns a batch's encoded records, decompressed to at most `max_out` bytes. Uncompressed records are borrowed
+    /// from `batch`.
     ///
     /// # Errors
-    /// As [`super::payload`].
+    /// The same as [`super::payload`].
     pub fn payload<'a>(&'a mut self, batch: &'a [u8], max_out: usize) -> Result<&'a [u8], InflateError> {
         let header = BatchHeader::peek(batch).ok_or(InflateError::Damaged)?;
         let records = &batch[HEADER_BYTES..];
@@ -68,7 +68,7 @@ impl Inflater {
             None => new_zstd_decoder()?,
         };
         drain_zstd(&mut decoder, bytes, max_out, &mut self.plain)?;
-        // One that met damage stands somewhere inside of it, and is not used again.
+        // Keep the decoder only on success. After an error, it is stuck in the middle of a frame.
         self.zstd = Some(decoder);
         Ok(())
     }
@@ -84,7 +84,7 @@ impl Deflater {
         }
     }
 
-    /// False if zstd could not be had.
+    /// Compresses `bytes` into `self.packed`. Returns false if the reusable zstd compressor fails.
     fn compress_zstd(&mut self, bytes: &[u8]) -> bool {
         if self.packed.capacity() > KEPT_BYTES_MAX {
             self.packed = Vec::new();
@@ -106,7 +106,7 @@ pub(super) fn new_zstd_decoder() -> Result<Decoder<'static>, InflateError> {
     Ok(decoder)
 }
 
-/// Inflates whole frames, one after the other. Memory grows with what has come out.
+/// Decompresses a sequence of whole zstd frames. Memory grows with the actual output.
 fn drain_zstd(
     decoder: &mut Decoder<'_>,
     bytes: &[u8],
@@ -127,7 +127,7 @@ fn drain_zstd(
         if out.len() > max_out {
             return Err(InflateError::TooLarge { max: max_out });
         }
-        // A hint of 0: a frame ended, and all of it came out.
+        // A hint of 0 means that a frame has ended and its output is complete.
         if hint == 0 {
             if input.pos() == bytes.len() {
                 return Ok(());
@@ -152,13 +152,13 @@ mod tests {
         builder.finish()
     }
 
-    /// Some 100,000 bytes that neither repeat nor are of chance.
+    /// Returns 100,000 bytes that are neither repetitive nor random.
     fn value() -> Vec<u8> {
         (0..100_000_u32).map(|i| (i.wrapping_mul(i) >> 9) as u8).collect()
     }
 
     #[test]
-    fn they_inflate_as_payload_does_again_and_again() {
+    fn reused_inflater_matches_one_shot_decompression() {
         let mut inflater = Inflater::default();
         for len in [100_000, 0, 7, 70_000] {
             for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_they_compress_is_inflated_by_anybody() {
+    fn deflater_output_is_readable_by_the_one_shot_decoder() {
         let mut deflater = Deflater::default();
         for bytes in [&value()[..], b"", b"abc"] {
             for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_of_zstd_may_follow_each_other_and_none_may_be_cut() {
+    fn concatenated_zstd_frames_are_accepted_and_truncated_ones_rejected() {
         let half = zstd::encode_all(&value()[..], 3).unwrap();
         let frames = [&half[..], &half].concat();
         let (mut inflater, twice) = (Inflater::default(), [value(), value()].concat());
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_comes_out_than_is_allowed() {
+    fn decompression_stops_at_the_output_limit() {
         let bomb = zstd::encode_all(&vec![0; 16 * MAX][..], 3).unwrap();
         let mut inflater = Inflater::default();
         assert_eq!(inflater.inflate_zstd(&bomb, MAX), Err(InflateError::TooLarge { max: MAX }));

@@ -27,10 +27,10 @@ pub const HEADER_BYTES: usize = 61;
 /// Bytes before and including the batch length field: total = length + this.
 pub const LOG_OVERHEAD: usize = 12;
 
-/// The only magic that is written or read.
+/// The only batch format version (magic) that Ringlog reads or writes.
 pub const MAGIC: i8 = 2;
 
-/// A batch header as it lies in memory and on disk.
+/// A batch header, with the same layout in memory and on disk.
 #[derive(FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned, Clone, Copy, Debug)]
 #[repr(C)]
 pub struct BatchHeader {
@@ -62,13 +62,13 @@ pub enum Codec {
     Zstd,
 }
 
-/// Whose clock a batch's timestamps come from.
+/// The source of a batch's timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The producer set the timestamps.
     #[default]
     CreateTime,
-    /// The broker's, at append.
+    /// The broker set the timestamp when it appended the batch.
     LogAppendTime,
 }
 
@@ -77,17 +77,17 @@ pub enum TimestampType {
 pub struct Attributes(pub i16);
 
 impl Attributes {
-    /// Bit 3: timestamps are the broker's.
+    /// Bit 3: the timestamp type is `LogAppendTime`.
     pub const LOG_APPEND_TIME: i16 = 1 << 3;
-    /// Bit 4.
+    /// Bit 4: the batch is part of a transaction.
     pub const TRANSACTIONAL: i16 = 1 << 4;
-    /// Bit 5.
+    /// Bit 5: the batch is a control batch, such as a transaction marker.
     pub const CONTROL: i16 = 1 << 5;
-    /// Bit 6: compaction has set the time at which tombstones and markers may go, and it stands where
-    /// the first timestamp did (KIP-534).
+    /// Bit 6: the base timestamp field holds the delete horizon, after which compaction may remove the batch's
+    /// tombstones and markers (KIP-534).
     pub const DELETE_HORIZON: i16 = 1 << 6;
 
-    /// The codec, or `None` for ids 5–7, which nobody defined.
+    /// Returns the codec, or `None` for the undefined IDs 5–7.
     #[must_use]
     pub fn codec(self) -> Option<Codec> {
         match self.0 & 7 {
@@ -100,7 +100,7 @@ impl Attributes {
         }
     }
 
-    /// The same with another codec.
+    /// Returns these attributes with the codec replaced.
     #[must_use]
     pub fn with_codec(self, codec: Codec) -> Attributes {
         let id = match codec {
@@ -113,7 +113,7 @@ impl Attributes {
         Attributes(self.0 & !7 | id)
     }
 
-    /// Whose timestamps these are.
+    /// Returns the batch's timestamp type.
     #[must_use]
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME != 0 {
@@ -123,13 +123,13 @@ impl Attributes {
         }
     }
 
-    /// Whether the batch belongs to a transaction.
+    /// Returns whether the batch belongs to a transaction.
     #[must_use]
     pub fn is_transactional(self) -> bool {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
-    /// Whether the batch holds a control record.
+    /// Returns whether the batch holds a control record.
     #[must_use]
     pub fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
@@ -137,38 +137,38 @@ impl Attributes {
 }
 
 impl BatchHeader {
-    /// The header at the start of `bytes`, or `None` if fewer than 61 are there. Nothing is
-    /// checked: fields may lie.
+    /// Returns the header at the start of `bytes`, or `None` if there are fewer than 61 bytes. The fields are not
+    /// validated.
     #[must_use]
     pub fn peek(bytes: &[u8]) -> Option<&BatchHeader> {
         BatchHeader::ref_from_prefix(bytes).ok().map(|(header, _)| header)
     }
 
-    /// As [`BatchHeader::peek`], to patch in place.
+    /// Like [`BatchHeader::peek`], but allows modifying the header in place.
     #[must_use]
     pub fn peek_mut(bytes: &mut [u8]) -> Option<&mut BatchHeader> {
         BatchHeader::mut_from_prefix(bytes).ok().map(|(header, _)| header)
     }
 
-    /// Stamps what the leader decides: outside the checksum, so nothing else changes.
+    /// Sets the base offset and leader epoch. The CRC does not cover them, so it stays valid.
     pub fn stamp(&mut self, base_offset: Offset, epoch: LeaderEpoch) {
         self.base_offset.set(base_offset.0);
         self.leader_epoch.set(epoch.0);
     }
 
-    /// The first record's offset.
+    /// Returns the first record's offset.
     #[must_use]
     pub fn base_offset(&self) -> Offset {
         Offset(self.base_offset.get())
     }
 
-    /// The last record's offset.
+    /// Returns the last record's offset.
     #[must_use]
     pub fn last_offset(&self) -> Offset {
         Offset(self.base_offset.get().wrapping_add(i64::from(self.last_offset_delta.get())))
     }
 
-    /// The offset after the last record.
+    /// Returns the offset after the last record.
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         Offset(self.last_offset().0.wrapping_add(1))
@@ -180,93 +180,95 @@ impl BatchHeader {
         self.record_count() <= self.last_offset_delta()
     }
 
-    /// The batch length field: total − 12. May be anything, negative too.
+    /// Returns the raw batch length field, which is the total size minus 12. It is unvalidated and may be negative.
     #[must_use]
     pub fn batch_length(&self) -> i32 {
         self.batch_length.get()
     }
 
-    /// The whole batch in bytes, or `None` if the field cannot be true (shorter than a header).
+    /// Returns the batch's total size, or `None` if the length field makes it shorter than a header.
     #[must_use]
     pub fn total_bytes(&self) -> Option<usize> {
         let total = i64::from(self.batch_length.get()) + LOG_OVERHEAD as i64;
         usize::try_from(total).ok().filter(|&n| n >= HEADER_BYTES)
     }
 
-    /// The leader epoch stamped at append.
+    /// Returns the epoch of the leader that appended the batch.
     #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.leader_epoch.get())
     }
 
-    /// The format's version: 2, or not ours.
+    /// Returns the format version. Only 2 is supported.
     #[must_use]
     pub fn magic(&self) -> i8 {
         self.magic
     }
 
-    /// The stored CRC-32C.
+    /// Returns the stored CRC-32C.
     #[must_use]
     pub fn crc(&self) -> u32 {
         self.crc.get()
     }
 
-    /// The attribute bits.
+    /// Returns the attribute bits.
     #[must_use]
     pub fn attributes(&self) -> Attributes {
         Attributes(self.attributes.get())
     }
 
-    /// Last offset − base offset.
+    /// Returns the last offset minus the base offset.
     #[must_use]
     pub fn last_offset_delta(&self) -> i32 {
         self.last_offset_delta.get()
     }
 
-    /// When the batch's tombstones, or its marker, may go, ms; `None` before a first compaction saw them.
+    /// Returns the time in milliseconds after which compaction may remove the batch's tombstones or marker, or `None`
+    /// if compaction has not set it yet.
     #[must_use]
     pub fn delete_horizon(&self) -> Option<i64> {
         (self.attributes().0 & Attributes::DELETE_HORIZON != 0).then(|| self.base_timestamp())
     }
 
-    /// The first record's timestamp, ms; the delete horizon where there is one. Records count from it.
+    /// Returns the timestamp that the records' deltas are relative to, in milliseconds. It is the first record's
+    /// timestamp, or the delete horizon if that is set.
     #[must_use]
     pub fn base_timestamp(&self) -> i64 {
         self.base_timestamp.get()
     }
 
-    /// The largest timestamp, ms.
+    /// Returns the maximum timestamp, in milliseconds.
     #[must_use]
     pub fn max_timestamp(&self) -> i64 {
         self.max_timestamp.get()
     }
 
-    /// The producer id, −1 if none.
+    /// Returns the producer ID, or −1 if there is none.
     #[must_use]
     pub fn producer_id(&self) -> i64 {
         self.producer_id.get()
     }
 
-    /// The producer epoch, −1 if none.
+    /// Returns the producer epoch, or −1 if there is none.
     #[must_use]
     pub fn producer_epoch(&self) -> i16 {
         self.producer_epoch.get()
     }
 
-    /// The first record's sequence number, −1 if none.
+    /// Returns the first record's sequence number, or −1 if there is none.
     #[must_use]
     pub fn base_sequence(&self) -> i32 {
         self.base_sequence.get()
     }
 
-    /// The claimed number of records.
+    /// Returns the declared number of records.
     #[must_use]
     pub fn record_count(&self) -> i32 {
         self.record_count.get()
     }
 }
 
-/// What a builder decides about a header; the rest follows.
+/// The header fields that a builder supplies. The others are derived.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fields {
     pub(super) total_bytes: usize,
@@ -279,10 +281,10 @@ pub(super) struct Fields {
     pub(super) base_sequence: i32,
 }
 
-/// What changes in a header with the records behind it.
+/// The header fields that change when a batch's records are rewritten.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Body {
-    /// Bytes behind the header.
+    /// The size of the records after the header.
     pub(super) bytes: usize,
     pub(super) attributes: i16,
     pub(super) count: i32,
@@ -291,7 +293,7 @@ pub(super) struct Body {
 }
 
 impl BatchHeader {
-    /// A header with offset 0, no leader epoch and no checksum yet.
+    /// Creates a header with base offset 0, and without a leader epoch or checksum.
     pub(super) fn compose(fields: &Fields) -> BatchHeader {
         let length = i32::try_from(fields.total_bytes - LOG_OVERHEAD).expect("a batch is far below 2 GiB");
         BatchHeader {
@@ -311,8 +313,8 @@ impl BatchHeader {
         }
     }
 
-    /// The header of the same batch (offsets, epoch, producer) around other records; its checksum is
-    /// for the caller.
+    /// Returns a header for new records that keeps this batch's offsets, epoch and producer fields. The caller must
+    /// recompute the checksum.
     pub(super) fn around(&self, body: &Body) -> BatchHeader {
         let length =
             i32::try_from(HEADER_BYTES - LOG_OVERHEAD + body.bytes).expect("a batch is far below 2 GiB");
@@ -326,24 +328,21 @@ impl BatchHeader {
         }
     }
 
-    /// Moves all timestamps so that the first record's becomes `base`.
+    /// Shifts all timestamps so that the first record's becomes `base`.
     pub(super) fn shift_timestamps(&mut self, base: i64) {
         let span = self.max_timestamp.get().wrapping_sub(self.base_timestamp.get());
         self.base_timestamp.set(base);
         self.max_timestamp.set(base.wrapping_add(span));
     }
 
-    /// Sets the largest timestamp.
     pub(super) fn set_max_timestamp(&mut self, max: i64) {
         self.max_timestamp.set(max);
     }
 
-    /// Sets attribute bits.
     pub(super) fn add_attributes(&mut self, bits: i16) {
         self.attributes.set(self.attributes.get() | bits);
     }
 
-    /// Sets the producer's fields.
     pub(super) fn set_producer(&mut self, id: i64, epoch: i16, sequence: i32) {
         self.producer_id.set(id);
         self.producer_epoch.set(epoch);
@@ -360,10 +359,10 @@ pub(super) fn seal_crc(batch: &mut [u8]) {
     BatchHeader::peek_mut(batch).expect("a whole batch").crc.set(crc);
 }
 
-/// The first byte that the checksum covers.
+/// The position of the first byte that the checksum covers.
 pub const CRC_FROM: usize = 21;
 
-/// Whether the stored CRC matches bytes 21 to the end of this whole batch.
+/// Returns whether the stored CRC matches the batch's contents from byte 21 on.
 #[must_use]
 pub fn crc_matches(batch: &[u8]) -> bool {
     BatchHeader::peek(batch).is_some_and(|h| h.crc() == crc32c::crc32c(&batch[CRC_FROM..]))

@@ -1,7 +1,8 @@
-//! Control records: how a producer's transaction ended in a partition (KIP-98).
+//! Transaction markers: the control records that commit or abort a transaction in a partition (KIP-98).
 //!
-//! A control batch holds one record. Its key is a version (2 bytes) and a type (2 bytes: 0 abort, 1 commit), its value a version
-//! (2 bytes) and the epoch of the coordinator that decided (4 bytes), all big-endian. Higher versions only add bytes behind these.
+//! A control batch holds one record. Its key is a version (2 bytes) and a type (2 bytes: 0 abort, 1 commit). Its
+//! value is a version (2 bytes) and the coordinator epoch (4 bytes). All are big-endian, and higher versions only
+//! append fields.
 
 use zerocopy::IntoBytes;
 
@@ -9,22 +10,23 @@ use super::header::{Attributes, BatchHeader, Fields, HEADER_BYTES, seal_crc};
 use super::records::Records;
 use crate::WallMs;
 
-/// Of the key and of the value that are written.
+/// The version written in both the key and the value.
 const VERSION: [u8; 2] = [0, 0];
 const ABORT: [u8; 2] = [0, 0];
 const COMMIT: [u8; 2] = [0, 1];
 
-/// How a transaction ended, as its control record says it.
+/// The contents of a commit or abort marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndMarker {
-    /// Its records count; else nobody may see them who reads committed ones only.
+    /// True for a commit. False for an abort, whose records `read_committed` consumers must skip.
     pub committed: bool,
-    /// The epoch of the coordinator that decided, at least 0.
+    /// The epoch of the coordinator that wrote the marker. Never negative.
     pub coordinator_epoch: i32,
 }
 
 impl EndMarker {
-    /// Reads the record of a control batch. `None` if it has none any more, or one that does not end a transaction.
+    /// Parses the record of a control batch. Returns `None` if the batch is empty, or its record is not a transaction
+    /// marker.
     #[must_use]
     pub fn read(header: &BatchHeader, payload: &[u8]) -> Option<EndMarker> {
         let record = Records::of(header, payload).next()?.ok()?;
@@ -38,7 +40,7 @@ impl EndMarker {
         Some(EndMarker { committed, coordinator_epoch })
     }
 
-    /// The control batch that ends the transaction of a producer under `epoch`, written at `now`.
+    /// Builds the control batch for this marker, with the given producer ID, producer epoch and timestamp.
     #[must_use]
     pub fn batch(self, producer: i64, epoch: i16, now: WallMs) -> Vec<u8> {
         let mut record = vec![0, 0, 0]; // attributes, timestamp delta, offset delta
@@ -74,7 +76,7 @@ mod tests {
     use crate::record::crc_matches;
 
     #[test]
-    fn a_marker_is_read_as_it_was_written() {
+    fn marker_round_trips() {
         for committed in [false, true] {
             let marker = EndMarker { committed, coordinator_epoch: 7 };
             let batch = marker.batch(4_000, 3, WallMs(1_700_000_000_000));
@@ -91,13 +93,13 @@ mod tests {
     }
 
     #[test]
-    fn other_control_records_end_nothing() {
+    fn reading_a_malformed_control_record_does_not_panic() {
         let sound = EndMarker { committed: true, coordinator_epoch: 1 }.batch(1, 0, WallMs(5));
         for at in HEADER_BYTES..sound.len() {
             let mut other = sound.clone();
             other[at] = 0xFF;
             let header = *BatchHeader::peek(&other).expect("a batch");
-            // Whatever it says, it says it without a panic.
+            // The result does not matter, as long as there is no panic.
             let _ = EndMarker::read(&header, &other[HEADER_BYTES..]);
             let _ = EndMarker::read(&header, &other[HEADER_BYTES..at]);
         }

@@ -1,19 +1,19 @@
-//! Changes to a whole batch that recompute its checksum.
+//! In-place changes to a batch's header that require a new checksum.
 
 use super::header::{Attributes, BatchHeader, seal_crc};
 use crate::{ProducerEpoch, ProducerId, WallMs};
 
-/// What must change in a batch before it is appended. Rare: such a batch has to be copied.
+/// A change that a batch needs before it is appended. This is rare, and forces a copy of the batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Patch {
-    /// Every record gets the broker's time (`message.timestamp.type=LogAppendTime`).
+    /// Sets the broker's time as the timestamp of every record (`message.timestamp.type=LogAppendTime`).
     AppendTime(WallMs),
-    /// The header's largest timestamp was not that of the records; this is.
+    /// Corrects a maximum timestamp in the header that does not match the records.
     MaxTimestamp(i64),
 }
 
 impl Patch {
-    /// Applies it.
+    /// Applies the change and updates the checksum.
     ///
     /// # Panics
     /// If `batch` is shorter than a header.
@@ -28,7 +28,7 @@ impl Patch {
     }
 }
 
-/// Gives every record of a batch the broker's time: attribute bit 3 and the largest timestamp.
+/// Sets a batch's timestamp type to `LogAppendTime`, and its maximum timestamp to `now`.
 ///
 /// # Panics
 /// If `batch` is shorter than a header.
@@ -39,16 +39,16 @@ pub fn stamp_append_time(batch: &mut [u8], now: WallMs) {
     seal_crc(batch);
 }
 
-/// What a generator changes in a batch that it sends again.
+/// The fields that a load generator changes when it reuses a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stamp {
-    /// The first record's new timestamp, ms; the others keep their distance.
+    /// The first record's new timestamp in milliseconds. The other records keep their deltas.
     pub base_timestamp: i64,
-    /// Producer, its epoch and the first record's sequence number; `None` for none.
+    /// The producer ID, epoch and base sequence, or `None` for a non-idempotent batch.
     pub producer: Option<(ProducerId, ProducerEpoch, i32)>,
 }
 
-/// Makes a prebuilt batch a new one: timestamps and producer fields, without touching a record.
+/// Updates a prebuilt batch's timestamps and producer fields for reuse, without changing its records.
 ///
 /// # Panics
 /// If `batch` is shorter than a header.

@@ -1,7 +1,7 @@
-//! A batch in another codec: what a topic's `compression.type` asks for.
+//! Converts a batch to the codec that the topic's `compression.type` requires.
 //!
-//! Records count offsets and timestamps from their batch, so their bytes stay as they are. They pass through a window
-//! from one codec into the other, and are never in memory as a whole.
+//! Record offsets and timestamps are relative to the batch, so the uncompressed bytes do not change. They are
+//! streamed from one codec to the other through a fixed window, and are never fully in memory.
 
 use std::io::{self, Write};
 
@@ -12,7 +12,7 @@ use super::header::{BatchHeader, Body, Codec, HEADER_BYTES, seal_crc};
 use super::streaming::DecompressedStream;
 use super::validate::{BatchError, BatchSummary, BatchValidator};
 
-/// Output grows up to a limit.
+/// A writer that fails once its output would exceed `max` bytes.
 struct BoundedWriter<'a> {
     out: &'a mut Vec<u8>,
     max: usize,
@@ -20,11 +20,11 @@ struct BoundedWriter<'a> {
 }
 
 impl BatchValidator {
-    /// The batch that [`BatchValidator::validate`] has passed with this summary, compressed otherwise, and with its patch
-    /// applied.
+    /// Recompresses a batch that [`BatchValidator::validate`] accepted with `summary`, and applies the summary's
+    /// patch.
     ///
     /// # Errors
-    /// If it is larger than `max_bytes` then.
+    /// If the result is larger than `max_bytes`.
     ///
     /// # Panics
     /// If `batch` is shorter than a header.
@@ -42,7 +42,7 @@ impl BatchValidator {
         }
         let (header, records) = batch.split_at(HEADER_BYTES);
         let header = BatchHeader::peek(header).expect("as many bytes as a header has");
-        // Most codecs make it no larger, and none much.
+        // Estimate the capacity. Compression rarely enlarges the data, and never by much.
         let mut out =
             Vec::with_capacity((HEADER_BYTES + summary.plain_bytes.min(2 * records.len())).min(max));
         out.resize(HEADER_BYTES, 0);
@@ -62,7 +62,7 @@ impl BatchValidator {
         });
         self.scratch.let_go(summary.plain_bytes);
         if let Err(error) = encoded {
-            // Nothing but the bound stops what was inflated before.
+            // The batch already decompressed during validation, so only the size limit can fail here.
             debug_assert!(bounded.full, "{error}");
             return Err(too_large);
         }

@@ -17,80 +17,80 @@ use super::header::{BatchHeader, Codec, HEADER_BYTES, TimestampType};
 use super::varint::{self, VarintError};
 use crate::Offset;
 
-/// The smallest header: an empty key's length and a value's.
+/// The size of the smallest record header: the lengths of an empty key and value.
 pub(super) const HEADER_BYTES_MIN: usize = 2;
 
-/// The attributes of a record, which mean nothing.
+/// The size of a record's unused attributes field.
 const ATTRIBUTES_BYTES: usize = 1;
 
-/// How a record without headers ends.
+/// The last byte of a record without headers: a header count of 0.
 const NO_HEADERS: [u8; 1] = [0];
 
-/// What is wrong with a record.
+/// The reason that a record is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordFault {
-    /// The bytes end inside it.
+    /// The data ends within the record.
     #[error("the record is truncated")]
     Truncated,
-    /// A number is longer than its type.
+    /// A varint is too long for its type.
     #[error("malformed varint")]
     Varint,
-    /// A length is negative where it may not be, or larger than the bytes left.
+    /// A length is negative where that is not allowed, or exceeds the remaining bytes.
     #[error("invalid length {length} with {left} bytes remaining")]
     Length {
-        /// What it claims.
+        /// The declared length.
         length: i32,
-        /// What is there.
+        /// The number of remaining bytes.
         left: usize,
     },
-    /// More headers are claimed than the bytes left could hold, or fewer than none.
+    /// The header count is negative, or larger than the remaining bytes can hold.
     #[error("invalid header count {count} with {left} bytes remaining")]
     HeaderCount {
-        /// What it claims.
+        /// The declared count.
         count: i32,
-        /// What is there.
+        /// The number of remaining bytes.
         left: usize,
     },
-    /// Bytes remain inside the record, or after the batch's last one.
+    /// There are extra bytes at the end of the record, or after the batch's last record.
     #[error("{bytes} unexpected trailing bytes")]
     Leftover {
-        /// How many.
+        /// The number of trailing bytes.
         bytes: usize,
     },
-    /// It is longer than the topic takes.
+    /// The decompressed record exceeds the topic's size limit.
     #[error("the decompressed size of {bytes} bytes exceeds max.decompressed.message.bytes ({max})")]
     TooLong {
-        /// Its bytes.
+        /// The decompressed size in bytes.
         bytes: usize,
-        /// The limit.
+        /// The value of `max.decompressed.message.bytes`.
         max: usize,
     },
-    /// Its place in the batch is not the one it claims.
+    /// The record's offset delta does not match its position in the batch.
     #[error("unexpected offset delta {claimed}")]
     OffsetDelta {
-        /// What it claims.
+        /// The declared offset delta.
         claimed: i32,
     },
 }
 
-/// A record that cannot be read.
+/// An invalid record and its position in the batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("record {index}: {fault}")]
 pub struct RecordError {
-    /// Its place in the batch, from 0.
+    /// The record's zero-based index in the batch.
     pub index: i32,
-    /// What is wrong.
+    /// The reason that the record is invalid.
     pub fault: RecordFault,
 }
 
-/// One record, borrowed from its batch (or from the inflated bytes of it).
+/// A record that borrows from its batch's uncompressed bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
-    /// Its offset.
+    /// The record's offset.
     pub offset: Offset,
-    /// Its distance from the batch's base offset.
+    /// The offset relative to the batch's base offset.
     pub offset_delta: i32,
-    /// Milliseconds, by the clock that the batch's attributes name.
+    /// The timestamp in milliseconds, according to the batch's timestamp type.
     pub timestamp: i64,
     /// The key, `None` for null.
     pub key: Option<&'a [u8]>,
@@ -100,7 +100,7 @@ pub struct Record<'a> {
     pub headers: Headers<'a>,
 }
 
-/// What is judged of a record.
+/// The fields of a record that validation needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct RecordSummary {
     pub(super) offset_delta: i32,
@@ -115,7 +115,7 @@ impl RecordSummary {
     }
 }
 
-/// A record's header. Keys are UTF-8 by convention only: nobody checks.
+/// A record header. Keys are UTF-8 by convention, but this is not checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header<'a> {
     /// The key's bytes.
@@ -124,7 +124,7 @@ pub struct Header<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// The headers of a record that was walked: order and duplicates kept.
+/// An iterator over a parsed record's headers, in order and including duplicates.
 #[derive(Clone, Copy, Debug)]
 pub struct Headers<'a> {
     left: i32,
@@ -149,7 +149,7 @@ impl<'a> Iterator for Headers<'a> {
 
 impl ExactSizeIterator for Headers<'_> {}
 
-/// Walks the records of one batch. Ends after the claimed count, or at the first error.
+/// An iterator over the records of a batch. It ends after the declared count, or at the first error.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     base_offset: Offset,
@@ -161,12 +161,12 @@ pub struct Records<'a> {
     ended: bool,
 }
 
-/// The bytes of a batch's records: borrowed if they are not compressed, else inflated to at most
-/// `max_out` bytes.
+/// Returns a batch's encoded records, decompressed to at most `max_out` bytes. Uncompressed records are borrowed from
+/// `batch`.
 ///
 /// # Errors
-/// Fewer bytes than a header, an unknown codec, bytes that are not what the codec writes, or more
-/// than `max_out` of them.
+/// If the batch is shorter than a header, has an unknown codec or corrupt data, or decompresses to more than
+/// `max_out` bytes.
 pub fn payload(batch: &[u8], max_out: usize) -> Result<Cow<'_, [u8]>, InflateError> {
     let header = BatchHeader::peek(batch).ok_or(InflateError::Damaged)?;
     let records = &batch[HEADER_BYTES..];
@@ -177,7 +177,7 @@ pub fn payload(batch: &[u8], max_out: usize) -> Result<Cow<'_, [u8]>, InflateErr
 }
 
 impl<'a> Records<'a> {
-    /// Walks `payload`, the uncompressed records of the batch with this header.
+    /// Creates an iterator over `payload`, the uncompressed records of the batch with this header.
     #[must_use]
     pub fn of(header: &BatchHeader, payload: &'a [u8]) -> Records<'a> {
         let append_time = header.attributes().timestamp_type() == TimestampType::LogAppendTime;
@@ -192,13 +192,13 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Bytes not walked yet: those of a record are the difference that taking it makes.
+    /// Returns the number of unparsed bytes. The difference across a call to `next` is that record's size.
     #[must_use]
     pub fn bytes_left(&self) -> usize {
         self.bytes.len()
     }
 
-    /// What is judged of the next record, whatever its place: the caller counts.
+    /// Parses the next record for validation. The caller must track the record count and check the offset delta.
     #[inline(always)]
     pub(super) fn take_seen(&mut self) -> Result<RecordSummary, RecordFault> {
         match self.take_usual() {
@@ -207,8 +207,11 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// The next record if it is like most: short numbers, and no headers. For small records this is half of what the broker
-    /// does with them, so it goes by places in the bytes and makes nothing that nobody looks at. `None` takes nothing.
+    /// The fast path for a typical record, with short varints and no headers. For other records, returns `None` and
+    /// consumes nothing.
+    ///
+    /// Parsing is half of the broker's work for small records, so this uses byte positions and builds no slices for
+    /// the key and value.
     #[inline(always)]
     fn take_usual(&mut self) -> Option<RecordSummary> {
         let mut at = 0;
@@ -318,8 +321,8 @@ fn take_nullable<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, RecordFau
     }
 }
 
-/// How long the record at the start of `bytes` is with its length, if that much can be told: more may be needed than
-/// there is.
+/// Returns the size of the record at the start of `bytes`, including its length prefix. The size may exceed
+/// `bytes.len()`. Returns `None` if the prefix is incomplete.
 pub(super) fn bytes_of_next(mut bytes: &[u8]) -> Option<usize> {
     let before = bytes.len();
     let length = varint::take_i32(&mut bytes);
@@ -331,7 +334,8 @@ pub(super) fn bytes_of_next(mut bytes: &[u8]) -> Option<usize> {
     }
 }
 
-/// Refuses the record at the start of `bytes` if it is longer than `max`, without its length, as Kafka counts.
+/// Rejects the record at the start of `bytes` if it is longer than `max`. As in Kafka, the length prefix does not
+/// count.
 pub(super) fn check_length(mut bytes: &[u8], max: usize) -> Result<(), RecordFault> {
     match varint::take_i32(&mut bytes).map(usize::try_from) {
         Ok(Ok(bytes)) if bytes > max => Err(RecordFault::TooLong { bytes, max }),
@@ -339,7 +343,7 @@ pub(super) fn check_length(mut bytes: &[u8], max: usize) -> Result<(), RecordFau
     }
 }
 
-/// What follows `count` headers. Not inlined: most records have none.
+/// Skips `count` headers and returns the remaining bytes. Not inlined, because most records have no headers.
 #[inline(never)]
 fn skip_headers(mut body: &[u8], count: i32) -> Result<&[u8], RecordFault> {
     let possible = body.len() / HEADER_BYTES_MIN;

@@ -1,7 +1,7 @@
-//! A batch with some of its records, or with none: what compaction leaves of it.
+//! Rewrites a batch with the subset of its records that compaction keeps.
 //!
-//! The base offset, the last offset, the leader epoch and the producer's fields stay, so that offsets
-//! keep their gaps and the last sequence number of a producer is not lost with the record that had it.
+//! The base offset, last offset, leader epoch and producer fields are preserved. Records therefore keep their
+//! offsets, and the producer's last sequence number survives even if its record is removed.
 
 use zerocopy::IntoBytes;
 
@@ -10,44 +10,45 @@ use super::header::{Attributes, BatchHeader, Body, Codec, Fields, HEADER_BYTES, 
 use super::varint;
 use crate::{LeaderEpoch, Offset};
 
-/// No record has a timestamp.
+/// The timestamp of a batch without records.
 const NO_TIMESTAMP: i64 = -1;
 
-/// A record that stays: where it lies in the uncompressed records of its batch, and its time.
+/// A record to keep, identified by its byte range in the batch's uncompressed records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RetainedRecord {
-    /// Its first byte, of its length.
+    /// The position of the record's first byte, which is its length prefix.
     pub start: usize,
-    /// The byte behind it.
+    /// The position after the record's last byte.
     pub end: usize,
-    /// Its timestamp, ms.
+    /// The record's timestamp in milliseconds.
     pub timestamp: i64,
 }
 
-/// A batch that loses records, or gets a delete horizon.
+/// A batch to rewrite with fewer records, or with a delete horizon.
 #[derive(Clone, Copy, Debug)]
 pub struct Retained<'a> {
-    /// Its header as it was.
+    /// The original header.
     pub header: &'a BatchHeader,
-    /// Its uncompressed records, which were walked without an error.
+    /// The original uncompressed records, which must have parsed without errors.
     pub payload: &'a [u8],
-    /// Those that stay, in order; at least one.
+    /// The records to keep, in order. Must not be empty.
     pub records: &'a [RetainedRecord],
-    /// When its tombstones may go, ms; `None` keeps what the header says.
+    /// The new delete horizon in milliseconds, or `None` to keep the header's.
     pub delete_horizon: Option<i64>,
 }
 
 impl Retained<'_> {
-    /// Appends the batch to `out`, compressed with its own codec. `scratch` and `deflater` are used again.
+    /// Appends the rewritten batch to `out`, compressed with its original codec. `scratch` and `deflater` are
+    /// reusable working memory.
     ///
     /// # Panics
-    /// If no record stays, or a record does not lie in the payload.
+    /// If `records` is empty, or a record is outside the payload.
     pub fn encode(&self, scratch: &mut Vec<u8>, deflater: &mut Deflater, out: &mut Vec<u8>) {
         let first = self.records.first().expect("a record stays");
         let header = self.header;
         let append_time = header.attributes().timestamp_type() == TimestampType::LogAppendTime;
         let horizon = self.delete_horizon.or(header.delete_horizon());
-        // With the broker's time every record has the batch's, whatever its delta says.
+        // With `LogAppendTime`, the records' timestamp deltas are ignored, so the base need not change.
         let base = horizon.unwrap_or(if append_time { header.base_timestamp() } else { first.timestamp });
         let shift = header.base_timestamp().wrapping_sub(base);
         let codec = header.attributes().codec().unwrap_or(Codec::None);
@@ -73,7 +74,8 @@ impl Retained<'_> {
         seal_crc(&mut out[at..]);
     }
 
-    /// Appends the records that stay. Neighbours that keep their timestamps' distance are one copy.
+    /// Appends the kept records, adding `shift` to their timestamp deltas. Without a shift, adjacent records are
+    /// copied together.
     fn copy_records(&self, shift: i64, out: &mut Vec<u8>) {
         if shift != 0 {
             for record in self.records {
@@ -87,8 +89,8 @@ impl Retained<'_> {
     }
 }
 
-/// Appends a batch without records to `out`, in the place of the one with this header: it tells the last
-/// offset, and its producer's last sequence number.
+/// Appends an empty version of the batch with this header to `out`. It preserves the last offset and the producer's
+/// last sequence number.
 pub fn empty_batch(header: &BatchHeader, out: &mut Vec<u8>) {
     const STAYS: i16 = Attributes::LOG_APPEND_TIME | Attributes::TRANSACTIONAL | Attributes::CONTROL;
     let body = Body {
@@ -103,7 +105,7 @@ pub fn empty_batch(header: &BatchHeader, out: &mut Vec<u8>) {
     seal_crc(&mut out[at..]);
 }
 
-/// A batch without records that stands for the offsets `first..end`, at most 2^31 − 1 of them: compaction took what was there.
+/// Builds an empty batch that covers the compacted offsets `first..end`. The range may have at most 2^31 − 1 offsets.
 #[must_use]
 pub fn gap_batch(first: Offset, end: Offset, epoch: LeaderEpoch) -> Vec<u8> {
     let count = i32::try_from(end.0 - first.0).expect("a gap that one batch can tell");
@@ -123,7 +125,7 @@ pub fn gap_batch(first: Offset, end: Offset, epoch: LeaderEpoch) -> Vec<u8> {
     out
 }
 
-/// Appends a record with its timestamp counted from a base that is `shift` earlier.
+/// Appends a record with `shift` added to its timestamp delta.
 fn copy_shifted(record: &[u8], shift: i64, out: &mut Vec<u8>) {
     const WALKED: &str = "the record was walked";
     let mut rest = record;

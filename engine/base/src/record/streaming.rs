@@ -1,9 +1,8 @@
-//! The records of a compressed batch, read through a window: memory does not grow with what comes out.
+//! Streams the records of a compressed batch through a fixed window, so that memory use does not depend on the
+//! decompressed size.
 //!
-//! | what | how it passes |
-//! |---|---|
-//! | records that fit the window | whole, borrowed from it |
-//! | a longer one | field by field ([`DecompressedStream::long_record`]): its key, value and headers are skipped |
+//! A record that fits in the window is borrowed from it. A longer one is parsed field by field, skipping its key,
+//! value and headers ([`DecompressedStream::long_record`]).
 
 use std::io::{self, Read};
 
@@ -15,28 +14,28 @@ use super::header::{BatchHeader, Codec, TimestampType};
 use super::records::{HEADER_BYTES_MIN, RecordFault, RecordSummary};
 use super::varint;
 
-/// Bytes of records that are seen at a time. A batch of ordinary size comes out in one piece, and what was
-/// inflated is still in the processor's cache when it is walked.
+/// The size of the decompression window. A typical batch fits in it whole, and the data is still in the CPU cache
+/// when it is parsed.
 pub(super) const WINDOW_BYTES: usize = 256 * 1024;
 
-/// Memory that one batch after the other is inflated with.
+/// Decompression buffers that are reused across batches.
 #[derive(Default)]
 pub(super) struct Scratch {
     window: Vec<u8>,
-    /// A snappy block that is larger than what is free of the window.
+    /// Holds a snappy block that does not fit in the window's free space.
     block: Vec<u8>,
     zstd: Option<Decoder<'static>>,
 }
 
-/// A snappy block above this many bytes gives its memory back.
+/// The maximum capacity of the snappy block buffer that is kept between batches.
 const BLOCK_BYTES_KEPT_MAX: usize = 1024 * 1024;
 
-/// A zstd decoder through which more than this many bytes went at once is not used again: it keeps as much of them as
-/// the frame asked for.
+/// A zstd decoder is dropped after a batch that decompresses to more than this, because it retains as large a window
+/// as the frame requested.
 const ZSTD_BYTES_KEPT_MAX: usize = 8 * 1024 * 1024;
 
 impl Scratch {
-    /// A batch that inflated to so many bytes is done with.
+    /// Releases excess memory after a batch that decompressed to `inflated` bytes.
     pub(super) fn let_go(&mut self, inflated: usize) {
         if inflated > ZSTD_BYTES_KEPT_MAX {
             self.zstd = None;
@@ -44,14 +43,14 @@ impl Scratch {
     }
 }
 
-/// What is left of a compressed batch, a window of it inflated.
+/// Decompresses a batch's records incrementally into a window.
 pub(super) struct DecompressedStream<'a> {
     source: Source<'a>,
     window: &'a mut [u8],
-    /// What lies in the window and was not consumed.
+    /// `at..end` is the unconsumed part of the window.
     at: usize,
     end: usize,
-    /// Bytes that have come out, and may.
+    /// The bytes decompressed so far, limited to `max`.
     total: usize,
     max: usize,
     ended: bool,
@@ -59,7 +58,7 @@ pub(super) struct DecompressedStream<'a> {
 
 enum Source<'a> {
     Gzip(flate2::bufread::MultiGzDecoder<&'a [u8]>),
-    /// `at` counts what was taken of a block that was inflated beside the window.
+    /// `block` holds a snappy block that did not fit in the window, and `at` is the read position in it.
     Snappy {
         blocks: SnappyBlocks<'a>,
         block: &'a mut Vec<u8>,
@@ -77,7 +76,7 @@ enum Source<'a> {
     },
 }
 
-/// Why records cannot be walked further.
+/// The reason that reading the records failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WalkError {
     Inflate(InflateError),
@@ -85,7 +84,7 @@ pub(super) enum WalkError {
 }
 
 impl<'a> DecompressedStream<'a> {
-    /// Begins with `bytes`, of which at most `max` bytes may come out.
+    /// Starts decompressing `bytes`, with an output limit of `max` bytes.
     pub(super) fn of(
         codec: Codec,
         bytes: &'a [u8],
@@ -119,7 +118,7 @@ impl<'a> DecompressedStream<'a> {
         Ok(DecompressedStream { source, window, at: 0, end: 0, total: 0, max, ended: false })
     }
 
-    /// What has come out and was not consumed.
+    /// Returns the decompressed bytes that have not been consumed.
     pub(super) fn ahead(&self) -> &[u8] {
         &self.window[self.at..self.end]
     }
@@ -129,13 +128,13 @@ impl<'a> DecompressedStream<'a> {
         assert!(self.at <= self.end, "more was consumed than came out");
     }
 
-    /// Bytes that have come out.
+    /// Returns the number of bytes decompressed so far.
     pub(super) fn total(&self) -> usize {
         self.total
     }
 
-    /// Inflates further, into what is free of the window; false at the end. Some of it must have been
-    /// consumed, or never been filled.
+    /// Decompresses more data into the window, which must not be full of unconsumed bytes. Returns false at the end
+    /// of the input.
     pub(super) fn more(&mut self) -> Result<bool, InflateError> {
         if self.ended {
             return Ok(false);
@@ -144,7 +143,7 @@ impl<'a> DecompressedStream<'a> {
             self.window.copy_within(self.at..self.end, 0);
             (self.at, self.end) = (0, self.end - self.at);
         }
-        // One byte more than is allowed tells a batch that is too large from one that just fits.
+        // Allow one byte beyond the limit, to distinguish an oversized batch from one that fits exactly.
         let room = (self.window.len() - self.end).min(self.max - self.total + 1);
         assert!(room > 0, "a full window is consumed first");
         let n = self.source.read(&mut self.window[self.end..self.end + room])?;
@@ -154,18 +153,18 @@ impl<'a> DecompressedStream<'a> {
         if self.total > self.max { Err(InflateError::TooLarge { max: self.max }) } else { Ok(n > 0) }
     }
 
-    /// Brings at least `wanted` bytes into the window, fewer only at the end.
+    /// Makes at least `wanted` bytes available in the window, unless the input ends first.
     fn fill(&mut self, wanted: usize) -> Result<&[u8], InflateError> {
         while self.end - self.at < wanted && self.more()? {}
         Ok(self.ahead())
     }
 
-    /// Whether a record of `bytes` bytes, its length included, is longer than the window.
+    /// Returns whether a record of `bytes` bytes, including its length prefix, is larger than the window.
     pub(super) fn is_long(&self, bytes: usize) -> bool {
         bytes > self.window.len()
     }
 
-    /// Walks one record field by field.
+    /// Parses a record that is larger than the window, field by field.
     pub(super) fn long_record(&mut self, header: &BatchHeader) -> Result<RecordSummary, WalkError> {
         let mut ahead = self.fill(varint::BYTES_MAX)?;
         let before = ahead.len();
@@ -201,7 +200,7 @@ impl<'a> DecompressedStream<'a> {
     }
 }
 
-/// What is left of a record that is walked field by field.
+/// The unread part of a record that is parsed field by field.
 struct Body<'p, 'a> {
     plain: &'p mut DecompressedStream<'a>,
     left: usize,
@@ -241,7 +240,7 @@ impl Body<'_, '_> {
         }
     }
 
-    /// False if there is none.
+    /// Skips a nullable byte string. Returns false if it is null.
     fn skip_nullable(&mut self) -> Result<bool, WalkError> {
         match self.number(varint::take_i32)? {
             -1 => Ok(false),
@@ -251,7 +250,7 @@ impl Body<'_, '_> {
 }
 
 impl Source<'_> {
-    /// Bytes that came out into `out`; 0 at the end, where nothing may be left over.
+    /// Decompresses into `out` and returns the number of bytes, or 0 at the end. Trailing input is an error.
     fn read(&mut self, out: &mut [u8]) -> Result<usize, InflateError> {
         let damaged = |_: io::Error| InflateError::Damaged;
         match self {

@@ -1,7 +1,8 @@
-//! What a producer may send: exactly one whole batch that tells the truth about itself.
+//! Validates produced records, which must be exactly one complete and self-consistent batch per partition.
 //!
-//! Checks go from cheap to dear, in Kafka's order where a client can tell: shape, size, checksum,
-//! header, then each record, compressed or not: what consumers cannot read must not be acknowledged.
+//! Checks run from cheapest to most expensive, and in Kafka's order wherever a client could notice: framing, size,
+//! checksum, header, and then every record. Compressed records are checked too, because the broker must not
+//! acknowledge data that consumers cannot read.
 
 use super::codec::{InflateError, is_lz4_for_all, is_snappy_for_all};
 use super::header::{BatchHeader, Codec, HEADER_BYTES, MAGIC, TimestampType, crc_matches};
@@ -10,102 +11,103 @@ use super::records::{RecordError, RecordFault, RecordSummary, Records, bytes_of_
 use super::streaming::{DecompressedStream, Scratch, WalkError};
 use crate::{ProducerEpoch, ProducerId, WallMs};
 
-/// Where the magic lies in every format there ever was.
+/// The position of the magic byte, which is the same in all message formats.
 const MAGIC_AT: usize = 16;
 
-/// The first version of Produce whose clients know zstd.
+/// The first Produce version that allows zstd.
 const PRODUCE_VERSION_WITH_ZSTD: i16 = 7;
 
-/// Records that are told one by one (timestamps out of the window, no key); more are only counted as refused.
+/// The maximum number of records listed individually in an error for invalid timestamps or missing keys.
 const BAD_RECORDS_MAX: usize = 64;
 
-/// A timestamp that says "none"; no window applies to it.
+/// The value for "no timestamp", which is exempt from the timestamp limits.
 const NO_TIMESTAMP: i64 = -1;
 
-/// What a topic, a request and a moment allow.
+/// The topic settings, request properties and current time that a batch is validated against.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Largest batch, bytes (`max.message.bytes`).
+    /// The maximum batch size in bytes (`max.message.bytes`).
     pub max_bytes: u32,
-    /// Largest segment, bytes (`segment.bytes`).
+    /// The maximum segment size in bytes (`segment.bytes`).
     pub segment_bytes: u32,
     /// The version of the Produce request.
     pub produce_version: i16,
-    /// Whose clock stamps the topic's records.
+    /// The topic's `message.timestamp.type`.
     pub timestamp_type: TimestampType,
-    /// How far a timestamp may be behind `now`, ms; `u64::MAX` is no limit.
+    /// How many milliseconds a timestamp may be before `now`. `u64::MAX` means no limit.
     pub timestamp_before_max_ms: u64,
-    /// How far a timestamp may be ahead of `now`, ms; `u64::MAX` is no limit.
+    /// How many milliseconds a timestamp may be after `now`. `u64::MAX` means no limit.
     pub timestamp_after_max_ms: u64,
-    /// The broker's clock.
+    /// The broker's current time.
     pub now: WallMs,
-    /// Every record must have a key (the topic is compacted).
+    /// Whether every record must have a key, as in a compacted topic.
     pub keys_required: bool,
-    /// What compressed records may inflate to, bytes.
+    /// The maximum decompressed size of all records, in bytes.
     pub inflate_bytes_max: usize,
-    /// What a single one of them may, without its length, bytes (`max.decompressed.message.bytes`).
+    /// The maximum decompressed size of one record in bytes, excluding its length prefix
+    /// (`max.decompressed.message.bytes`).
     pub inflated_record_bytes_max: usize,
-    /// It may belong to a transaction: somebody has the coordinator confirm it.
+    /// Whether the batch may be transactional. The caller must verify the transaction with the coordinator.
     pub in_transaction: bool,
 }
 
-/// Who produced a batch.
+/// The producer fields of an idempotent or transactional batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerFields {
-    /// The producer.
+    /// The producer ID.
     pub id: ProducerId,
-    /// Its epoch, at least 0.
+    /// The producer epoch, at least 0.
     pub epoch: ProducerEpoch,
     /// The first record's sequence number, at least 0.
     pub base_sequence: i32,
 }
 
-/// What is known of a batch that passed.
+/// The properties of a batch that passed validation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchSummary {
-    /// Records in it, at least 1.
+    /// The number of records, at least 1.
     pub count: i32,
-    /// How they are compressed.
+    /// The compression codec.
     pub codec: Codec,
-    /// What they take uncompressed, bytes.
+    /// The uncompressed size of the records, in bytes.
     pub plain_bytes: usize,
-    /// The largest timestamp after `patch`, ms.
+    /// The maximum timestamp after `patch` is applied, in milliseconds.
     pub max_timestamp: i64,
-    /// The idempotent producer, if it has one.
+    /// The producer fields, if the batch has a producer ID.
     pub producer: Option<ProducerFields>,
-    /// What must change before it is appended.
+    /// A header change that must be applied before the batch is appended.
     pub patch: Option<Patch>,
 }
 
-/// A record whose timestamp is outside the window.
+/// A record whose timestamp is outside the allowed range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BadTimestamp {
-    /// Its place in the batch.
+    /// The record's index in the batch.
     pub index: i32,
-    /// Its timestamp, ms.
+    /// The record's timestamp in milliseconds.
     pub timestamp: i64,
 }
 
-/// What kind of refusal a client is told: one for each of Kafka's error codes.
+/// The category of a batch error. Each variant corresponds to one Kafka error code.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum BatchErrorKind {
-    /// The bytes are not what was sent.
+    /// The batch is truncated, fails its checksum or cannot be decompressed.
     Corrupt,
-    /// The batch lies about itself, or holds what a producer may not send.
+    /// The batch is inconsistent, or contains something that producers may not send.
     InvalidRecord,
-    /// Larger than the topic takes.
+    /// The batch exceeds the topic's size limit.
     TooLarge,
-    /// Larger than a segment.
+    /// The batch is larger than a segment.
     LargerThanSegment,
-    /// A codec that the request's version does not have, or nobody has.
+    /// The codec is unknown, or not allowed in this request version.
     UnsupportedCompression,
-    /// Timestamps outside the topic's window.
+    /// A timestamp is outside the topic's allowed range.
     InvalidTimestamp,
-    /// It belongs to a transaction.
+    /// The batch is transactional, but was sent outside a transaction.
     Transactional,
 }
 
-/// Why a batch was refused.
+/// The reason that a batch was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are in the messages")]
 pub enum BatchError {
@@ -162,14 +164,14 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// The kind of refusal.
+    /// Returns the error's category, which determines the Kafka error code.
     #[must_use]
     pub fn blame(&self) -> BatchErrorKind {
         match self {
             BatchError::Truncated { .. } | BatchError::Length { .. } | BatchError::Checksum => {
                 BatchErrorKind::Corrupt
             }
-            // Clients divide a batch that is told to be too large.
+            // Report this as too large, so that the client splits the batch.
             BatchError::Inflate(InflateError::TooLarge { .. }) => BatchErrorKind::TooLarge,
             BatchError::Inflate(_) | BatchError::Lz4Frame => BatchErrorKind::Corrupt,
             BatchError::Magic { magic } if !(0..=2).contains(magic) => BatchErrorKind::Corrupt,
@@ -195,7 +197,7 @@ impl BatchError {
         }
     }
 
-    /// The records to blame, by their place in the batch; empty where it is the batch.
+    /// Returns the indexes of the invalid records. The list is empty if the error concerns the whole batch.
     #[must_use]
     pub fn records(&self) -> Vec<i32> {
         match self {
@@ -207,15 +209,15 @@ impl BatchError {
     }
 }
 
-/// Checks the records of one partition of a Produce request.
+/// Validates the records of one partition in a Produce request. Never panics, whatever `bytes` contains.
 ///
 /// # Errors
-/// Why they are refused; nothing in `bytes` can make it panic.
+/// The reason that the batch must be rejected.
 pub fn validate(bytes: &[u8], limits: &Limits) -> Result<BatchSummary, BatchError> {
     BatchValidator::default().validate(bytes, limits)
 }
 
-/// Checks one batch after the other, with the same memory for those that are compressed.
+/// Validates batches, reusing its decompression buffers between them.
 #[derive(Default)]
 pub struct BatchValidator {
     pub(super) scratch: Scratch,
@@ -228,10 +230,10 @@ impl std::fmt::Debug for BatchValidator {
 }
 
 impl BatchValidator {
-    /// As [`validate()`].
+    /// Like [`validate()`], but reuses this validator's buffers.
     ///
     /// # Errors
-    /// As there.
+    /// The reason that the batch must be rejected.
     pub fn validate(&mut self, bytes: &[u8], limits: &Limits) -> Result<BatchSummary, BatchError> {
         let header = check_shape(bytes, limits)?;
         let (codec, producer) = check_header(header, limits)?;
@@ -268,7 +270,7 @@ impl BatchValidator {
     }
 }
 
-/// One whole batch, of a size that is allowed, as it was sent.
+/// Checks that `bytes` is exactly one batch, within the size limit and with a valid checksum.
 fn check_shape<'a>(bytes: &'a [u8], limits: &Limits) -> Result<&'a BatchHeader, BatchError> {
     let Some(&magic) = bytes.get(MAGIC_AT) else {
         return Err(if bytes.is_empty() {
@@ -313,7 +315,7 @@ fn check_header(
     if attributes.is_control() {
         return Err(BatchError::Control);
     }
-    // Its tombstones would go at a time of the producer's choice.
+    // Otherwise the producer could choose when compaction removes its tombstones.
     if header.delete_horizon().is_some() {
         return Err(BatchError::DeleteHorizon);
     }
@@ -341,7 +343,7 @@ fn check_header(
     Ok((codec, producer))
 }
 
-/// Timestamps that are accepted, both ends included.
+/// The inclusive range of accepted timestamps.
 struct TimestampWindow {
     earliest: i64,
     latest: i64,
@@ -370,13 +372,13 @@ impl TimestampWindow {
     }
 }
 
-/// Looks at one record after the other.
+/// Validates the records of one batch in order.
 struct RecordValidator {
     window: TimestampWindow,
     keys_required: bool,
-    /// How many it has seen.
+    /// The number of records seen so far.
     index: i32,
-    /// Their largest timestamp.
+    /// The maximum timestamp so far.
     max: i64,
     bad: Vec<BadTimestamp>,
     keyless: Vec<i32>,
@@ -407,13 +409,14 @@ impl RecordValidator {
         Ok(())
     }
 
-    /// The largest timestamp, if all is well.
+    /// Returns the maximum timestamp, or the error for any invalid records.
     fn end(self) -> Result<i64, BatchError> {
         verdict(self.max, self.bad, self.keyless)
     }
 }
 
-/// Walks every record; the largest timestamp. It does what a [`RecordValidator`] does, with its state in registers.
+/// Validates every record and returns the largest timestamp. It does the same checks as [`RecordValidator`], but
+/// keeps its state in registers.
 fn walk(header: &BatchHeader, records: &[u8], limits: &Limits) -> Result<i64, BatchError> {
     let window = TimestampWindow::of(limits);
     let mut max = i64::MIN;
@@ -440,7 +443,7 @@ fn walk(header: &BatchHeader, records: &[u8], limits: &Limits) -> Result<i64, Ba
     verdict(max, bad, keyless)
 }
 
-/// The largest timestamp, if all is well.
+/// Returns `max`, unless any record lacked a key or had an invalid timestamp.
 fn verdict(max: i64, bad: Vec<BadTimestamp>, keyless: Vec<i32>) -> Result<i64, BatchError> {
     if !keyless.is_empty() {
         return Err(BatchError::Keyless { records: keyless });
@@ -448,7 +451,7 @@ fn verdict(max: i64, bad: Vec<BadTimestamp>, keyless: Vec<i32>) -> Result<i64, B
     if bad.is_empty() { Ok(max) } else { Err(BatchError::Timestamps { records: bad }) }
 }
 
-/// As [`walk`], while they are inflated.
+/// Like [`walk`], but for compressed records, which are validated as they are decompressed.
 fn walk_plain(
     header: &BatchHeader,
     plain: &mut DecompressedStream<'_>,
@@ -493,7 +496,7 @@ fn walk_plain(
             return Err(blame(judge.index, WalkError::Record(fault)));
         }
     }
-    // The end of the bytes must be the end of the stream, its checksum included.
+    // The compressed stream must end here. Reading to its end also verifies its checksum.
     if plain.ahead().is_empty() && !plain.more()? {
         return judge.end();
     }

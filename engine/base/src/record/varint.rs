@@ -1,18 +1,18 @@
-//! Zigzag varints: 7 bits a byte, lowest first, the top bit says that another follows.
+//! Zigzag varints. Each byte holds 7 bits, least significant first, and its top bit is set if another byte follows.
 
-/// Why a number could not be read.
+/// The reason that a varint could not be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VarintError {
-    /// The bytes ended inside it.
+    /// The input ended within the varint.
     Truncated,
-    /// It has more bits than its type.
+    /// The value has more bits than its type.
     TooLong,
 }
 
-/// The longest number.
+/// The maximum encoded size of a varint.
 pub(super) const BYTES_MAX: usize = 10;
 
-/// Takes an i32 (at most 5 bytes) off the front.
+/// Decodes an `i32` of at most 5 bytes, and advances `bytes` past it.
 #[inline]
 pub(super) fn take_i32(bytes: &mut &[u8]) -> Result<i32, VarintError> {
     let raw = match take_short(bytes) {
@@ -22,7 +22,7 @@ pub(super) fn take_i32(bytes: &mut &[u8]) -> Result<i32, VarintError> {
     Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
-/// Takes an i64 (at most 10 bytes) off the front.
+/// Decodes an `i64` of at most 10 bytes, and advances `bytes` past it.
 #[inline]
 pub fn take_i64(bytes: &mut &[u8]) -> Result<i64, VarintError> {
     let raw = match take_short(bytes) {
@@ -32,7 +32,8 @@ pub fn take_i64(bytes: &mut &[u8]) -> Result<i64, VarintError> {
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
 }
 
-/// A number of one or two bytes, which nearly all inside records are; `None` takes nothing.
+/// The fast path for varints of one or two bytes, which covers nearly all varints in records. Otherwise returns
+/// `None` and consumes nothing.
 #[inline]
 fn take_short(bytes: &mut &[u8]) -> Option<u32> {
     let (&low, rest) = bytes.split_first()?;
@@ -48,7 +49,8 @@ fn take_short(bytes: &mut &[u8]) -> Option<u32> {
     None
 }
 
-/// The number of one or two bytes at a place, which moves behind it; `None` for any other.
+/// Decodes a varint of one or two bytes at position `at`, and advances `at`. Returns `None` if it is longer or
+/// truncated.
 #[inline(always)]
 pub(super) fn short_at(bytes: &[u8], at: &mut usize) -> Option<i32> {
     let low = *bytes.get(*at)?;
@@ -80,7 +82,7 @@ fn take(bytes: &mut &[u8], max: usize) -> Result<u64, VarintError> {
     Err(if bytes.len() < max { VarintError::Truncated } else { VarintError::TooLong })
 }
 
-/// Appends a number.
+/// Appends `n` as a zigzag varint.
 pub fn put(out: &mut Vec<u8>, n: i64) {
     let mut raw = zigzag(n);
     while raw >= 0x80 {
@@ -90,7 +92,7 @@ pub fn put(out: &mut Vec<u8>, n: i64) {
     out.push(raw as u8);
 }
 
-/// Bytes that `put` appends.
+/// Returns the encoded size of `n`.
 pub(super) fn len(n: i64) -> usize {
     let bits = 64 - (zigzag(n) | 1).leading_zeros() as usize;
     bits.div_ceil(7)

@@ -1,5 +1,5 @@
-//! The batches that real clients sent (`wire/tests/golden`): each validates, inflates and walks to
-//! its end.
+//! Tests that the batches recorded from real clients (`wire/tests/golden`) can be validated, decompressed and
+//! iterated.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use wire::{Message, Reader, RequestHeader};
 
 const INFLATE_MAX: usize = 1 << 20;
 
-/// Records of the golden frames are stamped from here on, ms.
+/// The base timestamp of the records in the golden frames, in ms.
 const EPOCH: i64 = 1_700_000_000_000;
 
 fn produce_requests() -> Vec<PathBuf> {
@@ -31,7 +31,7 @@ fn produce_requests() -> Vec<PathBuf> {
 }
 
 #[test]
-fn batches_of_real_clients_pass_and_walk_to_their_end() {
+fn batches_from_real_clients_validate_and_decode_completely() {
     let mut seen = BTreeSet::new();
     let (mut nulls, mut headers, mut twice) = (0, 0, 0);
     for path in produce_requests() {

@@ -1,4 +1,4 @@
-//! Batches against the public codec crate, both ways, in every codec.
+//! Compares record batches with the `kafka-protocol` crate, in both directions and with every compression codec.
 
 use base::record::{BatchBuilder, BatchHeader, Codec, Limits, Records, TimestampType, payload, validate};
 use base::{ProducerEpoch, ProducerId, WallMs};
@@ -15,14 +15,14 @@ const CODECS: [(Codec, theirs::Compression); 5] = [
     (Codec::Zstd, theirs::Compression::Zstd),
 ];
 
-/// Values from empty to larger than any codec's block, some compressible, some not.
+/// Returns compressible and incompressible values, from empty to larger than any codec's block.
 fn values() -> Vec<Option<Vec<u8>>> {
     let noise = |n: u32| (0..n).map(|i| (i.wrapping_mul(2_654_435_761) >> 23) as u8).collect();
     vec![None, Some(vec![]), Some(noise(100)), Some(vec![b'a'; 40_000]), Some(noise(150_000)), Some(vec![1])]
 }
 
 #[test]
-fn what_we_build_the_oracle_reads() {
+fn kafka_protocol_crate_decodes_our_batches() {
     for (codec, compression) in CODECS {
         let mut builder = BatchBuilder::new(codec);
         builder.set_producer(ProducerId(77), ProducerEpoch(3), 500);
@@ -44,7 +44,7 @@ fn what_we_build_the_oracle_reads() {
 }
 
 #[test]
-fn what_the_oracle_builds_we_accept_and_read() {
+fn batches_from_the_kafka_protocol_crate_are_accepted_and_decoded() {
     let limits = Limits {
         max_bytes: 1 << 20,
         segment_bytes: 1 << 30,

@@ -24,7 +24,7 @@ pub fn leader_may_lack(state: &PartitionState, last_epoch: LeaderEpoch) -> bool 
         || spans_quorum_recovery(last_epoch, state.leader_epoch)
 }
 
-/// Whether the records that a follower is told to truncate may have been acknowledged.
+/// Returns whether the records that a follower must truncate may have been acknowledged.
 #[must_use]
 pub fn may_truncate_acknowledged(image: &Image, state: &PartitionState, last_epoch: LeaderEpoch) -> bool {
     // Older metadata versions do not record doubtful elections, but each one follows an epoch without a leader.

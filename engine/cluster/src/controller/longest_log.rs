@@ -62,7 +62,7 @@ impl LogReport {
     }
 }
 
-/// What the active controller knows about the replicas of one partition.
+/// The active controller's view of one partition's replicas.
 #[derive(Clone, Copy)]
 pub struct ElectionInput<'a> {
     /// A replica's report, if it sent one.

@@ -2,13 +2,13 @@
 
 use super::{ControllerError, ControllerErrorKind};
 
-/// The longest topic name, in bytes.
+/// The maximum length of a topic name, in bytes.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
 /// The topic name that Kafka reserves for its metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Checks a name against Kafka's rule: 1 to 249 of `[a-zA-Z0-9._-]`, not `.` or `..`.
+/// Validates a topic name as Kafka does: 1 to 249 characters from `[a-zA-Z0-9._-]`, and not `.` or `..`.
 ///
 /// # Errors
 /// [`ControllerErrorKind::InvalidTopic`], or [`ControllerErrorKind::InvalidRequest`] for the reserved name.

@@ -90,7 +90,7 @@ impl SendWindow {
         *self = SendWindow { unreported_disconnect: true, ..SendWindow::default() };
     }
 
-    /// Whether there is a connection.
+    /// Returns whether the connection is established.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.bytes_max > 0

@@ -27,7 +27,7 @@ const SKIPPED_TERMS_MIN: u64 = 64;
 
 /// The restarted voter at the moment a message arrives.
 pub struct RestartedVoter {
-    /// The last entry of its log.
+    /// The position of the last entry in the voter's log.
     pub last: Position,
     /// The voters according to its committed metadata.
     pub voters: VoterSet,

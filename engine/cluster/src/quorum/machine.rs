@@ -91,7 +91,7 @@ pub struct VoterLogEnd {
     pub end: u64,
 }
 
-/// The quorum as one voter sees it.
+/// One voter's view of the quorum.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuorumStatus {
     /// This voter's ID.
@@ -190,7 +190,7 @@ impl RaftMachine {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// The quorum as this voter sees it.
+    /// Returns this voter's view of the quorum.
     #[must_use]
     pub fn status(&self) -> QuorumStatus {
         let raft = &self.raw.raft;
@@ -439,7 +439,7 @@ impl RaftMachine {
         Some(work)
     }
 
-    /// The newest durable term and vote.
+    /// Returns the latest durable term and vote.
     #[must_use]
     pub fn ballot(&self) -> Ballot {
         self.durable_ballot

@@ -58,7 +58,7 @@ impl RaftStore {
         )
     }
 
-    /// The index of the last entry.
+    /// Returns the index of the last entry.
     pub(super) fn end(&self) -> u64 {
         self.base.index + self.entries.len() as u64
     }

@@ -190,7 +190,7 @@ impl<D: Disk> Voter<D> {
         std::mem::take(&mut self.outcomes)
     }
 
-    /// The last entry of the log, committed or not.
+    /// Returns the position of the last log entry, whether or not it is committed.
     #[must_use]
     pub fn last(&self) -> Position {
         self.machine.last()
@@ -220,7 +220,7 @@ impl<D: Disk> Voter<D> {
         self.voters = self.image.voters().map_or_else(|| self.bootstrap_voters.clone(), VoterSet::all);
     }
 
-    /// The quorum as this voter sees it.
+    /// Returns this voter's view of the quorum.
     #[must_use]
     pub fn status(&self) -> QuorumStatus {
         self.machine.status()

@@ -126,7 +126,7 @@ impl LeaderState {
         self.unclean_end = self.epoch_start;
     }
 
-    /// The leader epoch.
+    /// Returns the leader epoch.
     #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch

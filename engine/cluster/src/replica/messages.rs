@@ -52,9 +52,9 @@ pub struct ReplicatePartition<Records = Bytes> {
     pub high_watermark: Offset,
     /// The leader's log start offset.
     pub log_start: Offset,
-    /// What compaction may have removed from the batches.
+    /// Whether compaction may have removed tombstones or transaction markers from the replicated range.
     pub tombstones: Tombstones,
-    /// Whole batches, in order.
+    /// Complete record batches, in offset order.
     pub records: Records,
 }
 

@@ -27,7 +27,7 @@ pub struct RepairRequest {
 pub struct RepairResponse {
     /// The partition.
     pub key: PartitionKey,
-    /// Whole batches, in order.
+    /// Complete record batches, in offset order.
     pub records: Bytes,
 }
 

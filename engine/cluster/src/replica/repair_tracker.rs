@@ -12,7 +12,7 @@ const ATTEMPTS_MAX: usize = 3;
 /// Whole logs that a core reads for other brokers at the same time.
 const VERIFICATIONS_MAX: usize = 4;
 
-/// What has happened since the repair of a partition last made progress.
+/// The state of a partition's repair since it last made progress.
 #[derive(Default)]
 struct PartitionRepair {
     attempts: usize,

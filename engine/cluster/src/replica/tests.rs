@@ -172,7 +172,8 @@ fn a_caught_up_follower_is_sent_the_high_watermark_and_log_start() {
     assert!(leader.has_deleted(Offset(4)));
 }
 
-/// Such a follower could be elected later and serve records whose deletion was acknowledged.
+/// A follower that still has deleted records could be elected later, and serve records whose deletion was
+/// acknowledged.
 #[test]
 fn a_follower_with_deleted_records_does_not_join_the_isr() {
     let mut leader = new_leader();

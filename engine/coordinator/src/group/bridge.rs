@@ -1,4 +1,4 @@
-//! The classic protocol in groups of the new one, and the way from one protocol to the other.
+//! Serves classic protocol requests for KIP-848 consumer groups, and migrates groups between the two protocols.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,8 @@ use super::request::{ConsumerHeartbeatRequest, GroupRequest, LeavingMember, Memb
 use super::response::{Effect, GroupError, GroupRejection, GroupResponse, LeaveResult};
 
 impl Coordinator {
-    /// Answers the requests of the classic protocol to a group of the new one; passes all others on.
+    /// Handles a classic protocol request that is addressed to a consumer group. Returns any other request for the
+    /// caller to handle.
     pub(super) fn across(
         &mut self,
         now: Now,
@@ -89,12 +90,12 @@ impl Coordinator {
         }
     }
 
-    /// The changes that make a classic group with members one of the new protocol, which a heartbeat asks
-    /// for that will be let in then; `None` if it is no such group, or its heartbeat no join.
+    /// Returns the changes that upgrade a non-empty classic group to a consumer group, so that the heartbeat `ask`
+    /// can join it. Returns `None` if the group is not such a group or the heartbeat is not a join.
     ///
     /// # Errors
-    /// GROUP_ID_NOT_FOUND if that is not allowed or not possible, COORDINATOR_NOT_AVAILABLE if it is not
-    /// just now, and what the group would refuse the heartbeat with.
+    /// GROUP_ID_NOT_FOUND if the upgrade is disabled or impossible, COORDINATOR_NOT_AVAILABLE if it must be retried,
+    /// or the error with which the upgraded group would reject the heartbeat.
     pub(super) fn plan_upgrade(
         &mut self,
         now: Now,
@@ -119,7 +120,7 @@ impl Coordinator {
             return refuse("the group size exceeds the consumer group maximum size.");
         }
         if group.is_writing {
-            // What the leader assigned is on its way to the disk: whoever asks again finds it.
+            // The leader's assignment is still being written. The client's retry will see it.
             return Err(GroupRejection::new(GroupError::CoordinatorNotAvailable, String::new()));
         }
         let changes = match migrate::upwards(group, &self.image) {
@@ -134,7 +135,7 @@ impl Coordinator {
                 );
             }
         };
-        // Nobody's group changes for a heartbeat that is refused then.
+        // Try the heartbeat on a copy first, so that a rejected heartbeat does not upgrade the group.
         let mut upgraded = ConsumerGroup::default();
         changes.iter().for_each(|change| upgraded.apply(change.clone()));
         upgraded.heartbeat(ask, &place)?;
@@ -162,7 +163,8 @@ impl Coordinator {
 }
 
 impl Group {
-    /// The members are the new protocol's now. Who waits is to come again.
+    /// Clears the classic state after an upgrade. Pending JoinGroup and SyncGroup requests get REBALANCE_IN_PROGRESS,
+    /// so that their members rejoin.
     pub(super) fn leave_classic(&mut self, desk: &mut GroupContext<'_>) {
         for member in self.members.values_mut() {
             *desk.member_bytes -= member.bytes();
@@ -172,7 +174,7 @@ impl Group {
         self.reset_classic();
     }
 
-    /// The members are a classic group's now, and are asked to join again.
+    /// Installs the classic state after a downgrade, and starts a rebalance.
     pub(super) fn become_classic(&mut self, classic: Group, desk: &mut GroupContext<'_>) {
         let (offsets, waiting) = (std::mem::take(&mut self.offsets), std::mem::take(&mut self.waiting));
         *self = Group { offsets, waiting, ..classic };

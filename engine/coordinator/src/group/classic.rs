@@ -1,4 +1,4 @@
-//! A group and its states.
+//! A group's state in the coordinator, including the classic protocol's state machine.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,27 +16,27 @@ use super::state::State;
 use super::streams::StreamsGroup;
 use super::timers::{Timer, Timers};
 
-/// A group.
+/// The coordinator's state for one group of any type.
 #[derive(Clone, Debug)]
 pub(super) struct Group {
     pub(super) name: String,
     pub(super) state: State,
-    /// When it came into its state; for an empty one, since when its offsets age.
+    /// When the group entered its current state. For an empty group, offset retention counts from this time.
     pub(super) since: WallMs,
     pub(super) protocol_type: Option<String>,
     pub(super) generation: i32,
     pub(super) protocol: Option<String>,
     pub(super) leader: Option<String>,
     pub(super) members: BTreeMap<String, Member>,
-    /// Member ids of static members.
+    /// The member IDs of static members, by group instance ID.
     pub(super) statics: BTreeMap<String, String>,
-    /// Ids given away (KIP-394) that have not joined yet.
+    /// Member IDs that were assigned (KIP-394), but whose members have not joined yet.
     pub(super) pending: BTreeSet<String>,
-    /// Members that joined since the initial delay was last extended.
+    /// Whether any member has joined since the initial delay was last extended.
     pub(super) more_joined: bool,
-    /// The end of the initial delay, if it is the first rebalance of an empty group.
+    /// The end of the initial delay, during the first rebalance of an empty group.
     pub(super) initial_until: Option<Instant>,
-    /// An assignment is being made durable.
+    /// Whether the group's assignment is being written to the log.
     pub(super) is_writing: bool,
     pub(super) offsets: BTreeMap<(String, i32), OffsetAndMetadata>,
     /// At most one of the three managed groups is set, and the classic state is then empty. They are separate
@@ -78,13 +78,13 @@ impl Group {
         }
     }
 
-    /// Nobody is in it, of either protocol. Who was only given an id is not in it, as in Kafka: it may
-    /// never come.
+    /// Returns whether the group has no members under any protocol. As in Kafka, pending member IDs do not count,
+    /// because those members may never join.
     pub(super) fn is_empty(&self) -> bool {
         self.state == State::Empty && self.managed().is_none_or(|g| !g.has_members())
     }
 
-    /// There is nothing that would have to be kept.
+    /// Returns whether the group has no state worth keeping, so that it can be dropped.
     pub(super) fn is_nothing(&self) -> bool {
         self.is_empty()
             && self.pending.is_empty()
@@ -95,7 +95,7 @@ impl Group {
             && self.waiting.is_empty()
     }
 
-    /// It is a classic group no more, or not yet again. Offsets stay.
+    /// Clears the classic protocol state. Offsets and managed group state are kept.
     pub(super) fn reset_classic(&mut self) {
         let fresh = Group::new(std::mem::take(&mut self.name), self.since);
         *self = Group {
@@ -109,7 +109,7 @@ impl Group {
         };
     }
 
-    /// It ends, or its members are the new protocol's now: nobody waits for its timers.
+    /// Cancels all classic protocol timers, when the group is deleted or upgraded.
     pub(super) fn cancel_timers(&self, timers: &mut Timers) {
         let group = || self.name.clone();
         timers.cancel(&Timer::Join { group: group() });
@@ -166,17 +166,17 @@ impl Group {
         self.managed().map_or(0, |g| g.member_bytes())
     }
 
-    /// The type of its members' protocol, if there were ever any.
+    /// Returns the group's protocol type, or `None` if it has never had members.
     pub(super) fn kind(&self) -> Option<&str> {
         self.managed().map(|g| g.group_type()).or(self.protocol_type.as_deref())
     }
 
-    /// The state in Kafka's words.
+    /// Returns Kafka's name for the group's state.
     pub(super) fn state_name(&self) -> &'static str {
         self.managed().map_or(self.state.name(), |g| g.state())
     }
 
-    /// Whether a member is who it says it is, in the generation that it says.
+    /// Validates a member's identity and generation.
     pub(super) fn check(&self, who: &MemberRef) -> Result<(), GroupError> {
         self.check_identity(who)?;
         if who.generation != self.generation {
@@ -185,7 +185,7 @@ impl Group {
         Ok(())
     }
 
-    /// Whether a member is who it says it is.
+    /// Validates a member ID and, for a static member, its group instance ID.
     pub(super) fn check_identity(&self, who: &MemberRef) -> Result<(), GroupError> {
         if let Some(instance) = &who.instance {
             match self.statics.get(instance) {
@@ -209,7 +209,7 @@ impl Group {
             && protocols.iter().any(|p| self.members.values().all(|m| m.supports(&p.name)))
     }
 
-    /// The protocol that all support and most want.
+    /// Selects the protocol with the most votes among those that all members support.
     pub(super) fn vote(&self) -> Option<String> {
         let first = self.members.values().next()?;
         let mut common: BTreeSet<&str> = first.protocols.iter().map(|p| p.name.as_str()).collect();
@@ -225,7 +225,7 @@ impl Group {
         votes.into_iter().max_by_key(|(_, n)| *n).map(|(name, _)| name.to_owned())
     }
 
-    /// The topics that somebody reads, `None` if it may be any.
+    /// Returns the topics that any member subscribes to, or `None` if they cannot be determined.
     pub(super) fn subscribed(&self) -> Option<BTreeSet<String>> {
         if let Some(managed) = self.managed() {
             return Some(managed.subscribed());
@@ -236,13 +236,13 @@ impl Group {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            // What cannot be read may be a subscription to anything.
+            // Metadata that cannot be parsed could be a subscription to any topic.
             topics.extend(super::member::subscribed_topics(&member.metadata(protocol))?);
         }
         Some(topics)
     }
 
-    /// Answers everybody who waits for an assignment.
+    /// Responds to all pending SyncGroup requests.
     pub(super) fn answer_syncing(&mut self, result: Result<(), GroupError>, out: &mut Vec<Effect>) {
         let (kind, protocol) = (self.protocol_type.clone(), self.protocol.clone());
         for member in self.members.values_mut() {
@@ -256,7 +256,7 @@ impl Group {
         }
     }
 
-    /// Takes a member out, with the name that it had as a static one. Who waited is told.
+    /// Removes a member and its static instance mapping. Its pending requests fail with `why`.
     pub(super) fn remove(&mut self, id: &str, why: GroupError, out: &mut Vec<Effect>) -> Option<Member> {
         let mut member = self.members.remove(id)?;
         if let Some(instance) = &member.instance
@@ -271,7 +271,7 @@ impl Group {
         Some(member)
     }
 
-    /// The group in full.
+    /// Describes the group for DescribeGroups.
     pub(super) fn describe(&self) -> GroupDescription {
         let stable = self.state == State::Stable;
         let protocol = self.protocol.clone().filter(|_| stable).unwrap_or_default();
@@ -292,7 +292,7 @@ impl Group {
         }
     }
 
-    /// Asserts what must hold between any two events.
+    /// Asserts the invariants that must hold between events.
     pub(super) fn assert_consistent(&self) {
         if let Some(managed) = self.managed() {
             assert!(
@@ -331,7 +331,7 @@ impl Group {
     }
 }
 
-/// Lets a member go that waits for an answer.
+/// Fails a member's pending JoinGroup and SyncGroup requests with `why`.
 pub(super) fn release(member: &mut Member, why: GroupError, out: &mut Vec<Effect>) {
     if let Some(token) = member.joining.take() {
         out.push(Effect::Answer(token, GroupResponse::Join(Err((why, member.id.clone())))));

@@ -1,4 +1,4 @@
-//! What a group works with beside itself: its timers, its way to the log, and its answers.
+//! The coordinator resources that group operations use: timers, log appends and responses.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use super::request::{CommitOffset, TransactionEnd};
 use super::response::{Effect, GroupResponse, OffsetResult};
 use super::timers::Timers;
 
-/// What happens when records are durable.
+/// The action to take once an append is durable.
 #[derive(Debug)]
 pub(super) enum AfterAppend {
     Nothing,
@@ -31,7 +31,7 @@ pub(super) enum AfterAppend {
         results: Vec<OffsetResult>,
         at: WallMs,
         expires: Option<i64>,
-        /// In whose transaction.
+        /// The producer, if this is a transactional offset commit.
         transaction: Option<ProducerId>,
     },
     Ended {
@@ -60,15 +60,15 @@ pub(super) enum AfterAppend {
     },
 }
 
-/// What a group works with beside itself.
+/// The coordinator state that a classic group's operations need.
 pub(super) struct GroupContext<'a> {
     pub(super) settings: &'a GroupSettings,
     pub(super) image: &'a Image,
     pub(super) timers: &'a mut Timers,
     pub(super) appends: &'a mut Appends,
-    /// Bytes that members make this coordinator keep.
+    /// The memory used by all members of this coordinator's groups, in bytes.
     pub(super) member_bytes: &'a mut usize,
-    /// On the clock of the timers.
+    /// The current time on the timers' clock, which excludes broker stalls.
     pub(super) now: Instant,
     pub(super) wall: WallMs,
     pub(super) out: &'a mut Vec<Effect>,
@@ -86,8 +86,8 @@ impl GroupContext<'_> {
 }
 
 impl GroupContext<'_> {
-    /// Records that end things, each by itself: in several appends if they are many. What is to happen
-    /// then happens after the last one.
+    /// Appends independent tombstones, split into several appends if they are large. `after` runs once the last
+    /// append is durable.
     pub(super) fn append_ends(&mut self, records: Vec<Record>, after: AfterAppend) {
         let (mut part, mut bytes) = (Vec::new(), 0);
         for record in records {
@@ -102,7 +102,7 @@ impl GroupContext<'_> {
     }
 }
 
-/// Appends that are not durable yet, in their order.
+/// The appends that are not durable yet, in order.
 #[derive(Debug, Default)]
 pub(super) struct Appends {
     pub(super) waiting: VecDeque<(AppendId, AfterAppend)>,
@@ -110,7 +110,7 @@ pub(super) struct Appends {
 }
 
 impl Appends {
-    /// Something is to be written: what happens behind it.
+    /// Registers a new append, with the action to take once it is durable.
     pub(super) fn push(&mut self, after: AfterAppend) -> AppendId {
         let id = AppendId(self.next);
         self.next += 1;

@@ -1,4 +1,4 @@
-//! All groups of one partition of `__consumer_offsets`.
+//! The coordinator for all groups of one `__consumer_offsets` partition.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -26,39 +26,41 @@ use super::share::ShareStateStore;
 use super::timers::{Timer, Timers};
 use super::{consumer, join, stored};
 
-/// What a replayed record was.
+/// The result of replaying a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplayOutcome {
-    /// It changed a group.
+    /// The record was applied.
     Applied,
-    /// A newer broker's record, of this key version; left alone.
+    /// The record was ignored, because it has this unknown key version from a newer broker.
     Unknown(i16),
 }
 
-/// The groups of one partition. Replay every record, say [`Coordinator::loaded`], then ask; call
-/// [`Coordinator::tick`] about ten times a second.
+/// The state machine for the groups of one `__consumer_offsets` partition.
+///
+/// Replay every record and call [`Coordinator::loaded`] before sending requests. Call [`Coordinator::tick`] about ten
+/// times a second.
 #[derive(Debug)]
 pub struct Coordinator {
     pub(super) settings: GroupSettings,
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) timers: Timers,
     pub(super) appends: Appends,
-    /// What is committed in transactions that are open.
+    /// The offsets committed in open transactions.
     pub(super) open: PendingTxnOffsets,
     pub(super) share_states: ShareStateStore,
     pub(super) member_bytes: usize,
-    /// Bytes of requests that wait for their turn.
+    /// The memory used by queued requests, in bytes.
     pub(super) waiting_bytes: usize,
-    /// The topics that there are.
+    /// The current cluster metadata.
     pub(super) image: Image,
     /// The ACLs of `image`; `None` if ACLs are off.
     pub(super) authorizer: Option<Rc<Authorizer>>,
-    /// The topics of patterns.
+    /// The cache of regex subscriptions and their matching topics.
     pub(super) patterns: consumer::Patterns,
 }
 
-/// Which partition of `__consumer_offsets` has a group: Java's `String.hashCode`, as every client
-/// that reads the topic expects.
+/// Returns the `__consumer_offsets` partition for a group. Uses Java's `String.hashCode`, as clients that read the
+/// topic expect.
 ///
 /// # Panics
 /// If there are no partitions.
@@ -71,7 +73,7 @@ pub fn partition_of(group: &str, partitions: i32) -> i32 {
 }
 
 impl Coordinator {
-    /// A coordinator without groups.
+    /// Creates a coordinator without groups.
     #[must_use]
     pub fn new(settings: GroupSettings) -> Coordinator {
         Coordinator {
@@ -89,9 +91,8 @@ impl Coordinator {
         }
     }
 
-    /// Topics may be others now. A group that is assigned here looks when its next member calls.
-    ///
-    /// Settings of groups may be others too: they hold from the next call of a member on.
+    /// Switches to a new metadata image. Topic changes and per-group settings take effect on a group's next
+    /// heartbeat.
     pub fn follow(&mut self, image: Image) {
         if !Arc::ptr_eq(self.image.group_configs(), image.group_configs()) {
             let consumer = &mut self.settings.consumer;
@@ -112,9 +113,8 @@ impl Coordinator {
         self.authorizer = authorizer;
     }
 
-    // What there is.
 
-    /// Every group.
+    /// Lists all groups of this coordinator.
     pub fn list(&self) -> impl Iterator<Item = GroupListing> + '_ {
         self.groups.values().map(|g| GroupListing {
             group: g.name.clone(),
@@ -124,7 +124,7 @@ impl Coordinator {
         })
     }
 
-    /// A classic group in full, `None` if there is none.
+    /// Describes a classic group, or returns `None` if there is no classic group of that name.
     #[must_use]
     pub fn describe(&self, group: &str) -> Option<GroupDescription> {
         self.groups.get(group).filter(|g| g.managed().is_none()).map(Group::describe)
@@ -139,11 +139,11 @@ impl Coordinator {
         consumer.map(|c| c.describe(group, &self.settings)).ok_or_else(|| self.not_found(group, "consumer"))
     }
 
-    /// Whether a member of that epoch may read what a group has committed. Nobody in particular (no
-    /// member, a negative epoch) may always.
+    /// Validates the member of an OffsetFetch request. A request without a member ID and with a negative epoch is
+    /// always allowed.
     ///
     /// # Errors
-    /// UNKNOWN_MEMBER_ID, STALE_MEMBER_EPOCH; ILLEGAL_GENERATION for one of the classic protocol.
+    /// UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH, or ILLEGAL_GENERATION for a classic member.
     pub fn may_fetch(&self, group: &str, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
         match (self.groups.get(group).and_then(Group::managed), member) {
             (None, _) => Ok(()),
@@ -152,7 +152,7 @@ impl Coordinator {
         }
     }
 
-    /// What a group has committed for these partitions, or for all.
+    /// Returns a group's committed offsets for `partitions`, or for all partitions if it is `None`.
     #[must_use]
     pub fn fetch(&self, group: &str, partitions: Option<&[(String, i32)]>) -> Vec<FetchedOffsets> {
         let offsets = self.groups.get(group).map(|g| &g.offsets);
@@ -170,10 +170,10 @@ impl Coordinator {
         }
     }
 
-    /// Asserts what must hold between any two inputs.
+    /// Asserts the invariants that must hold between inputs.
     ///
     /// # Panics
-    /// If it does not.
+    /// If an invariant is violated.
     pub fn check(&self) {
         self.groups.values().for_each(Group::assert_consistent);
         let classic = self.groups.values().flat_map(|g| g.members.values()).map(super::member::Member::bytes);
@@ -184,12 +184,12 @@ impl Coordinator {
         assert_eq!(self.waiting_bytes == 0, nobody_waits, "queued request accounting is wrong");
     }
 
-    // What was.
+    // Loading.
 
-    /// A record of the partition, in its order.
+    /// Replays the next record of the partition.
     ///
     /// # Errors
-    /// [`DecodeError`] for a record that is none of ours.
+    /// [`DecodeError`] if the record is malformed.
     pub fn replay(&mut self, raw_key: &[u8], value: Option<&[u8]>) -> Result<ReplayOutcome, DecodeError> {
         let key = Key::read(raw_key)?;
         if let Some((group, change)) = GroupChange::read(&key, raw_key, value)? {
@@ -221,7 +221,7 @@ impl Coordinator {
             }
             Key::Group(key) => match value {
                 Some(value) => stored::restore(self.group_mut(key.group, WallMs(0)), value)?,
-                // Offsets have records of their own, and stay when the group changes its protocol.
+                // Keep the offsets. They have their own records, and survive a change of the group's protocol.
                 None => {
                     if let Some(group) = self.groups.get_mut(key.group) {
                         group.reset_classic();
@@ -239,10 +239,11 @@ impl Coordinator {
         Ok(ReplayOutcome::Applied)
     }
 
-    /// As [`Coordinator::replay`], of a record in the transaction of a producer: offsets count once that is committed.
+    /// Like [`Coordinator::replay`], for a record in `producer`'s transaction. Its offsets take effect when the
+    /// transaction commits.
     ///
     /// # Errors
-    /// As there.
+    /// [`DecodeError`] if the record is malformed.
     pub fn replay_in_transaction(
         &mut self,
         producer: ProducerId,
@@ -267,8 +268,8 @@ impl Coordinator {
         self.groups.entry(name.to_owned()).or_insert_with(|| Group::new(name.to_owned(), since))
     }
 
-    /// Everything is replayed: sessions of members begin anew, now. Says which groups had records that
-    /// contradict each other, and were mended: a member about whom they do is to join again.
+    /// Finishes loading, and starts a new session for every member. Returns the groups whose records were
+    /// inconsistent and had to be repaired. The affected members must rejoin.
     pub fn loaded(&mut self, now: Now) -> Vec<String> {
         let mut out = Vec::new();
         // Share state must stay reachable even if its group's records were lost.
@@ -294,9 +295,9 @@ impl Coordinator {
         damaged
     }
 
-    // What is asked.
+    // Requests.
 
-    /// A request. The answer comes as an effect, now or later.
+    /// Handles a request. The response is emitted as an [`Effect`], either now or by a later call.
     pub fn ask(&mut self, now: Now, token: Token, ask: GroupRequest, out: &mut Vec<Effect>) {
         if let GroupRequest::Join(join) = &ask
             && let Err(error) = self.check_join(join)
@@ -341,7 +342,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether a JoinGroup makes sense at all, whatever protocol its group speaks.
+    /// Validates the fields of a JoinGroup request, independently of the group's protocol.
     fn check_join(&self, ask: &JoinGroupRequest) -> Result<(), GroupError> {
         let name = &ask.who.group;
         if name.is_empty() || name.len() > GROUP_ID_BYTES_MAX {
@@ -426,9 +427,9 @@ impl Coordinator {
         groups.get_mut(&ask.who.group).expect("it exists").commit(token, ask, &mut desk);
     }
 
-    // What happened.
+    // Append completions and timers.
 
-    /// An append is durable, or failed. Called in the order of the appends.
+    /// Reports that an append is durable or has failed. Must be called in append order.
     ///
     /// # Panics
     /// If appends are reported out of order.
@@ -493,14 +494,16 @@ impl Coordinator {
         }
     }
 
-    /// When the next member's or group's time is over; `None` while nobody is waited for. Call [`Coordinator::tick`]
-    /// then, and often enough meanwhile: who stands still for two seconds is taken to have slept.
+    /// Returns when the next timer is due, or `None` if there is no timer.
+    ///
+    /// Call [`Coordinator::tick`] at that time, and regularly before it. A gap of more than two seconds between calls
+    /// is treated as a broker stall.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         self.timers.next_due()
     }
 
-    /// Time passes.
+    /// Handles the timers that are due at `now`.
     pub fn tick(&mut self, now: Now, out: &mut Vec<Effect>) {
         let steady = self.timers.steady(now.mono);
         while let Some((at, timer)) = self.timers.due(steady) {
@@ -518,7 +521,8 @@ impl Coordinator {
     fn classic_time_is_over(&mut self, now: Now, at: Instant, timer: Timer, out: &mut Vec<Effect>) {
         let (groups, mut desk) = self.desk(now, out);
         if groups.get(timer.group()).is_some_and(|g| g.is_stepping) {
-            // It changes its protocol just now: then the timer is void, unless that fails.
+            // The group is changing its protocol, which cancels this timer. Check again later, in case the change
+            // fails.
             let again = desk.now.after(RETRY);
             if let Timer::Session { group, member } = &timer
                 && let Some(member) = groups.get_mut(group).and_then(|g| g.members.get_mut(member))

@@ -1,7 +1,7 @@
-//! How groups and what they committed end: deleted, expired, or with their topic.
+//! Removes groups and committed offsets on request, on expiry, or when their topic is deleted.
 //!
-//! Until the end of a group is durable whoever asks it waits, whatever its protocol. Its records end
-//! commits too that are still on their way to the disk.
+//! While a group's deletion is being written, all requests for the group are queued. The tombstones also cover offset
+//! commits that are still in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ impl Coordinator {
             return;
         }
         let group = groups.get_mut(&name).expect("it exists");
-        // Of either protocol: whoever joins finds what is left when this is durable.
+        // Queue requests of either protocol until the deletion is durable.
         (group.is_stepping, group.is_deleting) = (true, true);
         let mut coming = desk.appends.commits_of(&name);
         coming.extend(open);
@@ -72,7 +72,7 @@ impl Coordinator {
         );
     }
 
-    /// Looks for offsets and groups that are no longer kept (`offsets.retention.check.interval.ms`).
+    /// Deletes expired offsets and groups. Called every `offsets.retention.check.interval.ms`.
     pub fn expire(&mut self, now: Now, out: &mut Vec<Effect>) {
         let retention = i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         self.remove_deleted_share_topics(now, out);
@@ -84,11 +84,11 @@ impl Coordinator {
         for group in groups.values_mut().filter(|g| !g.is_stepping && !kept.contains(&g.name)) {
             let mut old = group.expired(retention, now.wall);
             if !old.is_empty() && in_use.contains(&group.name) {
-                // Their ends would come behind a commit that is on its way, and take it with them.
+                // Skip offsets with a commit in flight, because the tombstone would follow that commit and delete it.
                 let coming = desk.appends.commits_of(&group.name);
                 old.retain(|key| !coming.contains(key));
             }
-            // Whoever was just given an id may still come.
+            // A member that was just given an ID may still join.
             let is_unused = group.is_empty() && group.pending.is_empty();
             if is_unused && old.len() == group.offsets.len() {
                 if in_use.contains(&group.name) {
@@ -108,12 +108,12 @@ impl Coordinator {
         }
     }
 
-    /// A topic is gone: so are its offsets.
+    /// Deletes all committed offsets of a deleted topic.
     pub fn forget_topic(&mut self, now: Now, topic: &str, out: &mut Vec<Effect>) {
         let in_transactions = self.open.all().filter(|(_, (t, _))| t == topic);
         let open: Vec<_> = in_transactions.map(|(group, place)| (group.clone(), place.clone())).collect();
         let (groups, mut desk) = self.desk(now, out);
-        // Of commits too that are still on their way.
+        // Include the commits that are still in flight.
         let mut coming = desk.appends.commits_to(topic);
         for (group, place) in open {
             coming.entry(group).or_default().insert(place);
@@ -135,7 +135,7 @@ impl Coordinator {
 }
 
 impl Appends {
-    /// What a group has commits of that are not durable yet.
+    /// Returns the partitions for which a group has offset commits in flight.
     fn commits_of(&self, name: &str) -> BTreeSet<(String, i32)> {
         let of_group = |after: &'_ AfterAppend| match after {
             AfterAppend::Committed { group, offsets, .. } if group == name => {
@@ -146,7 +146,7 @@ impl Appends {
         self.waiting.iter().flat_map(|(_, after)| of_group(after)).collect()
     }
 
-    /// What groups have commits to a topic of that are not durable yet.
+    /// Returns the partitions of `topic` that have offset commits in flight, by group.
     fn commits_to(&self, topic: &str) -> BTreeMap<String, BTreeSet<(String, i32)>> {
         let mut list: BTreeMap<String, BTreeSet<(String, i32)>> = BTreeMap::new();
         for (_, after) in &self.waiting {
@@ -160,7 +160,7 @@ impl Appends {
         list
     }
 
-    /// Groups that have commits that are not durable yet.
+    /// Returns the groups that have offset commits in flight.
     fn groups_that_commit(&self) -> BTreeSet<String> {
         let committing = |(_, after): &(AppendId, AfterAppend)| match after {
             AfterAppend::Committed { group, .. } => Some(group.clone()),
@@ -170,7 +170,7 @@ impl Appends {
     }
 }
 
-/// Records that end a group with everything that it committed or is about to have committed.
+/// Returns the tombstones for a group, its committed offsets, and the pending commits in `offsets`.
 fn end_of(group: &Group, mut offsets: BTreeSet<(String, i32)>) -> Vec<Record> {
     offsets.extend(group.offsets.keys().cloned());
     let all: Vec<(String, i32)> = offsets.into_iter().collect();

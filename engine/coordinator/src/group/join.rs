@@ -1,8 +1,8 @@
 //! JoinGroup, and the rebalance that it starts.
 //!
-//! A rebalance completes when every member has joined again, or when the longest rebalance time-out
-//! is over: then those who did not come are out, but for static members, who keep their place until
-//! their session ends. The first rebalance of an empty group waits a little for more members.
+//! A rebalance completes when every member has rejoined, or when the longest rebalance timeout expires. Members that
+//! have not rejoined are then removed, except for static members, which stay until their session expires. The first
+//! rebalance of an empty group waits briefly for more members.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::stored;
 use super::timers::Timer;
 
 impl Group {
-    /// A member joins, for the first time or again.
+    /// Handles JoinGroup from a new or rejoining member.
     pub(super) fn join(&mut self, token: Token, ask: &JoinGroupRequest, desk: &mut GroupContext<'_>) {
         if let Err(error) = self.try_join(token, ask, desk) {
             desk.answer(token, GroupResponse::Join(Err((error, ask.who.member.clone()))));
@@ -69,7 +69,7 @@ impl Group {
         Ok(())
     }
 
-    /// An id that was given away is used, or given back. Says whether it was one.
+    /// Removes a pending member ID, because its member has joined or left. Returns whether the ID was pending.
     pub(super) fn take_pending(&mut self, id: &str, desk: &mut GroupContext<'_>) -> bool {
         let was_pending = self.pending.remove(id);
         if was_pending {
@@ -108,7 +108,7 @@ impl Group {
             State::Empty => return Err(GroupError::UnknownMemberId),
             State::PreparingRebalance => true,
             State::CompletingRebalance => changed,
-            // The leader joins again when it saw something change, topics for example.
+            // The leader rejoins to trigger a rebalance, for example after a topic change.
             State::Stable => changed || is_leader,
         };
         if joins {
@@ -128,8 +128,8 @@ impl Group {
         Ok(())
     }
 
-    /// A static member is back, under a new id: its old one is fenced. If nothing else changed, the
-    /// group goes on as it was (KIP-345).
+    /// Replaces a restarted static member with a new member ID, and fences the old one. If nothing else changed, no
+    /// rebalance is needed (KIP-345).
     fn replace_static(
         &mut self,
         old: &str,
@@ -140,7 +140,7 @@ impl Group {
         let mut member = self.members.remove(old).expect("a static member is a member");
         release(&mut member, GroupError::FencedInstanceId, desk.out);
         *desk.member_bytes -= member.bytes();
-        // Its session is timed under its new id.
+        // The session timer is restarted under the new member ID below.
         desk.timers.cancel_member(&self.name, old);
         member.watched_until = Instant(0);
         member.is_new = false;
@@ -160,7 +160,7 @@ impl Group {
             let mut answer = self.joined(&id);
             answer.skip_assignment = was_leader && ask.may_skip_assignment;
             if was_leader && !ask.may_skip_assignment {
-                // Such a client would assign if it saw itself as the leader.
+                // Report the old ID as the leader, because an older client would otherwise compute a new assignment.
                 answer.leader = old.to_owned();
                 answer.members.clear();
             }
@@ -172,7 +172,7 @@ impl Group {
         self.prepare(desk);
     }
 
-    /// Asks everybody to join again, unless that is under way.
+    /// Starts a rebalance, unless one is already in progress.
     pub(super) fn prepare(&mut self, desk: &mut GroupContext<'_>) {
         if self.state == State::CompletingRebalance {
             self.is_writing = false;
@@ -194,7 +194,7 @@ impl Group {
         desk.timers.set(desk.now.after(wait), Timer::Join { group: self.name.clone() });
     }
 
-    /// The wait for joins may be over.
+    /// Handles the expiry of the rebalance timeout or of the initial rebalance delay.
     pub(super) fn join_time_is_over(&mut self, desk: &mut GroupContext<'_>) {
         if self.state != State::PreparingRebalance {
             return;
@@ -230,7 +230,7 @@ impl Group {
         gone.iter().for_each(|id| self.forget(id, desk));
         let joined = |m: &Member| m.joining.is_some();
         if !self.members.is_empty() && !self.members.values().any(joined) {
-            // Static members alone, none of them here: their sessions decide.
+            // Only static members remain, and none has rejoined. Wait until they do or their sessions expire.
             self.wait_for_joins(self.rebalance_timeout(), desk);
             return;
         }
@@ -265,7 +265,7 @@ impl Group {
         desk.timers.set(desk.now.after(self.rebalance_timeout()), timer);
     }
 
-    /// What a member of the current generation is told.
+    /// Builds the JoinGroup response for a member of the current generation.
     fn joined(&self, id: &str) -> JoinGroupResponse {
         let protocol = self.protocol.clone().unwrap_or_default();
         let leader = self.leader.clone().unwrap_or_default();
@@ -294,7 +294,7 @@ impl Group {
         self.members.values().map(|m| m.rebalance).max().unwrap_or_default()
     }
 
-    /// The wait for joins, or for syncs, ends with the states that it belongs to.
+    /// Changes the state, and cancels the join and sync timers that do not apply to the new state.
     pub(super) fn set_state(&mut self, state: State, desk: &mut GroupContext<'_>) {
         self.state = state;
         self.since = desk.wall;
@@ -306,14 +306,14 @@ impl Group {
         }
     }
 
-    /// A sign of life: the member is dead only when silent for `session` from now.
+    /// Extends a member's session to `session` from now.
     pub(super) fn keep_alive(&mut self, id: &str, session: Duration, desk: &mut GroupContext<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         member.alive_until = desk.now.after(session);
         watch(&self.name, member, desk);
     }
 
-    /// A session may be over.
+    /// Handles a member's session timer, and removes the member if its session has expired.
     pub(super) fn session_is_over(&mut self, id: &str, at: Instant, desk: &mut GroupContext<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         if member.watched_until != at {
@@ -331,7 +331,7 @@ impl Group {
         self.expel(id, desk);
     }
 
-    /// Takes a member out, with what is kept for it.
+    /// Removes a member, along with its timers and memory accounting.
     fn forget(&mut self, id: &str, desk: &mut GroupContext<'_>) {
         if let Some(member) = self.remove(id, GroupError::UnknownMemberId, desk.out) {
             *desk.member_bytes -= member.bytes();
@@ -339,7 +339,7 @@ impl Group {
         }
     }
 
-    /// Takes a member out and lets the others share its part.
+    /// Removes a member and rebalances the group.
     pub(super) fn expel(&mut self, id: &str, desk: &mut GroupContext<'_>) {
         self.forget(id, desk);
         match self.state {
@@ -350,7 +350,8 @@ impl Group {
     }
 }
 
-/// One timer stands for each session; an earlier end needs an earlier one.
+/// Makes sure that the member's session timer fires no later than its deadline. An earlier timer is kept, and is
+/// reset when it fires.
 pub(super) fn watch(group: &str, member: &mut Member, desk: &mut GroupContext<'_>) {
     if member.watched_until != Instant(0) && member.watched_until <= member.alive_until {
         return;
@@ -360,7 +361,7 @@ pub(super) fn watch(group: &str, member: &mut Member, desk: &mut GroupContext<'_
     desk.timers.set(member.alive_until, timer);
 }
 
-/// Whether a member that joins again may say more than before: not where members keep as much as they may.
+/// Rejects a rejoin that would enlarge the member's metadata while the coordinator is at its memory limit.
 fn may_grow(
     member: Option<&Member>,
     ask: &JoinGroupRequest,

@@ -6,7 +6,7 @@ use super::request::LeavingMember;
 use super::response::{GroupError, LeaveResult};
 
 impl Group {
-    /// Members leave; each is told whether it was one.
+    /// Handles LeaveGroup, and returns a result for each member.
     pub(super) fn leave(
         &mut self,
         members: Vec<LeavingMember>,

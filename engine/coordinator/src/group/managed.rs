@@ -116,7 +116,7 @@ pub(crate) trait ManagedChange {
     fn apply_to(self, group: &mut Self::Group);
 }
 
-/// What the coordinator needs from every type of managed group.
+/// The operations that the coordinator needs from every type of managed group.
 pub(crate) trait ManagedGroup {
     /// Kafka's name for the group type, which is also its protocol type.
     fn group_type(&self) -> &'static str;

@@ -1,4 +1,4 @@
-//! A member of a group.
+//! A member of a classic group.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use wire::Reader;
 
 use super::request::{JoinGroupRequest, Protocol};
 
-/// A member.
+/// A member of a classic group.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) id: String,
@@ -19,17 +19,17 @@ pub(super) struct Member {
     pub(super) rebalance: Duration,
     pub(super) protocols: Vec<Protocol>,
     pub(super) assignment: Bytes,
-    /// Waits for the rebalance to complete.
+    /// The pending JoinGroup request, which waits for the rebalance to complete.
     pub(super) joining: Option<Token>,
-    /// Waits for the leader's assignment.
+    /// The pending SyncGroup request, which waits for the leader's assignment.
     pub(super) syncing: Option<Token>,
-    /// Has not been through a rebalance yet.
+    /// Whether the member has yet to complete its first rebalance.
     pub(super) is_new: bool,
-    /// Has synced, or need not, in the current generation.
+    /// Whether the member has sent SyncGroup in the current generation, or does not need to.
     pub(super) has_synced: bool,
-    /// Silent for longer, it is dead.
+    /// When the session expires unless the member sends a heartbeat.
     pub(super) alive_until: Instant,
-    /// When its timer fires, zero if none is set.
+    /// When the member's session timer fires, or zero if none is set.
     pub(super) watched_until: Instant,
 }
 
@@ -53,7 +53,7 @@ impl Member {
         }
     }
 
-    /// Takes over what a member that joins again says of itself.
+    /// Updates the member from its JoinGroup request when it rejoins.
     pub(super) fn update(&mut self, ask: &JoinGroupRequest) {
         self.client_id.clone_from(&ask.client_id);
         self.client_host.clone_from(&ask.client_host);
@@ -62,7 +62,7 @@ impl Member {
         self.protocols.clone_from(&ask.protocols);
     }
 
-    /// Its subscription for an assignor.
+    /// Returns the member's subscription metadata for `protocol`.
     pub(super) fn metadata(&self, protocol: &str) -> Bytes {
         self.protocols.iter().find(|p| p.name == protocol).map(|p| p.metadata.clone()).unwrap_or_default()
     }
@@ -71,12 +71,13 @@ impl Member {
         self.protocols.iter().any(|p| p.name == protocol)
     }
 
-    /// Whether it cannot be dead: it waits for us, not we for it.
+    /// Returns whether the member has a pending JoinGroup or SyncGroup request. It is then waiting for the
+    /// coordinator, and is not expected to send heartbeats.
     pub(super) fn waits(&self) -> bool {
         self.joining.is_some() || self.syncing.is_some()
     }
 
-    /// Bytes that it makes us keep.
+    /// Returns the memory that the member uses, in bytes.
     pub(super) fn bytes(&self) -> usize {
         let instance = self.instance.as_ref().map_or(0, String::len);
         let protocol = |p: &Protocol| size_of::<Protocol>() + p.name.len() + p.metadata.len();
@@ -90,7 +91,7 @@ impl Member {
     }
 }
 
-/// The topics of a consumer's subscription, `None` if it is not one.
+/// Parses the topics from a consumer's subscription metadata. Returns `None` if it is malformed.
 pub(super) fn subscribed_topics(metadata: &[u8]) -> Option<Vec<String>> {
     let mut r = Reader::new(metadata);
     r.i16().ok()?;

@@ -1,9 +1,10 @@
-//! A group with members changes its protocol.
+//! Migrates a non-empty group between the classic and the consumer protocol.
 //!
-//! Upwards: the members of a classic group become members of the new protocol that speak the classic
-//! one, in an epoch that is their generation, with what the leader gave them. Downwards, when the last
-//! one that speaks the new protocol is gone: they become a classic group in a generation that is the
-//! group's epoch, and are asked to join again.
+//! An upgrade turns the members into classic members of a consumer group. The generation becomes their epoch, and
+//! they keep the leader's assignment.
+//!
+//! A downgrade happens when the last KIP-848 member leaves. The group epoch becomes the generation, and the remaining
+//! members rebalance.
 
 use std::collections::BTreeSet;
 
@@ -20,19 +21,19 @@ use super::member::Member;
 use super::request::Protocol;
 use super::state::State;
 
-/// Why a classic group of consumers cannot become one of the new protocol.
+/// The reason that a classic group cannot be upgraded to a consumer group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum GroupUpgradeError {
-    /// A member's subscription or assignment is none of a consumer.
+    /// A member's subscription or assignment is not in the consumer protocol's format.
     Malformed,
-    /// The leader's assignor says something to its members that would be lost.
+    /// The assignment contains user data from a custom assignor, which the upgrade would lose.
     CustomAssignor,
 }
 
-/// The changes that make a consumer group of a classic one.
+/// Returns the changes that convert a classic group into a consumer group.
 pub(super) fn upwards(group: &Group, image: &Image) -> Result<Vec<Change>, GroupUpgradeError> {
     let epoch = group.generation;
-    // A hash of nothing: the first look at the topics is the one that counts.
+    // Start with a hash of 0, so that the first metadata check computes the real one.
     let mut changes = vec![Change::Epoch { epoch, hash: 0 }];
     let mut holdings = Vec::new();
     let mut taken = PartitionSet::new();
@@ -52,7 +53,7 @@ pub(super) fn upwards(group: &Group, image: &Image) -> Result<Vec<Change>, Group
             }
             State::Empty | State::PreparingRebalance | State::CompletingRebalance => PartitionSet::new(),
         };
-        // An assignment may lie: each partition is somebody's once.
+        // The leader's assignment is untrusted, so make sure that no partition has two owners.
         assigned.retain(|key| taken.insert(*key));
         changes.push(Change::Target { member: member.id.clone(), parts: assigned.clone() });
         let holding = CurrentAssignment { epoch, previous: epoch, assigned, ..CurrentAssignment::default() };
@@ -79,8 +80,8 @@ fn modern(member: &Member, subscription: &Subscription<'_>) -> Modern {
     }
 }
 
-/// The classic group of a consumer group whose members, apart from `gone`, all speak the classic
-/// protocol; `None` if there are others, or none at all.
+/// Converts a consumer group into a classic group. Returns `None` if the group is empty, or has a member that does
+/// not use the classic protocol.
 pub(super) fn downwards(
     name: &str,
     group: &ConsumerGroup,

@@ -24,7 +24,7 @@ impl Coordinator {
         })
     }
 
-    /// How many offsets are committed.
+    /// Returns the number of committed offsets across all groups.
     #[must_use]
     pub fn committed_count(&self) -> usize {
         self.groups.values().map(|group| group.offsets.len()).sum()
@@ -32,7 +32,7 @@ impl Coordinator {
 }
 
 impl Group {
-    /// Offsets to keep: the answer waits until they are durable.
+    /// Handles OffsetCommit. The response is sent once the offsets are durable.
     pub(super) fn commit(&mut self, token: Token, ask: OffsetCommitRequest, desk: &mut GroupContext<'_>) {
         if let Err(error) = self.may_commit(&ask, desk) {
             desk.answer(token, GroupResponse::Commit(vec![Err(error); ask.offsets.len()]));
@@ -82,12 +82,13 @@ impl Group {
             return Err(GroupError::GroupIdNotFound);
         }
         if ask.who.generation < 0 && self.is_empty() {
-            // From outside of the group: an assigned consumer, or an admin.
+            // A commit from outside the group, by a consumer with manual assignment or an admin client.
             return Ok(());
         }
         let in_transaction = ask.transaction.is_some();
         if ask.who.generation < 0 && ask.who.member.is_empty() && ask.who.instance.is_none() {
-            // Older producers do not say for whom they commit: whoever else has the transactional id is fenced.
+            // Older transactional producers send no member ID. They are fenced through their transactional ID
+            // instead.
             return if in_transaction { Ok(()) } else { Err(GroupError::UnknownMemberId) };
         }
         if let Some(managed) = self.managed() {
@@ -115,18 +116,18 @@ impl Group {
         Ok(())
     }
 
-    /// Durable offsets become what is committed.
+    /// Applies offset commits whose records are durable.
     pub(super) fn committed(&mut self, offsets: Vec<CommitOffset>, at: WallMs, expires: Option<i64>) {
         self.offsets.extend(pending_offsets::committed(offsets, at, expires));
     }
 
-    /// Offsets that nobody has used for as long as they are kept (KIP-211). Where a client said how long that is,
-    /// its word counts and not since when the group is empty, as in Kafka.
+    /// Returns the offsets whose retention has expired (KIP-211). As in Kafka, a retention time sent by the client
+    /// applies regardless of how long the group has been empty.
     pub(super) fn expired(&self, retention_ms: i64, wall: WallMs) -> Vec<(String, i32)> {
         let old = |since: i64| wall.0.saturating_sub(since) >= retention_ms;
         let (is_read_by_members, is_left) = match (&self.protocol_type, self.state) {
             _ if self.managed().is_some() => (true, true),
-            // Nobody was ever in it: each commit counts for itself.
+            // The group never had members, so each offset expires by its own commit time.
             (None, State::Empty) => (false, true),
             (Some(_), State::Empty) => (false, old(self.since.0)),
             (Some(kind), State::Stable) if kind == "consumer" => (true, true),
@@ -146,7 +147,7 @@ impl Group {
         list
     }
 
-    /// Records that delete these offsets.
+    /// Returns the tombstones for these offsets.
     pub(super) fn tombstones(&self, partitions: &[(String, i32)]) -> Vec<Record> {
         partitions
             .iter()

@@ -1,4 +1,4 @@
-//! Offsets that are committed in transactions which are open: they count once those are committed (KIP-98, KIP-447).
+//! Offsets committed in open transactions, which take effect when their transaction commits (KIP-98, KIP-447).
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,17 @@ use base::{ProducerId, WallMs};
 use super::request::CommitOffset;
 use super::response::OffsetAndMetadata;
 
-/// Offsets that one coordinator keeps for open transactions; beyond it a commit is answered COORDINATOR_NOT_AVAILABLE.
+/// The maximum number of pending transactional offsets per coordinator. Further commits fail with
+/// COORDINATOR_NOT_AVAILABLE.
 pub(super) const OPEN_OFFSETS_MAX: usize = 200_000;
 
 /// A topic and a partition.
 type PendingOffsetKey = (String, i32);
 
-/// What is committed in transactions that are open: by producer, group and partition.
+/// The offsets committed in open transactions, by producer, group and partition.
 #[derive(Debug, Default)]
 pub(super) struct PendingTxnOffsets {
-    /// `None`: something else was committed there since.
+    /// An offset is `None` if a later commit or deletion has superseded it.
     by_producer:
         BTreeMap<ProducerId, BTreeMap<String, BTreeMap<PendingOffsetKey, Option<OffsetAndMetadata>>>>,
     count: usize,
@@ -39,7 +40,7 @@ impl PendingTxnOffsets {
         self.count += usize::from(before.is_none());
     }
 
-    /// Something else is committed for a group, or what was is deleted.
+    /// Supersedes the pending offsets of a group's partition, after a later non-transactional commit or a deletion.
     pub(super) fn pass_over(&mut self, group: &str, place: &PendingOffsetKey) {
         for offsets in self.by_producer.values_mut().filter_map(|groups| groups.get_mut(group)) {
             if let Some(open) = offsets.get_mut(place) {
@@ -48,19 +49,19 @@ impl PendingTxnOffsets {
         }
     }
 
-    /// A group is deleted.
+    /// Supersedes all pending offsets of a deleted group.
     pub(super) fn pass_over_all(&mut self, group: &str) {
         for offsets in self.by_producer.values_mut().filter_map(|groups| groups.get_mut(group)) {
             offsets.values_mut().for_each(|open| *open = None);
         }
     }
 
-    /// Whether an offset may be another one as soon as a transaction ends.
+    /// Returns whether a group's partition has an offset in an open transaction.
     pub(super) fn has(&self, group: &str, place: &PendingOffsetKey) -> bool {
         self.of(group).any(|offsets| offsets.contains_key(place))
     }
 
-    /// Where a group has offsets in open transactions.
+    /// Returns the partitions for which a group has offsets in open transactions.
     pub(super) fn places(&self, group: &str) -> impl Iterator<Item = &PendingOffsetKey> {
         self.of(group).flat_map(BTreeMap::keys)
     }
@@ -72,13 +73,13 @@ impl PendingTxnOffsets {
         self.by_producer.values().filter_map(move |groups| groups.get(group))
     }
 
-    /// Every group, and where it has offsets in open transactions.
+    /// Returns every group and partition with an offset in an open transaction.
     pub(super) fn all(&self) -> impl Iterator<Item = (&String, &PendingOffsetKey)> {
         let groups = self.by_producer.values().flatten();
         groups.flat_map(|(group, offsets)| offsets.keys().map(move |place| (group, place)))
     }
 
-    /// A producer's transaction is over: what was committed in it.
+    /// Removes and returns the offsets of a producer's completed transaction, except for superseded ones.
     pub(super) fn end(&mut self, producer: ProducerId) -> Vec<(String, PendingOffsetKey, OffsetAndMetadata)> {
         let mut ended = Vec::new();
         for (group, offsets) in self.by_producer.remove(&producer).into_iter().flatten() {
@@ -90,7 +91,7 @@ impl PendingTxnOffsets {
     }
 }
 
-/// Offsets of a group as they are kept.
+/// Converts the offsets of a commit request into their stored form.
 pub(super) fn committed(
     offsets: Vec<CommitOffset>,
     at: WallMs,

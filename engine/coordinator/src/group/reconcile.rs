@@ -17,12 +17,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A member's progress towards its target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Phase {
-    /// It has its target.
+    /// The member owns its whole target assignment.
     #[default]
     Stable,
-    /// It must revoke units.
+    /// The member must revoke partitions or tasks.
     Revoking,
-    /// It waits for other members to revoke units.
+    /// The member waits for other members to revoke partitions or tasks.
     Waiting,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Assignment<K> {
     pub(crate) phase: Phase,
     pub(crate) assigned: BTreeSet<K>,
     pub(crate) revoking: BTreeSet<K>,
-    /// The assignment epochs of the units that it has owned since before `epoch`.
+    /// The assignment epochs of the partitions or tasks that the member has owned since before `epoch`.
     pub(crate) assigned_earlier: BTreeMap<K, i32>,
 }
 
@@ -58,12 +58,12 @@ impl<K: Ord> Assignment<K> {
         self.assigned.contains(key) || self.revoking.contains(key)
     }
 
-    /// The member epoch since which it has held a unit without interruption (KIP-1251).
+    /// The member epoch since which the member has held a partition or task without interruption (KIP-1251).
     pub(super) fn assignment_epoch(&self, key: &K) -> Option<i32> {
         self.holds(key).then(|| self.assigned_earlier.get(key).copied().unwrap_or(self.epoch.max(0)))
     }
 
-    /// The units that are assigned or being revoked.
+    /// The partitions or tasks that are assigned or being revoked.
     pub(super) fn held(&self) -> impl Iterator<Item = &K> + Clone {
         self.assigned.iter().chain(&self.revoking)
     }
@@ -75,17 +75,18 @@ pub(super) struct Target<'a, K> {
     pub(super) parts: &'a BTreeSet<K>,
 }
 
-/// What a member has reported about its units.
+/// The units that a member has reported as owned.
 pub(super) struct ReportedOwnership<'a, K> {
-    /// The units that it owns, or `None` if they are unchanged.
+    /// The partitions or tasks that the member owns, or `None` if they are unchanged.
     pub(super) owned: Option<&'a BTreeSet<K>>,
-    /// The units that it was assigned and has never reported.
+    /// The partitions or tasks that were assigned to the member and that it has never reported.
     pub(super) unclaimed: &'a BTreeSet<K>,
-    /// It cannot take units before the response, because it is joining or uses the classic protocol.
+    /// Whether the member cannot take partitions or tasks before the response, because it is joining or uses the
+    /// classic protocol.
     pub(super) waits: bool,
 }
 
-/// Returns the member's next assignment, and the units that it has still not reported.
+/// Returns the member's next assignment, and the partitions or tasks that it has still not reported.
 pub(super) fn next<K: Ord + Clone>(
     current: &Assignment<K>,
     target: &Target<'_, K>,

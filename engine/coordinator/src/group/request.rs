@@ -1,4 +1,4 @@
-//! What clients ask of a group.
+//! The group coordinator's request types.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,16 +9,17 @@ use bytes::Bytes;
 use super::share::{ShareHeartbeatRequest, ShareStateRequest};
 use super::streams::StreamsHeartbeatRequest;
 
-/// A request to a coordinator. Texts are owned: a request may wait longer than its frame lives.
+/// A request to the group coordinator. It owns its strings, because it may be queued for longer than its network
+/// buffer lives.
 #[derive(Clone, Debug)]
 pub enum GroupRequest {
-    /// A member wants in.
+    /// JoinGroup.
     Join(JoinGroupRequest),
-    /// A member wants its assignment; the leader brings all of them.
+    /// SyncGroup. The leader's request carries the assignments of all members.
     Sync(SyncGroupRequest),
-    /// A member is alive.
+    /// Heartbeat, in the classic protocol.
     Heartbeat(MemberRef),
-    /// A member of the new protocol: everything in one.
+    /// ConsumerGroupHeartbeat (KIP-848).
     ConsumerHeartbeat(ConsumerHeartbeatRequest),
     /// ShareGroupHeartbeat.
     ShareHeartbeat(ShareHeartbeatRequest),
@@ -35,30 +36,30 @@ pub enum GroupRequest {
     },
     /// DeleteShareGroupOffsets.
     DeleteShareOffsets {
-        /// The group.
+        /// The group ID.
         group: String,
         /// The topics whose state is deleted.
         topics: BTreeSet<TopicId>,
     },
-    /// Members leave.
+    /// LeaveGroup.
     Leave {
-        /// The group.
+        /// The group ID.
         group: String,
-        /// Who leaves.
+        /// The members that leave.
         members: Vec<LeavingMember>,
     },
-    /// Offsets to keep.
+    /// OffsetCommit or TxnOffsetCommit.
     Commit(OffsetCommitRequest),
-    /// A producer's transaction is over: offsets that were committed in it count, or do not.
+    /// A transaction marker, which applies or discards the offsets committed in that transaction.
     EndTransaction(TransactionEnd),
-    /// Offsets to forget: all of a group, with the group (DeleteGroups).
+    /// DeleteGroups, which deletes a group and all its offsets.
     Delete {
-        /// The group.
+        /// The group ID.
         group: String,
     },
-    /// Offsets of partitions to forget (OffsetDelete).
+    /// OffsetDelete, which deletes the offsets of some partitions.
     DeleteOffsets {
-        /// The group.
+        /// The group ID.
         group: String,
         /// The partitions.
         partitions: Vec<(String, i32)>,
@@ -66,7 +67,7 @@ pub enum GroupRequest {
 }
 
 impl GroupRequest {
-    /// The group that is asked.
+    /// Returns the group ID, or an empty string if the request is not for a single group.
     pub(super) fn group(&self) -> &str {
         match self {
             GroupRequest::Join(ask) => &ask.who.group,
@@ -96,7 +97,7 @@ impl GroupRequest {
         }
     }
 
-    /// Bytes that it takes while it waits.
+    /// Returns the memory that the request uses while it is queued.
     pub(super) fn bytes(&self) -> usize {
         let text = |t: &Option<String>| t.as_ref().map_or(0, String::len);
         let more = match self {
@@ -156,167 +157,168 @@ impl MemberRef {
 }
 
 impl JoinGroupRequest {
-    /// Bytes that it makes its member take.
+    /// Returns the memory that this request's metadata will use in the member.
     pub(super) fn bytes(&self) -> usize {
         let protocol = |p: &Protocol| size_of::<Protocol>() + p.name.len() + p.metadata.len();
         self.client_id.len() + self.client_host.len() + self.protocols.iter().map(protocol).sum::<usize>()
     }
 }
 
-/// A member as it names itself in a request.
+/// The fields that identify a member in a request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MemberRef {
-    /// The group.
+    /// The group ID.
     pub group: String,
-    /// The generation that it believes current; -1: outside of any.
+    /// The member's generation, or -1 for a request from outside the group.
     pub generation: i32,
-    /// Its id.
+    /// The member ID.
     pub member: String,
-    /// The static member that it is.
+    /// The group instance ID of a static member.
     pub instance: Option<String>,
 }
 
-/// A protocol (an assignor) that a member supports, and its subscription for it.
+/// A protocol (assignor) that a member supports, with its subscription metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Protocol {
     /// The assignor's name.
     pub name: String,
-    /// Opaque to us.
+    /// The subscription metadata, which the coordinator treats as opaque.
     pub metadata: Bytes,
 }
 
-/// JoinGroup.
+/// A JoinGroup request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinGroupRequest {
-    /// Group, member id (empty: none yet) and instance; the generation is not used.
+    /// The group, member ID and instance ID. The member ID is empty on the first join, and the generation is unused.
     pub who: MemberRef,
-    /// An id that nobody has, from which the new member's is made.
+    /// A unique string from which a new member's ID is built.
     pub fresh_id: String,
-    /// The client's id.
+    /// The client ID.
     pub client_id: String,
-    /// Its address.
+    /// The client's address.
     pub client_host: String,
-    /// How long it may be silent.
+    /// The session timeout.
     pub session: Duration,
-    /// How long it may take to join again.
+    /// The rebalance timeout: how long the member may take to rejoin.
     pub rebalance: Duration,
-    /// `consumer` for consumers.
+    /// The protocol type, which is `consumer` for consumers.
     pub protocol_type: String,
-    /// Most wanted first.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<Protocol>,
-    /// A dynamic member must come again under the id that it is given (KIP-394, version 4 on).
+    /// Whether a new dynamic member must rejoin with its assigned member ID (KIP-394, from version 4).
     pub known_id_required: bool,
-    /// The client understands `skip_assignment` (KIP-814, version 9).
+    /// Whether the client understands `skip_assignment` (KIP-814, from version 9).
     pub may_skip_assignment: bool,
 }
 
-/// SyncGroup.
+/// A SyncGroup request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SyncGroupRequest {
-    /// Who asks.
+    /// The requesting member.
     pub who: MemberRef,
-    /// What it believes the group's type to be (version 5 on).
+    /// The protocol type that the member expects (from version 5).
     pub protocol_type: Option<String>,
-    /// What it believes the group agreed on (version 5 on).
+    /// The protocol that the member expects the group to use (from version 5).
     pub protocol: Option<String>,
-    /// From the leader: each member's part.
+    /// The assignment of each member. Only the leader sends it.
     pub assignments: Vec<(String, Bytes)>,
 }
 
-/// ConsumerGroupHeartbeat (KIP-848). What is `None` is as it was.
+/// ConsumerGroupHeartbeat (KIP-848). A field that is `None` is unchanged since the last heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConsumerHeartbeatRequest {
-    /// The group.
+    /// The group ID.
     pub group: String,
-    /// The member.
+    /// The member ID.
     pub member: String,
-    /// Its epoch: 0 joins, -1 leaves, -2 leaves for a while (static).
+    /// The member epoch: 0 to join, -1 to leave, or -2 for a static member to leave temporarily.
     pub epoch: i32,
-    /// The static member that it is.
+    /// The group instance ID of a static member.
     pub instance: Option<String>,
-    /// Its rack.
+    /// The member's rack.
     pub rack: Option<String>,
-    /// How long it may take to give partitions up.
+    /// The rebalance timeout: how long the member may take to revoke partitions.
     pub rebalance: Option<Duration>,
-    /// Topics that it wants.
+    /// The subscribed topic names.
     pub names: Option<BTreeSet<String>>,
-    /// Pattern of topics that it wants; an empty one ends the subscription by pattern.
+    /// The subscription regex. An empty string removes it.
     pub regex: Option<String>,
     /// The authenticated principal; `None` if ACLs are off.
     pub principal: Option<String>,
-    /// The assignor that it wants.
+    /// The preferred server-side assignor.
     pub assignor: Option<String>,
-    /// Partitions that it owns.
+    /// The partitions that the member currently owns.
     pub owned: Option<BTreeSet<PartitionKey>>,
-    /// The client's id.
+    /// The client ID.
     pub client_id: String,
-    /// Its address.
+    /// The client's address.
     pub client_host: String,
 }
 
-/// Somebody who leaves.
+/// A member listed in a LeaveGroup request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeavingMember {
-    /// Its id, may be empty for a static one.
+    /// The member ID, which may be empty for a static member.
     pub member: String,
-    /// The static member that it is.
+    /// The group instance ID of a static member.
     pub instance: Option<String>,
 }
 
 /// OffsetCommit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OffsetCommitRequest {
-    /// Who commits; generation -1 and no member: from outside of the group. In a group of the new
-    /// protocol the generation is the member's epoch.
+    /// The committing member. Generation -1 with an empty member ID is a commit from outside the group. In a KIP-848
+    /// group, the generation is the member epoch.
     pub who: MemberRef,
-    /// The client can be told STALE_MEMBER_EPOCH (version 9 on).
+    /// Whether the client understands STALE_MEMBER_EPOCH (from version 9).
     pub knows_epochs: bool,
-    /// How long they are kept, ms, whatever becomes of the group (versions 2 to 4); `None` is as long as the
-    /// broker keeps all others (KIP-211).
+    /// The retention time of these offsets in milliseconds, regardless of the group's state (versions 2 to 4). `None`
+    /// selects the broker's retention (KIP-211).
     pub retention_ms: Option<u64>,
-    /// The transaction in which they are committed.
+    /// The transaction, for TxnOffsetCommit.
     pub transaction: Option<TxnContext>,
-    /// The offsets.
+    /// The offsets to commit.
     pub offsets: Vec<CommitOffset>,
 }
 
-/// Whose transaction something belongs to.
+/// The transaction that an offset commit belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TxnContext {
-    /// The producer.
+    /// The producer ID.
     pub producer: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
-    /// That it has not ended when the record comes to the coordinator's partition.
+    /// The guard with which the `__consumer_offsets` partition checks, at append time, that the transaction has not
+    /// ended.
     pub verification: Verification,
 }
 
-/// An offset to keep.
+/// An offset to commit for one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommitOffset {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
     /// The partition.
     pub partition: i32,
     /// The offset of the next record to read.
     pub offset: i64,
-    /// Leader epoch of the last record read, -1 unknown.
+    /// The leader epoch of the last consumed record, or -1 if unknown.
     pub leader_epoch: i32,
-    /// Text of the client.
+    /// The client's metadata string.
     pub metadata: String,
 }
 
-/// How a producer's transaction ends in the coordinator's partition.
+/// A transaction marker for the coordinator's partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransactionEnd {
-    /// The producer.
+    /// The producer ID.
     pub producer: ProducerId,
-    /// Its epoch from now on.
+    /// The producer's epoch from this marker on.
     pub epoch: ProducerEpoch,
-    /// Epoch of the coordinator that decided.
+    /// The epoch of the transaction coordinator that wrote the marker.
     pub coordinator_epoch: i32,
-    /// Whether its offsets count.
+    /// Whether the transaction was committed, so that its offsets take effect.
     pub committed: bool,
-    /// The `transaction.version` under which it ended.
+    /// The `transaction.version` under which the transaction ended.
     pub version: i8,
 }

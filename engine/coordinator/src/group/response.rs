@@ -1,4 +1,4 @@
-//! What a coordinator answers, and what must happen first.
+//! The group coordinator's outputs: responses to send and records to append.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,21 +11,21 @@ use super::share::{ShareStateError, ShareStateResult};
 use super::state::State;
 use super::streams::StreamsHeartbeatResponse;
 
-/// What must happen now.
+/// An action that the coordinator's caller must perform.
 #[derive(Debug)]
 pub enum Effect {
-    /// Send this answer.
+    /// Send this response.
     Answer(Token, GroupResponse),
-    /// Append these records (key, value) as one batch, then say so with
-    /// [`Coordinator::appended`](super::Coordinator::appended). Appends become durable in order.
+    /// Append these key-value records as one batch, and report the result to
+    /// [`Coordinator::appended`](super::Coordinator::appended). Appends must become durable in order.
     Append(AppendId, Vec<(Vec<u8>, Option<Vec<u8>>)>),
-    /// The same in the transaction of a producer.
+    /// Like `Append`, but as part of a producer's transaction.
     AppendInTransaction(AppendId, TxnContext, Vec<(Vec<u8>, Option<Vec<u8>>)>),
-    /// Append the end of such a transaction, and say so.
+    /// Append a transaction marker, and report the result as for `Append`.
     AppendEnd(AppendId, TransactionEnd),
 }
 
-/// Why a group refuses: one for each of Kafka's error codes.
+/// A group coordinator error. Each variant corresponds to a Kafka error code.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "Kafka's own names")]
 pub enum GroupError {
@@ -51,46 +51,46 @@ pub enum GroupError {
     UnsupportedVersion,
     InvalidRegularExpression,
     StreamsInvalidTopology,
-    /// The coordinator gave its groups up before it could answer.
+    /// The coordinator was unloaded before it could respond.
     NotCoordinator,
     /// The record was too large for the topic.
     UnknownServerError,
-    /// A newer producer has the transaction.
+    /// The producer was fenced by a newer epoch.
     InvalidProducerEpoch,
-    /// The transaction has ended.
+    /// The transaction has already ended.
     InvalidTxnState,
 }
 
-/// An answer to an [`Ask`](super::Ask).
+/// The response to a [`GroupRequest`](super::GroupRequest).
 #[derive(Clone, PartialEq, Debug)]
 pub enum GroupResponse {
-    /// To a join.
+    /// The response to JoinGroup.
     Join(Result<JoinGroupResponse, (GroupError, String)>),
-    /// To a sync.
+    /// The response to SyncGroup.
     Sync(Result<SyncGroupResponse, GroupError>),
-    /// To a heartbeat.
+    /// To Heartbeat.
     Heartbeat(Result<(), GroupError>),
-    /// To a heartbeat of the new protocol.
+    /// To ConsumerGroupHeartbeat.
     ConsumerHeartbeat(Result<ConsumerHeartbeatResponse, GroupRejection>),
-    /// To ShareGroupHeartbeat.
+    /// The response to ShareGroupHeartbeat.
     ShareHeartbeat(Result<ConsumerHeartbeatResponse, GroupRejection>),
-    /// To StreamsGroupHeartbeat.
+    /// The response to StreamsGroupHeartbeat.
     StreamsHeartbeat(Result<Box<StreamsHeartbeatResponse>, GroupRejection>),
-    /// To claims and writes of share state: one result each, in request order.
+    /// The results of share state claims and writes, in request order.
     ShareState(Vec<ShareStateResult>),
-    /// To AlterShareGroupOffsets.
+    /// The response to AlterShareGroupOffsets.
     AlterShareOffsets(Result<(), GroupRejection>),
-    /// To DeleteShareGroupOffsets: the topics that had state.
+    /// The response to DeleteShareGroupOffsets, which lists the topics that had state.
     DeleteShareOffsets(Result<BTreeSet<TopicId>, GroupRejection>),
-    /// To a leave.
+    /// The response to LeaveGroup.
     Leave(Result<Vec<LeaveResult>, GroupError>),
-    /// To a commit: a result for each offset, in its order.
+    /// To OffsetCommit: one result per offset, in request order.
     Commit(Vec<OffsetResult>),
-    /// To the end of a transaction.
+    /// To a transaction marker.
     EndTransaction(Result<(), GroupError>),
-    /// To the deletion of a group.
+    /// To DeleteGroups.
     Delete(Result<(), GroupError>),
-    /// To the deletion of offsets: a result for each partition, in its order.
+    /// To OffsetDelete: one result per partition, in request order.
     DeleteOffsets(Result<Vec<OffsetResult>, GroupError>),
 }
 
@@ -99,7 +99,7 @@ impl GroupResponse {
         GroupResponse::ShareState(vec![Err(ShareStateError::Unavailable); count])
     }
 
-    /// The same answer after what it rests on could not be made durable.
+    /// Converts this response into an error response, after the append that it depends on has failed.
     pub(super) fn failed(self, error: GroupError) -> GroupResponse {
         let rejection = GroupRejection::new(error, String::new());
         match self {
@@ -122,17 +122,17 @@ impl GroupResponse {
     }
 }
 
-/// Why a group of the new protocol refuses, with a text for people.
+/// A group error with a human-readable message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupRejection {
-    /// The error.
+    /// The error, which determines the Kafka error code.
     pub error: GroupError,
-    /// The text, may be empty.
+    /// The error message, which may be empty.
     pub text: String,
 }
 
 impl GroupRejection {
-    /// One with this text.
+    /// Creates a rejection with the given message.
     #[must_use]
     pub fn new(error: GroupError, text: String) -> GroupRejection {
         GroupRejection { error, text }
@@ -142,69 +142,69 @@ impl GroupRejection {
 /// The response to a heartbeat in a consumer group or a share group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerHeartbeatResponse {
-    /// Its id.
+    /// The member ID.
     pub member: String,
-    /// Its epoch.
+    /// The member epoch.
     pub epoch: i32,
-    /// When it shall call again.
+    /// The interval until the member's next heartbeat.
     pub interval: Duration,
-    /// Everything that it is assigned, where that is news.
+    /// The member's full assignment, or `None` if it is unchanged.
     pub assignment: Option<BTreeSet<PartitionKey>>,
 }
 
-/// What became of one partition's offset.
+/// The result of committing or deleting one partition's offset.
 pub type OffsetResult = Result<(), GroupError>;
 
-/// A member is in the new generation. With the error of a failed join goes the member id, which
-/// MEMBER_ID_REQUIRED assigns.
+/// A successful JoinGroup response. A failed join returns the member ID with its error instead, which is how
+/// MEMBER_ID_REQUIRED assigns an ID.
 #[derive(Clone, PartialEq, Debug)]
 pub struct JoinGroupResponse {
-    /// The generation.
+    /// The new generation.
     pub generation: i32,
-    /// The group's type.
+    /// The group's protocol type.
     pub protocol_type: String,
-    /// The assignor agreed on.
+    /// The selected protocol (assignor).
     pub protocol: String,
-    /// The leader's id.
+    /// The group leader's member ID.
     pub leader: String,
-    /// The member's own id.
+    /// The joining member's ID.
     pub member: String,
-    /// The leader need not assign.
+    /// Whether the leader must skip computing an assignment (KIP-814).
     pub skip_assignment: bool,
-    /// For the leader: everybody.
+    /// All members of the group. Empty unless the recipient is the leader.
     pub members: Vec<JoinedMember>,
 }
 
-/// A member, as the leader is told.
+/// A member as listed in the leader's JoinGroup response.
 #[derive(Clone, PartialEq, Debug)]
 pub struct JoinedMember {
-    /// Its id.
+    /// The member ID.
     pub id: String,
-    /// The static member that it is.
+    /// The group instance ID of a static member.
     pub instance: Option<String>,
-    /// Its subscription.
+    /// The member's subscription metadata.
     pub metadata: Bytes,
 }
 
-/// A member's part.
+/// A successful SyncGroup response, with the member's assignment.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SyncGroupResponse {
-    /// The group's type.
+    /// The group's protocol type.
     pub protocol_type: String,
-    /// The assignor.
+    /// The selected protocol (assignor).
     pub protocol: String,
-    /// Opaque to us.
+    /// The assignment, which the coordinator treats as opaque.
     pub assignment: Bytes,
 }
 
-/// What became of somebody who left.
+/// The LeaveGroup result for one member.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LeaveResult {
-    /// As asked.
+    /// The member ID from the request.
     pub member: String,
-    /// As asked.
+    /// The group instance ID from the request.
     pub instance: Option<String>,
-    /// Whether it left.
+    /// Whether the member was removed.
     pub result: Result<(), GroupError>,
 }
 
@@ -213,26 +213,27 @@ pub struct LeaveResult {
 pub struct OffsetAndMetadata {
     /// The offset of the next record to read.
     pub offset: i64,
-    /// Leader epoch of the last record read, -1 unknown.
+    /// The leader epoch of the last consumed record, or -1 if unknown.
     pub leader_epoch: i32,
-    /// Text of the client.
+    /// The client's metadata string.
     pub metadata: String,
-    /// When, ms since the epoch.
+    /// The commit time, in milliseconds since the Unix epoch.
     pub timestamp: i64,
-    /// When it may go, ms since the epoch, if its client said so; else `offsets.retention.minutes` decides.
+    /// The expiry time that the client requested, in milliseconds since the Unix epoch. If `None`,
+    /// `offsets.retention.minutes` applies.
     pub expires: Option<i64>,
 }
 
-/// Offsets of a partition that were asked for: none was committed where it is `None`.
+/// The OffsetFetch result for one partition. `committed` is `None` if the group has no offset for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchedOffsets {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// The offset.
+    /// The committed offset and its metadata, if there is one.
     pub committed: Option<OffsetAndMetadata>,
-    /// It may be another one as soon as a transaction ends.
+    /// Whether an open transaction has a pending offset commit for this partition.
     pub is_unstable: bool,
 }
 
@@ -245,14 +246,14 @@ pub struct ShareOffset {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// A group in a list.
+/// One entry of a ListGroups response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupListing {
-    /// Its id.
+    /// The group ID.
     pub group: String,
-    /// Its type, empty if nobody was ever in it.
+    /// The protocol type, or an empty string if the group has never had members.
     pub protocol_type: String,
-    /// Its state, in Kafka's words.
+    /// Kafka's name for the group's state.
     pub state: &'static str,
     /// `classic`, `consumer`, `share` or `streams`.
     pub group_type: &'static str,
@@ -261,22 +262,22 @@ pub struct GroupListing {
 /// The description of a consumer group or a share group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedConsumerGroup {
-    /// Its id.
+    /// The group ID.
     pub group: String,
-    /// Its state, in Kafka's words.
+    /// Kafka's name for the group's state.
     pub state: &'static str,
-    /// Its epoch.
+    /// The group epoch.
     pub epoch: i32,
-    /// The epoch that the target was made for.
+    /// The group epoch that the target assignment was computed for.
     pub target_epoch: i32,
     /// The assignor's name.
     pub assignor: &'static str,
-    /// Its members.
+    /// The group's members.
     pub members: Vec<DescribedConsumer>,
 }
 
 impl DescribedConsumerGroup {
-    /// Bytes that it takes.
+    /// Returns the memory that the description uses, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let text = |t: &Option<String>| t.as_ref().map_or(0, String::len);
@@ -295,47 +296,47 @@ impl DescribedConsumerGroup {
 /// A member of a consumer group or a share group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedConsumer {
-    /// Its id.
+    /// The member ID.
     pub id: String,
-    /// The static member that it is.
+    /// The group instance ID of a static member.
     pub instance: Option<String>,
-    /// Its rack.
+    /// The member's rack.
     pub rack: Option<String>,
-    /// Its epoch.
+    /// The member epoch.
     pub epoch: i32,
-    /// The client's id.
+    /// The client ID.
     pub client_id: String,
-    /// Its address.
+    /// The client's address.
     pub client_host: String,
-    /// Topics that it wants.
+    /// The subscribed topic names.
     pub names: BTreeSet<String>,
-    /// Pattern of topics that it wants.
+    /// The subscription regex.
     pub regex: Option<String>,
-    /// What it has.
+    /// The member's current assignment.
     pub assigned: BTreeSet<PartitionKey>,
-    /// What it shall have.
+    /// The member's target assignment.
     pub target: BTreeSet<PartitionKey>,
-    /// It speaks the classic protocol.
+    /// Whether the member uses the classic protocol.
     pub is_classic: bool,
 }
 
-/// A group in full.
+/// The description of a classic group, for DescribeGroups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupDescription {
-    /// Its id.
+    /// The group ID.
     pub group: String,
-    /// Its type, empty if nobody was ever in it.
+    /// The protocol type, or an empty string if the group has never had members.
     pub protocol_type: String,
-    /// Its state.
+    /// The group's state.
     pub state: State,
-    /// The assignor, empty unless it is stable.
+    /// The selected protocol (assignor). Empty unless the group is stable.
     pub protocol: String,
-    /// Its members.
+    /// The group's members.
     pub members: Vec<DescribedMember>,
 }
 
 impl GroupDescription {
-    /// Bytes that it takes.
+    /// Returns the memory that the description uses, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let member = |m: &DescribedMember| {
@@ -348,19 +349,19 @@ impl GroupDescription {
     }
 }
 
-/// A member in full.
+/// The description of a classic group's member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedMember {
-    /// Its id.
+    /// The member ID.
     pub id: String,
-    /// The static member that it is.
+    /// The group instance ID of a static member.
     pub instance: Option<String>,
-    /// The client's id.
+    /// The client ID.
     pub client_id: String,
-    /// Its address.
+    /// The client's address.
     pub client_host: String,
-    /// Its subscription under the agreed assignor; empty unless the group is stable.
+    /// The member's subscription metadata for the selected protocol. Empty unless the group is stable.
     pub metadata: Bytes,
-    /// Its part; empty unless the group is stable.
+    /// The member's assignment. Empty unless the group is stable.
     pub assignment: Bytes,
 }

@@ -1,20 +1,20 @@
 //! The states of a classic group.
 
-/// Where a group stands.
+/// The state of a classic group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum State {
-    /// No members; maybe offsets.
+    /// The group has no members, but may have committed offsets.
     Empty,
-    /// Members are asked to join again.
+    /// The group is waiting for its members to rejoin.
     PreparingRebalance,
-    /// Everybody has joined; the leader assigns.
+    /// All members have joined, and the group is waiting for the leader's assignment.
     CompletingRebalance,
-    /// Everybody has its part.
+    /// The assignment is complete.
     Stable,
 }
 
 impl State {
-    /// Kafka's word for it.
+    /// Returns Kafka's name for the state.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -15,8 +15,10 @@ use super::request::{CommitOffset, Protocol};
 use super::response::OffsetAndMetadata;
 use super::state::State;
 
-/// A commit. One that its client wants kept for a time of its own is a value of version 1, the only one that says so;
-/// clients who can ask for that know no leader epochs, which it has no place for.
+/// Encodes an offset commit.
+///
+/// A commit with its own expiry time uses value version 1, the only one with that field. That version has no leader
+/// epoch, but clients that can set an expiry do not send one.
 pub(super) fn offset_record(group: &str, offset: &CommitOffset, at: WallMs, expires: Option<i64>) -> Record {
     let key = Key::Offset(OffsetKey { group, topic: &offset.topic, partition: offset.partition });
     let value = OffsetValue {
@@ -29,21 +31,22 @@ pub(super) fn offset_record(group: &str, offset: &CommitOffset, at: WallMs, expi
     (key.to_bytes(), Some(value.to_bytes()))
 }
 
-/// The end of an offset.
+/// Returns the tombstone for a committed offset.
 pub(super) fn offset_tombstone(group: &str, topic: &str, partition: i32) -> Record {
     (Key::Offset(OffsetKey { group, topic, partition }).to_bytes(), None)
 }
 
-/// The end of a group.
+/// Returns the tombstone for a classic group.
 pub(super) fn group_tombstone(group: &str) -> Record {
     (Key::Group(GroupKey { group }).to_bytes(), None)
 }
 
-/// A group with its members, their parts as they are or as the leader just assigned them.
+/// Encodes a classic group and its members. Uses the leader's new `assignments` if given, and otherwise the members'
+/// current ones.
 pub(super) fn group_record(group: &Group, assignments: Option<&[(String, Bytes)]>) -> Record {
     let protocol = group.protocol.clone().unwrap_or_default();
     let subscriptions: Vec<Bytes> = group.members.values().map(|m| m.metadata(&protocol)).collect();
-    // Of two for one member the later one counts, as where they are made.
+    // If a member is listed twice, the last entry wins, as it does when the assignment is applied.
     let assigned: Option<BTreeMap<&str, &Bytes>> =
         assignments.map(|list| list.iter().map(|(id, part)| (id.as_str(), part)).collect());
     let part = |m: &Member| match &assigned {
@@ -74,7 +77,7 @@ pub(super) fn group_record(group: &Group, assignments: Option<&[(String, Bytes)]
     (Key::Group(GroupKey { group: &group.name }).to_bytes(), Some(value.to_bytes()))
 }
 
-/// The offset that a record holds.
+/// Decodes the value of an offset commit record.
 pub(super) fn committed(value: &[u8]) -> Result<OffsetAndMetadata, DecodeError> {
     let value = OffsetValue::from_bytes(value)?;
     Ok(OffsetAndMetadata {
@@ -86,7 +89,7 @@ pub(super) fn committed(value: &[u8]) -> Result<OffsetAndMetadata, DecodeError> 
     })
 }
 
-/// Sets a group to what a record holds.
+/// Restores a classic group's state from the value of its record.
 pub(super) fn restore(group: &mut Group, value: &[u8]) -> Result<(), DecodeError> {
     let value = GroupValue::from_bytes(value)?;
     group.protocol_type = Some(value.protocol_type.to_owned()).filter(|t| !t.is_empty());

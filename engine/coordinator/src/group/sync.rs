@@ -1,4 +1,5 @@
-//! SyncGroup: the leader's assignment becomes durable, then everybody gets its part. Heartbeats.
+//! SyncGroup and Heartbeat for classic groups. Members receive their assignments only once the leader's assignment is
+//! durable.
 
 use base::Token;
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use super::state::State;
 use super::stored;
 
 impl Group {
-    /// A member asks for its part; the leader brings all of them.
+    /// Handles SyncGroup. The leader's request carries the assignments of all members.
     pub(super) fn sync(&mut self, token: Token, ask: SyncGroupRequest, desk: &mut GroupContext<'_>) {
         if let Err(error) = self.try_sync(token, ask, desk) {
             desk.answer(token, GroupResponse::Sync(Err(error)));
@@ -68,7 +69,7 @@ impl Group {
         Ok(())
     }
 
-    /// The assignment is durable, or is not.
+    /// Completes the rebalance once the leader's assignment is durable, or restarts it if the append failed.
     pub(super) fn assigned(
         &mut self,
         generation: i32,
@@ -104,7 +105,7 @@ impl Group {
         }
     }
 
-    /// Members that joined but never asked for their part are out.
+    /// Removes the members that joined but did not send SyncGroup in time.
     pub(super) fn sync_time_is_over(&mut self, desk: &mut GroupContext<'_>) {
         if !matches!(self.state, State::CompletingRebalance | State::Stable) {
             return;
@@ -116,7 +117,7 @@ impl Group {
         }
     }
 
-    /// A member is alive.
+    /// Handles Heartbeat, which renews the member's session.
     pub(super) fn heartbeat(
         &mut self,
         who: &MemberRef,

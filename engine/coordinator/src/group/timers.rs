@@ -1,10 +1,10 @@
-//! Deadlines of groups, earliest first.
+//! The timer queue for group and member deadlines.
 //!
-//! There is one timer of a kind: setting it again moves it. What is over takes its timers along, so
-//! their number is bounded by the groups, members and ids given away that there are.
+//! Each timer exists at most once, and setting it again reschedules it. Timers are cancelled with their group, member
+//! or pending member ID, which bounds their number.
 //!
-//! A timer that fires is a question, not a verdict: its owner looks whether its time is really over
-//! and sets the next one if not. So a heartbeat costs nothing here.
+//! When a timer fires, its owner checks the actual deadline and sets the timer again if that has moved. A heartbeat
+//! therefore does not need to touch the queue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,23 +13,23 @@ use base::{Instant, Site, buggify};
 
 use super::limits::{PAUSE, TIMERS_MAX};
 
-/// Whose time may be over.
+/// Identifies a timeout of a group or member.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Timer {
-    /// A member's session.
+    /// A member's session timeout.
     Session { group: String, member: String },
-    /// A member id that was given away and not used.
+    /// The expiry of a member ID that was assigned but not used to join.
     Pending { group: String, member: String },
-    /// A member's time to give partitions up.
+    /// A member's deadline for revoking partitions.
     Revoke { group: String, member: String },
-    /// The wait for members to join.
+    /// The deadline for members to send JoinGroup.
     Join { group: String },
-    /// The wait for members to sync.
+    /// The deadline for members to send SyncGroup.
     Sync { group: String },
 }
 
 impl Timer {
-    /// The group.
+    /// Returns the ID of the group that the timer belongs to.
     pub(super) fn group(&self) -> &str {
         match self {
             Timer::Session { group, .. }
@@ -41,11 +41,11 @@ impl Timer {
     }
 }
 
-/// The deadlines, on a clock that stands still while the broker does.
+/// Pending timers, ordered by deadline on a clock that excludes broker stalls.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     list: BTreeMap<(Instant, u64), Arc<Timer>>,
-    /// Where each stands in the list.
+    /// Each timer's key in `list`.
     places: BTreeMap<Arc<Timer>, (Instant, u64)>,
     next: u64,
     seen: Instant,
@@ -53,7 +53,8 @@ pub(super) struct Timers {
 }
 
 impl Timers {
-    /// Time as members may use it: what the broker slept through is not counted.
+    /// Converts monotonic time to the timers' clock. Broker stalls are excluded, so that they do not expire members'
+    /// sessions.
     pub(super) fn steady(&mut self, now: Instant) -> Instant {
         let passed = now.since(self.seen);
         if self.seen != Instant(0) && passed > PAUSE {
@@ -63,18 +64,18 @@ impl Timers {
         Instant(self.seen.0.saturating_sub(self.lost))
     }
 
-    /// When the first one is due, by the clock that [`Timers::steady`] is given.
+    /// Returns when the first timer is due, in monotonic time as passed to [`Timers::steady`].
     pub(super) fn next_due(&self) -> Option<Instant> {
         let (at, _) = self.list.first_key_value()?.0;
         Some(Instant(at.0.saturating_add(self.lost)))
     }
 
-    /// Whether no member may be added: each has a timer.
+    /// Returns whether the timer limit is reached. Each member needs a timer, so no more may join.
     pub(super) fn is_full(&self) -> bool {
         self.list.len() >= TIMERS_MAX
     }
 
-    /// Sets a timer, or moves it.
+    /// Sets a timer, or reschedules it if it is already set.
     pub(super) fn set(&mut self, at: Instant, timer: Timer) {
         self.next += 1;
         let (timer, place) = (Arc::new(timer), (at, self.next));
@@ -84,21 +85,20 @@ impl Timers {
         self.list.insert(place, timer);
     }
 
-    /// Nobody waits for this one any more.
     pub(super) fn cancel(&mut self, timer: &Timer) {
         if let Some(place) = self.places.remove(timer) {
             self.list.remove(&place);
         }
     }
 
-    /// A member is gone.
+    /// Cancels a member's session and revocation timers.
     pub(super) fn cancel_member(&mut self, group: &str, member: &str) {
         let (group, member) = (group.to_owned(), member.to_owned());
         self.cancel(&Timer::Session { group: group.clone(), member: member.clone() });
         self.cancel(&Timer::Revoke { group, member });
     }
 
-    /// Takes one whose time has come.
+    /// Removes and returns the earliest expired timer, if any.
     pub(super) fn due(&mut self, now: Instant) -> Option<(Instant, Timer)> {
         let entry = self.list.first_entry()?;
         let at = entry.key().0;

@@ -1,4 +1,4 @@
-//! How transactions end in which offsets were committed.
+//! Completes transactions that contain offset commits.
 
 use base::{Bug, ProducerId, Token, WallMs, planted};
 
@@ -8,13 +8,14 @@ use super::request::TransactionEnd;
 use super::response::{Effect, GroupError, GroupResponse};
 
 impl Coordinator {
-    /// A producer's transaction ends in this partition. The answer comes when that is safe.
+    /// Appends a producer's transaction marker. The response is sent once the marker is durable.
     pub(super) fn end_transaction(&mut self, token: Token, end: TransactionEnd, out: &mut Vec<Effect>) {
         let id = self.appends.push(AfterAppend::Ended { token, end });
         out.push(Effect::AppendEnd(id, end));
     }
 
-    /// As it is in the log from now on.
+    /// Applies a transaction marker that is in the log. The producer's pending offsets take effect on a commit, and
+    /// are discarded on an abort.
     pub fn replay_end(&mut self, producer: ProducerId, committed: bool) {
         for (group, place, offset) in self.open.end(producer) {
             if committed || planted(Bug::CommitAbortedOffsets) {
@@ -36,7 +37,7 @@ impl Coordinator {
         out.push(Effect::Answer(token, GroupResponse::EndTransaction(result)));
     }
 
-    /// Whether an offset that a group has committed may be another one as soon as a transaction ends.
+    /// Returns whether a group's partition has a pending offset commit in an open transaction.
     #[must_use]
     pub fn is_unstable(&self, group: &str, place: &(String, i32)) -> bool {
         self.open.has(group, place)

@@ -15,7 +15,7 @@ const BATCH_BYTES: usize = 256 << 10;
 const RECORD_OVERHEAD: usize = 27;
 const HEADER_OVERHEAD: usize = 10;
 
-/// What all dead letters of one batch have in common.
+/// The context that all dead letters of one batch share.
 #[derive(Clone, Debug)]
 pub struct DeadLetterContext {
     /// The share group.
@@ -33,11 +33,11 @@ pub struct DeadLetterContext {
 /// The dead letters for a prefix of the pending records.
 #[derive(Debug)]
 pub struct DeadLetterBatch {
-    /// One record batch.
+    /// The encoded record batch.
     pub bytes: Vec<u8>,
-    /// The source offsets that it covers.
+    /// The source offsets that the batch covers.
     pub offsets: Vec<Range<Offset>>,
-    /// The number of its records that lack the original's contents.
+    /// The number of dead letters in the batch that lack the original record's contents.
     pub without_copy: usize,
 }
 

@@ -19,7 +19,7 @@ use wire::ErrorCode;
 use super::snapshot::{DeadLetterCause, ShareSnapshot, StoredRange, UNFINISHED_RECORDS_MAX, length};
 use super::spans::{Delivery, LockOwner, RecordState, Spans};
 
-/// What a member reports about a record, with its value on the wire.
+/// The outcome that a share group member reports for a record. The discriminants are the wire values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AcknowledgeType {
     /// The offset has no record.
@@ -35,7 +35,7 @@ pub enum AcknowledgeType {
 }
 
 impl AcknowledgeType {
-    /// The type with a wire value.
+    /// Converts a wire value to an acknowledgement type.
     #[must_use]
     pub fn from_code(code: i8) -> Option<AcknowledgeType> {
         [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew]
@@ -74,7 +74,7 @@ impl AcknowledgeError {
 pub struct Acknowledgement {
     /// The offsets.
     pub offsets: Range<Offset>,
-    /// What the member reports about them.
+    /// The outcome that the member reports for these records.
     pub kind: AcknowledgeType,
 }
 
@@ -123,9 +123,9 @@ pub struct LogBatch {
 /// A member's request for records.
 #[derive(Clone, Copy, Debug)]
 pub struct AcquireRequest {
-    /// The member.
+    /// The member that acquires the records.
     pub owner: LockOwner,
-    /// The offset at which the log was read. Later offsets that precede a batch and are in none have no record.
+    /// The offset at which the log was read. Any later offset that falls in a gap before a batch has no record.
     pub read_from: Offset,
     /// The number of records wanted.
     pub records_max: usize,
@@ -142,7 +142,7 @@ pub struct AcquireRequest {
 pub struct AcquiredRange {
     /// The offsets.
     pub offsets: Range<Offset>,
-    /// 1 for the first delivery.
+    /// How often the records have been delivered. It is 1 for the first delivery.
     pub delivery_count: i16,
 }
 
@@ -179,7 +179,7 @@ pub struct SharePartition {
     end: Offset,
     log_start: Offset,
     version: u64,
-    /// Passed on from the loaded snapshot to all later ones.
+    /// The earlier leader epochs of the loaded snapshot, which are copied into all later snapshots.
     earlier_epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
@@ -196,7 +196,8 @@ impl SharePartition {
         SharePartition { unfinished, end: snapshot.end, log_start: Offset::ZERO, version: 0, earlier_epochs }
     }
 
-    /// Rises with every change that has to be stored. Taking or renewing a lock is not such a change.
+    /// Returns a counter that increases with every change that has to be stored. Taking or renewing a lock is not
+    /// such a change.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version
@@ -392,8 +393,8 @@ impl SharePartition {
         if position < offsets.end { Err(AcknowledgeError::NotAcquired(position)) } else { Ok(()) }
     }
 
-    /// Releases the locks of a closed session, and returns their number. The deliveries count, or a record that
-    /// crashes its consumer would be delivered forever.
+    /// Releases the locks of a closed session, and returns their number. These deliveries still count towards the
+    /// delivery limit. Otherwise a record that crashes its consumer would be delivered forever.
     pub fn release_owner(&mut self, owner: LockOwner, config: &ShareGroupConfig) -> u64 {
         let change = |old| if is_locked_by(old, owner) { released(old, config) } else { Some(old) };
         self.update(Offset::ZERO..self.end, &change) as u64

@@ -28,9 +28,9 @@ type EpochLookup<'a> = &'a dyn Fn(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>;
 /// Why a record goes to the dead-letter topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeadLetterCause {
-    /// A member rejected it.
+    /// A member rejected the record.
     Rejected,
-    /// Its last permitted delivery failed.
+    /// The record's last permitted delivery failed.
     DeliveryLimit,
 }
 
@@ -60,10 +60,10 @@ pub(super) fn length(offsets: &Range<Offset>) -> i64 {
 /// Which records a group has finished, and how often the others were delivered. Locks are not included.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ShareSnapshot {
-    /// Ascending, disjoint, non-empty and below `end`.
+    /// The unfinished ranges. They are ascending, disjoint, non-empty and below `end`.
     pub(super) unfinished: Vec<StoredRange>,
     pub(super) end: Offset,
-    /// Where the epochs before the writer's end in its log, newest first.
+    /// The leader epochs that precede the writer's epoch, each with its end offset in the writer's log, newest first.
     pub(super) earlier_epochs: Vec<(LeaderEpoch, Offset)>,
 }
 

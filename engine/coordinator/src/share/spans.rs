@@ -21,7 +21,7 @@ pub(super) enum RecordState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Delivery {
     pub(super) state: RecordState,
-    /// Includes the delivery in progress.
+    /// The delivery count, including a delivery in progress.
     pub(super) count: i16,
 }
 

@@ -248,7 +248,7 @@ fn producer_recovers_from_an_error_with_a_new_epoch() {
 }
 
 #[test]
-fn a_transaction_that_takes_too_long_is_aborted() {
+fn transaction_is_aborted_after_its_timeout() {
     let mut harness = Harness::new();
     let producer = harness.init(None).unwrap();
     harness.add(producer, 0, false).unwrap();

@@ -1,19 +1,19 @@
-//! Alterations: SET, DELETE, APPEND, SUBTRACT (IncrementalAlterConfigs).
+//! The operations of IncrementalAlterConfigs: SET, DELETE, APPEND and SUBTRACT.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::def::{ConfigError, Def, Kind, list_items};
 
-/// What to do with one setting.
+/// A change to one setting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AlterOp {
-    /// Override it.
+    /// Overrides the setting with this value.
     Set(String),
-    /// Go back to what it inherits.
+    /// Removes the override, so that the inherited value applies.
     Delete,
-    /// Add words to a list.
+    /// Adds items to a list setting.
     Append(String),
-    /// Take words from a list.
+    /// Removes items from a list setting.
     Subtract(String),
 }
 
@@ -26,8 +26,8 @@ impl AlterOp {
     }
 }
 
-/// Applies `ops` in order to a copy of `overrides`. `current` is a setting's value in force where
-/// no override holds it: what APPEND and SUBTRACT start from.
+/// Applies `ops` in order to a copy of `overrides`. `current` returns the effective value of a setting without an
+/// override, which APPEND and SUBTRACT start from.
 pub(super) fn apply(
     overrides: &BTreeMap<String, String>,
     ops: &[(String, AlterOp)],
@@ -37,7 +37,8 @@ pub(super) fn apply(
     let mut out = overrides.clone();
     for (name, op) in ops {
         if *op == AlterOp::Delete {
-            // Also of a name that nobody knows here: a newer cluster unsets all that it does not override.
+            // Deleting an unknown name is allowed, because tools that copy from a newer cluster unset every setting
+            // that it does not override.
             out.remove(name);
             continue;
         }
@@ -51,7 +52,7 @@ pub(super) fn apply(
                 restart",
             ));
         }
-        // Before any work on it: a list of a request's length is compared word by word.
+        // Check the length first, because the list operations below are expensive for a huge value.
         def.check_length(op.value())?;
         let base = || out.get(name).cloned().unwrap_or_else(|| current(def));
         let is_list = matches!(def.kind, Kind::List(_));
@@ -81,8 +82,8 @@ pub(super) fn apply(
     Ok(out)
 }
 
-/// Of `altered` what can be checked as a whole: without values of old that their definitions do not take any more.
-/// They were stored by other rules, are passed over, and must not keep anybody from altering the rest.
+/// Returns `altered` without the unchanged values from `old` that are no longer valid. Those values were stored under
+/// older rules and are ignored, so they must not block changes to other settings.
 pub(super) fn sound(
     old: &BTreeMap<String, String>,
     altered: &BTreeMap<String, String>,

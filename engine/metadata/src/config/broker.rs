@@ -1,5 +1,5 @@
-//! A broker's settings: command line over environment over file over defaults, and above them what was altered
-//! while brokers ran.
+//! A broker's settings. In order of precedence, they come from dynamic configuration, the command line, the
+//! environment, the configuration file and the defaults.
 
 use core::net::IpAddr;
 use std::borrow::Cow;
@@ -28,22 +28,22 @@ use super::topic::{self, TopicSettings};
 use super::transaction::TransactionSettings;
 use super::{interbroker_security, security_values, store_reload, tables};
 
-/// The selector of Kafka's that goes by racks.
+/// The class name of Kafka's rack-aware replica selector.
 const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// Unknown names that may be set at one level while brokers run: they are metadata, and change nothing.
+/// The maximum number of unknown dynamic settings per level. They are stored in the metadata but have no effect.
 const UNKNOWN_MAX: usize = 1000;
 
-/// A broker's settings, resolved.
+/// A broker's resolved settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerSettings {
-    /// Every value that was set, strongest origin first.
+    /// All configured values of each setting, highest precedence first.
     given: BTreeMap<&'static str, Vec<ConfiguredValue>>,
-    /// Names that were set while brokers ran and that nobody knows here: for a plug-in or for the next version.
+    /// Unknown dynamic settings, which may be meant for a plug-in or a later version.
     unknown: BTreeMap<String, Origin>,
     /// This machine's host name; empty if unknown.
     host_name: String,
-    /// What listeners want of their clients, and who may do what.
+    /// The TLS, authentication and authorization settings.
     pub security: Arc<SecuritySettings>,
     /// `node.id`.
     pub node_id: NodeId,
@@ -51,16 +51,16 @@ pub struct BrokerSettings {
     pub roles: ProcessRoles,
     /// The client listeners, which have distinct names. Only a dedicated controller has none.
     pub listeners: Vec<Listener>,
-    /// One for each listener, in their order; a port may be 0 where the listener's is. See
+    /// The advertised address of each listener, in the same order. A port may be 0 if the listener's port is. See
     /// [`BrokerSettings::advertise`].
     pub advertised: Vec<Listener>,
-    /// How it talks to other brokers; `None` where it does not.
+    /// The inter-broker settings, or `None` for a standalone broker.
     pub peers: Option<PeerSettings>,
     /// Timeouts of failure detection.
     pub liveness: LivenessSettings,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// `replica.selector.class`: consumers are sent to a replica in their rack.
+    /// Whether `replica.selector.class` directs consumers to a replica in their own rack.
     pub selects_by_rack: bool,
     /// `log.dirs`: the data directories, at least one.
     pub log_dirs: Vec<String>,
@@ -82,7 +82,7 @@ pub struct BrokerSettings {
     pub socket_request_bytes_max: u32,
     /// `fetch.max.bytes`.
     pub fetch_bytes_max: u32,
-    /// `connections.max.idle.ms`; `None` never closes.
+    /// `connections.max.idle.ms`. `None` disables the timeout.
     pub connections_idle_ms_max: Option<u64>,
     /// `max.connections`.
     pub connections_max: u32,
@@ -92,13 +92,13 @@ pub struct BrokerSettings {
     pub connections_per_ip_overrides: BTreeMap<IpAddr, u32>,
     /// `listener.name.NAME.max.connections` and `listener.name.NAME.max.connection.creation.rate`.
     pub connections_per_listener: ListenerConnectionLimits,
-    /// `max.connection.creation.rate`, a second; `None` is no limit.
+    /// `max.connection.creation.rate`, per second. `None` means no limit.
     pub connection_rate_max: Option<u32>,
     /// `telemetry.max.bytes`.
     pub telemetry_bytes_max: usize,
     /// `max.incremental.fetch.session.cache.slots`, for all cores together.
     pub fetch_session_slots: u32,
-    /// `log.scrub.io.max.bytes.per.second`: of the whole broker; 0 is no scrub.
+    /// `log.scrub.io.max.bytes.per.second`, for the whole broker. 0 disables scrubbing.
     pub scrub_bytes_per_second: u64,
     /// `log.scrub.interval.ms`.
     pub scrub_interval_ms: u64,
@@ -106,7 +106,7 @@ pub struct BrokerSettings {
     pub retention_check_interval_ms: u64,
     /// `producer.id.expiration.ms`, at least 1.
     pub producer_id_expiration_ms: u64,
-    /// `ringlog.disk.floor.bytes`: `None` follows the size of the file system.
+    /// `ringlog.disk.floor.bytes`. If `None`, it is derived from the size of the file system.
     pub disk_floor_bytes: Option<u64>,
     /// `ringlog.disk.ballast.bytes`.
     pub disk_ballast_bytes: u64,
@@ -133,19 +133,18 @@ impl Defaults for BrokerSettings {
 }
 
 impl BrokerSettings {
-    /// Resolves what was set at start.
+    /// Resolves the static settings that were given at startup.
     ///
     /// # Errors
-    /// The first setting that is unknown or refused, a topic default that no topic could have
-    /// included.
+    /// The first unknown or invalid setting, including an invalid topic default.
     pub fn parse(layers: &[Layer]) -> Result<BrokerSettings, ConfigError> {
         BrokerSettings::parse_on_host(layers, "")
     }
 
-    /// As [`BrokerSettings::parse`], and recognises this machine's `host_name` among the bootstrap servers.
+    /// Like [`BrokerSettings::parse`], but also recognizes this machine's `host_name` among the bootstrap servers.
     ///
     /// # Errors
-    /// As [`BrokerSettings::parse`].
+    /// The same as [`BrokerSettings::parse`].
     pub fn parse_on_host(layers: &[Layer], host_name: &str) -> Result<BrokerSettings, ConfigError> {
         let mut given: BTreeMap<&'static str, Vec<ConfiguredValue>> = BTreeMap::new();
         let mut of_listeners = BTreeMap::new();
@@ -160,7 +159,8 @@ impl BrokerSettings {
                 def.check(&value)?;
                 let name = match def.other_name_of {
                     None => def.name,
-                    // Kafka's -1 of broker.id is "none".
+                    // Skip an alias if the main name is also set, or if it is `broker.id=-1`, which means unset in
+                    // Kafka.
                     Some(main) if layer.values.contains_key(main) || value == "-1" => continue,
                     Some(main) => main,
                 };
@@ -171,11 +171,11 @@ impl BrokerSettings {
         BrokerSettings::resolve(given, BTreeMap::new(), &of_listeners, None, host_name)
     }
 
-    /// These settings with others above them that were altered while brokers ran: for all
-    /// brokers, and for this one.
+    /// Returns these settings with dynamic overrides applied: `all` holds the cluster-wide defaults, and `this` the
+    /// per-broker values.
     ///
     /// # Errors
-    /// As [`BrokerSettings::parse`].
+    /// The same as [`BrokerSettings::parse`].
     pub fn with_dynamic(
         &self,
         all: &BTreeMap<String, String>,
@@ -197,7 +197,7 @@ impl BrokerSettings {
             }
         }
         given.retain(|_, list| !list.is_empty());
-        // Nothing of security is altered while a broker runs, and its patterns take long to compile.
+        // Reuse the security settings. They cannot change dynamically, and their patterns are slow to compile.
         let mut settings = BrokerSettings::resolve(
             given,
             unknown,
@@ -209,8 +209,8 @@ impl BrokerSettings {
         Ok(settings)
     }
 
-    /// As [`BrokerSettings::with_dynamic`], of settings that were stored by other rules: each that does not
-    /// pass any more, by itself or beside those that do, is passed over and told.
+    /// Like [`BrokerSettings::with_dynamic`], for stored overrides that may have been validated under older rules.
+    /// Overrides that are now invalid, alone or in combination, are skipped and returned as errors.
     #[must_use]
     pub fn with_stored(
         &self,
@@ -227,7 +227,8 @@ impl BrokerSettings {
             .enumerate()
             .flat_map(|(i, m)| m.iter().map(move |(n, v)| (i, n, v)))
             .collect();
-        // One may need another that comes later, as a value does its new maximum.
+        // Repeat until no more overrides are accepted, because one may depend on a later one, such as a value on its
+        // raised maximum.
         loop {
             let (before, mut ignored) = (left.len(), Vec::new());
             left.retain(|&(level, name, value)| {
@@ -250,11 +251,11 @@ impl BrokerSettings {
         }
     }
 
-    /// Applies alterations to the dynamic settings of one level (all brokers, or this one): that
-    /// level's new overrides, checked.
+    /// Applies `ops` to the dynamic overrides of one level, cluster-wide or per-broker, and returns the validated
+    /// result.
     ///
     /// # Errors
-    /// The first alteration that is refused; nothing is changed then.
+    /// The first rejected change, in which case nothing is changed.
     pub fn alter(
         &self,
         overrides: &BTreeMap<String, String>,
@@ -280,7 +281,7 @@ impl BrokerSettings {
         Ok(altered)
     }
 
-    /// The value in force under Kafka's name and where it comes from; `None` where it is null.
+    /// Returns a setting's effective value and its origin, or `None` if it is null.
     #[must_use]
     pub fn given(&self, name: &str) -> Option<ConfiguredValue> {
         let def = match def(name)? {
@@ -293,7 +294,7 @@ impl BrokerSettings {
         def.default.map(|value| ConfiguredValue { value: value.to_owned(), origin: Origin::Default })
     }
 
-    /// The settings that were given at the start, differ from their defaults and change nothing here.
+    /// Returns the static settings that differ from their defaults but have no effect in Ringlog.
     #[must_use]
     pub fn without_effect(&self) -> Vec<&'static str> {
         let at_start =
@@ -309,13 +310,13 @@ impl BrokerSettings {
         self.given.iter().filter_map(asks).collect()
     }
 
-    /// What a topic without overrides has.
+    /// Returns the settings of a topic without overrides.
     #[must_use]
     pub fn topic_defaults(&self) -> TopicSettings {
         topic::parse(&BTreeMap::new(), self).expect("checked when these settings were resolved")
     }
 
-    /// Every setting with its value and where that comes from, by name.
+    /// Describes every setting with its value and source, for DescribeConfigs.
     #[must_use]
     pub fn describe(&self) -> Vec<DescribedSetting> {
         let known = defs().iter().map(|def| {
@@ -331,7 +332,7 @@ impl BrokerSettings {
             let source = given.as_ref().map_or(Origin::Default, |g| g.origin).into();
             DescribedSetting::of(def, given.map(|g| g.value), source, !def.dynamic, synonyms)
         });
-        // Nobody knows whether such a value is a secret.
+        // Withhold the values of unknown settings, because they may be secrets.
         let unknown = self.unknown.iter().map(|(name, &origin)| DescribedSetting {
             name: Cow::Owned(name.clone()),
             value: None,
@@ -348,11 +349,11 @@ impl BrokerSettings {
         known.chain(unknown).collect()
     }
 
-    /// What clients are told, once the listeners' ports are known: `bound` holds the port of each
-    /// listener, in order.
+    /// Returns the advertised listeners, with port 0 replaced by the bound port. `bound` holds each listener's port,
+    /// in order.
     ///
     /// # Panics
-    /// If there are not as many ports as listeners.
+    /// If the number of ports differs from the number of listeners.
     #[must_use]
     pub fn advertise(&self, bound: &[u16]) -> Vec<Listener> {
         assert_eq!(bound.len(), self.advertised.len(), "one port for each listener");
@@ -492,7 +493,7 @@ impl BrokerSettings {
                 enabled: bool("log.cleaner.enable"),
                 dedupe_bytes: long("log.cleaner.dedupe.buffer.size") as u64,
                 load_ppm: (double("log.cleaner.io.buffer.load.factor") * 1e6) as u32,
-                // Above what a u64 holds this is u64::MAX, which is no limit.
+                // The cast saturates to `u64::MAX`, which means no limit.
                 io_bytes_per_second: double("log.cleaner.io.max.bytes.per.second") as u64,
                 backoff: ms("log.cleaner.backoff.ms"),
             },

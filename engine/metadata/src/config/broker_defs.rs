@@ -13,7 +13,7 @@ const KERNEL_BUFFERS: Support = Support::NoEffect("the kernel sizes socket buffe
 const OWN_THREADS: Support =
     Support::NoEffect("the broker runs one thread per core, as selected by server.cores");
 
-/// Node ids leave room for one virtual node per core within 31 bits.
+/// The largest node ID. The limit leaves space within 31 bits for one virtual node ID per core.
 const NODE_ID_MAX: i32 = 1_000_000;
 
 fn refuse_no_assignor(value: &str) -> Option<&'static str> {
@@ -24,7 +24,7 @@ fn refuse_no_directory(value: &str) -> Option<&'static str> {
     list_items(value).next().is_none().then_some("it must name a directory")
 }
 
-/// Every broker setting, by name.
+/// The definitions of the supported Kafka broker settings, sorted by name.
 pub(super) const DEFS: &[Def] = &[
     Def::new(
         "advertised.listeners",
@@ -79,8 +79,8 @@ pub(super) const DEFS: &[Def] = &[
          default for interbroker.listen. A standalone broker opens none.",
     )
     .fixed(),
-    // Kafka's default is false: there controllers are processes of their own, which somebody counts. Here each broker can be one, and
-    // whoever starts a cluster with one broker would learn of its only voter when that is gone.
+    // Kafka defaults to false, because operators size its controller quorum explicitly. In Ringlog any broker can be
+    // a voter, and a cluster grown from one broker would otherwise keep a single voter without the operator noticing.
     Def::new(
         "controller.quorum.auto.join.enable",
         Kind::Bool,
@@ -369,7 +369,7 @@ pub(super) const DEFS: &[Def] = &[
         single listener."),
     Def::new(
         "max.connections.per.ip",
-        // None at all would keep out whoever wants to change it back.
+        // A limit of 0 would lock out the administrator who wants to revert it.
         Kind::Int(1, i32::MAX),
         Some("2147483647"),
         "Maximum number of concurrent connections from one IP address.",

@@ -2,23 +2,24 @@
 
 use std::time::Duration;
 
-/// Settings of compaction, each under Kafka's name in its doc.
+/// The log cleaner's settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CleanerSettings {
     /// `log.cleaner.enable`.
     pub enabled: bool,
-    /// `log.cleaner.dedupe.buffer.size`: memory for the keys of a round, bytes.
+    /// `log.cleaner.dedupe.buffer.size`: the memory for a round's offset map, in bytes.
     pub dedupe_bytes: u64,
-    /// `log.cleaner.io.buffer.load.factor`: how full that memory may be, millionths.
+    /// `log.cleaner.io.buffer.load.factor`: the offset map's maximum load, in parts per million.
     pub load_ppm: u32,
-    /// `log.cleaner.io.max.bytes.per.second`: read and written together; `u64::MAX` is no limit.
+    /// `log.cleaner.io.max.bytes.per.second`, for reads and writes combined. `u64::MAX` means no limit.
     pub io_bytes_per_second: u64,
-    /// `log.cleaner.backoff.ms`: how long it rests when nothing is due.
+    /// `log.cleaner.backoff.ms`: how long the cleaner sleeps when no log needs compaction.
     pub backoff: Duration,
 }
 
 impl CleanerSettings {
-    /// What one of `cores` cores has of memory and I/O. Each may compact at any time.
+    /// Returns one core's share of the memory and I/O limits. They are divided evenly, because all cores may compact
+    /// at once.
     #[must_use]
     pub fn share(self, cores: u16) -> CleanerSettings {
         let cores = u64::from(cores.max(1));

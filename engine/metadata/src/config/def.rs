@@ -1,16 +1,16 @@
-//! What a setting is.
+//! Setting definitions, and the validation of values against them.
 
 use super::{VALUE_BYTES_MAX, suggest};
 
-/// A refused setting: which, what was asked, why not.
+/// An error for a rejected setting.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid value {value:?} for {name}: {reason}")]
 pub struct ConfigError {
-    /// The setting, as it was spelled.
+    /// The setting's name, as the user wrote it.
     pub name: String,
-    /// The value that was asked for.
+    /// The rejected value.
     pub value: String,
-    /// Why it cannot be, and what can.
+    /// Why the value was rejected, and what is allowed.
     pub reason: String,
 }
 
@@ -20,7 +20,7 @@ impl ConfigError {
     }
 }
 
-/// The type that DescribeConfigs names, with Kafka's number for it.
+/// A setting's type in DescribeConfigs, with Kafka's numeric code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "Kafka's own names")]
 #[repr(i8)]
@@ -41,28 +41,28 @@ pub enum ValueType {
 pub enum Kind {
     /// `true` or `false`.
     Bool,
-    /// A 16-bit number within a closed range.
+    /// A 16-bit integer within an inclusive range.
     Short(i16, i16),
-    /// A 32-bit number within a closed range.
+    /// A 32-bit integer within an inclusive range.
     Int(i32, i32),
-    /// A 64-bit number within a closed range.
+    /// A 64-bit integer within an inclusive range.
     Long(i64, i64),
-    /// A finite number within a closed range.
+    /// A finite floating-point number within an inclusive range.
     Double(f64, f64),
     /// Any text.
     Text,
-    /// One of these words.
+    /// One of the listed values.
     Choice(&'static [&'static str]),
-    /// Comma-separated words; only these, unless the slice is empty.
+    /// A comma-separated list of the listed values, or of any values if the slice is empty.
     List(&'static [&'static str]),
     /// The name of a Java class.
     Class,
-    /// Any text, never shown.
+    /// Any text. The value is never displayed.
     Password,
 }
 
 impl Kind {
-    /// The type as DescribeConfigs names it.
+    /// Returns the type that DescribeConfigs reports.
     #[must_use]
     pub fn value_type(self) -> ValueType {
         match self {
@@ -78,7 +78,7 @@ impl Kind {
         }
     }
 
-    /// The range in words, empty where anything goes.
+    /// Describes the valid values, or returns an empty string if there is no restriction.
     #[must_use]
     pub fn range(self) -> String {
         fn numbers(lo: i64, hi: i64, (min, max): (i64, i64)) -> String {
@@ -101,8 +101,8 @@ impl Kind {
         }
     }
 
-    /// A checked value in the one spelling that Kafka tells, however it was typed: `true`, `5`, `0.5`, `compact,delete`.
-    /// Tools compare it with what they want.
+    /// Normalizes a validated value to the form that Kafka reports, such as `true`, `5`, `0.5` or `compact,delete`.
+    /// Tools compare this text with their desired value.
     pub(super) fn spelled(self, value: &str) -> String {
         let spelled = match self {
             Kind::Bool => Some(value.to_ascii_lowercase()),
@@ -145,7 +145,7 @@ impl Kind {
     }
 }
 
-/// The words of a comma-separated list, trimmed, without empty ones.
+/// Splits a comma-separated list into trimmed, non-empty items.
 pub(super) fn list_items(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|w| !w.is_empty())
 }
@@ -156,46 +156,47 @@ pub(super) fn directories(value: &str) -> Vec<String> {
     if items.len() > 1 { items } else { vec![value.to_owned()] }
 }
 
-/// What a setting does here.
+/// Whether a setting has an effect in Ringlog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Support {
-    /// What its documentation says.
+    /// The setting works as documented.
     Works,
-    /// It is kept and reported, and changes nothing; the text says why.
+    /// The setting is stored and reported, but has no effect, for the given reason.
     NoEffect(&'static str),
-    /// Kafka itself dropped it; old tools still send it. Kept, reported only where set.
+    /// Kafka has removed the setting, but old tools still send it. It is stored, and reported only if set.
     Dropped,
 }
 
-/// A broker setting that gives a topic setting its default, and what to multiply it with.
+/// A broker setting that provides the default of a topic setting, with a unit conversion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Synonym {
     /// The broker setting's name.
     pub name: &'static str,
-    /// Topic value = broker value × this (hours to milliseconds); negative values are not scaled.
+    /// The factor that converts the broker value to the topic setting's unit, such as hours to milliseconds. Negative
+    /// values are not scaled.
     pub scale: i64,
 }
 
-/// One setting.
+/// The definition of one setting.
 #[derive(Clone, Copy, Debug)]
 pub struct Def {
-    /// Kafka's name.
+    /// The setting's name.
     pub name: &'static str,
     /// Type and range.
     pub kind: Kind,
-    /// The value where nobody sets one; `None` is Kafka's null.
+    /// The default value. `None` is Kafka's null.
     pub default: Option<&'static str>,
-    /// For the documentation page and DescribeConfigs.
+    /// The description for the reference page and DescribeConfigs.
     pub doc: &'static str,
-    /// What it does here.
+    /// Whether the setting has an effect in Ringlog.
     pub support: Support,
-    /// A topic setting's broker-wide names, strongest first.
+    /// The broker settings that a topic setting inherits from, highest precedence first.
     pub synonyms: &'static [Synonym],
-    /// Whether it can be altered while the broker runs.
+    /// Whether the setting can be changed while the broker runs.
     pub dynamic: bool,
-    /// The setting that this is another name of; that one wins where both are set.
+    /// The setting that this one is an alias of. That setting wins if both are set.
     pub other_name_of: Option<&'static str>,
-    /// A rule beyond type and range: the reason for a refusal.
+    /// An extra check beyond type and range, which returns the reason for rejecting a value.
     pub refusal: Option<fn(&str) -> Option<&'static str>>,
 }
 
@@ -229,7 +230,7 @@ impl Def {
         self
     }
 
-    /// Whether its value must never be shown.
+    /// Returns whether the value must never be displayed.
     #[must_use]
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
@@ -245,7 +246,7 @@ impl Def {
         self
     }
 
-    /// Can be altered while the broker runs.
+    /// Allows the setting to be changed while the broker runs.
     pub(super) const fn dynamic(mut self) -> Def {
         self.dynamic = true;
         self
@@ -256,10 +257,10 @@ impl Def {
         self
     }
 
-    /// Checks a value against type, range and rule.
+    /// Validates a value's length, type and range, and runs the setting's extra check.
     ///
     /// # Errors
-    /// Names this setting, the value and the reason.
+    /// If the value is invalid.
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         self.check_length(value)?;
         let shown = if self.is_sensitive() { "(withheld)" } else { value };
@@ -270,7 +271,7 @@ impl Def {
         }
     }
 
-    /// Refuses a value that is too long to keep.
+    /// Rejects a value that is too long to store.
     pub(super) fn check_length(&self, value: &str) -> Result<(), ConfigError> {
         if value.len() <= VALUE_BYTES_MAX {
             return Ok(());
@@ -282,15 +283,15 @@ impl Def {
     }
 }
 
-/// The definition of `name`.
+/// Returns the definition of `name`.
 ///
 /// # Errors
-/// An unknown name, with the nearest known one as a suggestion.
+/// If the name is unknown. The error suggests the closest known name.
 pub(super) fn find(defs: &'static [Def], name: &str, value: &str) -> Result<&'static Def, ConfigError> {
     defs.iter().find(|d| d.name == name).ok_or_else(|| unknown(name, value, defs.iter().map(|d| d.name)))
 }
 
-/// The refusal of a name that is none of `names`.
+/// Builds the error for an unknown name, suggesting the closest of `names`.
 pub(super) fn unknown<'a>(name: &str, value: &str, names: impl Iterator<Item = &'a str>) -> ConfigError {
     let reason = match suggest::nearest(name, names) {
         Some(near) => format!("unknown setting; did you mean {near}?"),

@@ -1,27 +1,27 @@
-//! Settings as DescribeConfigs tells them.
+//! Settings in the form that DescribeConfigs returns.
 
 use std::borrow::Cow;
 
 use super::def::{Def, Support, ValueType};
 use super::layers::Origin;
 
-/// Where a value comes from, with Kafka's number for it.
+/// The source of a value, with Kafka's numeric code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(i8)]
 pub enum Source {
-    /// The topic's own override.
+    /// A topic-level override.
     TopicOverride = 1,
-    /// Set for this broker while it ran.
+    /// A dynamic setting for this broker.
     DynamicBroker = 2,
-    /// Set for all brokers while they ran.
+    /// A dynamic default for all brokers.
     DynamicDefault = 3,
-    /// Set at the broker's start.
+    /// A static setting given at startup.
     StaticBroker = 4,
-    /// Nobody set it.
+    /// The built-in default.
     Default = 5,
     /// Set on a client metrics subscription.
     ClientMetrics = 7,
-    /// The group's own override.
+    /// A group-level override.
     GroupOverride = 8,
 }
 
@@ -36,35 +36,35 @@ impl From<Origin> for Source {
     }
 }
 
-/// A name under which a value is, or would be, inherited.
+/// One of the sources that a setting's value is, or could be, inherited from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedSynonym {
-    /// The name at that level.
+    /// The setting's name at that level.
     pub name: &'static str,
-    /// The value there.
+    /// The value at that level.
     pub value: Option<String>,
-    /// The level.
+    /// The configuration level that the value comes from.
     pub source: Source,
 }
 
-/// One setting, described.
+/// One entry of a DescribeConfigs response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedSetting {
-    /// Kafka's name.
+    /// The setting's name.
     pub name: Cow<'static, str>,
-    /// The value in force; `None` is null, or not to be shown.
+    /// The effective value. `None` if it is null or sensitive.
     pub value: Option<String>,
-    /// Where it comes from; [`Source::Default`] is what older versions call `is_default`.
+    /// The value's source. [`Source::Default`] corresponds to `is_default` in older API versions.
     pub source: Source,
-    /// Whether it cannot be altered while the broker runs.
+    /// Whether the setting cannot be changed while the broker runs.
     pub read_only: bool,
-    /// Whether its value is withheld.
+    /// Whether the value is withheld as a secret.
     pub sensitive: bool,
-    /// Its type.
+    /// The type of the setting's value.
     pub value_type: ValueType,
-    /// The levels it passes through, strongest first.
+    /// The values at each level, highest precedence first.
     pub synonyms: Vec<DescribedSynonym>,
-    /// What it does.
+    /// The setting's description.
     pub documentation: String,
 }
 
@@ -91,14 +91,14 @@ impl DescribedSetting {
         }
     }
 
-    /// Whether nobody set it.
+    /// Returns whether the value is the built-in default.
     #[must_use]
     pub fn is_default(&self) -> bool {
         self.source == Source::Default
     }
 }
 
-/// A definition's text, with what it does not do.
+/// Returns a setting's description, with a note if it has no effect.
 pub(super) fn documentation(def: &Def) -> String {
     match def.support {
         Support::Works => def.doc.to_owned(),

@@ -1,4 +1,5 @@
-//! What a broker's ports give away beyond its machine. Each start says it, and so does `ringlog doctor`.
+//! Finds ports that other machines can reach without authentication or encryption. They are reported at startup and
+//! by `ringlog doctor`.
 
 use auth::tls::ClientAuth;
 
@@ -6,18 +7,18 @@ use super::broker::BrokerSettings;
 use super::peers;
 use super::security::TlsSettings;
 
-/// A port that other machines reach, and that lacks something.
+/// A non-loopback port that lacks authentication or encryption.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Exposure {
-    /// Its name and address.
+    /// The port's name and address.
     pub port: String,
-    /// What it lacks: `authentication` or `encryption`.
+    /// The missing protection: `authentication` or `encryption`.
     pub lacks: &'static str,
-    /// What follows from that, and the fix.
+    /// The risk, and how to fix it.
     pub advice: &'static str,
 }
 
-/// All of them; none for a broker on loopback.
+/// Returns all insufficiently protected ports. A broker that listens only on loopback has none.
 #[must_use]
 pub fn exposures(settings: &BrokerSettings) -> Vec<Exposure> {
     let security = &settings.security;

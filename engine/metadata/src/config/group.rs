@@ -6,86 +6,88 @@ use std::time::Duration;
 use super::share::ShareSettings;
 use super::streams::StreamsSettings;
 
-/// Settings of groups, each under Kafka's name in its doc.
+/// The group coordinator's settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupSettings {
-    /// `group.initial.rebalance.delay.ms`: how long the first join of an empty group waits for more.
+    /// `group.initial.rebalance.delay.ms`: how long an empty group's first rebalance waits for more members.
     pub initial_rebalance_delay: Duration,
     /// `group.min.session.timeout.ms`.
     pub session_timeout_min: Duration,
     /// `group.max.session.timeout.ms`.
     pub session_timeout_max: Duration,
-    /// `group.max.size`: members of a group.
+    /// `group.max.size`: the maximum number of members in a classic group.
     pub members_max: usize,
-    /// `offsets.retention.minutes`: how long offsets outlive the use of their group.
+    /// `offsets.retention.minutes`: how long offsets are kept after their group was last used.
     pub offsets_retention: Duration,
     /// `offset.metadata.max.bytes`.
     pub metadata_bytes_max: usize,
     /// `offsets.topic.num.partitions`.
     pub offsets_partitions: i32,
-    /// `offsets.topic.replication.factor`, at least 1: before it is capped by the live brokers.
+    /// `offsets.topic.replication.factor`, at least 1. It is not yet capped at the number of live brokers.
     pub offsets_replication: i16,
     /// `offsets.topic.segment.bytes`.
     pub offsets_segment_bytes: i32,
     /// `offsets.retention.check.interval.ms`, at least 1.
     pub retention_check_interval: Duration,
-    /// Groups of the new protocol.
+    /// Groups that use the consumer protocol (KIP-848).
     pub consumer: ConsumerGroupSettings,
-    /// Share groups.
+    /// The settings of share groups.
     pub share: ShareSettings,
-    /// Streams groups.
+    /// The settings of streams groups.
     pub streams: StreamsSettings,
 }
 
-/// Settings of groups of the new protocol (KIP-848).
+/// Settings of groups that use the consumer protocol (KIP-848).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerGroupSettings {
-    /// `group.consumer.session.timeout.ms`: how long a member may be silent.
+    /// `group.consumer.session.timeout.ms`: how long a member may go without a heartbeat.
     pub session: Duration,
-    /// `group.consumer.min.session.timeout.ms` and `.max.`: what a group may have of its own.
+    /// `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`: the bounds for per-group
+    /// overrides.
     pub session_bounds: (Duration, Duration),
-    /// `group.consumer.heartbeat.interval.ms`: what members are told.
+    /// `group.consumer.heartbeat.interval.ms`: the heartbeat interval sent to members.
     pub heartbeat: Duration,
-    /// `group.consumer.min.heartbeat.interval.ms` and `.max.`: what a group may have of its own.
+    /// `group.consumer.min.heartbeat.interval.ms` and `group.consumer.max.heartbeat.interval.ms`: the bounds for
+    /// per-group overrides.
     pub heartbeat_bounds: (Duration, Duration),
-    /// `group.consumer.max.size`: members of a group.
+    /// `group.consumer.max.size`: the maximum number of members in a group.
     pub members_max: usize,
-    /// `group.consumer.assignors`, the default first; never empty.
+    /// `group.consumer.assignors`. Never empty, and the first is the default.
     pub assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`.
     pub migration: Migration,
-    /// What groups have of their own, by their ids.
+    /// Per-group overrides, by group ID.
     pub overrides: BTreeMap<String, GroupOverrides>,
 }
 
 impl ConsumerGroupSettings {
-    /// How long a member of a group may be silent.
+    /// Returns a group's session timeout.
     #[must_use]
     pub fn session_of(&self, group: &str) -> Duration {
         self.overrides.get(group).and_then(|own| own.session).unwrap_or(self.session)
     }
 
-    /// How often members of a group are told to call, less than a session.
+    /// Returns a group's heartbeat interval, which is always shorter than its session timeout.
     #[must_use]
     pub fn heartbeat_of(&self, group: &str) -> Duration {
         let heartbeat = self.overrides.get(group).and_then(|own| own.heartbeat).unwrap_or(self.heartbeat);
         let session = self.session_of(group);
-        // Bounds of the broker may have moved one of them alone.
+        // A change of the broker's bounds may have clamped only one of the two values.
         if heartbeat < session { heartbeat } else { session / 2 }
     }
 }
 
-/// An assignor of the coordinator.
+/// A server-side partition assignor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Assignor {
-    /// Everybody gets as much as the others, and keeps what it has as far as that allows.
+    /// Balances partitions evenly across members, while moving as few as possible.
     Uniform,
-    /// Contiguous ranges of each topic.
+    /// Assigns each member a contiguous range of each topic's partitions.
     Range,
 }
 
 impl Assignor {
-    /// Kafka's word for it.
+    /// Returns the assignor's name in Kafka.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -94,24 +96,24 @@ impl Assignor {
         }
     }
 
-    /// The assignor of a name.
+    /// Looks up an assignor by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Assignor> {
         [Assignor::Uniform, Assignor::Range].into_iter().find(|a| a.name() == name)
     }
 }
 
-/// Whether a group with members may change its protocol.
+/// The directions in which a non-empty group may migrate between protocols.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Migration {
-    /// A classic group becomes one of the new protocol when the first such member joins.
+    /// A classic group converts to the consumer protocol when the first KIP-848 member joins.
     pub upgrade: bool,
-    /// It becomes classic again when the last such member leaves.
+    /// A consumer group converts back to classic when the last KIP-848 member leaves.
     pub downgrade: bool,
 }
 
 impl Migration {
-    /// The policy of a word.
+    /// Parses a value of `group.consumer.migration.policy`.
     #[must_use]
     pub fn named(word: &str) -> Migration {
         Migration {
@@ -156,11 +158,11 @@ impl Default for GroupSettings {
     }
 }
 
-/// What was set for a group, within the bounds that the broker has now.
+/// A group's overrides, clamped to the broker's current bounds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GroupOverrides {
-    /// How long a member may be silent.
+    /// The session timeout.
     pub session: Option<Duration>,
-    /// What members are told.
+    /// The heartbeat interval.
     pub heartbeat: Option<Duration>,
 }

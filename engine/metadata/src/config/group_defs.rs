@@ -25,7 +25,7 @@ macro_rules! named {
     };
 }
 
-/// Every setting of a group, by name.
+/// The definitions of all group settings, sorted by name.
 #[rustfmt::skip]
 pub static DEFS: &[Def] = &[
     Def::new(

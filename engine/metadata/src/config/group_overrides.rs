@@ -1,4 +1,4 @@
-//! What one group has of its own, over the broker's settings (KIP-848).
+//! Per-group overrides of the broker's group settings (KIP-848).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,8 @@ pub use super::group_defs::DEFS;
 const SESSION: &str = "consumer.session.timeout.ms";
 const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
 
-/// Resolves what is stored of a group. It was checked when it was set; bounds that changed since hold.
+/// Resolves a group's stored overrides. They were validated when set, but are clamped in case the broker's bounds
+/// have changed since.
 #[must_use]
 pub fn resolve(overrides: &BTreeMap<String, String>, settings: &ConsumerGroupSettings) -> GroupOverrides {
     let within = |name: &str, (min, max): (Duration, Duration)| {
@@ -29,7 +30,7 @@ pub fn resolve(overrides: &BTreeMap<String, String>, settings: &ConsumerGroupSet
     }
 }
 
-/// Every setting of a group with its value and where that comes from, by name.
+/// Describes every setting of a group with its value and source, sorted by name.
 #[must_use]
 pub fn describe(overrides: &BTreeMap<String, String>, broker: &BrokerSettings) -> Vec<DescribedSetting> {
     let one = |def: &'static def::Def| {
@@ -46,10 +47,10 @@ pub fn describe(overrides: &BTreeMap<String, String>, broker: &BrokerSettings) -
     DEFS.iter().map(one).collect()
 }
 
-/// Applies alterations to a group's overrides: the new overrides, checked as a whole.
+/// Applies `ops` to a group's overrides, and returns the result after validating it as a whole.
 ///
 /// # Errors
-/// The first alteration that is refused; nothing is changed then.
+/// The first rejected change, in which case nothing is changed.
 pub fn alter(
     overrides: &BTreeMap<String, String>,
     ops: &[(String, AlterOp)],

@@ -1,5 +1,5 @@
-//! Broker settings of Kafka that change nothing here. They are kept and reported, so that files and tools that
-//! name them work; types, defaults and what may be altered at run time are Kafka's.
+//! Kafka broker settings that have no effect in Ringlog. They are stored and reported, so that existing configuration
+//! files and tools keep working. Their types, defaults and dynamic update modes match Kafka's.
 
 use super::def::{Def, Kind, Support};
 
@@ -47,7 +47,7 @@ const fn long(least: i64) -> Kind {
     Kind::Long(least, i64::MAX)
 }
 
-/// All of them, by name.
+/// The definitions of the ignored settings, sorted by name.
 #[rustfmt::skip]
 pub(super) const DEFS: &[Def] = &[
     kept("add.partitions.to.txn.retry.backoff.max.ms", int(0), Some("100"), ADDED_AT_ONCE),

@@ -1,10 +1,10 @@
-//! How a topic's or a group's setting gets its value: its own, the broker's under another name, Kafka's.
+//! Resolves a topic or group setting from its override, then the corresponding broker settings, and then the default.
 
 use super::def::Def;
 use super::describe::{DescribedSetting, DescribedSynonym, Source};
 use super::layers::{Defaults, Origin};
 
-/// What a topic or group without an override has: the value, and the broker setting that gave it.
+/// Returns the value for a topic or group without an override, and the broker setting that it came from, if any.
 pub(super) fn inherited(def: &Def, broker: &dyn Defaults) -> (String, Option<&'static str>) {
     for synonym in def.synonyms {
         if let Some(given) = broker.given(synonym.name).filter(|g| g.origin != Origin::Default) {
@@ -14,7 +14,7 @@ pub(super) fn inherited(def: &Def, broker: &dyn Defaults) -> (String, Option<&'s
     (def.default.unwrap_or_default().to_owned(), None)
 }
 
-/// A broker's value in the setting's unit. Negative values mean "none" in any unit.
+/// Converts a broker value to the inheriting setting's unit. Negative values mean "none" and are not scaled.
 fn scaled(value: &str, scale: i64) -> String {
     match value.parse::<i64>() {
         Ok(n) if scale != 1 && n >= 0 => n.saturating_mul(scale).to_string(),
@@ -22,7 +22,7 @@ fn scaled(value: &str, scale: i64) -> String {
     }
 }
 
-/// A setting with its value, of its own or inherited, and where that comes from.
+/// Describes one setting with its overridden or inherited value, and that value's source.
 pub(super) fn describe_one(
     def: &'static Def,
     set: Option<&String>,

@@ -1,46 +1,46 @@
-//! What was set for a broker, and by whom.
+//! The sources of a broker's settings.
 
 use std::collections::BTreeMap;
 
-/// Where a broker's value comes from; later ones win.
+/// The source of a broker setting's value, in order of increasing precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Origin {
-    /// Nobody set it.
+    /// The built-in default.
     Default,
     /// The configuration file.
     File,
-    /// The environment.
+    /// An environment variable.
     Env,
     /// `--set name=value`.
     Set,
-    /// A flag of its own on the command line.
+    /// A dedicated command-line flag.
     Flag,
-    /// Altered for all brokers while they ran.
+    /// A dynamic default for all brokers.
     DynamicDefault,
-    /// Altered for this broker while it ran.
+    /// A dynamic setting for this broker.
     DynamicBroker,
 }
 
-/// A value and where it comes from.
+/// A setting's value and its source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfiguredValue {
-    /// The value, checked.
+    /// The validated value.
     pub value: String,
-    /// Who set it.
+    /// The source of the value.
     pub origin: Origin,
 }
 
-/// The settings of one origin.
+/// The settings from one source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Layer {
-    /// Who set them.
+    /// The source of these settings.
     pub origin: Origin,
-    /// Kafka's names and the values.
+    /// The values by setting name.
     pub values: BTreeMap<String, String>,
 }
 
-/// What topics and groups inherit from.
+/// The broker settings that topics and groups inherit their defaults from.
 pub trait Defaults {
-    /// A broker setting's value and who set it; `None` if there is no such setting, or it has no value.
+    /// Returns a broker setting's value and source, or `None` if the setting is unknown or has no value.
     fn given(&self, name: &str) -> Option<ConfiguredValue>;
 }

@@ -1,21 +1,22 @@
-//! `listeners` and `advertised.listeners`: `NAME://host:port`, comma-separated.
+//! Parses `listeners` and `advertised.listeners`, which are comma-separated lists of `NAME://host:port`.
 
 use core::net::{IpAddr, Ipv6Addr};
 use std::fmt;
 
 use super::def::{ConfigError, list_items};
 
-/// More listeners than anyone needs, each a socket per core.
+/// The maximum number of listeners. Each needs a socket per core.
 const LISTENERS_MAX: usize = 16;
 
-/// One named address.
+/// A named address that the broker listens on or advertises.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Listener {
-    /// Its name, upper-case; `PLAINTEXT` unless said otherwise.
+    /// The upper-case name. The default is `PLAINTEXT`.
     pub name: String,
-    /// Host name or address, without brackets; empty is every interface of this machine, and to clients its name.
+    /// A host name or IP address, without brackets. An empty host binds all interfaces, and advertises the machine's
+    /// host name.
     pub host: String,
-    /// The port; 0 is one that the system picks.
+    /// The port. With 0, the OS picks a free one.
     pub port: u16,
 }
 
@@ -26,7 +27,7 @@ impl fmt::Display for Listener {
 }
 
 impl Listener {
-    /// `host:port` as clients take it: an IPv6 address in brackets.
+    /// Returns `host:port`, with an IPv6 address in brackets.
     #[must_use]
     pub fn address(&self) -> String {
         match self.host.parse::<Ipv6Addr>() {
@@ -35,7 +36,7 @@ impl Listener {
         }
     }
 
-    /// Whether it stands for every interface, so that nobody can connect to it by this name.
+    /// Returns whether the host is a wildcard address such as `0.0.0.0`, which clients cannot connect to.
     #[must_use]
     pub fn is_wildcard(&self) -> bool {
         self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
@@ -72,11 +73,11 @@ impl Listener {
     }
 }
 
-/// Kafka's port, where none is said.
+/// Kafka's default port.
 const PORT: u16 = 9092;
 
-/// An address as people type it after `--listen`: `localhost` is on Kafka's port, and `9092` a port of this machine alone.
-/// One with a listener's name is Kafka's, and says all.
+/// Expands the shorthand that `--listen` accepts. A bare host gets the default port, and a bare port binds to
+/// loopback. An address in Kafka's `NAME://` form is left unchanged.
 fn completed(item: &str) -> String {
     let port = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
     match item.rsplit_once(':') {
@@ -105,7 +106,7 @@ fn parse_list(setting: &str, value: &str) -> Result<Vec<Listener>, ConfigError> 
     Ok(out)
 }
 
-/// The list without those that are named in `controllers`: only other controllers would connect to them.
+/// Removes the listeners named in `controllers`, which do not serve clients.
 fn without(controllers: &str, mut listeners: Vec<Listener>) -> Vec<Listener> {
     listeners.retain(|l| list_items(controllers).all(|name| !l.name.eq_ignore_ascii_case(name)));
     listeners
@@ -118,7 +119,7 @@ pub(super) fn find_controller(value: &str, controllers: &str) -> Option<Listener
     listeners.find(|listener| listener.name.eq_ignore_ascii_case(name))
 }
 
-/// The addresses to bind.
+/// Parses `listeners` into the client addresses to bind.
 pub(super) fn parse_listeners(value: &str, controllers: &str) -> Result<Vec<Listener>, ConfigError> {
     let complete: Vec<String> = list_items(value).map(completed).collect();
     let listeners = without(controllers, parse_list("listeners", &complete.join(","))?);
@@ -134,7 +135,7 @@ pub(super) fn parse_listeners(value: &str, controllers: &str) -> Result<Vec<List
     Ok(listeners)
 }
 
-/// What clients are told: one for each listener, in the listeners' order.
+/// Returns the advertised address of each listener, in the order of `listeners`.
 pub(super) fn parse_advertised(
     value: Option<&str>,
     listeners: &[Listener],

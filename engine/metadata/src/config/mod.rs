@@ -78,17 +78,19 @@ pub use streams::{StreamsGroupConfig, StreamsSettings};
 pub use topic::{Cleanup, TopicSettings};
 pub use transaction::TransactionSettings;
 
-/// The largest batch that can be appended, in bytes. `max.message.bytes` may say more, as in Kafka, and then counts as
-/// this: one frame of the journal must hold a batch, and each core's memory a few.
+/// The hard limit on a batch's size, in bytes. A larger `max.message.bytes` is accepted, as in Kafka, but is capped
+/// at this value. A batch must fit in one journal frame, and each core's memory must hold several.
 pub const BATCH_BYTES_MAX: u32 = 128 * 1024 * 1024;
 
-/// A batch of a compacted topic inflates to at most this, in bytes: its keys are read when it comes and
-/// again whenever it is compacted, and each time all of it is in memory.
+/// The maximum decompressed size of a batch in a compacted topic, in bytes. Compaction holds the whole decompressed
+/// batch in memory.
 pub const INFLATED_BYTES_MAX: usize = BATCH_BYTES_MAX as usize;
 
-/// Any other batch inflates to at most this, in bytes. It passes through a window when it is looked into, so that memory
-/// is no reason for a limit; time is, and that clients inflate a batch in one piece: some take 2 GiB, none more.
+/// The maximum decompressed size of a batch in any other topic, in bytes.
+///
+/// Validation streams the batch, so the broker's memory is not the constraint. The limit bounds CPU time, and
+/// protects clients, which decompress a batch in one piece and cannot handle more than 2 GiB.
 pub const PLAIN_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
-/// The longest value of a setting, in bytes. Longer ones would make metadata records unbounded.
+/// The maximum length of a setting's value, in bytes. It keeps metadata records bounded.
 pub const VALUE_BYTES_MAX: usize = 16 * 1024;

@@ -1,4 +1,4 @@
-//! How this broker talks to others of its cluster.
+//! The settings for inter-broker connections and the metadata quorum.
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -16,23 +16,23 @@ pub(super) const SECRET: &str = "interbroker.secret";
 pub(super) const VOTERS: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 
-/// More brokers than a quorum has use for, or somebody who looks for one.
+/// The maximum number of entries in the voter list and in the bootstrap server list.
 const VOTERS_MAX: usize = 16;
 
 /// Kafka's broker-only nodes have no controller listener. Their inter-broker port is this far above the port that Kafka
 /// would replicate on, so it is stable across restarts and differs between the brokers of one host.
 const BROKER_PORT_OFFSET: u16 = 100;
 
-/// Where a broker talks to others.
+/// The addresses that a broker uses to communicate with other brokers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerSettings {
     /// `interbroker.listen`, or else the controller listener, or else the default port of a broker-only node.
     pub listen: Listener,
     /// The address at which other nodes reach `listen`, if the settings give one.
     pub advertised: Option<Address>,
-    /// `controller.quorum.voters`: brokers by id, and where each takes connections of others.
+    /// `controller.quorum.voters`: the node ID and inter-broker address of each initial voter.
     pub voters: Vec<(NodeId, Address)>,
-    /// `controller.quorum.bootstrap.servers`: where some brokers of the cluster take connections of others.
+    /// `controller.quorum.bootstrap.servers`: the inter-broker addresses of some brokers in the cluster.
     pub bootstrap: Vec<Address>,
     /// There is no voter list, and the bootstrap servers included this broker's controller listener, as in the files of a
     /// dynamic KRaft quorum (KIP-853). The listed brokers are then the initial voters. `bootstrap` holds only the others.
@@ -154,8 +154,7 @@ impl PeerSources<'_> {
     }
 }
 
-/// Where something of our own is listened to: `ADDRESS:PORT`, or `PORT` or `localhost:PORT`, which are this machine's
-/// alone.
+/// Parses the address of a Ringlog-specific port: `ADDRESS:PORT`, or `PORT` or `localhost:PORT` for loopback.
 #[must_use]
 pub fn address(value: &str) -> Option<SocketAddr> {
     let port = value.strip_prefix("localhost:").unwrap_or(value);

@@ -1,5 +1,5 @@
-//! Broker settings of Kafka that ask for what cannot exist here: rules of a plug-in in Java. Whoever relies on one of them must
-//! hear of it, so any value but "none" is refused.
+//! Kafka broker settings that name Java plug-ins, which Ringlog cannot load. Any non-empty value is rejected, so that
+//! an operator who relies on a plug-in's rules finds out.
 
 use super::def::{Def, Kind};
 
@@ -16,7 +16,7 @@ const fn class(name: &'static str) -> Def {
         .refuse(refuse_class)
 }
 
-/// All of them, by name.
+/// The definitions of the plug-in settings, sorted by name.
 pub(super) const DEFS: &[Def] = &[
     class("alter.config.policy.class.name"),
     class("client.quota.callback.class"),

@@ -1,14 +1,14 @@
-//! The table of settings that Kafka has no name for.
+//! The table of Ringlog-specific settings.
 
 use super::def::{Def, Kind};
 use super::peers;
 use super::security_defs::{secret, text};
 
 const LONG: Kind = Kind::Long(0, i64::MAX);
-/// A time that somebody waits, ms: a day at most.
+/// The type of a timeout setting: milliseconds, up to one day.
 const WAIT: Kind = Kind::Long(1, 86_400_000);
 const MIB: i64 = 1024 * 1024;
-/// Memory or a file, bytes: a TiB at most.
+/// The upper bound for memory and file sizes: 1 TiB.
 const BYTES_MAX: i64 = 1 << 40;
 
 fn refuse_no_address(value: &str) -> Option<&'static str> {
@@ -17,12 +17,12 @@ fn refuse_no_address(value: &str) -> Option<&'static str> {
 }
 
 fn refuse_short_secret(value: &str) -> Option<&'static str> {
-    // Who hears two brokers greet each other can try secrets as fast as machines go.
+    // An attacker who captures a handshake can brute-force the secret offline.
     (!value.is_empty() && value.len() < 16)
         .then_some("it must have at least 16 characters; use a random string")
 }
 
-/// All of them, by name.
+/// The definitions of the Ringlog-specific settings, sorted by name.
 pub(super) const DEFS: &[Def] = &[
     Def::new(
         "admin.listen",
@@ -41,9 +41,9 @@ pub(super) const DEFS: &[Def] = &[
     secret("admin.ssl.truststore.password", "Password for admin.ssl.truststore.location."),
     text("cluster.id", None, "The cluster ID that clients see; the variable CLUSTER_ID also sets it. It applies only when the \
         cluster is created, so set it on all initial nodes. By default, an ID is generated."),
-    // Kafka's `inter.broker.listener.name` picks one of the listeners that clients have, too. This port is none of them and
-    // does not speak their protocol, so it has a name beside that one, which says the same to who knows Kafka; the secret is
-    // shared as Kafka's `delegation.token.secret.key` is.
+    // Kafka's `inter.broker.listener.name` selects one of the client listeners. Ringlog's inter-broker port is
+    // separate and does not speak the Kafka protocol, so it has its own, similar name. Like Kafka's
+    // `delegation.token.secret.key`, its secret is shared by all brokers.
     Def::new(
         peers::LISTEN,
         Kind::Text,

@@ -1,4 +1,4 @@
-//! What each listener wants of its clients, and who may do what.
+//! The resolved TLS, authentication and authorization settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,17 +7,17 @@ use std::time::Duration;
 use auth::sasl::Mechanism;
 use auth::subject::MappingRules;
 
-/// How a listener's connections are kept, by Kafka's names.
+/// A listener's security protocol, as in Kafka.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Protocol {
-    /// Nobody says who he is, and everybody can listen in.
+    /// Neither authentication nor encryption.
     #[default]
     Plaintext,
-    /// Encrypted.
+    /// TLS encryption without SASL authentication.
     Ssl,
-    /// Clients log in.
+    /// SASL authentication without encryption.
     SaslPlaintext,
-    /// Both.
+    /// SASL authentication over TLS.
     SaslSsl,
 }
 
@@ -32,20 +32,20 @@ impl Protocol {
         }
     }
 
-    /// Whether it is encrypted.
+    /// Returns whether the protocol uses TLS.
     #[must_use]
     pub fn is_encrypted(self) -> bool {
         matches!(self, Protocol::Ssl | Protocol::SaslSsl)
     }
 
-    /// Whether clients log in.
+    /// Returns whether the protocol uses SASL authentication.
     #[must_use]
     pub fn has_logins(self) -> bool {
         matches!(self, Protocol::SaslPlaintext | Protocol::SaslSsl)
     }
 }
 
-/// A text that is not shown.
+/// A secret string that is hidden in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct RedactedString(pub String);
 
@@ -55,47 +55,47 @@ impl fmt::Debug for RedactedString {
     }
 }
 
-/// Where keys or certificates come from.
+/// The source of a key store or trust store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StoreSource {
-    /// A file, with its password.
+    /// A store in a file.
     File {
-        /// Its path.
+        /// The path of the file.
         path: String,
-        /// Its password.
+        /// The store's password.
         password: Option<RedactedString>,
     },
-    /// PEM text in the settings themselves.
+    /// PEM text given directly in the settings.
     Text(RedactedString),
 }
 
-/// How a listener encrypts.
+/// The TLS settings of a listener or port.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TlsSettings {
-    /// The broker's key and certificates.
+    /// The broker's private key and certificate chain.
     pub keys: StoreSource,
-    /// The password of the key.
+    /// The private key's password.
     pub key_password: Option<RedactedString>,
-    /// Whom it trusts.
+    /// The trust store for verifying peer certificates.
     pub trusted: Option<StoreSource>,
     /// `ssl.client.auth`.
     pub client_auth: auth::tls::ClientAuth,
-    /// `ssl.enabled.protocols`, `ssl.cipher.suites`.
+    /// `ssl.enabled.protocols` and `ssl.cipher.suites`.
     pub ciphers: auth::tls::Ciphers,
-    /// A file of certificates that were taken back.
+    /// The path of a certificate revocation list.
     pub revoked: Option<String>,
 }
 
-/// Where the keys are that sign tokens.
+/// The source of the public keys (JWKS) that verify OAUTHBEARER tokens.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeySource {
-    /// In this file.
+    /// A local file.
     File(String),
-    /// At an address.
+    /// An HTTP or HTTPS endpoint.
     Url {
-        /// It begins with `https://` or `http://`.
+        /// The URL, starting with `https://` or `http://`.
         url: String,
-        /// How often they are fetched.
+        /// How often the keys are fetched again.
         refresh: Duration,
         /// The trust store for that server, which replaces the system's CAs.
         trusted: Option<StoreSource>,
@@ -113,40 +113,40 @@ pub struct DelegationSettings {
     pub lifetime_ms_max: i64,
 }
 
-/// What signed tokens are checked by.
+/// The settings for validating OAUTHBEARER tokens.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TokenSettings {
-    /// Where the public keys are.
+    /// The source of the public keys.
     pub keys: KeySource,
-    /// What they must say.
+    /// The required claims.
     pub rules: auth::token::Rules,
 }
 
-/// What a listener wants of its clients.
+/// The security settings of one listener.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ListenerSecurity {
-    /// Its protocol.
+    /// The security protocol.
     pub protocol: Protocol,
-    /// How clients log in.
+    /// The enabled SASL mechanisms.
     pub mechanisms: Vec<Mechanism>,
-    /// Users of PLAIN, and their passwords.
+    /// The passwords of SASL/PLAIN users, by user name.
     pub passwords: BTreeMap<String, RedactedString>,
-    /// How long a login holds, for the mechanisms that have a limit.
+    /// The session lifetime before re-authentication, for each mechanism that has a limit.
     pub reauthenticate: BTreeMap<Mechanism, Duration>,
     /// `sasl.server.max.receive.size`.
     pub login_bytes_max: Option<usize>,
-    /// How it encrypts.
+    /// The TLS settings, if the listener is encrypted.
     pub tls: Option<TlsSettings>,
-    /// What signed tokens are checked by.
+    /// The token validation settings, if OAUTHBEARER is enabled.
     pub tokens: Option<TokenSettings>,
-    /// Who somebody is by his certificate.
+    /// The rules that map a client certificate to a principal.
     pub names: MappingRules,
 }
 
-/// Who may do what.
+/// A broker's security settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SecuritySettings {
-    /// Whether ACLs count.
+    /// Whether ACLs are enforced.
     pub authorizes: bool,
     /// `super.users`.
     pub super_users: BTreeSet<String>,
@@ -154,13 +154,13 @@ pub struct SecuritySettings {
     pub is_open: bool,
     /// `connection.failed.authentication.delay.ms`.
     pub refusal_delay: Duration,
-    /// One for each listener, in their order.
+    /// The settings of each listener, in the order of `listeners`.
     pub listeners: Vec<ListenerSecurity>,
-    /// `None`: there are no delegation tokens.
+    /// `None` if delegation tokens are disabled.
     pub delegation: Option<DelegationSettings>,
-    /// How brokers encrypt what they say to each other.
+    /// The TLS settings for inter-broker connections.
     pub interbroker: Option<TlsSettings>,
-    /// How `admin.listen` encrypts.
+    /// The TLS settings for `admin.listen`.
     pub admin: Option<TlsSettings>,
     /// `ringlog.audit.topic`.
     pub audit_topic: Option<String>,

@@ -1,13 +1,13 @@
-//! Settings of encryption, logins and permissions, under Kafka's names.
+//! The table of TLS, SASL and authorization settings, under Kafka's names.
 //!
-//! Each may be set for one listener alone, as `listener.name.NAME.SETTING`, and some for one mechanism of it, as
-//! `listener.name.NAME.MECHANISM.SETTING`: see [`super::security_values`].
+//! Each can be set for a single listener as `listener.name.NAME.SETTING`, and some for a single SASL mechanism as
+//! `listener.name.NAME.MECHANISM.SETTING`. See [`super::security_values`].
 
 use super::def::{Def, Kind};
 
 const AUTHORIZERS: [&str; 2] = [
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    // Kafka's own of older versions, which decides alike.
+    // The authorizer of older Kafka versions, which makes the same decisions.
     "kafka.security.authorizer.AclAuthorizer",
 ];
 
@@ -20,7 +20,7 @@ fn refuse_other_authorizers(value: &str) -> Option<&'static str> {
 
 const PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
-/// Classes of Kafka whose work is done here.
+/// Kafka classes whose behavior is built into Ringlog.
 const BUILT_IN: [&str; 4] = [
     PRINCIPAL_BUILDER,
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
@@ -66,7 +66,7 @@ pub(super) const fn secret(name: &'static str, doc: &'static str) -> Def {
     Def::new(name, Kind::Password, None, doc).fixed()
 }
 
-/// All of them, by name.
+/// The definitions of the security settings, sorted by name.
 pub(super) const DEFS: &[Def] = &[
     Def::new(
         "allow.everyone.if.no.acl.found",

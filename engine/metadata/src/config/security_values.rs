@@ -1,7 +1,7 @@
-//! Reads the settings of security.
+//! Resolves the security settings.
 //!
-//! A setting for one listener (`listener.name.NAME.SETTING`) wins over the one for all; one for a mechanism
-//! (`listener.name.NAME.MECHANISM.SETTING`) over both.
+//! A per-mechanism setting (`listener.name.NAME.MECHANISM.SETTING`) overrides a per-listener setting
+//! (`listener.name.NAME.SETTING`), which overrides the broker-wide one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,23 +19,22 @@ use super::security::{
 };
 use super::security_defs::{self, JWT_VALIDATORS, TRUST_MANAGERS};
 
-/// What every setting of one listener begins with.
+/// The prefix of per-listener settings.
 const PREFIX: &str = "listener.name.";
 
 const JAAS: &str = "sasl.jaas.config";
 
-/// The definition of a setting for one listener; `None` where the name is no such one, or of one that has no effect for a
-/// listener alone.
+/// Returns the definition of a per-listener security setting, or `None` if `name` is not one.
 pub(super) fn of_listener(name: &str) -> Option<&'static Def> {
     let rest = name.strip_prefix(PREFIX)?;
     let is = |def: &&Def| {
         rest.strip_suffix(def.name).is_some_and(|listener| listener.len() > 1 && listener.ends_with('.'))
     };
-    // `ssl.key.password` ends like `ssl.key.password` alone: the longest name is meant.
+    // If several setting names match the end of `name`, use the longest.
     security_defs::DEFS.iter().filter(is).max_by_key(|def| def.name.len())
 }
 
-/// Finds a setting's value in the narrowest place.
+/// Looks up settings for one listener, preferring the most specific value.
 struct Values<'a> {
     of_all: &'a dyn Fn(&str) -> Option<String>,
     of_listeners: &'a BTreeMap<String, String>,
@@ -85,7 +84,7 @@ impl Values<'_> {
             );
             return Err(ConfigError::new("ssl.keystore.location", "", reason));
         };
-        // Who logs in needs no certificate, unless that very listener says so (KIP-684).
+        // On a SASL listener, only the per-listener `ssl.client.auth` applies (KIP-684).
         let asked =
             if protocol.has_logins() { self.own("ssl.client.auth") } else { self.get("ssl.client.auth") };
         let client_auth = match asked.as_deref() {
@@ -116,7 +115,8 @@ impl Values<'_> {
         })
     }
 
-    /// Of a port that is no listener of Kafka's: `admin` or `interbroker`. It inherits no store, and so no trust in clients.
+    /// Resolves the TLS settings of the `admin` or `interbroker` port. These ports do not inherit the listeners'
+    /// stores, so they never trust client CAs by accident.
     fn tls_of_port(&self, port: &str) -> Result<Option<TlsSettings>, ConfigError> {
         let trusted = self.store(&format!("{port}.ssl.truststore"), &[]);
         let Some(keys) = self.store(&format!("{port}.ssl.keystore"), &[]) else {
@@ -234,7 +234,8 @@ impl Values<'_> {
         Ok(TokenSettings { keys, rules })
     }
 
-    /// Kafka has the trust store for the issuer's server among the options of the mechanism's JAAS entry (KIP-768).
+    /// Returns the trust store for the JWKS endpoint. As in Kafka, it is set in the options of the mechanism's JAAS
+    /// entry (KIP-768).
     fn issuer_store(&self) -> Result<Option<StoreSource>, ConfigError> {
         let Some(module) = self.login_module(Mechanism::OAuthBearer, "OAuthBearerLoginModule")? else {
             return Ok(None);
@@ -269,7 +270,7 @@ fn refuse_plug_in(name: &str, value: Option<String>, built_in: &[&str]) -> Resul
     }
 }
 
-/// Resolves all of it. `map` is `listener.security.protocol.map`.
+/// Resolves all security settings. `map` is `listener.security.protocol.map`.
 pub(super) fn resolve(
     listeners: &[Listener],
     map: &str,

@@ -1,14 +1,14 @@
-//! "Did you mean …?"
+//! Suggestions for misspelled setting names.
 
-/// Names are short; a longer one is not a misspelling of ours.
+/// Longer names get no suggestion, because no known name is that long.
 const NAME_BYTES_MAX: usize = 100;
 
-/// The name nearest to `wrong`, if it is near enough to be meant.
+/// Returns the closest of `names`, if it is similar enough to be a useful suggestion.
 pub(super) fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     within(wrong, wrong.len().max(3) / 3, names)
 }
 
-/// The name that `wrong` is but for a slip of the fingers.
+/// Returns the name that `wrong` is probably a typo of: one at most two edits away.
 pub(super) fn slip<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     within(wrong, 2, names)
 }
@@ -25,7 +25,7 @@ fn within<'a>(wrong: &str, near_enough: usize, names: impl Iterator<Item = &'a s
         .map(|(_, name)| name)
 }
 
-/// Levenshtein's distance in bytes.
+/// Returns the Levenshtein distance, counted in bytes.
 fn distance(a: &[u8], b: &[u8]) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.iter().enumerate() {

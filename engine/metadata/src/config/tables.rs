@@ -1,4 +1,4 @@
-//! All settings of a broker, out of their tables.
+//! Lookup across all tables of broker settings.
 
 use std::sync::LazyLock;
 
@@ -8,8 +8,7 @@ use super::{
     share_defs, streams, suggest,
 };
 
-/// What each table holds: settings of Kafka that work here, those of security among them, that change nothing, and that would
-/// promise what does not exist; settings of our own.
+/// The tables of Kafka's supported, ignored and rejected settings, followed by the Ringlog-specific ones.
 const TABLES: [&[Def]; 7] = [
     broker_defs::DEFS,
     security_defs::DEFS,
@@ -26,28 +25,28 @@ static ALL: LazyLock<Vec<&'static Def>> = LazyLock::new(|| {
     all
 });
 
-/// Every setting of a broker, by name.
+/// Returns all broker settings, sorted by name.
 #[must_use]
 pub fn defs() -> &'static [&'static Def] {
     &ALL
 }
 
-/// The settings that Kafka has no name for, by name.
+/// Returns the Ringlog-specific settings, sorted by name.
 #[must_use]
 pub fn of_our_own() -> &'static [Def] {
     ringlog_defs::DEFS
 }
 
-/// The definition of a name.
+/// Returns the definition of `name`.
 #[must_use]
 pub fn def(name: &str) -> Option<&'static Def> {
     ALL.binary_search_by_key(&name, |def| def.name).ok().map(|i| ALL[i])
 }
 
-/// The definition of a name that somebody wrote.
+/// Returns the definition of a user-supplied name.
 ///
 /// # Errors
-/// An unknown name, with what may have been meant.
+/// If the name is unknown. The error suggests similar names.
 pub(super) fn find(name: &str, value: &str) -> Result<&'static Def, ConfigError> {
     def(name).ok_or_else(|| {
         let section = |name: &str| name.split_once('.').map(|(section, _)| section.to_owned());
@@ -64,8 +63,8 @@ pub(super) fn find(name: &str, value: &str) -> Result<&'static Def, ConfigError>
     })
 }
 
-/// What an unknown name stands for that a running broker is given. Kafka keeps it, for a plug-in or for the next
-/// version; what is all but a known name is a slip.
+/// Returns the definition for a dynamic setting. As in Kafka, an unknown name is accepted, since it may be meant for
+/// a plug-in or a later version. A likely typo of a known name is rejected.
 pub(super) fn find_or_keep(name: &str, value: &str) -> Result<&'static Def, ConfigError> {
     static UNKNOWN: Def = Def::new("", super::Kind::Text, None, "");
     const NAME_BYTES_MAX: usize = 255;
@@ -89,10 +88,11 @@ fn of_listener(name: &str) -> Option<&'static Def> {
     limit.or_else(|| security_values::of_listener(name))
 }
 
-/// Checks a setting for one listener, `listener.name.NAME.SETTING`: whether it is one that works here.
+/// Validates a per-listener setting (`listener.name.NAME.SETTING`). Returns whether `name` is such a setting and has
+/// an effect.
 ///
 /// # Errors
-/// A value that cannot be, or one that would promise what does not exist.
+/// If the value is invalid, or names a plug-in that cannot be loaded.
 pub fn check_of_listener(name: &str, value: &str) -> Result<bool, ConfigError> {
     let named = |e: ConfigError| ConfigError { name: name.to_owned(), ..e };
     if let Some(def) = of_listener(name) {

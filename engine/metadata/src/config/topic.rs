@@ -1,4 +1,4 @@
-//! A topic's settings: overrides over the broker's defaults over Kafka's.
+//! A topic's settings. Topic overrides take precedence over broker settings, which take precedence over the defaults.
 
 use std::collections::BTreeMap;
 
@@ -13,98 +13,97 @@ use super::layers::Defaults;
 pub use super::topic_defs::DEFS;
 use super::{INFLATED_BYTES_MAX, PLAIN_BYTES_MAX};
 
-/// What happens to old segments.
+/// A topic's `cleanup.policy`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Cleanup {
-    /// Whole segments go, by age and size.
+    /// Whole segments are deleted by age and size.
     #[default]
     Delete,
-    /// Records go that a later one with the same key follows.
+    /// Records are removed once a later record has the same key.
     Compact,
-    /// Both.
+    /// Segments are both compacted and deleted by age and size.
     CompactAndDelete,
-    /// Nothing goes (an empty `cleanup.policy`, KIP-1161).
+    /// Nothing is removed (an empty `cleanup.policy`, KIP-1161).
     Keep,
 }
 
 impl Cleanup {
-    /// Whether segments go by age and size.
+    /// Returns whether segments are deleted by age and size.
     #[must_use]
     pub fn deletes(self) -> bool {
         matches!(self, Cleanup::Delete | Cleanup::CompactAndDelete)
     }
 
-    /// Whether the log is compacted, and every record needs a key.
+    /// Returns whether the log is compacted, so that every record needs a key.
     #[must_use]
     pub fn compacts(self) -> bool {
         matches!(self, Cleanup::Compact | Cleanup::CompactAndDelete)
     }
 }
 
-/// A topic's settings, resolved: what the log acts on.
+/// A topic's resolved settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicSettings {
-    /// What happens to old segments.
+    /// `cleanup.policy`.
     pub cleanup: Cleanup,
-    /// Age at which segments go, ms; `None` keeps them.
+    /// The age at which segments are deleted, in milliseconds. `None` means no limit.
     pub retention_ms: Option<u64>,
-    /// Size of a partition above which its oldest segments go, bytes; `None` keeps them.
+    /// The partition size above which the oldest segments are deleted, in bytes. `None` means no limit.
     pub retention_bytes: Option<u64>,
-    /// Size at which a segment is rolled, bytes, at least 1 MiB.
+    /// The size at which a segment is rolled, in bytes. At least 1 MiB.
     pub segment_bytes: u32,
-    /// Age at which a segment is rolled, ms, at least 1.
+    /// The age at which a segment is rolled, in milliseconds. At least 1.
     pub segment_ms: u64,
-    /// Largest random amount taken off `segment_ms`, ms.
+    /// The maximum random jitter subtracted from `segment_ms`, in milliseconds.
     pub segment_jitter_ms: u64,
-    /// Size of an index at which its segment is rolled, bytes, at least [`INDEX_BYTES_MIN`].
+    /// The index size at which a segment is rolled, in bytes. At least [`INDEX_BYTES_MIN`].
     pub segment_index_bytes: u32,
-    /// Bytes of log between two index entries.
+    /// The number of log bytes between index entries.
     pub index_interval_bytes: u32,
-    /// The largest batch, bytes, at most [`super::BATCH_BYTES_MAX`].
+    /// The maximum batch size in bytes, capped at [`super::BATCH_BYTES_MAX`].
     pub max_message_bytes: u32,
-    /// The longest record of a compressed batch, inflated, bytes.
+    /// The maximum decompressed size of a record in a compressed batch, in bytes.
     pub inflated_record_bytes_max: u32,
-    /// How batches are stored; `None` as their producers sent them.
+    /// The compression of stored batches. `None` keeps the producer's codec.
     pub compression: Option<Compression>,
-    /// Whose clock stamps records.
+    /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
-    /// How far a timestamp may lie in the past, ms; `u64::MAX` is no limit.
+    /// How many milliseconds a timestamp may be in the past. `u64::MAX` means no limit.
     pub timestamp_before_max_ms: u64,
-    /// How far a timestamp may lie in the future, ms; `u64::MAX` is no limit.
+    /// How many milliseconds a timestamp may be in the future. `u64::MAX` means no limit.
     pub timestamp_after_max_ms: u64,
-    /// Records between two flushes, at least 1; `u64::MAX` is no limit.
+    /// The number of records between flushes, at least 1. `u64::MAX` means no limit.
     pub flush_messages: u64,
-    /// Longest time a written record stays unflushed, ms; `u64::MAX` is no limit.
+    /// The maximum time that a written record stays unflushed, in milliseconds. `u64::MAX` means no limit.
     pub flush_ms: u64,
-    /// In-sync replicas that `acks=all` needs, at least 1; all replicas, where there are fewer.
+    /// The minimum ISR size for `acks=all`, at least 1. It is capped at the partition's replica count.
     pub min_insync_replicas: u16,
-    /// A replica that is not in sync may lead where nobody else can (`unclean.leader.election.enable`).
+    /// Whether an out-of-sync replica may be elected if no other can lead (`unclean.leader.election.enable`).
     pub elects_unclean: bool,
-    /// How long a file that compaction or the topic's deletion gives back may wait for reuse, ms.
+    /// How long a file freed by compaction or topic deletion may be kept for reuse, in milliseconds.
     pub file_delete_delay_ms: u64,
-    /// How long a tombstone stays after the first compaction that met it, ms.
+    /// How long a tombstone is kept after the first compaction that processes it, in milliseconds.
     pub delete_retention_ms: u64,
-    /// How long a record stays uncompacted at least, ms.
+    /// The minimum time that a record stays uncompacted, in milliseconds.
     pub min_compaction_lag_ms: u64,
-    /// How long a record may stay uncompacted, ms; `u64::MAX` is no limit.
+    /// The maximum time that a record stays uncompacted, in milliseconds. `u64::MAX` means no limit.
     pub max_compaction_lag_ms: u64,
-    /// The uncompacted part of a log that starts a compaction, millionths.
+    /// The dirty ratio above which a log is compacted, in parts per million.
     pub min_cleanable_dirty_ppm: u32,
 }
 
-/// The smallest index that makes a segment roll, bytes: one block, whatever `segment.index.bytes`
-/// says, so that a tiny value cannot make every batch its own segment.
+/// The lower bound applied to `segment.index.bytes`: one block. It keeps a tiny value from rolling a segment for
+/// every batch.
 pub const INDEX_BYTES_MIN: u32 = 4096;
 
 impl TopicSettings {
-    /// Whether a record counts as durable once it is written, before it is flushed. Everything
-    /// else is acknowledged only after a flush.
+    /// Returns whether records are acknowledged once written, without waiting for a flush.
     #[must_use]
     pub fn is_relaxed(&self) -> bool {
         self.flush_messages > 1 && self.flush_ms != 0
     }
 
-    /// What a batch for this topic is checked against, at `now`.
+    /// Returns the limits for validating a batch that is produced to this topic at `now`.
     #[must_use]
     pub fn limits(&self, produce_version: i16, now: WallMs) -> Limits {
         Limits {
@@ -122,7 +121,8 @@ impl TopicSettings {
         }
     }
 
-    /// Age at which a segment is rolled, ms: only what is closed can be compacted.
+    /// Returns the age at which a segment is rolled, in milliseconds. For a compacted topic it is capped at the
+    /// maximum compaction lag, because only closed segments are compacted.
     #[must_use]
     pub fn roll_ms(&self) -> u64 {
         if self.cleanup.compacts() {
@@ -132,7 +132,7 @@ impl TopicSettings {
         }
     }
 
-    /// `durable` or `relaxed`, for reports and metrics.
+    /// Returns `durable` or `relaxed`, for reports and metrics.
     #[must_use]
     pub fn durability(&self) -> &'static str {
         if self.is_relaxed() { "relaxed" } else { "durable" }
@@ -147,17 +147,17 @@ impl Default for TopicSettings {
     }
 }
 
-/// The read-only line that DescribeConfigs adds to a topic's settings: its mode in one word.
+/// The read-only setting through which DescribeConfigs reports a topic's durability mode.
 pub const DURABILITY: &str = "ringlog.durability";
 
 const DURABILITY_DOC: &str = "The topic's durability mode (read-only). In durable mode, records are flushed to disk before they \
     are acknowledged. In relaxed mode they are flushed later. A topic is relaxed if flush.messages is \
     above 1 and flush.ms is not 0.";
 
-/// Resolves a topic's overrides over the broker's settings.
+/// Resolves a topic's settings from its overrides and the broker's defaults.
 ///
 /// # Errors
-/// The first override (or broker default) that is unknown or refused.
+/// The first unknown or invalid override or broker default.
 pub fn parse(
     overrides: &BTreeMap<String, String>,
     broker: &dyn Defaults,
@@ -180,9 +180,10 @@ pub fn parse(
     Ok(resolve(&raw))
 }
 
-/// The settings of a topic whose overrides were checked when they were stored, by other rules or beside
-/// other settings of the broker: each that does not pass any more is passed over and told, the rest holds.
-/// Of retention that cannot be read nothing is deleted.
+/// Resolves stored overrides, which may have been validated under older rules or different broker settings.
+///
+/// Overrides that are now invalid are skipped and returned as errors. An invalid retention limit is treated as
+/// unlimited, so that no data is deleted by mistake.
 #[must_use]
 pub fn stored(
     overrides: &BTreeMap<String, String>,
@@ -217,11 +218,11 @@ pub fn stored(
     (settings, ignored)
 }
 
-/// Settings that delete records, and the value that deletes none.
+/// The settings that delete records. `KEEP_ALL` is the value that disables them.
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
 const KEEP_ALL: &str = "-1";
 
-/// Refuses a log that must be compacted before it may be.
+/// Rejects a minimum compaction lag that exceeds the maximum.
 fn check_lags(raw: &dyn Fn(&str) -> String) -> Result<(), ConfigError> {
     let ms = |name: &str| raw(name).parse::<i64>().expect("checked by its definition");
     let (lowest, highest) = (ms("min.compaction.lag.ms"), ms("max.compaction.lag.ms"));
@@ -232,7 +233,7 @@ fn check_lags(raw: &dyn Fn(&str) -> String) -> Result<(), ConfigError> {
     Err(ConfigError::new("min.compaction.lag.ms", &lowest.to_string(), reason))
 }
 
-/// Every setting of a topic with its value and where that comes from, by name.
+/// Describes every setting of a topic with its value and source, for DescribeConfigs.
 #[must_use]
 pub fn describe(overrides: &BTreeMap<String, String>, broker: &dyn Defaults) -> Vec<DescribedSetting> {
     let mut out: Vec<DescribedSetting> = DEFS
@@ -254,10 +255,10 @@ pub fn describe(overrides: &BTreeMap<String, String>, broker: &dyn Defaults) -> 
     out
 }
 
-/// Applies alterations to a topic's overrides: the new overrides, checked as a whole.
+/// Applies `ops` to a topic's overrides, and returns the result after validating it as a whole.
 ///
 /// # Errors
-/// The first alteration that is refused; nothing is changed then.
+/// The first rejected change, in which case nothing is changed.
 pub fn alter(
     overrides: &BTreeMap<String, String>,
     ops: &[(String, AlterOp)],
@@ -285,7 +286,7 @@ fn def(name: &str) -> &'static Def {
     known(name).expect("a name of our own table")
 }
 
-/// Builds the typed settings from checked values.
+/// Builds the typed settings from validated values.
 fn resolve(raw: &dyn Fn(&str) -> String) -> TopicSettings {
     let long = |name: &str| raw(name).parse::<i64>().expect("checked by its definition");
     let unsigned = |name: &str| u64::try_from(long(name)).expect("checked by its definition");

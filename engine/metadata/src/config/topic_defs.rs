@@ -22,7 +22,7 @@ fn refuse_tiering(value: &str) -> Option<&'static str> {
         .then_some("tiered storage is not supported, so the value must be false")
 }
 
-/// What is not understood would limit nothing.
+/// Rejects a malformed list of throttled replicas, which would otherwise silently throttle nothing.
 fn refuse_no_replicas(value: &str) -> Option<&'static str> {
     let is_number = |text: &str| text.parse::<i32>().is_ok_and(|n| n >= 0);
     let is_one = |item: &str| item.split_once(':').is_some_and(|(a, b)| is_number(a) && is_number(b));
@@ -30,7 +30,7 @@ fn refuse_no_replicas(value: &str) -> Option<&'static str> {
         .then_some("expected * or a comma-separated list of PARTITION:BROKER")
 }
 
-/// Every topic setting, by name.
+/// The definitions of all topic settings, sorted by name.
 pub const DEFS: &[Def] = &[
     Def::new(
         "cleanup.policy",

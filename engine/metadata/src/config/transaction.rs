@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-/// Settings of transactions, each under Kafka's name in its doc.
+/// The transaction coordinator's settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionSettings {
     /// `transaction.max.timeout.ms`, at least 1.
     pub timeout_ms_max: i32,
-    /// `transactional.id.expiration.ms`: how long an unused id is remembered.
+    /// `transactional.id.expiration.ms`: how long an unused transactional ID is retained.
     pub id_expiration: Duration,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`, at least 1.
     pub expiration_check_interval: Duration,
@@ -15,7 +15,7 @@ pub struct TransactionSettings {
     pub verifies_partitions: bool,
     /// `transaction.state.log.num.partitions`.
     pub state_partitions: i32,
-    /// `transaction.state.log.replication.factor`, at least 1: before it is capped by the live brokers.
+    /// `transaction.state.log.replication.factor`, at least 1. It is not yet capped at the number of live brokers.
     pub state_replication: i16,
     /// `transaction.state.log.min.isr`, at least 1.
     pub state_min_isr: i16,

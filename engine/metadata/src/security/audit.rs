@@ -1,7 +1,9 @@
-//! Who changed what, and who was refused: log lines with the target `audit`, and the same as JSON for a topic.
+//! The audit log of changes and denied requests. Events are logged with the target `audit`, and optionally written to
+//! a topic as JSON.
 //!
-//! Every change is told. Refusals cost their sender nothing, so each is told once a second, and so many different ones; the next
-//! line says how many were left out.
+//! Every change is logged. Denials are cheap for a client to provoke, so they are rate limited: each distinct denial
+//! is logged at most once per second, up to a fixed number per second. The next logged denial reports how many were
+//! suppressed.
 
 use std::cell::{Cell, RefCell};
 use std::hash::BuildHasher;
@@ -12,21 +14,21 @@ use rustc_hash::{FxBuildHasher, FxHashSet};
 
 use super::identity::ClientIdentity;
 
-/// Different refusals that a core tells in a second.
+/// The maximum number of distinct denials that a core logs per second.
 const REFUSALS_PER_SECOND_MAX: usize = 100;
 
-/// Names in one line; more get further lines.
+/// The maximum number of resource names per log line. Longer lists are split over several lines.
 const NAMES_PER_LINE_MAX: usize = 50;
 
-/// What a core keeps for the topic while that takes nothing, in bytes.
+/// The maximum size of the events that a core buffers for the audit topic, in bytes.
 const WAITING_BYTES_MAX: usize = 512 * 1024;
 
-/// One record for the topic.
+/// One record for the audit topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuditEvent {
-    /// When, in ms since 1970.
+    /// The time of the event, in Unix milliseconds.
     pub time_ms: i64,
-    /// One object.
+    /// The event as a single JSON object.
     pub json: String,
 }
 
@@ -34,17 +36,17 @@ pub struct AuditEvent {
 #[derive(Debug)]
 pub struct Audit {
     broker: NodeId,
-    /// When the second began, and which refusals were told in it.
+    /// The start of the current one-second window, and the hashes of the denials logged in it.
     told: RefCell<(Instant, FxHashSet<u64>)>,
     left_out: Cell<u64>,
-    /// `None` without a topic.
+    /// The events buffered for the audit topic, or `None` if no topic is configured.
     waiting: Option<RefCell<Vec<AuditEvent>>>,
     waiting_bytes: Cell<usize>,
     dropped: Cell<u64>,
 }
 
 impl Audit {
-    /// Of a core of this broker. With a `topic`, events wait for [`Audit::take`].
+    /// Creates the audit log of one core. If `topic` is set, events are buffered until [`Audit::take`] is called.
     #[must_use]
     pub fn new(broker: NodeId, topic: Option<&str>) -> Audit {
         Audit {
@@ -57,14 +59,14 @@ impl Audit {
         }
     }
 
-    /// Somebody has changed what has these names.
+    /// Records that a client changed the resources in `names`.
     pub fn changed(&self, now: Now, who: &ClientIdentity, action: &str, names: &[String]) {
         for names in names.chunks(NAMES_PER_LINE_MAX) {
             self.tell(now, who, action, &names.join(", "), None);
         }
     }
 
-    /// Somebody was refused something.
+    /// Records that a client's request was denied, subject to the rate limit.
     pub fn refused(&self, now: Now, who: &ClientIdentity, action: &str, what: &str) {
         let (since, told) = &mut *self.told.borrow_mut();
         if now.mono.since(*since) >= Duration::from_secs(1) {
@@ -80,13 +82,13 @@ impl Audit {
         }
     }
 
-    /// The events that wait for the topic, and how many found no room since the last call.
+    /// Takes the buffered events. Also returns how many were dropped since the last call.
     pub fn take(&self) -> (Vec<AuditEvent>, u64) {
         self.waiting_bytes.set(0);
         (self.waiting.as_ref().map(RefCell::take).unwrap_or_default(), self.dropped.take())
     }
 
-    /// The event waits for the topic, if there is one and room for it.
+    /// Buffers an event for the audit topic. Drops it if no topic is configured or the buffer is full.
     pub fn keep(&self, event: AuditEvent) {
         let bytes = self.waiting_bytes.get() + event.json.len();
         let Some(waiting) = self.waiting.as_ref().filter(|_| bytes <= WAITING_BYTES_MAX) else {
@@ -97,7 +99,7 @@ impl Audit {
     }
 
     fn tell(&self, now: Now, who: &ClientIdentity, action: &str, what: &str, left_out: Option<u64>) {
-        // As fields of text they are quoted: no name can forge a line.
+        // String fields are logged in quotes, so a crafted name cannot forge a log line.
         let (principal, address) = (&*who.principal, who.address.to_string());
         tracing::info!(target: "audit", principal, address, what, left_out, "{action}");
         if self.waiting.is_none() {

@@ -1,7 +1,7 @@
-//! Whether somebody may do something, as Kafka's StandardAuthorizer decides it.
+//! ACL authorization with the semantics of Kafka's StandardAuthorizer.
 //!
-//! An entry that denies wins over any that allow. Where no entry names a resource, `allow.everyone.if.no.acl.found` says.
-//! Entries are found by the name of the resource: its own, `*`, and each of its beginnings that some entry has.
+//! A deny entry overrides all allow entries. If no entry matches a resource, `allow.everyone.if.no.acl.found`
+//! decides. Entries are looked up by the resource's exact name, by `*`, and by each prefix length that is in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,10 @@ use super::hosts::Hosts;
 use super::identity::ClientIdentity;
 use crate::{Acl, Operation, PatternType, ResourceType, WILDCARD};
 
-/// Everybody.
+/// The wildcard principal.
 const EVERYBODY: &str = "User:*";
 
-/// All entries, by what they are for.
+/// Authorizes operations against all ACLs, which are indexed by resource.
 #[derive(Debug, Default)]
 pub struct Authorizer {
     super_users: BTreeSet<String>,
@@ -23,11 +23,11 @@ pub struct Authorizer {
     resources: BTreeMap<ResourceType, Entries>,
 }
 
-/// The entries for one kind of resource.
+/// The ACL entries for one resource type.
 #[derive(Debug, Default)]
 struct Entries {
     literal: FxHashMap<String, Vec<Entry>>,
-    /// By length and text of the beginning.
+    /// Prefixed entries, keyed by prefix length and then by prefix.
     prefixed: BTreeMap<usize, FxHashMap<String, Vec<Entry>>>,
 }
 
@@ -44,7 +44,8 @@ impl Entry {
         (self.principal == *who.principal || self.principal == EVERYBODY) && self.hosts.contains(who.address)
     }
 
-    /// Who may change something may see it. Who may not change it may still see it.
+    /// Returns whether this entry applies to the `wanted` operation. Allowing a read or change implies allowing the
+    /// matching describe operation, but denying it does not imply denying the describe.
     fn covers(&self, wanted: Operation) -> bool {
         use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         match (self.operation, wanted) {
@@ -65,8 +66,8 @@ impl Entries {
 }
 
 impl Authorizer {
-    /// Decides by these entries. `super_users` may do everything; `is_open` is what holds for a resource that no entry
-    /// names.
+    /// Creates an authorizer for `acls`. The `super_users` are allowed everything. `is_open` is the decision for a
+    /// resource that has no matching ACL.
     #[must_use]
     pub fn new<'a>(
         acls: impl IntoIterator<Item = &'a Acl>,
@@ -98,7 +99,7 @@ impl Authorizer {
         self.has_host_rules
     }
 
-    /// Whether he may do that to the resource of this name.
+    /// Returns whether the client may perform `operation` on the named resource.
     #[must_use]
     pub fn allows(
         &self,
@@ -123,10 +124,11 @@ impl Authorizer {
         is_allowed || (!is_named && self.is_open)
     }
 
-    /// Whether there is any resource of that kind, existing or not, to which he may do it (KIP-679).
+    /// Returns whether the client may perform `operation` on at least one resource of this type, whether or not that
+    /// resource exists (KIP-679).
     #[must_use]
     pub fn allows_any(&self, who: &ClientIdentity, operation: Operation, resource: ResourceType) -> bool {
-        // Whatever nobody has thought of.
+        // First try an arbitrary name, which catches super users, wildcard entries and the allow-everyone default.
         if self.allows(who, operation, resource, "hardcode") {
             return true;
         }

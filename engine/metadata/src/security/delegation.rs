@@ -1,4 +1,5 @@
-//! How long delegation tokens hold, and who may change that (KIP-48). Times are ms since 1970, periods ms.
+//! Issuing, renewing and expiring delegation tokens (KIP-48). Timestamps are Unix milliseconds, and periods are
+//! milliseconds.
 
 use std::sync::Arc;
 
@@ -8,29 +9,30 @@ use auth::scram::{Credential, Hash, ITERATIONS_MIN};
 use crate::config::DelegationSettings;
 use crate::{DelegationToken, DelegationTokens, MetadataRecord};
 
-/// Tokens of a cluster that have not ended, at most.
+/// The maximum number of unexpired tokens in a cluster.
 const TOKENS_MAX: usize = 20_000;
 
-/// Those that one user has asked for: any user may, and none shall leave the others nothing.
+/// The maximum number of unexpired tokens per requester. Any user may request tokens, so one user must not be able to
+/// exhaust the cluster's limit.
 const TOKENS_PER_REQUESTER_MAX: usize = 5_000;
 
-/// Bytes of the principals in one token, at most.
+/// The maximum total length of the principals in one token, in bytes.
 const PRINCIPALS_BYTES_MAX: usize = 2048;
 
-/// Why tokens stay as they are.
+/// The reason that a token request was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TokenRefusal {
-    /// None has this HMAC.
+    /// No token has this HMAC.
     NotFound,
-    /// Who asks is neither its owner nor a renewer.
+    /// The caller is neither the token's owner nor one of its renewers.
     NotOwner,
-    /// It has ended.
+    /// The token has expired.
     Expired,
-    /// There are too many, or its principals are too long.
+    /// A token count limit is reached, or the token's principals are too long.
     TooMuch,
 }
 
-/// A token that somebody asks for; see [`DelegationToken`].
+/// A request to create a token. See [`DelegationToken`] for the fields.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "as in the token")]
 pub struct NewTokenRequest {
@@ -38,16 +40,17 @@ pub struct NewTokenRequest {
     pub owner: String,
     pub requester: String,
     pub renewers: Vec<String>,
-    /// Not above 0: as long as the settings allow.
+    /// The requested maximum lifetime. Zero or a negative value selects the configured maximum.
     pub lifetime_ms: i64,
 }
 
-/// What is to become of a token.
+/// A change to a token's expiry time.
 #[derive(Clone, Copy, Debug)]
 pub enum TokenChange {
-    /// It holds for this period, as far as the settings allow; for as long as they do if it is not above 0.
+    /// Renews the token for this period, capped by the configured renewal period. Zero or a negative value selects
+    /// the configured period.
     Renew(i64),
-    /// It ends after this period; at once if that is negative.
+    /// Expires the token after this period, or immediately if the period is negative.
     Expire(i64),
 }
 
@@ -56,7 +59,7 @@ fn at_most(asked_ms: i64, most_ms: i64) -> i64 {
 }
 
 impl NewTokenRequest {
-    /// The token. It takes milliseconds.
+    /// Creates the token. Deriving its SCRAM credentials takes several milliseconds.
     #[must_use]
     pub fn issue(self, settings: &DelegationSettings, now_ms: i64) -> DelegationToken {
         let NewTokenRequest { id, owner, requester, renewers, lifetime_ms } = self;
@@ -78,17 +81,17 @@ impl NewTokenRequest {
     }
 }
 
-/// The HMAC of a token that holds now: it has not ended, and the brokers' key is the one that it was made with.
+/// Returns the token's HMAC, or `None` if the token has expired or was issued under a different secret key.
 #[must_use]
 pub fn live_hmac(token: &DelegationToken, settings: &DelegationSettings, now_ms: i64) -> Option<Vec<u8>> {
     let secret = hmac(&settings.secret_key.0, &token.id);
     (now_ms < token.expires_ms && fingerprint(&secret) == token.fingerprint).then_some(secret)
 }
 
-/// Adds a token, and forgets those that have ended.
+/// Returns the metadata records that add `token` and remove all expired tokens.
 ///
 /// # Errors
-/// [`TokenRefusal::TooMuch`].
+/// [`TokenRefusal::TooMuch`] if a limit would be exceeded.
 pub fn add_token(
     known: &DelegationTokens,
     token: &Arc<DelegationToken>,
@@ -105,7 +108,8 @@ pub fn add_token(
 }
 
 impl TokenChange {
-    /// The record that does this for `principal` to the token with that fingerprint, and the token as it is then.
+    /// Validates this change by `principal` to the token with the given fingerprint. Returns the metadata record that
+    /// applies it, and the updated token.
     ///
     /// # Errors
     /// See [`TokenRefusal`].

@@ -1,27 +1,27 @@
-//! Where an entry holds: everywhere, at an address, or in a block of them (KIP-1276).
+//! The host pattern of an ACL: any host, one IP address or a CIDR block (KIP-1276).
 
 use core::net::IpAddr;
 
 use crate::WILDCARD;
 
-/// Addresses.
+/// The client addresses that an ACL's host field matches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Hosts {
-    /// All.
+    /// Every address.
     Any,
-    /// Those that begin with the same bits.
+    /// A CIDR block: all addresses with a common prefix.
     Block {
-        /// One of them.
+        /// Any address within the block.
         address: IpAddr,
-        /// How many bits.
+        /// The prefix length in bits.
         bits: u8,
     },
-    /// A text that is no address: nobody comes from there.
+    /// An invalid pattern, which matches no address.
     None,
 }
 
 impl Hosts {
-    /// Reads `*`, an address or `ADDRESS/BITS`.
+    /// Parses `*`, an IP address or `ADDRESS/BITS`.
     #[must_use]
     pub fn parse(text: &str) -> Hosts {
         if text == WILDCARD {
@@ -39,7 +39,7 @@ impl Hosts {
         }
     }
 
-    /// Whether an address is among them.
+    /// Returns whether `host` matches this pattern.
     #[must_use]
     pub fn contains(&self, host: IpAddr) -> bool {
         let same = |a: u128, b: u128, width: u32, bits: u8| {

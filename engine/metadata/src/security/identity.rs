@@ -1,43 +1,44 @@
-//! The other end of a connection, as far as it has proved that.
+//! The authenticated identity of a client connection.
 
 use core::net::IpAddr;
 use std::sync::Arc;
 
 use base::Instant;
 
-/// Who is at the other end.
+/// The principal and address of a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientIdentity {
-    /// `User:name`; `User:ANONYMOUS` who has not said.
+    /// The principal as `User:name`, or `User:ANONYMOUS` for an unauthenticated client.
     pub principal: Arc<str>,
-    /// From where.
+    /// The client's IP address.
     pub address: IpAddr,
-    /// When the proof is over (KIP-368).
+    /// The time at which the session expires unless the client re-authenticates (KIP-368).
     pub until: Option<Instant>,
-    /// He proved that he has a delegation token, which gets him no other one (KIP-48).
+    /// Whether the client authenticated with a delegation token. Such a client cannot request further tokens
+    /// (KIP-48).
     pub by_token: bool,
 }
 
 impl ClientIdentity {
-    /// Nobody in particular.
+    /// Creates the identity of an unauthenticated client.
     #[must_use]
     pub fn anonymous(address: IpAddr) -> ClientIdentity {
         ClientIdentity::user("ANONYMOUS", address)
     }
 
-    /// A user.
+    /// Creates the identity `User:name` for a client at `address`.
     #[must_use]
     pub fn user(name: &str, address: IpAddr) -> ClientIdentity {
         ClientIdentity { principal: format!("User:{name}").into(), address, until: None, by_token: false }
     }
 
-    /// Whether nothing was proved.
+    /// Returns whether the client is unauthenticated.
     #[must_use]
     pub fn is_anonymous(&self) -> bool {
         self.name() == "ANONYMOUS"
     }
 
-    /// The name without its kind.
+    /// Returns the principal's name without the type prefix, such as `User:`.
     #[must_use]
     pub fn name(&self) -> &str {
         self.principal.split_once(':').map_or(&self.principal, |(_, name)| name)

@@ -1,5 +1,5 @@
-//! What a client says before anything else: SaslHandshake names a mechanism, SaslAuthenticate speaks it (KIP-43, KIP-152).
-//! Who is logged in may do so again, by the same mechanism and as the same user (KIP-368).
+//! The broker side of SASL authentication. SaslHandshake selects a mechanism, and SaslAuthenticate carries its
+//! messages (KIP-43, KIP-152). A client may re-authenticate with the same mechanism and as the same user (KIP-368).
 
 use core::net::IpAddr;
 
@@ -9,48 +9,50 @@ use auth::token;
 
 use super::identity::ClientIdentity;
 
-/// What logins are checked against.
+/// The credentials against which clients are authenticated.
 pub trait CredentialStore {
-    /// Whether this is the password of a user of PLAIN.
+    /// Returns whether `password` is the SASL/PLAIN password of `user`.
     fn is_password(&self, user: &str, password: &str) -> bool;
 
-    /// What a user, or a delegation token, proves its password with. Never `None`: see [`Credential::of_nobody`].
+    /// Returns the SCRAM credential of a user or delegation token. An unknown name gets a dummy credential; see
+    /// [`Credential::of_nobody`].
     fn credential(&self, hash: Hash, user: &str, is_token: bool) -> Credential;
 
-    /// Whom a signed token speaks of.
+    /// Verifies an OAuth bearer token and returns its claims.
     ///
     /// # Errors
-    /// Why it counts for nothing.
+    /// If the token is invalid.
     fn token(&self, token: &str) -> Result<token::Claims, token::TokenError>;
 
-    /// The user for whom a delegation token stands (KIP-48), and its end in ms since 1970.
+    /// Returns the owner of a delegation token (KIP-48) and the token's expiry time in Unix milliseconds.
     fn owner(&self, token_id: &str) -> Option<(String, i64)>;
 }
 
-/// Where a connection is in this.
+/// The SASL authentication state of one connection.
 #[derive(Debug, Default)]
 pub struct Login {
     step: Step,
-    /// The mechanism and the user of the last login.
+    /// The mechanism and user of the last successful authentication.
     before: Option<(Mechanism, String)>,
-    /// What was tried last, in words.
+    /// A description of the latest attempt, for the audit log.
     attempt: String,
 }
 
 #[derive(Debug, Default)]
 enum Step {
-    /// Nothing is under way.
+    /// No authentication is in progress.
     #[default]
     None,
-    /// A mechanism was chosen. `is_raw`: what comes is no request, but the mechanism's own words (version 0 of the handshake).
+    /// The handshake has selected a mechanism. With `is_raw` (SaslHandshake version 0), the client sends bare SASL
+    /// messages instead of SaslAuthenticate requests.
     Chosen { mechanism: Mechanism, is_raw: bool },
-    /// The client has asked, and now proves itself.
+    /// The SCRAM challenge was sent, and the broker awaits the client's proof.
     Proves { mechanism: Mechanism, is_raw: bool, exchange: Box<Exchange>, user: String, by_token: bool },
-    /// A token was refused, and the client has to say that it has heard it.
+    /// An OAuth token was rejected, and the client must acknowledge the error.
     Refused { is_raw: bool, why: &'static str },
 }
 
-/// A login that fails. The texts are Kafka's, and say nothing of who exists.
+/// An authentication failure. The messages match Kafka's and do not reveal whether a user exists.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum LoginError {
@@ -72,28 +74,28 @@ pub enum LoginError {
     OtherUser { now: String, before: String },
 }
 
-/// What the broker says, and whether that was all.
+/// The result of one SASL authentication step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SaslReply {
-    /// To the client.
+    /// The SASL message to send to the client.
     pub answer: Vec<u8>,
-    /// Who it is, once that is clear.
+    /// The authenticated user, once authentication is complete.
     pub done: Option<CompletedLogin>,
 }
 
-/// A login that succeeded.
+/// The result of a successful authentication.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CompletedLogin {
-    /// Who.
+    /// The authenticated user name.
     pub user: String,
-    /// Until when what was shown counts, in milliseconds since 1970.
+    /// The expiry time of the presented token, in Unix milliseconds.
     pub expires_ms: Option<i64>,
-    /// He has a delegation token of that user.
+    /// Whether the client authenticated with a delegation token that the user owns.
     pub by_token: bool,
 }
 
 impl CompletedLogin {
-    /// Who that is, coming from there.
+    /// Returns the identity of this user when connecting from `address`.
     #[must_use]
     pub fn who(&self, address: IpAddr) -> ClientIdentity {
         ClientIdentity { by_token: self.by_token, ..ClientIdentity::user(&self.user, address) }
@@ -103,31 +105,33 @@ impl CompletedLogin {
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
 impl Login {
-    /// Goes on where another core left off: `user` logged in by `mechanism`.
+    /// Restores the state of a connection that migrated from another core, where `user` authenticated with
+    /// `mechanism`.
     #[must_use]
     pub fn again(mechanism: Mechanism, user: &str) -> Login {
         Login { before: Some((mechanism, user.to_owned())), ..Login::default() }
     }
 
-    /// The mechanism of the last login.
+    /// Returns the mechanism of the last successful authentication.
     #[must_use]
     pub fn mechanism(&self) -> Option<Mechanism> {
         self.before.as_ref().map(|(mechanism, _)| *mechanism)
     }
 
-    /// For the audit log: the mechanism that was tried last, as whom, or why its token did not count. No secret is in it.
+    /// Describes the latest attempt for the audit log: the mechanism, and the user name or the reason that the token
+    /// was rejected. The text contains no secrets.
     #[must_use]
     pub fn attempt(&self) -> &str {
         &self.attempt
     }
 
-    /// Whether a mechanism was chosen, and has not come to its end.
+    /// Returns whether an authentication has started and not yet finished.
     #[must_use]
     pub fn is_under_way(&self) -> bool {
         !matches!(self.step, Step::None)
     }
 
-    /// Whether the next frame is no request, but the mechanism's own words.
+    /// Returns whether the next frame is a bare SASL message instead of a Kafka request.
     #[must_use]
     pub fn is_raw(&self) -> bool {
         match self.step {
@@ -138,10 +142,10 @@ impl Login {
         }
     }
 
-    /// The client wants to log in so.
+    /// Starts an authentication with the mechanism from a SaslHandshake request.
     ///
     /// # Errors
-    /// It is logged in, by another mechanism.
+    /// If the client previously authenticated with a different mechanism.
     pub fn choose(&mut self, mechanism: Mechanism, is_raw: bool) -> Result<(), LoginError> {
         mechanism.name().clone_into(&mut self.attempt);
         if let Some((before, _)) = self.before.as_ref().filter(|(before, _)| *before != mechanism) {
@@ -151,10 +155,10 @@ impl Login {
         Ok(())
     }
 
-    /// Takes what the client says. `nonce` was never used before.
+    /// Processes the client's next SASL message. `nonce` must never have been used before.
     ///
     /// # Errors
-    /// It is not who it says to be. Then nothing but another handshake would help, and the connection ends.
+    /// If authentication fails. The exchange cannot continue, and the caller closes the connection.
     pub fn hear(
         &mut self,
         message: &[u8],

@@ -1,8 +1,9 @@
-//! Whose limit counts for whom, and how long somebody rests who took too much (KIP-13, KIP-219, KIP-546).
+//! Client quotas: resolving which quota applies, and computing throttle times (KIP-13, KIP-219, KIP-546).
 //!
-//! What was taken has a time at which it would have been due, had it come evenly. A meter holds that time. Who is ahead of it by more
-//! than a second is answered at once, told how long to rest, and not heard until then. One number for each user, shared by all cores:
-//! nobody waits for a lock, and no window has edges.
+//! Each meter stores a single timestamp: the time by which the recorded usage would have been allowed at the quota's
+//! rate. If that time is more than a second ahead, the client immediately gets its response with `throttle_time_ms`,
+//! and is muted for that time. The timestamp is an atomic that all cores share, so there are no locks and no sampling
+//! windows.
 
 use core::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,42 +15,44 @@ use rustc_hash::FxHashMap;
 
 use crate::{QuotaEntity, QuotaEntityName, QuotaValue, Quotas};
 
-/// How much may be taken ahead of time.
+/// The burst allowance: how far usage may run ahead of the quota without throttling.
 const AHEAD: Duration = Duration::from_secs(1);
 
-/// The most that somebody can owe.
+/// The maximum debt that a client can accumulate.
 const OWED_MAX: Duration = Duration::from_hours(1);
 
-/// The same of a core's time: a core that was held up would else be charged to whoever it worked for.
+/// The maximum debt for the request time quota. Without this lower cap, a stall of the core would be charged to the
+/// client that it was serving.
 const OWED_OF_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The longest that a new connection waits for its turn; it is closed instead (KIP-612).
+/// The maximum delay for a new connection. A connection that would wait longer is closed (KIP-612).
 const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Meters that are kept. Each is some 50 bytes; only users and client ids with a limit have one.
+/// The number of meters at which unused ones are evicted. A meter takes about 50 bytes, and exists only for users and
+/// client IDs with a quota.
 const METERS_MAX: usize = 100_000;
 
-/// What is limited.
+/// A quota type.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Quota {
-    /// Bytes a second of produced records.
+    /// Produced bytes per second.
     Produce,
-    /// Bytes a second of fetched records.
+    /// Fetched bytes per second.
     Fetch,
-    /// A share of a core's time, in percent.
+    /// Request handling time, as a percentage of one core.
     Requests,
-    /// Partitions created and deleted a second (KIP-599).
+    /// Partitions created or deleted per second (KIP-599).
     Mutations,
-    /// Connections that an address opens a second (KIP-612).
+    /// New connections per second from one IP address (KIP-612).
     Connections,
 }
 
 impl Quota {
-    /// All of them.
+    /// Every variant.
     pub const ALL: [Quota; 5] =
         [Quota::Produce, Quota::Fetch, Quota::Requests, Quota::Mutations, Quota::Connections];
 
-    /// Kafka's name.
+    /// Returns the quota's config key in Kafka.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -62,10 +65,10 @@ impl Quota {
     }
 }
 
-/// Checks a limit that somebody sets.
+/// Validates a quota value for an entity.
 ///
 /// # Errors
-/// Why it cannot be, in words.
+/// A message that explains why the key or value is invalid.
 pub fn check_amount(entity: &QuotaEntity, name: &str, amount: f64) -> Result<(), String> {
     let is_for_it = |quota: &&Quota| (**quota == Quota::Connections) == entity.ip.is_some();
     let quota = Quota::ALL.iter().filter(is_for_it).find(|quota| quota.name() == name);
@@ -82,8 +85,8 @@ pub fn check_amount(entity: &QuotaEntity, name: &str, amount: f64) -> Result<(),
     Ok(())
 }
 
-/// The limit that counts for a user with this client id, and who shares it. The most exact of these is taken, as in Kafka: user and
-/// client id, user, client id, each before its default.
+/// Returns the quota that applies to a user and client ID, and the entity on which it is set. As in Kafka, the most
+/// specific entity wins: user and client ID, then user, then client ID, each before its default.
 fn found<'a>(
     quotas: &'a Quotas,
     user: &str,
@@ -110,23 +113,23 @@ fn found<'a>(
     })
 }
 
-/// What is set for an entity.
+/// Iterates over the quota keys and values that are set on `entity`.
 pub fn amounts_for<'a>(quotas: &'a Quotas, entity: &QuotaEntity) -> impl Iterator<Item = (&'a str, f64)> {
     quotas.get(entity).into_iter().flatten().map(|(name, amount)| (name.as_str(), amount.get()))
 }
 
-/// A limit, shared by all who are held to it together.
+/// Tracks usage against one quota, for all clients that share it.
 #[derive(Debug)]
 struct Meter {
-    /// How much a second.
+    /// The allowed amount per second.
     rate: f64,
     owed_max: Duration,
-    /// When what was taken would have been due, in nanoseconds of the monotonic clock.
+    /// The monotonic time, in nanoseconds, by which the recorded usage would have been allowed at `rate`.
     due: AtomicU64,
 }
 
 impl Meter {
-    /// Takes `amount`, which may be 0: how long to rest from now on.
+    /// Records `amount`, which may be 0, and returns the throttle time.
     fn take(&self, now: Instant, amount: f64) -> Duration {
         let cost = (amount / self.rate * 1e9) as u64;
         let due = |before: u64| before.max(now.0).saturating_add(cost).min(now.after(self.owed_max).0);
@@ -135,14 +138,16 @@ impl Meter {
     }
 }
 
-/// The meters of all who have limits, for all cores. It is locked when a connection begins, its client id changes, or limits do.
+/// The quota meters that all cores share. The lock is taken only when a connection opens, its client ID changes or
+/// the quotas change.
 #[derive(Debug, Default)]
 pub struct Meters(Mutex<FxHashMap<u128, Arc<Meter>>>);
 
 impl Meters {
-    /// Another rate has another meter: what was owed at the old one is forgiven.
+    /// Returns the meter for a quota, creating it if necessary. The rate is part of the key, so changing a quota
+    /// resets the debt.
     fn of(&self, quota: Quota, rate: f64, sharers: [Option<&str>; 2]) -> Arc<Meter> {
-        // Hashed, since clients choose their ids, of up to 32 KiB.
+        // The key is hashed because clients choose their IDs, which can be up to 32 KiB long.
         let key = twox_hash::XxHash3_128::oneshot(format!("{quota:?} {rate} {sharers:?}").as_bytes());
         let mut meters = self.0.lock().expect("no holder panics");
         if meters.len() >= METERS_MAX {
@@ -155,7 +160,7 @@ impl Meters {
             .clone()
     }
 
-    /// The limits for a user with this client id.
+    /// Returns the quotas that apply to a user and client ID.
     #[must_use]
     pub fn limits(&self, quotas: &Quotas, user: &str, client_id: &str) -> Limits {
         Limits(Quota::ALL.map(|quota| {
@@ -191,18 +196,18 @@ impl Meters {
     }
 }
 
-/// The meters that one connection shares.
+/// The quota meters that apply to one connection.
 #[derive(Clone, Debug, Default)]
 pub struct Limits([Option<Arc<Meter>>; Quota::ALL.len()]);
 
 impl Limits {
-    /// How much a second, if there is such a limit.
+    /// Returns the allowed amount per second, or `None` if the quota is not set.
     #[must_use]
     pub fn rate(&self, quota: Quota) -> Option<f64> {
         self.0[quota as usize].as_ref().map(|meter| meter.rate)
     }
 
-    /// Takes an amount, which may be 0, from a limit if there is one: how long to rest.
+    /// Records `amount`, which may be 0, and returns the throttle time. Returns zero if the quota is not set.
     pub fn take(&self, quota: Quota, now: Instant, amount: f64) -> Duration {
         self.0[quota as usize].as_ref().map_or(Duration::ZERO, |meter| meter.take(now, amount))
     }

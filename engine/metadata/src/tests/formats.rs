@@ -20,7 +20,7 @@ fn bytes_of(record: &MetadataRecord) -> Vec<u8> {
 }
 
 #[test]
-fn every_record_reads_back_and_no_part_of_it_does() {
+fn every_record_round_trips_and_truncated_records_are_rejected() {
     let moves = Some(Reassignment { from: vec![NodeId(1)], to: vec![NodeId(2)] });
     let unclean = Some(LeaderEpoch(3));
     let newer = [(moves.clone(), None), (None, unclean), (moves, unclean)].map(|(reassignment, epoch)| {
@@ -55,7 +55,7 @@ fn every_record_reads_back_and_no_part_of_it_does() {
 }
 
 #[test]
-fn a_record_of_a_newer_version_is_refused_by_name() {
+fn unknown_record_kind_or_version_is_reported() {
     let mut bytes = bytes_of(&created(1, "t"));
     bytes[1] = 2;
     assert_eq!(MetadataRecord::decode(&bytes), Err(Malformed::UnknownRecord { kind: 3, version: 2 }));
@@ -63,7 +63,7 @@ fn a_record_of_a_newer_version_is_refused_by_name() {
 }
 
 #[test]
-fn a_count_that_the_bytes_cannot_hold_is_refused_before_allocating() {
+fn oversized_count_is_rejected_before_allocating() {
     let mut bytes = bytes_of(&MetadataRecord::PartitionCreated { key: key(1, 0), state: state(0) });
     bytes[22..26].copy_from_slice(&u32::MAX.to_be_bytes());
     assert!(matches!(MetadataRecord::decode(&bytes), Err(Malformed::Short { .. })));
@@ -73,7 +73,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(400) })]
 
     #[test]
-    fn damaged_bytes_are_refused_in_peace(
+    fn decoding_corrupt_bytes_does_not_panic(
         noise in vec(any::<u8>(), 0..200),
         hits in vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
     ) {
@@ -100,7 +100,7 @@ proptest! {
 }
 
 #[test]
-fn frames_read_back_across_blocks() {
+fn frames_spanning_several_blocks_round_trip() {
     let long = set(ConfigResource::AllBrokers, "x", &"y".repeat(3 * BLOCK));
     let entries = [entry(5, 2, vec![long]), entry(6, 2, every_kind()), entry(7, 3, vec![])];
     let bytes = frames(&entries);
@@ -117,14 +117,14 @@ fn frames_read_back_across_blocks() {
 }
 
 #[test]
-fn an_index_at_the_end_of_numbers_is_an_order_like_any_other() {
-    // Found by the fuzz target `metadata_logs`: one more than it was computed to compare.
+fn maximum_index_does_not_overflow_the_order_check() {
+    // Regression test for an overflow of `index + 1`, found by the `metadata_logs` fuzz target.
     let scanned = scan(&frames(&[entry(u64::MAX, 1, every_kind()), entry(2, 1, vec![])]));
     assert!(matches!(scanned, Err(StorageError::Order { index: 2, .. })), "{scanned:?}");
 }
 
 #[test]
-fn a_torn_last_frame_ends_the_log_at_any_cut() {
+fn torn_last_frame_ends_the_log_at_any_truncation_point() {
     let first = frames(&[entry(1, 1, vec![created(1, "a")])]);
     let last = frames(&[entry(2, 1, vec![set(ConfigResource::AllBrokers, "x", &"y".repeat(2 * BLOCK))])]);
     for cut in (1..last.len()).step_by(97) {
@@ -140,7 +140,7 @@ fn a_torn_last_frame_ends_the_log_at_any_cut() {
 }
 
 #[test]
-fn an_unreadable_frame_before_a_whole_one_is_damage() {
+fn corrupt_frame_before_a_valid_frame_is_reported_as_corruption() {
     let mut bytes = frames(&[entry(1, 1, every_kind()), entry(2, 1, vec![created(5, "five")])]);
     bytes[100] ^= 1;
     let intact_at = (bytes.len() - BLOCK) as u64;
@@ -148,9 +148,9 @@ fn an_unreadable_frame_before_a_whole_one_is_damage() {
 }
 
 #[test]
-fn a_text_that_spells_a_frame_is_not_one() {
+fn frame_embedded_in_a_record_is_not_mistaken_for_a_frame() {
     let forged = frames(&[entry(9, 9, vec![created(9, "forged")])]);
-    // Every alignment of the forged block within the blocks of the true one.
+    // Try every alignment of the forged frame within the blocks of the real frame.
     for shift in (0..BLOCK).step_by(4) {
         let text = format!("{}{}", " ".repeat(shift), forged.iter().map(|&b| b as char).collect::<String>());
         let mut bytes = frames(&[entry(1, 1, vec![set(ConfigResource::AllBrokers, "x", &text)])]);
@@ -160,7 +160,7 @@ fn a_text_that_spells_a_frame_is_not_one() {
 }
 
 #[test]
-fn an_entry_of_a_new_term_replaces_what_its_leader_does_not_have() {
+fn entry_with_a_repeated_index_replaces_the_log_suffix() {
     let entries = [
         entry(1, 1, vec![created(1, "a")]),
         entry(2, 1, vec![created(2, "b")]),
@@ -176,7 +176,7 @@ fn an_entry_of_a_new_term_replaces_what_its_leader_does_not_have() {
 }
 
 #[test]
-fn an_index_that_a_snapshot_passes_over_may_be_missing() {
+fn scan_accepts_index_gaps() {
     let entries = [1, 2, 4, 5].map(|index| entry(index, 1, vec![created(index as u128, "a")]));
     assert_eq!(scan(&frames(&entries)).unwrap().entries, entries);
     let replaced = [entries.as_slice(), &[entry(3, 2, vec![])]].concat();
@@ -185,7 +185,7 @@ fn an_index_that_a_snapshot_passes_over_may_be_missing() {
 }
 
 #[test]
-fn a_snapshot_reads_back_or_is_refused() {
+fn snapshot_round_trips_and_corruption_is_detected() {
     let image = image_of(&every_kind());
     let bytes = encode_snapshot(&image);
     assert_eq!(decode_snapshot(&bytes), Ok(image));
@@ -198,9 +198,9 @@ fn a_snapshot_reads_back_or_is_refused() {
 }
 
 proptest! {
-    /// The kinds of users, ACLs, quotas and tokens among them.
+    /// Includes the records for users, ACLs, quotas and delegation tokens.
     #[test]
-    fn a_record_of_any_kind_with_changed_bytes_is_refused_or_reads_back(
+    fn mutated_record_is_rejected_or_round_trips(
         record in prop::sample::select(every_kind()),
         edits in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {

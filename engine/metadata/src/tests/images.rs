@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn an_image_shows_what_its_records_say() {
+fn image_reflects_the_applied_records() {
     let image = image_of(&every_kind());
     assert_eq!(image.cluster(), Some(Uuid::from_u128(77)));
     assert_eq!(image.brokers().count(), 2);
@@ -28,7 +28,7 @@ fn an_image_shows_what_its_records_say() {
 }
 
 #[test]
-fn whoever_holds_an_image_keeps_it_as_it_was() {
+fn cloned_image_is_unaffected_by_later_records() {
     let mut image = image_of(&every_kind());
     let before = image.clone();
     image.apply(&MetadataRecord::TopicDeleted { id: topic_id(1) }).unwrap();
@@ -37,7 +37,7 @@ fn whoever_holds_an_image_keeps_it_as_it_was() {
 }
 
 #[test]
-fn records_that_do_not_fit_are_refused_and_change_nothing() {
+fn inconsistent_records_are_rejected_and_leave_the_image_unchanged() {
     let image = image_of(&every_kind());
     let changed = |partition_epoch, leader_epoch| MetadataRecord::PartitionChanged {
         key: key(1, 0),
@@ -77,7 +77,7 @@ fn records_that_do_not_fit_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn an_images_records_make_the_image() {
+fn image_round_trips_through_its_records() {
     let image = image_of(&every_kind());
     assert_eq!(image_of(&image.to_records()), image);
     assert_eq!(Image::default().to_records(), []);

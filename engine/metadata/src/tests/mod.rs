@@ -97,7 +97,7 @@ fn quota(user: &str, name: &str) -> MetadataRecord {
     MetadataRecord::QuotaSet { entity: entity(user), name: name.into(), amount: QuotaValue::new(1e6) }
 }
 
-/// One of each kind, in an order that an empty image takes.
+/// Returns a record of each kind, in an order that can be applied to an empty image.
 fn every_kind() -> Vec<MetadataRecord> {
     let endpoint = |name: &str| Endpoint { name: name.into(), host: "h.example".into(), port: 9092 };
     let address = Address { host: "b.example".into(), port: 9094 };

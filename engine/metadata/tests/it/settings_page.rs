@@ -4,7 +4,7 @@
 use std::path::Path;
 
 #[test]
-fn the_settings_page_is_the_definitions() {
+fn settings_reference_matches_the_setting_definitions() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/settings.md");
     let page = metadata::config::docs::page();
     if std::env::var_os("UPDATE_DOCS").is_some() {

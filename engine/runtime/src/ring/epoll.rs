@@ -112,8 +112,8 @@ impl Epoll {
         done.append(&mut self.completed);
     }
 
-    /// Uses `ppoll`, because `epoll_wait` rounds up to milliseconds, and old kernels and seccomp profiles lack
-    /// `epoll_pwait2`.
+    /// Sleeps for at most `limit`. It uses `ppoll`, because `epoll_wait` rounds up to milliseconds, and old kernels
+    /// and seccomp profiles lack `epoll_pwait2`.
     fn sleep(&self, limit: Duration) {
         IoCounter::Wakeups.add(1);
         let limit = Timespec::try_from(limit).ok();

@@ -1,7 +1,8 @@
-//! A core without a ring of its own: one task of glommio's gives the core's tasks their turns, and they wait on glommio's rings.
+//! Scheduling for a core without its own io_uring. A single glommio task runs the core's tasks, and their I/O uses
+//! glommio's rings.
 //!
-//! glommio can go to sleep with a task that could run, and only something from outside would end that. So it has this one task
-//! alone, and where it would sleep (`guest`) it is not let while the core [has work](has_work).
+//! glommio can go to sleep while a task is runnable, and only an external event would wake it. It is therefore given
+//! just this one task, and `glommio_bridge` keeps it from sleeping while the core [has work](has_work).
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -16,30 +17,31 @@ use glommio::timer::Timer;
 
 use super::{Ring, tasks};
 
-/// Tasks run for so long before the rings are looked at. A look at glommio's takes several calls of the kernel: with the turn of a
-/// ring of our own, a saturated core had about a tenth less throughput.
+/// How long tasks run between polls of glommio's rings. Each poll takes several system calls, so the shorter time
+/// slice of Ringlog's own ring cost a saturated core about a tenth of its throughput.
 const TURN: Duration = Duration::from_micros(200);
 
-/// How far ahead the timer lies that stands for "when the rings were looked at". A task that wakes itself runs again before that.
+/// The delay of the timer that resumes the scheduler after glommio has polled its rings. A task that simply woke
+/// itself would run again before that poll.
 const NEXT_LOOK: Duration = Duration::from_micros(1);
 
-/// Whether a task could run, now or as soon as it is told that its time has come.
+/// Returns whether a task is runnable or a timer has expired.
 pub(super) fn has_work(ring: &Ring) -> bool {
     tasks::are_ready() || ring.timers.next().is_some_and(|at| at <= Instant::now())
 }
 
-/// The turns of a core's tasks.
+/// Runs a core's tasks in time slices, from inside a glommio task.
 pub(super) struct FallbackScheduler {
     timer: Timer,
-    /// The time of the core that it is set for.
+    /// The deadline that `timer` is set to.
     set_for: Option<Instant>,
     _hears: async_task::Task<()>,
 }
 
 impl FallbackScheduler {
-    /// Other threads write to the other end of `wakes` when they have woken a task.
+    /// Creates the scheduler. Other threads write to the other end of the socket `wakes` after waking a task.
     pub(super) fn new(wakes: OwnedFd) -> FallbackScheduler {
-        // SAFETY: a connected socket, whose ownership moves here.
+        // SAFETY: the descriptor is a connected socket, and its ownership moves into the stream.
         let mut wakes = unsafe { UnixStream::from_raw_fd(wakes.into_raw_fd()) };
         let hears = tasks::spawn(async move {
             while let Ok(1..) = poll_fn(|cx| Pin::new(&mut wakes).poll_read(cx, &mut [0; 64])).await {
@@ -49,7 +51,7 @@ impl FallbackScheduler {
         FallbackScheduler { timer: Timer::new(NEXT_LOOK), set_for: None, _hears: hears }
     }
 
-    /// One turn. glommio calls again when a task was woken, or the core's next time has come.
+    /// Runs one time slice. glommio calls this again when a task is woken or the core's next timer expires.
     pub(super) fn take(&mut self, ring: &Ring, cx: &mut Context<'_>) {
         let now = Instant::now();
         ring.timers.wake(now);
@@ -58,14 +60,15 @@ impl FallbackScheduler {
         let next = if tasks::are_ready() { Some(now + NEXT_LOOK) } else { ring.timers.next() };
         if let Some(at) = next.filter(|_| next != self.set_for) {
             self.timer.reset(at.saturating_duration_since(now));
-            // One that is over already wakes nobody: then the core has work.
+            // An already expired timer wakes no task, but `has_work` then keeps glommio from sleeping.
             let _ = Pin::new(&mut self.timer).poll(cx);
         }
         self.set_for = next;
     }
 }
 
-/// Both ends of what other threads wake such a core by: glommio waits for no descriptor but a socket.
+/// Creates the socket pair through which other threads wake the core. glommio can wait only on sockets, so an eventfd
+/// does not work.
 pub(super) fn wakes() -> io::Result<(OwnedFd, OwnedFd)> {
     let (told, heard) = std::os::unix::net::UnixStream::pair()?;
     Ok((told.into(), heard.into()))

@@ -1,13 +1,13 @@
-//! glommio: when it has its turn, and what it does for a core.
+//! Passes control and work between the core's scheduler and glommio.
 //!
-//! It sleeps in one place: with nothing to do it waits for its main ring, by a call of its liburing that the linker puts ours in
-//! place of (`--wrap`, `build.rs` of whoever starts executors). There the core runs, until that ring has something or somebody
-//! calls for glommio. Its rings, timers and tasks are in its hands meanwhile: a task of the core uses none of them but by
-//! [`unattended`]. A core without a ring of its own only keeps it from sleeping there (`borrowed`).
+//! An idle glommio executor sleeps in one place: liburing's `__sys_io_uring_enter2`, waiting on its main ring. The
+//! linker's `--wrap` option, set in the `build.rs` of every crate that starts executors, redirects that call to
+//! [`__wrap___sys_io_uring_enter2`]. The wrapper runs the core's event loop until glommio's ring has an event or a
+//! task needs glommio. Without `--wrap`, the wrapper would never run, so executors refuse to start.
 //!
-//! | called by liburing | without `--wrap` | with it |
-//! |---|---|---|
-//! | `__sys_io_uring_enter2` | its own: nothing here ever runs, so no executor starts | [`__wrap___sys_io_uring_enter2`] |
+//! glommio is suspended in the middle of a call meanwhile, so the core's tasks may use its rings, timers and tasks
+//! only through [`unattended`]. On a core without its own ring (`fallback`), the wrapper only keeps glommio from
+//! sleeping.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -27,18 +27,18 @@ use super::{Ring, spawn};
 type Job = Pin<Box<dyn Future<Output = ()>>>;
 
 thread_local! {
-    /// Wakes the one task that glommio has of ours.
+    /// The waker of the glommio task that hosts this core.
     static WAKER: RefCell<Option<Waker>> = const { RefCell::new(None) };
     static JOBS: RefCell<Vec<Job>> = const { RefCell::new(Vec::new()) };
     static CALLED: Cell<bool> = const { Cell::new(false) };
-    /// Jobs that glommio has and has not ended.
+    /// The number of unfinished jobs handed to glommio.
     static AT_WORK: Cell<usize> = const { Cell::new(0) };
-    /// What ended the core before its time.
+    /// A panic caught in the event loop, to be resumed in glommio's task.
     static PANIC: Cell<Option<Box<dyn Any + Send>>> = const { Cell::new(None) };
 }
 
-/// glommio has its turn as soon as the tasks that run now are through, and until our task there has run: it can go to sleep
-/// with tasks that could run.
+/// Hands control to glommio after the current time slice. The request stays set until the host task has run, because
+/// glommio can go to sleep with runnable tasks.
 pub(super) fn call() {
     CALLED.set(true);
     WAKER.with_borrow(|waker| waker.as_ref().map(Waker::wake_by_ref));
@@ -52,12 +52,12 @@ pub(super) fn is_at_work() -> bool {
     AT_WORK.get() > 0
 }
 
-/// Does what blocks in the kernel on a thread of glommio's.
+/// Runs a blocking call on one of glommio's helper threads.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     unattended(async move { glommio::executor().spawn_blocking(work).await }).await
 }
 
-/// Has glommio do something with files. Given up, it goes on to its end.
+/// Runs a file operation as a glommio task. The operation runs to completion even if the returned future is dropped.
 pub(crate) async fn unattended<T: 'static>(work: impl Future<Output = T> + 'static) -> T {
     let (tell, told) = oneshot::channel();
     let under_way = InFlightGuard::begin();
@@ -65,7 +65,7 @@ pub(crate) async fn unattended<T: 'static>(work: impl Future<Output = T> + 'stat
         let value = work.await;
         drop(under_way);
         AT_WORK.set(AT_WORK.get() - 1);
-        // Whoever asked may have given up.
+        // The caller may have dropped its future.
         let _ = tell.send(value);
     };
     AT_WORK.set(AT_WORK.get() + 1);
@@ -82,7 +82,7 @@ pub(crate) async fn unattended<T: 'static>(work: impl Future<Output = T> + 'stat
     }
 }
 
-/// Runs `main` as a task of this thread's ring: what glommio's own main task does.
+/// The body of glommio's main task. Spawns `main` on this core's scheduler, and returns its result.
 pub(crate) async fn host<T: 'static>(main: impl Future<Output = T> + 'static) -> T {
     let value = Rc::new(Cell::new(None));
     let ended = value.clone();
@@ -96,7 +96,8 @@ pub(crate) async fn host<T: 'static>(main: impl Future<Output = T> + 'static) ->
     poll_fn(|cx| {
         WAKER.set(Some(cx.waker().clone()));
         if let Some(turns) = &mut turns {
-            // Who is woken meanwhile does not call: glommio would come again without a look at its rings.
+            // Suppress wake-ups of this task during the time slice. Otherwise glommio would poll it again without
+            // polling its rings.
             CALLED.set(true);
             turns.take(&ring, cx);
         }
@@ -112,7 +113,7 @@ pub(crate) async fn host<T: 'static>(main: impl Future<Output = T> + 'static) ->
     .await
 }
 
-/// Whether this program was linked so that a core can run.
+/// Returns whether the binary was linked with the `--wrap` option that the event loop needs.
 pub(crate) fn is_linked() -> bool {
     unsafe extern "C" {
         fn __sys_io_uring_enter2(
@@ -127,11 +128,11 @@ pub(crate) fn is_linked() -> bool {
     __sys_io_uring_enter2 as *const () == __wrap___sys_io_uring_enter2 as *const ()
 }
 
-/// The call, as liburing expects it: how many operations were taken, or -1 and `errno`. Where glommio would sleep, the core of
-/// this thread runs.
+/// Wraps the `io_uring_enter` system call, and runs this thread's event loop where glommio would sleep. As liburing
+/// expects, returns the number of submitted operations, or -1 with `errno` set.
 ///
 /// # Safety
-/// As of the system call.
+/// The arguments must be valid for the system call.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap___sys_io_uring_enter2(
     ring: c_int,
@@ -145,19 +146,19 @@ unsafe extern "C" fn __wrap___sys_io_uring_enter2(
     let core = if wait_for > 0 { Ring::find().filter(stays_awake) } else { None };
     if let (Some(core), 0) = (&core, submit) {
         let serve = || if core.has_uring() { core.serve(ring) } else { call() };
-        // Nothing unwinds through C.
+        // A panic must not unwind through C code.
         if let Err(panic) = catch_unwind(AssertUnwindSafe(serve)) {
             PANIC.set(Some(panic));
             call();
         }
-        // It looks what there is, as after any signal.
-        // SAFETY: the address is this thread's own.
+        // On `EINTR`, glommio checks for work as it would after a signal.
+        // SAFETY: `__errno_location` returns a valid pointer to this thread's `errno`.
         unsafe { *libc::__errno_location() = libc::EINTR };
         return -1;
     }
-    // With something to submit it calls once more, and then the core runs.
+    // Submit without waiting. glommio then calls again with nothing to submit, and that call runs the event loop.
     let wait_for = if core.is_some() { 0 } else { wait_for };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees that the arguments are valid for this system call.
     let result = unsafe {
         libc::syscall(
             libc::SYS_io_uring_enter,
@@ -172,7 +173,7 @@ unsafe extern "C" fn __wrap___sys_io_uring_enter2(
     c_int::try_from(result).unwrap_or(-1)
 }
 
-/// Only liburing calls it, which the compiler does not see.
+/// Keeps the wrapper in the binary, because the compiler cannot see that liburing calls it.
 #[used]
 static CALLED_BY_LIBURING: unsafe extern "C" fn(c_int, c_uint, c_uint, c_uint, *mut c_void, c_int) -> c_int =
     __wrap___sys_io_uring_enter2;

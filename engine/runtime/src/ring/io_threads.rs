@@ -16,10 +16,11 @@ use super::BLOCKING_THREADS;
 use super::file_op::FileOp;
 use super::uring::RingCompletion;
 
-/// Covers journal writes concurrently with segment writes and the four flushes of a checkpoint.
+/// The maximum number of write threads. It is enough to run journal writes concurrently with segment writes and the
+/// four flushes of a checkpoint.
 const WRITE_THREADS_MAX: usize = 12;
 
-/// With reads of 256 KiB, this keeps 1 MiB per core in flight.
+/// The maximum number of read threads. With reads of 256 KiB, this keeps 1 MiB per core in flight.
 const READ_THREADS_MAX: usize = 4;
 
 /// Work for an I/O thread. `slot` identifies the operation in its completion.
@@ -115,7 +116,8 @@ impl ThreadPool {
     fn add_thread(&mut self) -> io::Result<()> {
         let queue = self.queue.clone();
         std::thread::Builder::new().name(self.name.to_owned()).spawn(move || {
-            // The thread inherits the core's pinning, and would wait for that CPU while others are idle.
+            // Reset the CPU affinity. The thread inherits the core's pinning, and would wait for that CPU while
+            // others are idle.
             let _ = sched_getaffinity(Some(getpid())).and_then(|cpus| sched_setaffinity(None, &cpus));
             queue.run_jobs();
         })?;
@@ -182,7 +184,7 @@ impl JobQueue {
                     None
                 }
             };
-            // Counted before the core is woken, so that sequential operations do not add threads.
+            // Count this thread as free before waking the core, so that sequential operations do not add threads.
             lock(&self.state).free_threads += 1;
             if let Some((slot, result)) = completion {
                 self.completions.push(slot, result);

@@ -96,18 +96,18 @@ enum Driver {
     Glommio,
 }
 
-/// The ring of one core, with its tasks and timers.
+/// One core's I/O backend, with its in-flight operations and timers.
 #[derive(Debug)]
 pub(crate) struct Ring {
     driver: Driver,
     ops: RefCell<Slab<Op>>,
     pinned: PinnedSends,
     timers: Timers,
-    /// What the kernel has done, on its way to who waits for it.
+    /// A reusable buffer for completions that have not been dispatched yet.
     done: RefCell<Vec<RingCompletion>>,
     /// How long an idle core polls before it sleeps.
     busy_poll: Duration,
-    /// Where glommio is to hear of wakes from other threads, until it does.
+    /// The read end of the cross-thread wake-up socket, until the fallback scheduler takes it.
     wakes: RefCell<Option<OwnedFd>>,
 }
 
@@ -143,7 +143,7 @@ impl Ring {
         Ok(ring)
     }
 
-    /// The ring of this thread.
+    /// Returns this thread's ring.
     ///
     /// # Panics
     /// On a thread that `runtime` did not start.
@@ -155,7 +155,8 @@ impl Ring {
         HERE.with_borrow(Clone::clone)
     }
 
-    /// Lets the kernel use this region for transfers without looking its pages up each time.
+    /// Registers buffer regions with io_uring, so that the kernel need not look up their pages for each operation.
+    /// Returns whether that succeeded.
     pub(crate) fn register(&self, regions: &[libc::iovec]) -> bool {
         self.has_uring() && self.uring().register(regions)
     }
@@ -198,7 +199,7 @@ impl Ring {
         output.take().expect("the main task has completed")
     }
 
-    /// Runs the core until glommio has something to do. `guest` is the ring that glommio would sleep on.
+    /// Runs the event loop until glommio has work. `guest` is the ring that glommio would sleep on.
     fn serve(&self, guest: RawFd) {
         self.uring().watch_guest(guest);
         self.run_until(glommio_bridge::is_called);
@@ -220,7 +221,7 @@ impl Ring {
             }
             let guests_turn = glommio_bridge::is_at_work().then(|| entered + GUEST_WAITS_MAX);
             if should_return() || guests_turn.is_some_and(|at| at <= now) {
-                // What the tasks have asked for is on its way meanwhile.
+                // Submit the queued operations, so that they make progress while glommio runs.
                 self.look(None);
                 return;
             }
@@ -279,21 +280,21 @@ impl Ring {
         now
     }
 
-    /// Ends the core's tasks, and waits for what the kernel still does for them, for so long at most.
+    /// Drops the core's tasks, and waits up to `patience` for their in-flight operations.
     pub(crate) fn end(self: Rc<Self>, patience: Duration) {
         tasks::end();
         let give_up = Instant::now() + patience;
-        // glommio keeps what its own transfers use.
+        // glommio manages the buffers of its own operations.
         while self.kind() != RingKind::Glommio && in_flight() > 0 && Instant::now() < give_up {
             self.look(Some(Duration::from_millis(1)));
         }
-        // Abandoned tasks can keep the ring alive, so its threads cannot wait for it to be dropped.
+        // Stop the I/O threads now, because abandoned tasks can keep the ring from being dropped.
         if let Some(epoll) = self.epoll() {
             epoll.threads.stop();
         }
         HERE.set(None);
         if in_flight() > 0 {
-            // A disk that hangs may still write into what they hold.
+            // Leak the buffers, because a hung disk may still write into them.
             std::mem::forget(self.ops.take());
         }
     }

@@ -1,4 +1,4 @@
-//! Operations under way, and what the kernel uses meanwhile.
+//! In-flight operations, and the resources that must stay alive until the kernel completes them.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -19,12 +19,12 @@ use super::io_threads::IoJob;
 use super::uring::CompletionTarget;
 use super::{Ring, RingKind, TURN, glommio_bridge, tasks};
 
-/// One operation, until its outcome is taken.
+/// The state of one operation, from submission until its result is taken.
 #[derive(Debug, Default)]
 pub(super) struct Op {
     result: Option<i32>,
     waker: Option<Waker>,
-    /// Nobody waits any more: what the kernel uses goes when it is through.
+    /// The resources of an operation whose future was dropped. They are freed when the operation completes.
     left: Option<Box<dyn Any>>,
 }
 
@@ -32,13 +32,13 @@ thread_local! {
     static IN_FLIGHT: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Operations on files that this executor has begun and the kernel has not ended.
+/// Returns the number of file operations in flight on this executor.
 #[must_use]
 pub(crate) fn in_flight() -> usize {
     IN_FLIGHT.get()
 }
 
-/// Counts one of them for as long as it lives.
+/// Counts one operation as in flight until the guard is dropped.
 #[derive(Debug)]
 pub(crate) struct InFlightGuard(());
 
@@ -55,9 +55,9 @@ impl Drop for InFlightGuard {
     }
 }
 
-/// The kernel has ended the operation in this slot.
+/// Records the completion of the operation in `slot`, and wakes its task.
 pub(super) fn complete(ops: &RefCell<Slab<Op>>, slot: usize, result: i32) {
-    // What is dropped and who is woken may ask for something: without the borrow.
+    // Release the borrow first, because destructors and wakers may submit new operations.
     let (waker, left) = {
         let mut ops = ops.borrow_mut();
         let op = &mut ops[slot];
@@ -142,7 +142,7 @@ impl Ring {
         unsafe { self.uring().ask(cancel, CompletionTarget::Nobody) };
     }
 
-    /// The outcome of an operation; its slot is free then.
+    /// Polls for an operation's result, and frees its slot once it is ready.
     fn poll_op(&self, slot: usize, cx: &mut Context<'_>) -> Poll<i32> {
         let mut ops = self.ops.borrow_mut();
         let op = &mut ops[slot];
@@ -157,7 +157,8 @@ impl Ring {
         Poll::Pending
     }
 
-    /// Nobody waits for an operation any more. Whether the kernel was through with it.
+    /// Detaches an operation whose future was dropped, and keeps `held` until it completes. Returns whether it had
+    /// already completed.
     fn leave(&self, slot: usize, held: Box<dyn Any>) -> bool {
         let waker = {
             let mut ops = self.ops.borrow_mut();
@@ -173,12 +174,13 @@ impl Ring {
     }
 }
 
-/// An operation under way: its value or minus an errno, and what it has used. Given up, it goes on unattended.
+/// The future of an in-flight operation. It yields the result, or a negated errno, and the resources that the
+/// operation held. If the future is dropped, the operation continues in the background.
 #[derive(Debug)]
 pub(crate) struct InFlightOp<H: 'static> {
     ring: Rc<Ring>,
     slot: usize,
-    /// `None` once it has ended.
+    /// `None` once the result has been returned.
     held: Option<H>,
 }
 
@@ -211,7 +213,7 @@ pub struct Readiness {
 }
 
 impl Readiness {
-    /// When something can be received, or an end seen.
+    /// Creates a waiter for the socket to become readable or be closed by the peer.
     ///
     /// # Panics
     /// On a thread that [`crate::runtime`] did not start.
@@ -220,10 +222,10 @@ impl Readiness {
         Readiness::of(libc::POLLIN | libc::POLLRDHUP)
     }
 
-    /// When something can be sent, or an error seen.
+    /// Creates a waiter for the socket to become writable or report an error.
     ///
     /// # Panics
-    /// As [`Readiness::to_receive`].
+    /// On a thread that [`crate::runtime`] did not start.
     #[must_use]
     pub fn to_send() -> Readiness {
         Readiness::of(libc::POLLOUT)
@@ -233,13 +235,14 @@ impl Readiness {
         Readiness { ring: Ring::here(), events: events as u32, asked: Cell::new(None) }
     }
 
-    /// Whether somebody has asked, and was not answered yet.
+    /// Returns whether a readiness poll is pending.
     #[must_use]
     pub fn is_awaited(&self) -> bool {
         self.asked.get().is_some()
     }
 
-    /// Waits until it is worth trying. Whoever found that there is nothing to do yet asks here, always with the same socket.
+    /// Polls until the socket may be ready. Call this after an operation would have blocked, and always with the same
+    /// socket.
     pub fn poll(&self, socket: BorrowedFd<'_>, cx: &mut Context<'_>) -> Poll<()> {
         let (_, slot) = self.asked.get().unwrap_or_else(|| {
             let slot = self.ring.ops.borrow_mut().insert(Op::default());

@@ -1,4 +1,4 @@
-//! Tasks of one core, and wakes from other threads.
+//! A core's task queue, and wake-ups from other threads.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -14,25 +14,25 @@ use async_task::{Runnable, Task};
 use super::counters::IoCounter;
 use super::glommio_bridge;
 
-/// Where other threads leave the tasks of a core that they have woken.
+/// The queue in which other threads put the tasks of this core that they wake.
 struct Wakes {
-    /// `None` once the core has ended.
+    /// `None` once the core has shut down.
     tasks: Mutex<Option<Vec<Runnable>>>,
-    /// The core will look: who wakes next need not tell it.
+    /// Set while a wake-up signal is pending, so that further wakers need not signal the core again.
     told: AtomicBool,
     event: OwnedFd,
-    /// glommio runs the tasks, and must hear of each wake.
+    /// Whether the tasks run inside glommio (the fallback scheduler), which must then be notified of every wake-up.
     is_borrowed: bool,
 }
 
 thread_local! {
     static WAKES: RefCell<Option<Arc<Wakes>>> = const { RefCell::new(None) };
     static READY: RefCell<VecDeque<Runnable>> = const { RefCell::new(VecDeque::new()) };
-    /// Who goes on when the ring was looked at.
+    /// Tasks that yielded until the next poll of the ring.
     static YIELDED: RefCell<Vec<Waker>> = const { RefCell::new(Vec::new()) };
-    /// When this turn of the tasks began, and when it ends.
+    /// The start and end of the current time slice.
     static THIS_TURN: Cell<Option<(Instant, Instant)>> = const { Cell::new(None) };
-    /// Whether somebody has taken a step of long work in it.
+    /// Whether a long job has already run a step in this time slice.
     static STEPPED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -53,24 +53,24 @@ impl Wakes {
         }
         match &mut *self.lock() {
             Some(tasks) => tasks.push(task),
-            // Its thread has ended, and no other may drop what it holds.
+            // The task's thread has exited, and no other thread may drop its `!Send` state, so leak it.
             None => return std::mem::forget(task),
         }
         if !self.told.swap(true, Ordering::AcqRel) {
-            // It cannot be full: who has told once tells no more before it was read.
+            // The write cannot block, because there is at most one signal until the core has read it.
             let _ = rustix::io::write(&self.event, &1_u64.to_ne_bytes());
         }
     }
 }
 
-/// Begins to take tasks on this thread. Others write to `event` when they have woken one.
+/// Initializes task scheduling on this thread. Other threads write to `event` after waking a task.
 pub(super) fn begin(event: OwnedFd, is_borrowed: bool) {
     let wakes =
         Wakes { tasks: Mutex::new(Some(Vec::new())), told: AtomicBool::new(false), event, is_borrowed };
     WAKES.set(Some(Arc::new(wakes)));
 }
 
-/// Ends all tasks of this thread that could run; the others go with who would wake them.
+/// Drops all runnable tasks of this thread. Waiting tasks are dropped together with their wakers.
 pub(super) fn end() {
     let wakes = WAKES.take();
     let woken = wakes.and_then(|wakes| wakes.lock().take());
@@ -78,7 +78,7 @@ pub(super) fn end() {
     drop((woken, ready, YIELDED.take()));
 }
 
-/// Runs a job beside who calls. Dropping what this gives ends the job; `detach` lets it go on.
+/// Spawns a task on this core. Dropping the returned handle cancels the task, and `detach` lets it keep running.
 ///
 /// # Panics
 /// On a thread that [`crate::runtime`] did not start.
@@ -103,27 +103,28 @@ pub(super) fn run(mut now: Instant, turn: Duration) -> Instant {
     now
 }
 
-/// This turn lasts no longer than that.
+/// Shortens the current time slice to at most `turn`.
 pub(super) fn cut_turn(turn: Duration) {
     THIS_TURN.set(THIS_TURN.get().map(|(began, ends)| (began, ends.min(began + turn))));
 }
 
-/// Whether somebody could go on at once, or as soon as the ring was looked at.
+/// Returns whether a task is runnable now, or will be after the next poll of the ring.
 pub(super) fn are_ready() -> bool {
     READY.with_borrow(|ready| !ready.is_empty()) || YIELDED.with_borrow(|yielded| !yielded.is_empty())
 }
 
-/// Whether the ring should have its turn.
+/// Returns whether the time slice is over, so that the ring should be polled.
 pub(crate) fn turn_is_over(now: Instant) -> bool {
     THIS_TURN.get().is_none_or(|(_, ends)| now >= ends)
 }
 
-/// Whether a step of long work may begin. The first of a turn always may: on a slow machine the turn is over before anybody asks.
+/// Returns whether a long job may run a step now. The first step in a time slice is always allowed, because on a slow
+/// machine the slice may be over before any job gets here.
 pub(crate) fn take_step(now: Instant) -> bool {
     !STEPPED.replace(true) || !turn_is_over(now)
 }
 
-/// Waits until the ring was looked at.
+/// Yields until the ring has been polled.
 pub(crate) async fn visit() {
     let mut waited = false;
     poll_fn(|cx| {
@@ -136,25 +137,25 @@ pub(crate) async fn visit() {
     .await;
 }
 
-/// The ring was looked at.
+/// Wakes the tasks that yielded. Call this after polling the ring.
 pub(super) fn go_on() {
     let mut yielded = YIELDED.take();
     yielded.drain(..).for_each(Waker::wake);
-    // Its memory serves the next.
+    // Keep the allocation for reuse.
     YIELDED.set(yielded);
 }
 
-/// Where other threads tell this one that they have woken somebody.
+/// Calls `job` with the descriptor that other threads use to wake this core.
 pub(super) fn with_wakes<T>(job: impl FnOnce(BorrowedFd<'_>) -> T) -> Option<T> {
     WAKES.with_borrow(|wakes| wakes.as_ref().map(|wakes| job(wakes.event.as_fd())))
 }
 
-/// Takes over what other threads have woken.
+/// Moves the tasks woken by other threads to the run queue.
 pub(super) fn take_woken() {
     IoCounter::RemoteWakeups.add(1);
     let woken = WAKES.with_borrow(|wakes| {
         let wakes = wakes.as_ref()?;
-        // Who comes later than this tells again.
+        // Clear the flag first, so that any later waker signals the core again.
         wakes.told.store(false, Ordering::Release);
         wakes.lock().as_mut().map(std::mem::take)
     });

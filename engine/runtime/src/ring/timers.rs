@@ -1,4 +1,4 @@
-//! Who waits for a time. Nothing is allocated once there is room for as many as wait.
+//! A core's timer queue. It does not allocate once it has grown to the number of active timers.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -13,10 +13,10 @@ use slab::Slab;
 
 use super::Ring;
 
-/// Times of timers that were given up stay until they are over, or are more than those that are waited for and these.
+/// Cancelled timers stay in the heap until they expire, or until they outnumber the active timers by more than this.
 const GIVEN_UP_MAX: usize = 64;
 
-/// A time, a number that no other timer has, and the place of who waits.
+/// A deadline, a unique timer ID, and the index of the timer's waker in `waiting`.
 type Entry = Reverse<(Instant, u64, usize)>;
 
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) struct Timers {
 }
 
 impl Timers {
-    /// The first time that somebody waits for.
+    /// Returns the earliest deadline of an active timer.
     pub(super) fn next(&self) -> Option<Instant> {
         let mut times = self.times.borrow_mut();
         while let Some(Reverse((at, number, place))) = times.peek() {
@@ -49,7 +49,7 @@ impl Timers {
             let entry = self.times.borrow_mut().pop();
             if let Some(Reverse((_, number, place))) = entry {
                 let waker = self.leave(number, place);
-                // It may run foreign code, so it is called without a borrow.
+                // A waker can run arbitrary code, so no borrow is held while calling it.
                 waker.into_iter().for_each(Waker::wake);
             }
         }
@@ -74,22 +74,22 @@ impl Timers {
     }
 }
 
-/// Ends at a time.
+/// A future that completes at a deadline.
 #[derive(Debug)]
 pub(crate) struct Sleep {
     ring: Rc<Ring>,
     at: Instant,
     number: u64,
-    /// Where it waits, once it was polled.
+    /// The timer's index in `Timers::waiting`, set on the first poll.
     place: Option<usize>,
 }
 
 impl Sleep {
-    /// One that ends after `time`.
+    /// Creates a timer that expires after `time`.
     pub(crate) fn new(time: Duration) -> Sleep {
         let ring = Ring::here();
         let number = ring.timers.next.replace(ring.timers.next.get() + 1);
-        // Further away than anybody waits.
+        // Cap the duration, so that the addition cannot overflow.
         let at = Instant::now() + time.min(Duration::from_secs(u64::from(u32::MAX)));
         Sleep { ring, at, number, place: None }
     }

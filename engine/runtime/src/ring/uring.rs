@@ -1,4 +1,4 @@
-//! The kernel's ring: what is asked of it leaves with one call, which also brings what it has done.
+//! The io_uring backend. One system call both submits the queued operations and collects completions.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,18 +10,18 @@ use io_uring::{IoUring, cqueue, opcode, squeue};
 
 use super::counters::IoCounter;
 
-/// What may be asked with one call.
+/// The size of the submission queue.
 const ENTRIES: u32 = 1024;
 
-/// What may be done and not looked at yet. The kernel keeps more than that aside.
+/// The size of the completion queue. The kernel buffers any overflow.
 const COMPLETIONS: u32 = 8 * ENTRIES;
 
-/// Who waits for an operation.
+/// The recipient of a completion, encoded in the entry's `user_data`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum CompletionTarget {
-    /// Its outcome is nobody's business.
+    /// The result is ignored.
     Nobody,
-    /// glommio has something to do.
+    /// glommio's ring has an event.
     Guest,
     /// Another thread has woken a task.
     Tasks,
@@ -58,11 +58,11 @@ impl CompletionTarget {
     }
 }
 
-/// An operation that has ended.
+/// A completed operation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RingCompletion {
     pub(super) who: CompletionTarget,
-    /// Its value, or minus an errno.
+    /// The operation's result, or a negated errno.
     pub(super) result: i32,
     flags: u32,
 }
@@ -78,13 +78,13 @@ impl RingCompletion {
 
 pub(super) struct Uring {
     ring: IoUring,
-    /// What found the ring full.
+    /// Entries that did not fit in the submission queue.
     queue: VecDeque<squeue::Entry>,
-    /// A wait of such a ring has no limit of its own.
+    /// Whether the ring uses no optional features. A wait then cannot take a timeout argument.
     pub(super) is_plain: bool,
-    /// The limit of a wait, where it must be an operation.
+    /// The duration of the timeout operation that bounds a wait on a plain ring.
     limit: Box<Timespec>,
-    /// Where the count of wakes from other threads is read to.
+    /// The buffer into which the cross-thread wake-up counter is read.
     wakes: Box<u64>,
     watches_guest: bool,
     /// Completions taken from the kernel that [`Uring::enter`] has not returned yet.
@@ -92,8 +92,10 @@ pub(super) struct Uring {
 }
 
 impl Uring {
-    /// A ring for this thread alone. The kernel does what is left to do for it when the thread asks, never in between
-    /// (Linux 6.1), or at least without interrupting it (5.19). Older ones have a plain ring.
+    /// Creates a ring for use by this thread only.
+    ///
+    /// From Linux 6.1, the kernel defers completion work until the thread polls (`DEFER_TASKRUN`). From 5.19, it at
+    /// least does not interrupt the thread (`COOP_TASKRUN`). Older kernels get a plain ring.
     pub(super) fn open() -> io::Result<Uring> {
         let told = || IoUring::builder().setup_cqsize(COMPLETIONS).setup_taskrun_flag().clone();
         let ring = told().setup_single_issuer().setup_defer_taskrun().build(ENTRIES);
@@ -103,7 +105,7 @@ impl Uring {
         }
     }
 
-    /// A ring as Linux 5.8 has it.
+    /// Creates a ring that uses only the features of Linux 5.8.
     pub(super) fn open_plain() -> io::Result<Uring> {
         Ok(Uring::new(IoUring::builder().setup_cqsize(COMPLETIONS).build(ENTRIES)?, true))
     }
@@ -122,41 +124,41 @@ impl Uring {
     }
 
     pub(super) fn register(&self, regions: &[libc::iovec]) -> bool {
-        // SAFETY: the region lives as long as the ring: the executor that owns both drops it last.
+        // SAFETY: the region lives as long as the ring, because the executor that owns both drops it last.
         unsafe { self.ring.submitter().register_buffers(regions) }.is_ok()
     }
 
-    /// Asks for something.
+    /// Queues an operation for submission.
     ///
     /// # Safety
-    /// What the entry points to is there until the operation has ended.
+    /// All memory that the entry points to must stay valid until the operation completes.
     pub(super) unsafe fn ask(&mut self, entry: squeue::Entry, who: CompletionTarget) {
         self.queue.push_back(entry.user_data(who.to_bits()));
         self.fill();
     }
 
-    /// Says once when the ring that glommio sleeps on has something.
+    /// Arms a one-shot poll that completes when glommio's ring has an event.
     pub(super) fn watch_guest(&mut self, ring: RawFd) {
         if !std::mem::replace(&mut self.watches_guest, true) {
             let poll = opcode::PollAdd::new(Fd(ring), libc::POLLIN as u32).build();
-            // SAFETY: it points to nothing.
+            // SAFETY: the entry has no pointers.
             unsafe { self.ask(poll, CompletionTarget::Guest) };
         }
     }
 
-    /// Says once when other threads have woken somebody.
+    /// Arms a one-shot read that completes when another thread wakes a task.
     pub(super) fn hear_wakes(&mut self, event: BorrowedFd<'_>) {
         let count = (&raw mut *self.wakes).cast();
         let read = opcode::Read::new(Fd(event.as_raw_fd()), count, size_of::<u64>() as u32).build();
-        // SAFETY: the count lives as long as the ring does.
+        // SAFETY: the buffer is boxed and lives as long as the ring.
         unsafe { self.ask(read, CompletionTarget::Tasks) };
     }
 
-    /// Moves what waits into the ring, as far as it has room.
+    /// Moves queued entries into the submission queue until it is full.
     fn fill(&mut self) {
         let mut ring = self.ring.submission();
         while let Some(entry) = self.queue.front() {
-            // SAFETY: `ask` has the promise of who made it.
+            // SAFETY: the caller of `ask` guaranteed that the entry's pointers stay valid.
             if unsafe { ring.push(entry) }.is_err() {
                 return;
             }
@@ -203,7 +205,8 @@ impl Uring {
             };
             if let Err(error) = result {
                 match error.raw_os_error() {
-                    // The time is over, a signal came, or the kernel has no room before we have taken something.
+                    // The wait timed out, a signal arrived, or completions must be reaped before the kernel accepts
+                    // more entries.
                     Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN) => {}
                     _ => panic!("io_uring_enter failed: {error}"),
                 }
@@ -219,7 +222,7 @@ impl Uring {
         }
     }
 
-    /// Whether a call of the kernel would neither bring nor take anything.
+    /// Returns whether the system call can be skipped, because there is nothing to submit or collect.
     fn has_nothing_to_say(&mut self) -> bool {
         let asked = self.ring.submission();
         asked.is_empty() && !asked.taskrun() && !asked.cq_overflow()
@@ -235,9 +238,9 @@ impl Uring {
             return self.ring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&limit));
         }
         *self.limit = Timespec::from(limit);
-        // It ends with the first operation, or after that time.
+        // The timeout operation ends at the first completion, or when the limit expires.
         let timeout = opcode::Timeout::new(&raw const *self.limit).count(1).build();
-        // SAFETY: the kernel reads the time with this very call.
+        // SAFETY: the kernel reads the timespec during the submission on the next line.
         unsafe { self.ask(timeout, CompletionTarget::Nobody) };
         self.ring.submit_and_wait(1)
     }

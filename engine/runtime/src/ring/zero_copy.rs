@@ -52,7 +52,7 @@ pub enum ZeroCopyMode {
     Auto,
     /// For large sends, even if the kernel copies.
     Always,
-    /// Never.
+    /// Always copy.
     Never,
 }
 

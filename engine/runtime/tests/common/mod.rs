@@ -1,4 +1,4 @@
-//! A disk on a real file system, on an executor of its own.
+//! Helpers that run tests on a real file system and a dedicated executor.
 
 use std::future::Future;
 use std::path::{Path, PathBuf};
@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use runtime::data_dir::{DirectIo, probe_direct_io};
 use runtime::executor::{ExecutorSettings, start};
 
-/// A fresh directory on the file system of the build directory, which is a disk.
+/// Creates a temporary directory on the build directory's file system.
 ///
 /// # Panics
-/// If that takes no direct I/O: then these tests can say nothing.
+/// If that file system does not support direct I/O, which these tests need.
 #[allow(dead_code, reason = "each test file uses what it needs of this module")]
 pub(crate) fn real_dir() -> tempfile::TempDir {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
@@ -23,7 +23,7 @@ pub(crate) fn real_dir() -> tempfile::TempDir {
     dir
 }
 
-/// Runs `main` over `dir` on an executor with a pool of `pool_bytes`.
+/// Runs `main(dir)` on an executor with a buffer pool of `pool_bytes`.
 pub(crate) fn on_executor<F, T>(
     dir: &Path,
     pool_bytes: usize,
@@ -36,7 +36,7 @@ where
     on(ExecutorSettings { pool_bytes, ..ExecutorSettings::default() }, dir, main)
 }
 
-/// Runs `main` over `dir` on an executor of one's own choice.
+/// Runs `main(dir)` on an executor with the given settings.
 pub(crate) fn on<F, T>(
     settings: ExecutorSettings,
     dir: &Path,

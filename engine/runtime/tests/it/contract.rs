@@ -1,4 +1,4 @@
-//! The contract of `engine::io::Disk`, on a real file system: with each kind of ring.
+//! Runs the contract tests of `engine::io::Disk` on a real file system, with every I/O backend.
 
 use runtime::executor::{ExecutorSettings, RingKind};
 use runtime::{DiskSettings, RingDisk};

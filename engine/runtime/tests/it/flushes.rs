@@ -1,4 +1,4 @@
-//! Many files flushed at once, beside a journal that is waited for.
+//! Tests of flushing many files without delaying journal flushes.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -10,9 +10,9 @@ use runtime::{DiskSettings, RingDisk, SYNCFS_ABOVE, ops_in_flight};
 
 use crate::common::{on_executor, real_dir};
 
-/// The threads of io_uring that flush are few: what stands in front of them all keeps every producer waiting.
+/// io_uring has few flush threads, and occupying all of them would stall every producer.
 #[test]
-fn only_a_few_files_are_flushed_at_the_same_time() {
+fn flush_all_limits_concurrent_flushes() {
     let dir = real_dir();
     on_executor(dir.path(), 8 * IO_BYTES_MAX, |dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
@@ -40,9 +40,10 @@ fn only_a_few_files_are_flushed_at_the_same_time() {
     });
 }
 
-/// ext4 says which blocks of a file were written: a segment that gets such a file needs no flush of its own for them.
+/// ext4 reports which blocks of a file are written. A segment that reuses the file can overwrite those blocks without
+/// its own flush.
 #[test]
-fn written_blocks_of_ext4_are_overwritten_in_place() {
+fn bytes_in_place_covers_the_written_prefix_on_ext4() {
     const EXT4: i64 = 0xEF53;
     let dir = real_dir();
     let is_ext4 = rustix::fs::statfs(dir.path()).unwrap().f_type as i64 == EXT4;

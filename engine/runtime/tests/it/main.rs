@@ -1,5 +1,5 @@
-//! Files, memory and rings on a real disk: one program, one module a subject. `large_pages` and `power_loss` change
-//! what the whole process or machine has, so each stands alone.
+//! Integration tests of files, buffers and I/O backends on a real disk. `large_pages` and `power_loss` are separate
+//! binaries, because they change process-wide or machine-wide state.
 
 #[path = "../common/mod.rs"]
 mod common;

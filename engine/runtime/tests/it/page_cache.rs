@@ -1,4 +1,4 @@
-//! Reads by way of the system's memory: who does the work, and who has the buffer meanwhile.
+//! Tests of page cache reads: which thread performs them, and how long they hold their buffer.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::common::{on_executor, real_dir};
 
 const POOL: usize = 8 * IO_BYTES_MAX;
 
-/// A file of one page of sevens, which the system's memory does not have.
+/// Creates a file of `IO_BYTES_MAX` bytes with the value 7. The direct write leaves it out of the page cache.
 async fn sevens(dir: PathBuf) -> (RingDisk, File) {
     let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
     let file = disk.open(&FileName::new("f"), Open::OrCreate).await.unwrap();
@@ -22,17 +22,17 @@ async fn sevens(dir: PathBuf) -> (RingDisk, File) {
     (disk, file)
 }
 
-/// A number that the kernel tells of a thread; 0 of one that has ended.
+/// Reads the counter `key` from one of a thread's `/proc` files. Returns 0 if the thread has exited.
 fn told(thread: &Path, file: &str, key: &str) -> usize {
     let lines = std::fs::read_to_string(thread.join(file)).unwrap_or_default();
     let line = lines.lines().find(|line| line.starts_with(key));
     line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
 }
 
-/// The executor took the new pages itself, and producers waited for 25 ms where those come from the machine's host. With threads
-/// that were only nice they still waited longer than beside a direct reader.
+/// Allocating cache pages on the executor stalls producers for 25 ms on a VM that gets those pages from its host.
+/// Even niced threads delay producers more than direct reads do.
 #[test]
-fn the_page_cache_is_filled_by_a_thread_that_has_idle_time_only() {
+fn page_cache_is_filled_by_an_idle_priority_thread() {
     on_executor(real_dir().path(), POOL, |dir| async move {
         let (disk, file) = sevens(dir).await;
         let read_here = || told(Path::new("/proc/thread-self"), "io", "read_bytes");
@@ -44,7 +44,7 @@ fn the_page_cache_is_filled_by_a_thread_that_has_idle_time_only() {
         let threads = std::fs::read_dir("/proc/self/task").unwrap().map(|thread| thread.unwrap().path());
         let is_idle = |thread: &PathBuf| {
             let stat = std::fs::read_to_string(thread.join("stat")).unwrap_or_default();
-            // The policy is field 41 of proc_pid_stat(5), and the name field 2.
+            // In proc_pid_stat(5), the scheduling policy is field 41 and the thread name is field 2.
             let policy = stat.rsplit(") ").next().and_then(|fields| fields.split(' ').nth(41 - 3));
             policy.and_then(|policy| policy.parse().ok()) == Some(libc::SCHED_IDLE)
         };
@@ -54,7 +54,7 @@ fn the_page_cache_is_filled_by_a_thread_that_has_idle_time_only() {
 }
 
 #[test]
-fn a_read_that_is_given_up_keeps_its_buffer_until_the_thread_is_through() {
+fn cancelled_read_keeps_its_buffer_until_the_worker_finishes() {
     on_executor(real_dir().path(), POOL, |dir| async move {
         let (disk, file) = sevens(dir).await;
         assert!(poll_immediate(disk.read_cached(&file, 0, IO_BYTES_MAX)).await.is_none());

@@ -1,4 +1,4 @@
-//! The pool's bounds and the deadlines, on a real disk.
+//! Tests of the buffer pool's limits and of operation deadlines, on a real disk.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -23,7 +23,7 @@ fn on_each_ring<F: Future<Output = ()> + 'static>(job: fn(PathBuf) -> F) {
 }
 
 #[test]
-fn take_says_no_when_the_pool_is_out_and_yes_when_a_chunk_drops() {
+fn take_fails_on_an_exhausted_pool_until_a_chunk_is_dropped() {
     on_each_ring(|dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
         assert_eq!(disk.pool_free(), POOL);
@@ -41,7 +41,7 @@ fn take_says_no_when_the_pool_is_out_and_yes_when_a_chunk_drops() {
 }
 
 #[test]
-fn readers_hold_at_most_half_and_wait_for_the_rest() {
+fn reads_wait_once_they_hold_half_of_the_pool() {
     on_each_ring(|dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
         let file = disk.open(&FileName::new("a"), Open::OrCreate).await.unwrap();
@@ -65,7 +65,7 @@ fn readers_hold_at_most_half_and_wait_for_the_rest() {
 }
 
 #[test]
-fn readers_leave_the_writer_its_part() {
+fn reads_do_not_use_the_writer_reserve() {
     on_each_ring(|dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
         let file = disk.open(&FileName::new("a"), Open::OrCreate).await.unwrap();
@@ -81,7 +81,7 @@ fn readers_leave_the_writer_its_part() {
 }
 
 #[test]
-fn a_write_that_hangs_times_out_and_keeps_its_buffer_until_it_is_through() {
+fn hung_write_times_out_and_keeps_its_buffer_until_completion() {
     on_each_ring(|dir| async move {
         let faults = Rc::new(FaultPoints::default());
         let settings = DiskSettings { deadline: Duration::from_millis(200), ..DiskSettings::default() };

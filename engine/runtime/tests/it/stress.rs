@@ -1,6 +1,7 @@
-//! Eight connections, five requests deep, one group commit: the load under which glommio with a
-//! short preempt timer parks for ever with runnable tasks. Whenever the one write or flush of a
-//! group returns, everything that can go on is a ready task, so a lost turn is a hang.
+//! A stress test with eight connections of five pipelined requests each, sharing one group commit.
+//!
+//! Under this load, glommio with a short preempt timer sleeps indefinitely with runnable tasks. Only one write or
+//! flush is in flight at a time, so no other event can wake the executor, and a missed wake-up becomes a hang.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -23,7 +24,7 @@ const FILE_BYTES: u64 = 8 << 20;
 
 const _: () = assert!(REQUESTS_AT_ONCE * REQUEST_BYTES <= IO_BYTES_MAX, "a group is one buffer");
 
-/// With no group in this long the executor hangs: a thousand times what one takes.
+/// The executor counts as hung if no group commits for this long, a thousand times the usual duration.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -35,7 +36,7 @@ struct Commits {
     committed: Signal,
 }
 
-/// One request after the other: into the open group, then wait for its flush.
+/// Simulates a client that repeatedly adds a request to the open group and waits for its flush.
 async fn client(commits: Rc<Commits>, fill: u8) {
     while commits.durable.get() < GROUPS_PER_RUN {
         let work = fairness::begin();
@@ -82,7 +83,7 @@ async fn commit(disk: RingDisk, commits: Rc<Commits>, progress: Arc<AtomicU64>) 
 }
 
 #[test]
-fn forty_requests_over_one_group_commit_never_hang() {
+fn concurrent_group_commits_never_hang() {
     let progress = Arc::new(AtomicU64::new(0));
     let (counter, dir) = (progress.clone(), real_dir());
     let load = std::thread::spawn(move || {

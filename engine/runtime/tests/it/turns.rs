@@ -1,4 +1,4 @@
-//! Tasks and the ring have their turns.
+//! Tests of time slicing between tasks and polls of the ring.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -16,7 +16,7 @@ use runtime::{DiskSettings, RingDisk, fairness};
 
 use crate::common::{on_executor, real_dir};
 
-/// With each kind of ring.
+/// Runs `job` on every available I/O backend.
 fn on_core<F: Future<Output = ()> + 'static>(job: fn() -> F) {
     for ring in RingKind::available() {
         let settings = ExecutorSettings { ring, ..ExecutorSettings::default() };
@@ -25,7 +25,7 @@ fn on_core<F: Future<Output = ()> + 'static>(job: fn() -> F) {
 }
 
 #[test]
-fn who_lets_the_ring_have_its_turn_goes_on_though_nothing_else_happens() {
+fn yielding_task_resumes_without_any_other_event() {
     on_core(|| async {
         for _ in 0..1000 {
             let work = fairness::begin();
@@ -35,7 +35,7 @@ fn who_lets_the_ring_have_its_turn_goes_on_though_nothing_else_happens() {
     });
 }
 
-/// Whether a task that has worked for longer than a usual turn goes on without a look at the ring.
+/// Returns whether a task that works for longer than a normal time slice continues without yielding.
 async fn goes_on_after_a_usual_turn() -> bool {
     let (work, began) = (fairness::begin(), Instant::now());
     while began.elapsed() < Duration::from_micros(35) {}
@@ -43,13 +43,13 @@ async fn goes_on_after_a_usual_turn() -> bool {
 }
 
 #[test]
-fn a_core_that_has_slept_has_a_longer_turn_unless_a_write_waits_for_its_end() {
+fn first_time_slice_after_sleep_is_longer_unless_a_write_is_in_flight() {
     let dir = real_dir();
     on_executor(dir.path(), 8 * IO_BYTES_MAX, |dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
         let file = disk.open(&FileName::new("f"), Open::OrCreate).await.unwrap();
         let mut longer_turns = 0;
-        // The machine may take the time of any turn away.
+        // Retry many times, because the OS can preempt the thread during any time slice.
         for round in 0.. {
             assert!(round < 5000, "{longer_turns} longer turns");
             sleep(Duration::from_millis(1)).await;
@@ -67,9 +67,10 @@ fn a_core_that_has_slept_has_a_longer_turn_unless_a_write_waits_for_its_end() {
     });
 }
 
-/// Counted in steps of others and not in time, which the machine may take away at any moment.
+/// The delay is measured in steps of other tasks rather than in time, because the OS can preempt the thread at any
+/// moment.
 #[test]
-fn a_timer_that_is_due_waits_for_one_round_of_those_that_always_work() {
+fn expired_timer_waits_at_most_one_round_of_busy_tasks() {
     const WORKERS: u32 = 50;
     const WAIT: Duration = Duration::from_millis(3);
     on_core(|| async {
@@ -85,28 +86,28 @@ fn a_timer_that_is_due_waits_for_one_round_of_those_that_always_work() {
                 }
             })
         };
-        // At most: a turn has 30 µs, on glommio's rings 200.
+        // An upper bound, since a time slice lasts 30 µs, or 200 µs on glommio's rings.
         let steps_of_a_turn = if ring_kind() == RingKind::Glommio { 10 } else { 2 };
         let _workers: Vec<_> = (0..WORKERS).map(work).collect();
         for _ in 0..50 {
             let mut timer = pin!(sleep(WAIT));
-            // It has its time once it was polled.
+            // The timer's deadline is set by the first poll.
             let is_over = poll_immediate(&mut timer).await.is_some();
             due.set(Some(Instant::now() + WAIT));
             if !is_over {
                 timer.await;
             }
-            // One round, and the turn in which the time came.
+            // Allow one round of the workers, plus the time slice in which the timer expired.
             assert!(steps_since.take() <= steps_of_a_turn * (WORKERS + 1));
         }
     });
 }
 
 #[test]
-fn timers_end_while_the_ring_waits_for_something_that_never_comes() {
+fn timers_fire_while_the_ring_waits_on_an_idle_socket() {
     on_core(|| async {
         let (silent, _other) = UnixStream::pair().unwrap();
-        // A core on glommio's rings always waits on a socket: for wakes from other threads.
+        // A core on glommio's rings is already waiting on a socket, for cross-thread wake-ups.
         let readiness = (ring_kind() != RingKind::Glommio).then(Readiness::to_receive);
         let mut word = pin!(poll_fn(|cx| readiness
             .as_ref()
@@ -118,9 +119,9 @@ fn timers_end_while_the_ring_waits_for_something_that_never_comes() {
     });
 }
 
-/// What glommio's threads bring back makes it leave its tasks, and go to sleep though they could run.
+/// Results from glommio's helper threads can make it preempt its tasks and sleep while they are runnable.
 #[test]
-fn a_core_that_has_nothing_but_wakes_from_other_threads_misses_none() {
+fn otherwise_idle_core_misses_no_cross_thread_wakeups() {
     for ring in RingKind::available() {
         let settings = ExecutorSettings { ring, ..ExecutorSettings::default() };
         let dir = real_dir();
@@ -143,9 +144,9 @@ fn a_core_that_has_nothing_but_wakes_from_other_threads_misses_none() {
     }
 }
 
-/// A fetch checks sixteen partitions in one task. Producers waited for all of them, at each step of their commit.
+/// A fetch verifies sixteen partitions in one task. Producers must not wait for all of them at each step of a commit.
 #[test]
-fn writes_go_on_between_the_steps_of_one_task() {
+fn writes_progress_between_the_steps_of_one_task() {
     let dir = real_dir();
     on_executor(dir.path(), 8 * IO_BYTES_MAX, |dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
@@ -164,7 +165,7 @@ fn writes_go_on_between_the_steps_of_one_task() {
             std::thread::sleep(Duration::from_micros(200));
             written.get()
         };
-        // A round in which the disk was slow shows nothing.
+        // Retry, because a round in which the disk was slow proves nothing.
         for rounds in 0.. {
             assert!(rounds < 5000, "no write ended between two steps");
             sleep(Duration::from_micros(100)).await;

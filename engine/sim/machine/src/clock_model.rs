@@ -1,39 +1,40 @@
-//! What a machine may believe of its wall clock: the bounds that age is judged by.
+//! A model of the wall clock time that a broker may trust, which bounds the ages used for retention and expiry.
 //!
-//! A start believes the clock, unless the file `clock` says that a jump was held, or nobody keeps the clock right:
-//! then it goes on from the time in the file, except where the clock went on by an hour at most since. The rule is
-//! worked out here once more, from the file, and not asked of the engine.
+//! At startup a broker trusts the wall clock, unless its `clock` file records an ignored jump or the clock is
+//! unsynchronized. It then continues from the time in the file, unless the wall clock is at most an hour ahead of
+//! that. The model derives this from the file, independently of the engine.
 
 use base::{JUMP_MS, PersistedTime, STEADY, WallMs};
 
 use crate::world::World;
 
-/// What a life may believe.
+/// The range of times that one incarnation of a broker may trust.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClockModel {
-    /// When it began, ns.
+    /// The monotonic start time of the incarnation, in ns.
     born: u64,
-    /// The least and the most that the believed time is ahead of the monotonic clock, ms.
+    /// The minimum and maximum offset of the trusted time from the monotonic clock, in ms.
     least: i64,
     most: i64,
 }
 
 impl ClockModel {
-    /// The clock is believed from the world's beginning on.
+    /// Creates a model that trusts the wall clock from the start of the simulation.
     pub(crate) fn of(wall: i64) -> ClockModel {
         ClockModel { born: 0, least: wall, most: wall }
     }
 }
 
 impl World {
-    /// A start begins, of a machine whose clock somebody keeps right or nobody does. Whether it does not believe it.
+    /// Resets the model for a new incarnation. Returns whether it distrusts the wall clock and uses the persisted
+    /// time.
     pub fn begin_life(&self, synchronised: bool) -> bool {
         let (believed, recalled) = self.belief_at_start(synchronised);
         self.inner.belief.set(believed);
         recalled
     }
 
-    /// It has read the file now, or a moment ago.
+    /// Widens the model's range when the broker has just read the `clock` file.
     pub fn read_clock(&self, synchronised: bool) {
         let (now, _) = self.belief_at_start(synchronised);
         let before = self.inner.belief.get();
@@ -51,15 +52,15 @@ impl World {
             return (ClockModel { born, least: of_clock, most: of_clock }, false);
         };
         let of_file = before.believed.0 - passed_ms;
-        // Where the disk fails the file may not have been read: then the clock is believed.
+        // With disk errors, the broker may have failed to read the file, in which case it trusts the wall clock.
         let errors = self.has_errors();
         let (least, most) =
             if errors { (of_file.min(of_clock), of_file.max(of_clock)) } else { (of_file, of_file) };
         (ClockModel { born, least, most }, true)
     }
 
-    /// The earliest and the latest time that the machine may believe, ms: a clock that was set far ahead in this
-    /// life has jumped, and age goes by the time of before. After a day it may have been steady for one.
+    /// Returns the earliest and latest time that the broker may trust, in ms. A forward jump during this incarnation
+    /// is ignored, but after a day of uptime the broker may have accepted it as steady.
     pub fn believable(&self) -> (i64, i64) {
         let ClockModel { born, least, most } = self.inner.belief.get();
         let now = self.now();
@@ -69,7 +70,7 @@ impl World {
         (now.wall.0.min(passed_ms + least), now.wall.0.min(latest))
     }
 
-    /// What the file `clock` says. `None` if there is none.
+    /// Returns the contents of the `clock` file, or `None` if it does not exist.
     pub fn remembered(&self) -> Option<PersistedTime> {
         let text = String::from_utf8(self.volume.storage.borrow().content("clock")?).ok()?;
         let value = |name: &str| {

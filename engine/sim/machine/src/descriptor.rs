@@ -1,14 +1,14 @@
-//! Segment files that the process has open: there are no more of them than it may have.
+//! Enforces the simulated process's limit on open segment files.
 
 use crate::world::World;
 
-/// One of the segment files that are open.
+/// The file descriptor of an open segment file.
 pub(crate) struct Descriptor {
     world: World,
 }
 
 impl Descriptor {
-    /// `None` if there is none left.
+    /// Allocates a descriptor, or returns `None` if the limit is reached.
     pub(crate) fn take(world: &World) -> Option<Descriptor> {
         let limit = world.volume.faults.borrow().descriptors;
         let mut storage = world.volume.storage.borrow_mut();

@@ -1,8 +1,8 @@
-//! [`SimDisk`]: the engine's disk over a world's storage.
+//! [`SimDisk`] implements the engine's `Disk` trait on a world's simulated storage.
 //!
-//! Every operation takes a while that the seed chooses, has its effect at the end of it, and may
-//! fail or hang as the world's faults say. Fresh buffers are full of noise, as recycled memory is.
-//! Before and after each operation that changes the disk the machine may stop.
+//! Each operation has a latency chosen by the seed, takes effect when it completes, and may fail or hang according to
+//! the world's faults. New buffers are filled with noise, like recycled memory. The machine may crash before and
+//! after each operation that modifies the disk.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -24,17 +24,18 @@ use crate::memory::check_transfer;
 pub use crate::memory::{Buf, Chunk};
 use crate::world::World;
 
-/// After this long a stalled operation's caller gets a time-out, as in `store`.
+/// The time after which a stalled operation returns a timeout error, as in `store`.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Memory is refused this often in a million where that is made usual: more would only make a machine idle.
+/// The probability of a spurious allocation failure with `refuse_memory`, in parts per million. A higher rate would
+/// only leave the machine idle.
 const REFUSED_PPM: u32 = 20_000;
 
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 const EMFILE: i32 = 24;
 
-/// A core's view of a world's disk. Cloning shares it.
+/// One core's handle to a world's disk. Clones share the same disk.
 #[derive(Clone)]
 pub struct SimDisk {
     inner: Rc<Inner>,
@@ -46,7 +47,7 @@ struct Inner {
     pool: Rc<Credits>,
 }
 
-/// Segment files that a shard keeps open where a world does not say.
+/// The default limit on open segment files per shard.
 const FILES_MAX: usize = 512;
 
 impl SimDisk {
@@ -95,7 +96,7 @@ impl SimDisk {
         }
     }
 
-    /// Counts an operation and decides what becomes of it.
+    /// Counts an operation and decides whether it succeeds, fails or stalls.
     fn begin(&self, op: DiskOp) -> IoOutcome {
         assert_eq!(self.inner.life, self.world().inner.life.get(), "a disk of a life that has ended");
         let number = self.storage(|s| {
@@ -119,7 +120,7 @@ impl SimDisk {
         fate
     }
 
-    /// Lets an operation take its time.
+    /// Waits for the operation's simulated latency.
     async fn pass(&self, op: DiskOp) {
         let (usual, long) = delay_us(op);
         let (slow, late) = {
@@ -134,7 +135,7 @@ impl SimDisk {
         self.world().sleep(Duration::from_micros(us) + late).await;
     }
 
-    /// A step that changes the disk begins: the machine may stop before it.
+    /// Begins a step that modifies the disk. The machine may crash here, before the step takes effect.
     async fn persist(&self, op: DiskOp, file: &FileName, at: u64, bytes: usize) -> u64 {
         let step = self.storage(|s| {
             s.counters.persist_steps += 1;
@@ -148,7 +149,7 @@ impl SimDisk {
         step
     }
 
-    /// It has had its effect: the machine may stop before anybody knows.
+    /// Ends a step that has taken effect. The machine may crash here, before the caller sees the result.
     async fn persisted(&self, step: u64) {
         self.stop_at(CrashPoint { step, side: StepSide::After }).await;
     }
@@ -159,7 +160,7 @@ impl SimDisk {
         }
     }
 
-    /// The start of an operation that either works or fails before it did anything.
+    /// Simulates the latency and faults of an operation that either succeeds or fails without any effect.
     async fn operate(&self, op: DiskOp, file: &FileName) -> DiskResult<()> {
         match self.begin(op) {
             IoOutcome::Works => {
@@ -177,7 +178,7 @@ impl SimDisk {
         }
     }
 
-    /// Whether a file may grow from `old` to `new` bytes.
+    /// Checks that the disk has space for a file to grow from `old` to `new` bytes.
     fn grows(&self, op: DiskOp, file: &FileName, old: usize, new: usize) -> DiskResult<()> {
         let capacity = self.world().volume.faults.borrow().capacity;
         let more = new.saturating_sub(old) as u64;
@@ -189,7 +190,7 @@ impl SimDisk {
         }
     }
 
-    /// Marks the flush of these files now and makes it true after a while.
+    /// Flushes `files`. The flush covers the writes that completed before it began, and takes effect when it ends.
     async fn flush_these(&self, files: &[File], alone: bool) -> DiskResult<()> {
         let marks: Vec<u64> = files.iter().map(|f| f.inode.borrow().mark()).collect();
         self.storage(|s| {
@@ -218,7 +219,7 @@ impl SimDisk {
         result
     }
 
-    /// These changes of names are durable.
+    /// Makes these directory changes durable.
     fn name(&self, changes: &[u64]) {
         if self.world().volume.faults.borrow().lie != Some(SilentFault::Names) {
             self.storage(|s| s.synced(changes));
@@ -226,7 +227,7 @@ impl SimDisk {
     }
 }
 
-/// The blocks that a transfer touches.
+/// Returns the range of blocks that a transfer covers.
 fn blocks(at: u64, len: usize) -> std::ops::Range<u64> {
     at / BLOCK as u64..(at + len as u64) / BLOCK as u64
 }
@@ -478,7 +479,7 @@ impl Disk for SimDisk {
             .map_err(|e| SimDisk::name_error(DiskOp::Replace, name, e))?;
         self.pass(DiskOp::Replace).await;
         self.storage(|s| {
-            // Its bytes, then its name.
+            // One sync for the contents and one for the directory entry.
             s.counters.syncs += 2;
             s.synced(&[number]);
         });
@@ -516,7 +517,7 @@ impl Disk for SimDisk {
     }
 
     async fn space(&self) -> DiskResult<DiskSpace> {
-        /// What a disk without a limit says.
+        /// The capacity reported by a disk without a limit.
         const PLENTY: u64 = 1 << 40;
         let total = self.world().volume.faults.borrow().capacity.unwrap_or(PLENTY);
         Ok(DiskSpace { free: total.saturating_sub(self.storage(|s| s.used())), total })
@@ -557,7 +558,7 @@ impl SimDisk {
             self.world().volume.in_flight.borrow_mut().insert(number, (file.inode.clone(), write));
         }
         if fate == IoOutcome::Stalls {
-            // Never seen again, and neither is its buffer.
+            // The write never completes, so its buffer is never released.
             std::mem::forget(chunk);
             self.world().sleep(DEADLINE).await;
             return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Timeout, 0));

@@ -1,4 +1,4 @@
-//! What goes wrong when.
+//! The disk faults and crash points that the simulator can inject.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,59 +7,57 @@ use base::io::{DiskOp, FileName};
 
 use crate::bandwidth::WriteCap;
 
-/// The faults of a machine's disk. Everything is off by default; change it at any time.
+/// The faults of a machine's disk. All are off by default, and they can be changed at any time.
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
-    /// What the disk says that it did, and did not: whoever leaves that out has the bug that every checker must catch.
+    /// An operation that the disk skips while reporting success. This simulates a missing call in the engine, which
+    /// the checkers must detect.
     pub lie: Option<SilentFault>,
-    /// A flush that fails drops all that it should have written, and reads see that: so does a device that
-    /// lost its own cache.
+    /// Whether a failed flush discards all its writes, even for later reads, like a device that lost its cache.
     pub drops_cache: bool,
-    /// Operations fail with EIO, this often in a million.
+    /// The probability that an operation fails with EIO, in parts per million.
     pub eio_ppm: u32,
-    /// Only these operations fail by `eio_ppm` (every kind when empty).
+    /// The operations to which `eio_ppm` applies. Empty means all.
     pub eio_ops: Vec<DiskOp>,
-    /// Writes to files whose names end like this fail with EIO.
+    /// Writes to files with this name suffix fail with EIO.
     pub eio_writes_of: Option<&'static str>,
-    /// Operations that fail with EIO, by their number since the world began (see
-    /// [`crate::Counters::ops`]).
+    /// The sequence numbers of operations that fail with EIO (see [`crate::Counters::ops`]).
     pub eio_at: BTreeSet<u64>,
-    /// Blocks that cannot be read, by file: each read that touches one fails with EIO. What is written to one
-    /// can be read again, as a disk puts another sector in the place of a bad one.
+    /// The unreadable blocks of each file. Any read that touches one fails with EIO. Writing a block makes it
+    /// readable again, as when a disk remaps a bad sector.
     pub bad_blocks: BTreeMap<FileName, BTreeSet<u64>>,
-    /// Flushes of several files at once fail with EIO: those of a checkpoint.
+    /// Whether flushes of several files at once, as for a checkpoint, fail with EIO.
     pub eio_flush_of_many: bool,
-    /// Operations that never complete, by their number: the caller gets a time-out, and what it
-    /// lent stays lent.
+    /// The sequence numbers of operations that never complete. The caller gets a timeout, and its buffer is never
+    /// released.
     pub stall_at: BTreeSet<u64>,
-    /// Writes to files whose names end like this never complete.
+    /// Writes to files with this name suffix never complete.
     pub stall_writes_of: Option<&'static str>,
-    /// As `stall_at`, this often in a million.
+    /// The probability that an operation stalls as with `stall_at`, in parts per million.
     pub stall_ppm: u32,
-    /// Writes of segments and their indexes put the right bytes in the wrong place of their file, or nowhere,
-    /// this often in a million.
+    /// The probability that a segment or index write is lost or misdirected within its file, in parts per million.
     pub stray_ppm: u32,
-    /// What is read by way of the system's memory has a wrong byte …
+    /// Whether reads through the page cache return a corrupt byte.
     pub cache_rots: bool,
-    /// … or takes so much longer: the machine has no idle CPU.
+    /// The extra latency of reads through the page cache, as on a machine without an idle CPU.
     pub cache_late: Duration,
-    /// A flush takes so much longer.
+    /// The extra latency of each flush.
     pub flushes_late: Duration,
-    /// A read does.
+    /// The extra latency of every read.
     pub reads_late: Duration,
     /// Limits the write bandwidth that all cores share.
     pub write_cap: Option<WriteCap>,
-    /// Bytes that all files together may have; `None` is no limit.
+    /// The total capacity for all files in bytes, or `None` for no limit.
     pub capacity: Option<u64>,
-    /// Segment files that a shard keeps open at most; `None` is more than any needs.
+    /// The maximum number of segment files that a shard keeps open, or `None` for a generous default.
     pub files_max: Option<usize>,
-    /// Segment files that the process can have open: another is refused with EMFILE; `None` is no limit.
+    /// The number of segment files that the process can open before it gets EMFILE, or `None` for no limit.
     pub descriptors: Option<usize>,
-    /// Sites at which chance makes rare things usual.
+    /// The rare but legal behaviours that this run makes frequent.
     pub buggify: Buggify,
 }
 
-/// How long operations of a kind take, in microseconds: usually, and once in a while.
+/// Returns the typical and the occasional long latency of an operation, in microseconds.
 pub(crate) fn delay_us(op: DiskOp) -> (u64, u64) {
     match op {
         DiskOp::Read => (200, 10_000),
@@ -69,30 +67,30 @@ pub(crate) fn delay_us(op: DiskOp) -> (u64, u64) {
     }
 }
 
-/// One delay in this many is a long one.
+/// One in this many operations has the long latency.
 pub(crate) const LONG_DELAY_EVERY: u64 = 50;
 
-/// What a disk says that it did, and did not.
+/// An operation that the disk skips while reporting success.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SilentFault {
-    /// Any flush.
+    /// The flush of any file.
     Flush,
-    /// The flush of a journal file.
+    /// Skips the flushes of journal files.
     JournalFlush,
-    /// The flush of one segment: of an extent's blocks, or of the segment's end.
+    /// Skips the flushes of single segments, for an extent or for the end of the segment.
     SegmentFlush,
-    /// The flush of all segments that a checkpoint counts on.
+    /// Skips the flush of all segments on which a checkpoint depends.
     CheckpointFlush,
-    /// The flush of a segment that compaction wrote.
+    /// Skips the flush of a segment that compaction wrote.
     CleanedFlush,
-    /// Making names durable.
+    /// Skips the syncs of directory entries.
     Names,
-    /// A write of the journal that failed.
+    /// Reports a failed journal write as successful.
     JournalWrite,
 }
 
 impl SilentFault {
-    /// All of them.
+    /// Every variant.
     pub const ALL: [SilentFault; 7] = [
         SilentFault::Flush,
         SilentFault::JournalFlush,
@@ -104,30 +102,30 @@ impl SilentFault {
     ];
 }
 
-/// What is legal and rare, made usual. Each site is on in a quarter of all runs.
+/// Rare but legal behaviours that a run makes frequent. Each is enabled in a quarter of all runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Buggify {
-    /// The pool has no memory although it has: whoever asks must wait or do without.
+    /// Allocations fail although the pool has free memory, so the caller must wait or continue without.
     pub refuse_memory: bool,
     /// Flushes are slow, so that frames, checkpoints and rolls overlap.
     pub slow_flushes: bool,
-    /// Names are slow to change, so that deletions, rolls and checkpoints overlap.
+    /// Directory operations are slow, so that deletions, rolls and checkpoints overlap.
     pub slow_names: bool,
-    /// Writes come back in any order, long after each other.
+    /// Writes complete out of order and far apart.
     pub slow_writes: bool,
-    /// Reads are slow, so that what they read changes its file meanwhile.
+    /// Reads are slow, so that their files change while they are in flight.
     pub slow_reads: bool,
-    /// Timers are late, the clock of a shard among them: what it drives waits, and then has more to do at once.
+    /// Timers fire late, including the shard's tick, so that background work accumulates.
     pub late_timers: bool,
-    /// Hardly any segment file may stay open: nearly each use opens it anew.
+    /// Very few segment files may stay open, so nearly every access reopens its file.
     pub few_files: bool,
 }
 
 impl Buggify {
-    /// How often a site that is on fires, in a million.
+    /// The probability that an enabled behaviour triggers, in parts per million.
     pub(crate) const FIRES_PPM: u32 = 250_000;
 
-    /// Each site is on with a quarter's chance; whether files are few the caller says.
+    /// Enables each behaviour with a probability of 1/4, except `few_files`, which the caller sets.
     #[must_use]
     pub fn draw(random: &mut crate::Random) -> Buggify {
         let mut on = || random.chance(250_000);
@@ -142,7 +140,7 @@ impl Buggify {
         }
     }
 
-    /// Whether operations of a kind are slow ones.
+    /// Returns whether operations of this kind are slowed down.
     pub(crate) fn slows(self, op: DiskOp) -> bool {
         match op {
             DiskOp::Flush => self.slow_flushes,
@@ -154,7 +152,7 @@ impl Buggify {
 }
 
 impl Faults {
-    /// How much longer than usual operations of a kind take.
+    /// Returns the extra latency for operations of this kind.
     pub(crate) fn late(&self, op: DiskOp) -> Duration {
         match op {
             DiskOp::Flush => self.flushes_late,
@@ -163,12 +161,12 @@ impl Faults {
         }
     }
 
-    /// Whether a read of these blocks of a file fails.
+    /// Returns whether a read of these blocks of a file fails.
     pub(crate) fn breaks_read_of(&self, name: &FileName, blocks: std::ops::Range<u64>) -> bool {
         self.bad_blocks.get(name).is_some_and(|bad| bad.range(blocks).next().is_some())
     }
 
-    /// These blocks of a file were written.
+    /// Makes these blocks of a file readable again after they were written.
     pub(crate) fn heal(&mut self, name: &FileName, blocks: std::ops::Range<u64>) {
         if let Some(bad) = self.bad_blocks.get_mut(name) {
             bad.retain(|block| !blocks.contains(block));
@@ -183,7 +181,8 @@ impl Faults {
         self.eio_writes_of.is_some_and(|end| name.as_str().ends_with(end))
     }
 
-    /// Whether the flush of a file, one alone or one of several, is only said to be done.
+    /// Returns whether the flush of this file is silently skipped. `alone` is false if several files are flushed
+    /// together.
     pub(crate) fn lies_of_flush(&self, name: &FileName, alone: bool) -> bool {
         let (name, of_segment) = (name.as_str(), name.as_str().ends_with(".log"));
         match self.lie {
@@ -196,13 +195,13 @@ impl Faults {
         }
     }
 
-    /// Whether a write that failed is said to have worked.
+    /// Returns whether a failed write to this file is reported as successful.
     pub(crate) fn lies_of_write(&self, name: &FileName) -> bool {
         self.lie == Some(SilentFault::JournalWrite) && is_journal(name.as_str())
     }
 
-    /// Whether a write of this file may go astray. What was written to a journal last can no longer be told
-    /// from what a power cut tore, so its damage comes while the machine is down.
+    /// Returns whether a write to this file may be lost or misdirected. For a journal's last write, that would be
+    /// indistinguishable from a torn write, so journals are corrupted only while the machine is down.
     pub(crate) fn may_stray(&self, name: &FileName) -> bool {
         let name = name.as_str();
         [".log", ".index", ".timeindex"].iter().any(|end| name.ends_with(end))
@@ -213,7 +212,7 @@ fn is_journal(name: &str) -> bool {
     name.contains("/journal-")
 }
 
-/// What becomes of one operation.
+/// The simulated outcome of one disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum IoOutcome {
     Works,
@@ -221,21 +220,20 @@ pub(crate) enum IoOutcome {
     Stalls,
 }
 
-/// One of the two sides of a step that changes the disk.
+/// Whether a crash happens before or after a step that modifies the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StepSide {
-    /// It has not begun.
+    /// The step has not begun.
     Before,
-    /// It has had its effect, and nobody knows.
+    /// The step has taken effect, but the caller has not seen the result.
     After,
 }
 
-/// Where a machine stops by itself: at the n-th step that changes its disk, counted as
-/// [`crate::Counters::persist_steps`] is.
+/// A scheduled crash at the n-th step that modifies the disk, as counted by [`crate::Counters::persist_steps`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CrashPoint {
-    /// The step.
+    /// The number of the disk-modifying step at which the machine stops.
     pub step: u64,
-    /// Which side of it.
+    /// Whether to crash before or after the step.
     pub side: StepSide,
 }

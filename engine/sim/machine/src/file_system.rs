@@ -1,7 +1,7 @@
-//! The names of a machine's disk: which stand on the platter and which only in the caches.
+//! The directory tree of a simulated disk, which tracks whether each directory entry is durable or only cached.
 //!
-//! What the files hold is the matter of [`crate::inode`]. At a power cut each name that was not synced is
-//! there or not, and each file loses what it had not flushed.
+//! [`crate::inode`] models the file contents. On a power loss, each unsynced directory change is randomly kept or
+//! undone, and files can lose their unflushed writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -13,60 +13,60 @@ use crate::bandwidth::Throttle;
 use crate::inode::{InFlightWrite, InodeRef, PageCorruption, WriteSurvival};
 use crate::random::Random;
 
-/// What was done to a machine's disk, and what it did to us.
+/// Counters of the operations and injected faults on a simulated disk.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
-    /// Operations of every kind that began.
+    /// Operations started, of all kinds.
     pub ops: u64,
-    /// Reads (of files, small ones included).
+    /// File reads, including reads of small files.
     pub reads: u64,
-    /// Bytes that they returned.
+    /// Bytes returned by all reads.
     pub bytes_read: u64,
-    /// Of these, bytes of segments (`.log`).
+    /// Bytes read from segment (`.log`) files.
     pub segment_bytes_read: u64,
-    /// Of these, bytes that came by way of the system's memory.
+    /// Bytes read through the page cache.
     pub bytes_read_cached: u64,
     /// Bytes requested into buffers that the reader had leased in advance.
     pub bytes_read_leased: u64,
-    /// Writes.
+    /// The number of writes.
     pub writes: u64,
-    /// Their bytes.
+    /// The total size of the writes, in bytes.
     pub bytes_written: u64,
-    /// Of these, bytes that were to go no further than the system's memory.
+    /// Bytes written through the page cache rather than with direct I/O.
     pub bytes_written_cached: u64,
     /// Bytes of dirty pages that flushes and file system syncs wrote from the page cache to the device.
     pub bytes_written_back: u64,
-    /// Syncs of the whole file system, each of which writes what lies there.
+    /// Syncs of the whole file system, each of which writes back all dirty pages.
     pub syncs_of_all: u64,
-    /// Flushes of a file.
+    /// File flushes.
     pub flushes: u64,
-    /// Times that the device was waited for until something was durable: many files at once are one.
+    /// Waits for the device to make data durable. Flushing several files together counts once.
     pub syncs: u64,
     /// The files that were read.
     pub files_read: BTreeSet<FileName>,
-    /// Steps that changed the disk, or were about to: where a machine can be told to stop.
+    /// Steps that modified the disk or were about to. Each step is a possible crash point.
     pub persist_steps: u64,
-    /// Writes that went astray, or were lost though they were acknowledged.
+    /// Writes that were misdirected, or lost after the disk reported success.
     pub strays: u64,
-    /// Pages that were damaged.
+    /// Pages that were corrupted.
     pub damaged: u64,
-    /// Power cuts.
+    /// The number of power losses.
     pub crashes: u64,
-    /// Writes of which a power cut took every sector.
+    /// Writes that a power loss discarded completely.
     pub writes_lost: u64,
-    /// Writes of which it took some.
+    /// Writes that a power loss discarded in part.
     pub writes_torn: u64,
-    /// Created, renamed or removed names that it undid.
+    /// Creations, renames and removals that a power loss undid.
     pub names_lost: u64,
-    /// Operations that failed because a fault said so.
+    /// Operations that failed because of an injected fault.
     pub faults: u64,
-    /// When the last of them began.
+    /// When the most recent failed operation started.
     pub last_fault: Option<Instant>,
     /// Segment files opened.
     pub segments_opened: u64,
-    /// Segment files that are open now …
+    /// Segment files that are currently open.
     pub segments_open: usize,
-    /// … and the most that were at a time.
+    /// The highest number of segment files that were open at once.
     pub segments_open_max: usize,
 }
 
@@ -104,7 +104,7 @@ enum NameChange {
 }
 
 impl NameChange {
-    /// The name that it gives or takes.
+    /// Returns the path that this change creates or removes.
     fn place(&self) -> &str {
         match self {
             NameChange::Put { path, .. } | NameChange::Remove { path } => path,
@@ -112,7 +112,7 @@ impl NameChange {
         }
     }
 
-    /// What the name stands for; nothing once it is removed.
+    /// Returns the file or directory that the path refers to after this change, or `None` for a removal.
     fn node(&self) -> Option<&Node> {
         match self {
             NameChange::Put { node, .. } | NameChange::Rename { node, .. } => Some(node),
@@ -124,22 +124,22 @@ impl NameChange {
 #[derive(Debug)]
 struct UnsyncedNameChange {
     number: u64,
-    /// The directory whose sync makes it sure.
+    /// The directory that must be synced to make this change durable.
     dir: u64,
     synced: bool,
-    /// So are the earlier ones that it needs.
+    /// Whether the earlier changes that this one depends on have been marked as synced too.
     with_earlier: bool,
     change: NameChange,
 }
 
-/// Why a name operation cannot be done.
+/// The reason why a directory operation failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NameError {
     NotFound,
     IsDir,
 }
 
-/// What kind of file a name is of: writes go astray among files of one kind.
+/// Returns a file's type, derived from its name. Misdirected writes only mix up files of the same type.
 fn kind_of(name: &str) -> &str {
     let base = name.rsplit('/').next().unwrap_or(name);
     base.rsplit_once('.')
@@ -147,7 +147,7 @@ fn kind_of(name: &str) -> &str {
         .map_or(base, |(_, kind)| kind)
 }
 
-/// One machine's disk.
+/// A simulated machine's disk.
 #[derive(Debug)]
 pub(crate) struct Storage {
     seen: Tree,
@@ -214,7 +214,7 @@ impl Storage {
         Ok(inode)
     }
 
-    /// Puts a file under a name; the number stands for this change.
+    /// Links `inode` at `name`, and returns the ID of this directory change.
     pub(crate) fn put(&mut self, name: &FileName, inode: InodeRef) -> Result<u64, NameError> {
         let dir = self.dir_id(name.parent().as_ref())?;
         if matches!(self.seen.get(name.as_str()), Some(Node::Dir(_))) {
@@ -244,8 +244,8 @@ impl Storage {
         }
     }
 
-    /// Creates what is missing of a chain of directories; the numbers stand for its names, those
-    /// that were there but not sure included.
+    /// Creates `dir` and any missing parents. Returns the IDs of the directory changes for the whole path, including
+    /// those of directories that already existed but were not synced.
     pub(crate) fn make_dir(&mut self, dir: &FileName) -> Result<Vec<u64>, NameError> {
         let mut chain: Vec<FileName> = std::iter::successors(Some(dir.clone()), FileName::parent).collect();
         chain.reverse();
@@ -268,19 +268,19 @@ impl Storage {
         Ok(numbers)
     }
 
-    /// The changes of a directory's names up to now.
+    /// Returns the IDs of the pending changes in `dir`.
     pub(crate) fn names_of(&self, dir: &FileName) -> Result<Vec<u64>, NameError> {
         let id = self.dir_id(Some(dir))?;
         Ok(self.unsure.iter().filter(|u| u.dir == id).map(|u| u.number).collect())
     }
 
-    /// The changes of all names up to now.
+    /// Returns the IDs of the pending changes in all directories.
     pub(crate) fn all_names(&self) -> Vec<u64> {
         self.unsure.iter().map(|u| u.number).collect()
     }
 
-    /// These changes of names are on the platter, and with each the earlier ones of the same file:
-    /// a journal of names never holds a second rename without the first.
+    /// Makes the given directory changes durable, together with earlier changes to the same files. A journaling file
+    /// system never persists a second rename without the first.
     pub(crate) fn synced(&mut self, numbers: &[u64]) {
         let numbers: BTreeSet<u64> = numbers.iter().copied().collect();
         for i in (0..self.unsure.len()).rev() {
@@ -301,7 +301,8 @@ impl Storage {
         let change = &rest[0].change;
         for earlier in before {
             let same = earlier.change.node().zip(change.node()).is_some_and(|(a, b)| a.is(b));
-            // One name is changed in order: nothing is created where the old one still stands.
+            // Changes to the same path are ordered, because a file cannot be created before its predecessor is
+            // removed.
             earlier.synced |= same || earlier.change.place() == change.place();
         }
     }
@@ -329,7 +330,7 @@ impl Storage {
         }
     }
 
-    /// What a reader finds in a file. `None` if there is none.
+    /// Returns a file's contents as a reader would see them, or `None` if the file does not exist.
     pub(crate) fn content(&self, name: &str) -> Option<Vec<u8>> {
         match self.seen.get(name) {
             Some(Node::File(inode)) => {
@@ -341,12 +342,12 @@ impl Storage {
         }
     }
 
-    /// Whether there is a file whose name `pick` accepts.
+    /// Returns whether `pick` accepts the name of any file.
     pub(crate) fn has_file(&self, pick: impl Fn(&str) -> bool) -> bool {
         self.seen.iter().any(|(name, node)| matches!(node, Node::File(_)) && pick(name))
     }
 
-    /// Every file, by the name that it has now.
+    /// Returns every file with its current name.
     pub(crate) fn seen_files(&self) -> impl Iterator<Item = (&str, &InodeRef)> {
         self.seen.iter().filter_map(|(name, node)| match node {
             Node::File(inode) => Some((name.as_str(), inode)),
@@ -359,7 +360,7 @@ impl Storage {
         self.seen_files().map(|(_, inode)| inode.borrow_mut().take_dirty_bytes()).sum()
     }
 
-    /// The files on the platter whose names `pick` accepts.
+    /// Returns the files with a durable directory entry whose names `pick` accepts.
     pub(crate) fn files(&self, pick: impl Fn(&str) -> bool) -> Vec<(String, InodeRef)> {
         let file = |(name, node): (&String, &Node)| match node {
             Node::File(inode) if pick(name) => Some((name.clone(), inode.clone())),
@@ -368,7 +369,7 @@ impl Storage {
         self.platter.iter().filter_map(file).collect()
     }
 
-    /// A page of a file is damaged on the platter. False if there is nothing to damage.
+    /// Corrupts one page of a file on disk. Returns false if there is no such page.
     pub(crate) fn harm(
         &mut self,
         name: &str,
@@ -383,8 +384,9 @@ impl Storage {
         }
         let mut others = Vec::new();
         for (_, other) in &files {
-            // A batch does not name its partition: at its own place in another file nothing tells it from the right one.
-            // A damaged page may hold what belongs there.
+            // Skip pages at the same position: a batch does not identify its partition, so the broker could not
+            // detect that substitution. Skip corrupted pages too, because they may hold the target page's correct
+            // contents.
             let held = other.borrow();
             let pages = held.pages_held().into_iter().filter(|p| *p != page && !held.damaged().contains(p));
             others.extend(pages.map(|p| (other.clone(), p)));
@@ -410,7 +412,7 @@ impl Storage {
         self.seen.values().map(len).sum()
     }
 
-    /// The power goes. `under_way` are the writes that had not returned.
+    /// Simulates a power loss. `under_way` holds the writes that were in flight.
     pub(crate) fn crash(&mut self, under_way: Vec<InFlightWrite>, random: &mut Random) {
         self.counters.crashes += 1;
         let luck = WriteSurvival::draw(random);
@@ -436,7 +438,8 @@ impl Storage {
         }
         self.seen = self.platter.clone();
         for node in self.seen.values() {
-            // A file with two names loses what it loses once: then nothing of it is unsure.
+            // A file with two names is visited twice. The second visit has no effect, because no unflushed writes
+            // remain.
             if let Node::File(inode) = node {
                 inode.borrow_mut().crash(luck, random, &mut self.counters);
             }
@@ -452,7 +455,8 @@ fn apply_name(tree: &mut Tree, change: &NameChange) {
     match change {
         NameChange::Put { path, node } => {
             if parent_there(tree, path) {
-                // A directory that is made where another was is empty: the name cannot have come before its removal.
+                // A directory created in place of another starts empty, because the old one must have been removed
+                // first.
                 if tree.get(path).is_some_and(|before| !before.is(node)) {
                     take_below(tree, path);
                 }
@@ -464,7 +468,7 @@ fn apply_name(tree: &mut Tree, change: &NameChange) {
             take_below(tree, path);
         }
         NameChange::Rename { from, to, node } => {
-            // What stood under the old name moves with it, unless its creation was lost.
+            // The entries below the old path move too, unless the power loss undid their creation.
             tree.remove(from);
             let below = take_below(tree, from);
             if parent_there(tree, to) {
@@ -475,7 +479,7 @@ fn apply_name(tree: &mut Tree, change: &NameChange) {
     }
 }
 
-/// Takes everything below a directory out of the tree, by what follows its path.
+/// Removes all entries below `dir` from the tree, and returns them with paths relative to `dir`.
 fn take_below(tree: &mut Tree, dir: &str) -> Vec<(String, Node)> {
     let prefix = format!("{dir}/");
     let paths: Vec<String> = tree

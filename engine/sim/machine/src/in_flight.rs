@@ -1,8 +1,8 @@
-//! A write that the disk has and that has not returned.
+//! Tracks writes that were submitted to the disk and have not completed.
 
 use crate::world::World;
 
-/// A write under way; gone from the list when it returns, fails or is forgotten with its future.
+/// Removes an in-flight write from the list when it completes or fails, or when its future is dropped.
 pub(crate) struct InFlightGuard<'a> {
     pub(crate) world: &'a World,
     pub(crate) number: u64,
@@ -10,7 +10,7 @@ pub(crate) struct InFlightGuard<'a> {
 
 impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
-        // What the kernel was given it carries out, also when nobody waits for it any longer.
+        // The kernel completes a submitted write even if the caller no longer waits for it.
         let write = self.world.volume.in_flight.borrow_mut().remove(&self.number);
         if let Some((inode, write)) = write {
             inode.borrow_mut().write(write);

@@ -1,12 +1,12 @@
-//! What one file holds: what a read sees, and what the platter holds for sure.
+//! The contents of one simulated file: what reads return, and what is durable (the *platter*).
 //!
-//! Between the two stands the list of changes since the last flush. At a power cut each 512-byte sector of
-//! each of these changes reaches the platter or not, and lengths change in order up to some point.
+//! The two differ by the changes since the last flush. On power loss, each 512-byte sector of each such write is
+//! independently kept or lost, and length changes are kept in order up to some point.
 //!
-//! Contents are pages that are shared, never copied: a write lends its own memory, and a file of zeros is
-//! free. So a crash costs what it changes, whatever the size of the files.
+//! Contents are stored as shared pages that are never copied. A write shares its own buffer, and zero pages take no
+//! memory. The cost of a crash therefore depends on the unflushed changes, not on the file sizes.
 //!
-//! Which pages ever were damaged is known: so whoever compares can tell what damage may cost and what not.
+//! The inode also records which pages were ever corrupted, so that the checkers can tell which losses are acceptable.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -18,17 +18,17 @@ use base::io::BLOCK;
 use crate::file_system::Counters;
 use crate::random::Random;
 
-/// What a disk writes as one.
+/// The unit that a disk writes atomically, in bytes.
 pub(crate) const SECTOR: usize = 512;
 
-/// Memory that pages lie in.
+/// A shared buffer that backs pages.
 pub(crate) type Memory = Rc<Vec<u8>>;
 
-/// [`BLOCK`] bytes of a file.
+/// One page of [`BLOCK`] bytes.
 #[derive(Clone, Debug)]
 enum Page {
     Zero,
-    /// The bytes from this position of the memory on.
+    /// A page stored in a shared buffer, at the given offset.
     In(Memory, usize),
 }
 
@@ -42,7 +42,7 @@ impl Page {
     }
 }
 
-/// The bytes of a file. Behind its length its last page is zero.
+/// The bytes of a file. The part of the last page beyond the file's length is zero.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Content {
     pages: Vec<Page>,
@@ -52,7 +52,7 @@ pub(crate) struct Content {
 impl Content {
     fn of(mut bytes: Vec<u8>) -> Content {
         let len = bytes.len();
-        // Not `resize`, which a build for tests does byte by byte.
+        // Avoid `resize`, which an unoptimized build performs byte by byte.
         bytes.extend_from_slice(&Page::Zero.bytes()[..len.next_multiple_of(BLOCK) - len]);
         let mut content = Content::default();
         content.write(0, &Rc::new(bytes));
@@ -71,7 +71,7 @@ impl Content {
         self.len = len;
     }
 
-    /// Whole pages at the start of a page.
+    /// Writes whole pages at a page-aligned position.
     fn write(&mut self, at: usize, memory: &Memory) {
         if self.len < at + memory.len() {
             self.resize(at + memory.len());
@@ -81,7 +81,7 @@ impl Content {
         }
     }
 
-    /// The part of a range that the file has: memory, and where it begins in it.
+    /// Reads the part of `range` that lies within the file. Returns a buffer and the range of the data in it.
     pub(crate) fn read(&self, range: Range<usize>) -> (Memory, Range<usize>) {
         let end = range.end.min(self.len);
         let start = range.start.min(end);
@@ -99,7 +99,8 @@ impl Content {
         (Rc::new(bytes), start % BLOCK..start % BLOCK + end - start)
     }
 
-    /// Some sectors of a write, those that the file has room for. Says how many were kept and lost.
+    /// Applies a torn write: only the sectors that `keeps` selects and that lie within the file. Returns the numbers
+    /// of kept and lost sectors.
     fn tear(&mut self, at: usize, memory: &Memory, mut keeps: impl FnMut() -> bool) -> (u64, u64) {
         let (mut kept, mut lost) = (0, 0);
         for (i, new) in memory.chunks(BLOCK).enumerate() {
@@ -123,36 +124,36 @@ impl Content {
         (kept, lost)
     }
 
-    /// Whether each of these pages was written once.
+    /// Returns whether all of these pages have been written.
     fn holds(&self, pages: Range<usize>) -> bool {
         self.pages.get(pages).is_some_and(|pages| pages.iter().all(|page| matches!(page, Page::In(..))))
     }
 
-    /// The pages that hold anything.
+    /// Returns the indexes of the pages that are not all zeros.
     fn pages_held(&self) -> Vec<usize> {
         let held = |page: &Page| page.bytes().iter().any(|b| *b != 0);
         self.pages.iter().enumerate().filter(|(_, page)| held(page)).map(|(i, _)| i).collect()
     }
 
-    /// A page becomes these bytes.
+    /// Replaces the contents of a page.
     fn put(&mut self, page: usize, bytes: Vec<u8>) {
         self.pages[page] = Page::In(Rc::new(bytes), 0);
     }
 }
 
-/// A change of a file that no flush has made sure.
+/// An unflushed change to a file.
 #[derive(Debug)]
 enum Change {
     Write(Write),
     Length(usize),
 }
 
-/// Bytes on their way to a place of a file.
+/// The position and data of a write.
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) at: usize,
     pub(crate) bytes: Memory,
-    /// They belong to another place.
+    /// Whether the write was misdirected from another position.
     pub(crate) astray: bool,
 }
 
@@ -169,16 +170,16 @@ pub(crate) enum WriteMode {
     Buffered,
 }
 
-/// How a page is damaged.
+/// The ways in which a page can be corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PageCorruption {
-    /// One bit changes.
+    /// One bit is flipped.
     Bit,
-    /// It holds zeros: the disk lost the write.
+    /// The page is zeroed, as after a lost write.
     Zeros,
-    /// It holds what belongs to another page: a write of that one went astray.
+    /// The page holds another page's data, as after a misdirected write.
     Astray,
-    /// It cannot be read until it is written again.
+    /// The page is unreadable until it is written again.
     Unreadable,
 }
 
@@ -188,17 +189,17 @@ impl PageCorruption {
         [PageCorruption::Bit, PageCorruption::Zeros, PageCorruption::Astray, PageCorruption::Unreadable];
 }
 
-/// One file's contents, whatever its name.
+/// The contents of one file, independent of its name.
 #[derive(Debug, Default)]
 pub(crate) struct Inode {
     seen: Content,
     platter: Content,
-    /// Oldest first, numbered by `next`.
+    /// The unflushed changes, oldest first, with their sequence numbers from `next`.
     unsure: Vec<(u64, Change)>,
     next: u64,
-    /// A flush failed and the caches forgot what they should have written.
+    /// Whether a failed flush has dropped unflushed changes.
     forgot: bool,
-    /// Pages that at some time held something else than what was written there last.
+    /// The pages that at some time differed from their last write.
     damaged: BTreeSet<usize>,
     /// Pages that the disk cannot read.
     unreadable: BTreeSet<usize>,
@@ -212,11 +213,10 @@ pub(crate) struct Inode {
 
 pub(crate) type InodeRef = Rc<RefCell<Inode>>;
 
-/// A write that has not returned.
+/// An in-flight write and its target file.
 pub(crate) type InFlightWrite = (InodeRef, Write);
 
 impl Inode {
-    /// Its length in bytes.
     pub(crate) fn len(&self) -> usize {
         self.seen.len
     }
@@ -235,17 +235,17 @@ impl Inode {
         self.holes.retain(|page| !(from..len).contains(&(page * BLOCK)));
     }
 
-    /// What a read of this range sees.
+    /// Returns what a read of `range` currently sees.
     pub(crate) fn read(&self, range: Range<usize>) -> (Memory, Range<usize>) {
         self.seen.read(range)
     }
 
-    /// Whether the disk can read this range.
+    /// Returns whether `range` contains no unreadable page.
     pub(crate) fn is_readable(&self, range: Range<usize>) -> bool {
         self.unreadable.range(range.start / BLOCK..range.end.div_ceil(BLOCK)).next().is_none()
     }
 
-    /// The pages that at some time held something else than what was written there last, or could not be read.
+    /// Returns the pages that were ever corrupt or unreadable.
     pub(crate) fn damaged(&self) -> &BTreeSet<usize> {
         &self.damaged
     }
@@ -256,7 +256,7 @@ impl Inode {
         self.holes.split_off(&(old_len.min(self.len()) / BLOCK));
         self.holes.extend(old_len.div_ceil(BLOCK)..self.len() / BLOCK);
         if let Change::Write(write) = &change {
-            // A sector that could not be read is replaced when it is written.
+            // Writing to an unreadable sector remaps it.
             for page in write.pages() {
                 self.unreadable.remove(&page);
                 self.holes.remove(&page);
@@ -282,7 +282,7 @@ impl Inode {
         (std::mem::take(&mut self.dirty).len() * BLOCK) as u64
     }
 
-    /// A write as a read sees it from now on.
+    /// Completes a write, which makes it visible to reads but not yet durable.
     pub(crate) fn write(&mut self, write: Write) {
         self.change(Change::Write(write));
     }
@@ -293,12 +293,12 @@ impl Inode {
         self.missed(at, bytes);
     }
 
-    /// A write was lost, or went elsewhere: where it belongs stands what stood there.
+    /// Marks a range as corrupt because its write was lost or misdirected, which left the old data in place.
     pub(crate) fn missed(&mut self, at: usize, bytes: usize) {
         self.damaged.extend(at / BLOCK..(at + bytes).div_ceil(BLOCK));
     }
 
-    /// A write that was under way: nothing saw it, some of it may be there after a crash.
+    /// Records a write that was in flight. Reads do not see it, but parts of it may survive a crash.
     pub(crate) fn write_under_way(&mut self, write: Write) {
         self.unsure.push((self.next, Change::Write(write)));
         self.next += 1;
@@ -308,12 +308,12 @@ impl Inode {
         self.change(Change::Length(len));
     }
 
-    /// Stands for "everything that returned before now".
+    /// Returns a mark that covers all changes completed so far.
     pub(crate) fn mark(&self) -> u64 {
         self.next
     }
 
-    /// Everything before the mark is on the platter.
+    /// Makes all changes before `mark` durable.
     pub(crate) fn flushed(&mut self, mark: u64) {
         let sure = self.unsure.partition_point(|(n, _)| *n < mark);
         for (_, change) in self.unsure.drain(..sure) {
@@ -321,7 +321,7 @@ impl Inode {
         }
     }
 
-    /// Of everything before the mark, what replaced bytes of the platter is there: a flush of another file carried it.
+    /// Makes the in-place overwrites before `mark` durable, as a side effect of another file's flush.
     pub(crate) fn flushed_in_place(&mut self, mark: u64) {
         let platter = &mut self.platter;
         self.unsure.retain(|(n, change)| {
@@ -334,27 +334,28 @@ impl Inode {
         });
     }
 
-    /// Bytes of the platter up to the first page that nobody has written.
+    /// Returns the number of durable bytes before the first page that was never written.
     pub(crate) fn bytes_written(&self) -> u64 {
         let written = self.platter.pages.iter().take_while(|page| matches!(page, Page::In(..))).count();
         (written * BLOCK).min(self.platter.len) as u64
     }
 
-    /// A flush failed: the kernel forgot some of what it should have written, and a later flush
-    /// that succeeds says nothing about it.
+    /// Simulates a failed flush: the kernel drops a random subset of the changes, and later successful flushes do not
+    /// write them.
     pub(crate) fn flush_failed(&mut self, mark: u64, random: &mut Random) {
         let before = self.unsure.len();
         self.unsure.retain(|(n, _)| *n >= mark || random.coin());
         self.forgot |= self.unsure.len() < before;
     }
 
-    /// A flush failed and the device dropped all of it: what reads see, too.
+    /// Simulates a failed flush in which the device drops all changes before `mark`, so that reads no longer see them
+    /// either.
     pub(crate) fn dropped(&mut self, mark: u64) {
         self.unsure.retain(|(n, _)| *n >= mark);
         self.see();
     }
 
-    /// Reads see the platter and what the caches hold beyond it.
+    /// Rebuilds the contents that reads see from the durable contents and the unflushed changes.
     fn see(&mut self) {
         self.seen = self.platter.clone();
         for (_, change) in &self.unsure {
@@ -362,7 +363,7 @@ impl Inode {
         }
     }
 
-    /// All of it is sure: how `replace` leaves its file.
+    /// Creates a file whose contents are fully durable, as after `replace`.
     pub(crate) fn sure(bytes: Vec<u8>) -> Inode {
         let content = Content::of(bytes);
         Inode { platter: content.clone(), seen: content, ..Inode::default() }
@@ -378,19 +379,19 @@ impl Inode {
         *self = Inode { next: self.next, ..Inode::sure(bytes) };
     }
 
-    /// What the platter holds.
+    /// Returns the durable contents.
     pub(crate) fn on_platter(&self) -> Vec<u8> {
         let (memory, range) = self.platter.read(0..self.platter.len);
         memory[range].to_vec()
     }
 
-    /// What a reader is given while the machine has its power.
+    /// Returns the contents that reads see, including unflushed changes.
     pub(crate) fn as_seen(&self) -> Vec<u8> {
         let (memory, range) = self.seen.read(0..self.seen.len);
         memory[range].to_vec()
     }
 
-    /// Its pages on the platter that hold anything.
+    /// Returns the indexes of the durable pages that are not all zeros.
     pub(crate) fn pages_held(&self) -> Vec<usize> {
         self.platter.pages_held()
     }
@@ -400,12 +401,12 @@ impl Inode {
         page < self.platter.pages.len()
     }
 
-    /// What the platter holds of a page.
+    /// Returns the durable contents of a page.
     pub(crate) fn page(&self, page: usize) -> Vec<u8> {
         self.platter.pages[page].bytes().to_vec()
     }
 
-    /// A page is damaged on the platter; `other` is what belongs to another page.
+    /// Corrupts a durable page. `other` is the data of another page, for a misdirected write.
     pub(crate) fn harm(&mut self, page: usize, harm: PageCorruption, other: Vec<u8>, random: &mut Random) {
         let mut bytes = self.page(page);
         match harm {
@@ -426,7 +427,7 @@ impl Inode {
         self.damaged.insert(page);
     }
 
-    /// The power goes.
+    /// Simulates a power loss.
     pub(crate) fn crash(&mut self, luck: WriteSurvival, random: &mut Random, counters: &mut Counters) {
         self.dirty.clear();
         if self.unsure.is_empty() && !self.forgot {
@@ -448,7 +449,7 @@ impl Inode {
                     if i < lengths_kept && self.platter.len < at + bytes.len() {
                         self.platter.resize(at + bytes.len());
                     }
-                    // Most writes survive or vanish whole; the rest sector by sector.
+                    // Most writes are kept or lost entirely. The others are torn sector by sector.
                     let whole = match luck {
                         WriteSurvival::AllLost => Some(false),
                         WriteSurvival::AllKept => Some(true),
@@ -477,7 +478,7 @@ fn apply(content: &mut Content, change: &Change) {
     }
 }
 
-/// How kind a power cut is.
+/// How many of the unflushed writes survive a power loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WriteSurvival {
     AllLost,

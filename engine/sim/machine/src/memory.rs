@@ -1,4 +1,4 @@
-//! Memory of a simulated core: buffers and chunks, each with its credit.
+//! The buffers and chunks of a simulated core, each of which holds a credit from the buffer pool.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut, Range};
@@ -8,16 +8,16 @@ use base::io::{BLOCK, Credit, IO_BYTES_MAX, Slice};
 
 use crate::inode::Memory;
 
-/// Memory with one owner.
+/// A mutable buffer with a single owner.
 pub struct Buf {
     bytes: Vec<u8>,
     pub(crate) credit: Credit,
 }
 
 impl Buf {
-    /// A buffer whose every byte is `noise`, as recycled memory is full of something.
+    /// Creates a buffer filled with `noise`, to mimic the stale contents of recycled memory.
     pub(crate) fn new(credit: Credit, noise: u8) -> Buf {
-        // Not `vec![noise; n]`: an unoptimised build does that byte by byte.
+        // Avoid `vec![noise; n]`, which an unoptimized build fills byte by byte.
         Buf { bytes: [noise].repeat(credit.bytes()), credit }
     }
 }
@@ -41,7 +41,7 @@ pub(crate) fn check_transfer(at: u64, len: usize) {
     assert!(len > 0 && len <= IO_BYTES_MAX, "transfer of {len} bytes");
 }
 
-/// Sealed memory, or a part of what a file holds.
+/// An immutable shared buffer: either a sealed `Buf` or data read from a file.
 #[derive(Clone)]
 pub struct Chunk {
     bytes: Memory,
@@ -64,7 +64,7 @@ impl fmt::Debug for Chunk {
 }
 
 impl Chunk {
-    /// What was read under a credit.
+    /// Creates a chunk from data that was read under `credit`.
     pub(crate) fn read(credit: Credit, (bytes, range): (Memory, Range<usize>)) -> Chunk {
         Chunk { bytes, range, _credit: Rc::new(credit) }
     }
@@ -76,20 +76,20 @@ impl Chunk {
         Chunk { bytes: Rc::new(bytes), range: 0..len, _credit: Rc::new(credit) }
     }
 
-    /// The same but for a bit in the middle.
+    /// Returns a copy with one bit flipped in the middle.
     pub(crate) fn rotten(self) -> Chunk {
         let mut bytes = self.to_vec();
         bytes.iter_mut().skip(self.len() / 2).take(1).for_each(|byte| *byte ^= 1);
         Chunk { range: 0..bytes.len(), bytes: Rc::new(bytes), ..self }
     }
 
-    /// Its memory: the sealed buffer, or a copy of the part of a file that was read and is written again.
+    /// Returns the chunk's buffer, or a copy if the chunk covers only a part of it.
     pub(crate) fn memory(&self) -> Memory {
         if self.range == (0..self.bytes.len()) { self.bytes.clone() } else { Rc::new(self.to_vec()) }
     }
 }
 
-/// The bytes that a read brought, in one piece.
+/// Concatenates the slices that a read returned.
 #[must_use]
 pub fn joined(slices: &[Slice<Chunk>]) -> Vec<u8> {
     slices.iter().map(|slice| &slice[..]).collect::<Vec<_>>().concat()

@@ -1,5 +1,5 @@
-//! [`NullDisk`]: a disk that keeps nothing and is never busy, so that what is measured over it is
-//! the engine alone. Its operations end at once and, once warm, take no memory from the heap.
+//! [`NullDisk`] stores nothing and has no latency, so benchmarks that use it measure only the engine. Its operations
+//! complete immediately and do not allocate after warm-up.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -11,10 +11,10 @@ use base::io::{
     BLOCK, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName, IO_BYTES_MAX, Open,
 };
 
-/// Classes of buffers, by their power of two from [`BLOCK`] to [`IO_BYTES_MAX`].
+/// The number of buffer size classes: one per power of two from [`BLOCK`] to [`IO_BYTES_MAX`].
 const CLASSES: usize = (IO_BYTES_MAX / BLOCK).ilog2() as usize + 1;
 
-/// A disk of names and lengths without contents. Cloning shares it. Reads give zeros.
+/// A disk that tracks file names and lengths but no contents. Reads return zeros. Clones share the same disk.
 #[derive(Clone)]
 pub struct NullDisk {
     pool: Rc<Pool>,
@@ -50,9 +50,9 @@ impl Pool {
     }
 }
 
-/// Memory with one owner.
+/// A mutable buffer with a single owner.
 pub struct NullBuf {
-    /// `None` once it is sealed.
+    /// `None` after the buffer is sealed.
     memory: Option<Memory>,
     pool: Rc<Pool>,
 }
@@ -86,7 +86,7 @@ impl Drop for NullBuf {
     }
 }
 
-/// Sealed memory.
+/// A sealed, immutable buffer.
 #[derive(Clone)]
 pub struct NullChunk {
     memory: Memory,
@@ -108,14 +108,14 @@ impl Drop for NullChunk {
     }
 }
 
-/// An open file: its length.
+/// An open file, which has only a length.
 #[derive(Clone, Default)]
 pub struct NullFile {
     len: Rc<Cell<u64>>,
 }
 
 impl NullDisk {
-    /// An empty disk with a pool of `pool_bytes`.
+    /// Creates an empty disk with a buffer pool of `pool_bytes`.
     #[must_use]
     pub fn new(pool_bytes: usize) -> NullDisk {
         let idle = RefCell::new(std::array::from_fn(|_| Vec::new()));

@@ -1,21 +1,21 @@
-//! The one source of chance: a small generator that is the same on every machine for ever.
+//! The simulator's only source of randomness: a small generator whose output is stable across machines and releases.
 
 use std::ops::Range;
 
-/// A stream of numbers that its seed decides (splitmix64).
+/// A seeded pseudo-random number generator (splitmix64).
 #[derive(Clone, Debug)]
 pub struct Random {
     state: u64,
 }
 
 impl Random {
-    /// The stream of a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Random {
         Random { state: seed }
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     pub fn bits(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.state;
@@ -24,16 +24,16 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number of the range.
+    /// Returns a random number in `range`.
     ///
     /// # Panics
-    /// If it is empty.
+    /// If the range is empty.
     pub fn within(&mut self, range: Range<u64>) -> u64 {
         assert!(!range.is_empty(), "a number of an empty range");
         range.start + self.bits() % (range.end - range.start)
     }
 
-    /// An index below `len`.
+    /// Returns a random index below `len`.
     ///
     /// # Panics
     /// If `len` is 0.
@@ -41,17 +41,17 @@ impl Random {
         self.within(0..len as u64) as usize
     }
 
-    /// True `part` times in a million.
+    /// Returns true with the given probability, in parts per million.
     pub fn chance(&mut self, part_per_million: u32) -> bool {
         self.bits() % 1_000_000 < u64::from(part_per_million)
     }
 
-    /// True every other time.
+    /// Returns true with probability 1/2.
     pub fn coin(&mut self) -> bool {
         self.bits() & 1 == 1
     }
 
-    /// A stream of its own, so that what one part of a world draws does not shift another's.
+    /// Derives an independent generator, so that one component's draws do not shift those of another.
     pub fn split(&mut self) -> Random {
         Random::new(self.bits())
     }

@@ -1,5 +1,5 @@
-//! [`SimRuntime`]: `engine::io::Runtime` over a [`World`]. Time is virtual, chance is the seed's, and what works beside a core
-//! ends a little later.
+//! [`SimRuntime`] implements `engine::io::Runtime` on a [`World`]. Time is virtual, randomness comes from the seed,
+//! and work for a helper thread completes after a short delay.
 
 use std::future::Future;
 use std::time::Duration;
@@ -14,16 +14,16 @@ use crate::faults::Buggify;
 use crate::memory::Chunk;
 use crate::world::World;
 
-/// One piece of work in so many gives the others their turn.
+/// A task yields at one in this many opportunities, on average.
 const TURNS: u64 = 4;
 
-/// What works beside a core takes up to this, µs.
+/// The maximum duration of simulated work on a helper thread, in microseconds.
 const ASIDE_US_MAX: u64 = 500;
 
-/// Timers that are late are late by this.
+/// The extra delay of a timer that fires late.
 const LATE: Duration = Duration::from_millis(200);
 
-/// Runs the jobs of a core in a world. Cores of one machine share it, each with a runtime of its own.
+/// Runs one core's tasks in a [`World`]. The cores of a machine share the world, but each has its own runtime.
 #[derive(Clone)]
 pub struct SimRuntime {
     world: World,
@@ -31,20 +31,21 @@ pub struct SimRuntime {
 }
 
 impl SimRuntime {
-    /// A core's runtime, on a machine whose wall clock something keeps right, or nothing does.
+    /// Creates a core's runtime. `clock_synchronised` is whether the machine's wall clock is synchronized with a time
+    /// source.
     #[must_use]
     pub fn new(world: World, clock_synchronised: bool) -> SimRuntime {
         SimRuntime { world, clock_synchronised }
     }
 
-    /// The machine.
+    /// Returns the simulated machine that this runtime runs on.
     #[must_use]
     pub fn world(&self) -> &World {
         &self.world
     }
 }
 
-/// The number of a client's connection: all that there is of a socket here.
+/// A simulated socket, which is only the ID of a client connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Socket(pub u64);
 
@@ -107,38 +108,40 @@ impl Runtime for SimRuntime {
     }
 }
 
-/// The jobs of a shard that has no broker around it: all of them, or parts for scripts. They end when the machine dies.
+/// Starts the background tasks of a shard that runs without a broker. Tests can start all of them or a subset. The
+/// tasks end when the machine crashes or is killed.
 impl World {
-    /// All of them, with a clock that ticks so often, on a machine whose wall clock something keeps right, or nothing does.
+    /// Starts all of the shard's background tasks, with a timer that fires every `tick`. `clock_synchronised` is
+    /// whether the machine's wall clock is synchronized with a time source.
     pub fn run_jobs(&self, shard: &Shard<SimDisk>, tick: Duration, clock_synchronised: bool) {
         self.check_shard(shard);
         let _ = shard.start_tasks(&SimRuntime::new(self.clone(), clock_synchronised), tick, |_| {});
     }
 
-    /// Group commits and the writer of segments.
+    /// Starts the shard's group commit and segment writer tasks.
     pub fn run_shard(&self, shard: &Shard<SimDisk>) {
         self.check_shard(shard);
         let _ = shard.start_writes(&SimRuntime::new(self.clone(), true));
     }
 
-    /// The cleaner.
+    /// Starts the shard's log cleaner task.
     pub fn run_cleaner(&self, shard: &Shard<SimDisk>) {
         let _ = shard.start_cleaner(&SimRuntime::new(self.clone(), true));
     }
 
-    /// The clock.
+    /// Starts the task that ticks the shard at intervals of `tick`.
     pub fn run_clock(&self, shard: &Shard<SimDisk>, tick: Duration) {
         let _ = shard.start_clock(&SimRuntime::new(self.clone(), true), tick, |_| {});
     }
 
-    /// Looks at what must always hold of a shard, after every step.
+    /// Checks the shard's invariants after every simulation step.
     pub(crate) fn check_shard(&self, shard: &Shard<SimDisk>) {
         let shard = shard.clone();
         self.check_always(move |turn| shard.check(turn));
     }
 }
 
-/// Slices of another core, copied as they are lent.
+/// Buffer slices that another core lends. The simulator copies them when the loan is made.
 pub struct CopiedLoan {
     slices: Vec<Vec<u8>>,
     release: Option<Box<dyn FnOnce()>>,
@@ -168,7 +171,7 @@ impl Drop for CopiedLoan {
     }
 }
 
-/// Now and then the turn is over, and others go first.
+/// Randomly yields to the scheduler, so that other tasks can run first.
 pub(crate) async fn maybe_take_turns(world: &World) {
     if world.random(|r| r.within(0..TURNS)) == 0 {
         world.sleep(Duration::from_nanos(1)).await;

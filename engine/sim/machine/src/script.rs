@@ -1,4 +1,4 @@
-//! One core's storage on a simulated machine, as the scripts of this program start it and write to it.
+//! Helpers that start one shard on a simulated machine, write to it and read from it.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use storage::shard::{
 use crate::disk::Chunk;
 use crate::{SimDisk, World, joined, recover};
 
-/// A partition of the one topic that most scripts have.
+/// Returns a partition key of the default test topic.
 pub fn key(index: i32) -> PartitionKey {
     PartitionKey { topic: TopicId(uuid::Uuid::from_u128(7)), index }
 }
 
-/// A partition on a core.
+/// Returns a partition hosted on `core`.
 pub fn on_core(core: u16, key: PartitionKey, settings: &TopicSettings) -> HostedPartition {
     HostedPartition {
         topic_name: "test".to_owned(),
@@ -29,17 +29,17 @@ pub fn on_core(core: u16, key: PartitionKey, settings: &TopicSettings) -> Hosted
     }
 }
 
-/// That many partitions on core 0.
+/// Returns `partitions` partitions hosted on core 0.
 pub fn hosted(partitions: i32, settings: &TopicSettings) -> Vec<HostedPartition> {
     (0..partitions).map(|index| on_core(0, key(index), settings)).collect()
 }
 
-/// Journal files of this size.
+/// Returns shard settings with journal files of the given size.
 pub fn journals(bytes: u64) -> ShardSettings {
     ShardSettings { journal_bytes: bytes, journal_bytes_first: bytes, ..ShardSettings::default() }
 }
 
-/// Core 0 over what the disk holds, with its jobs; its disk has a pool of `pool` bytes.
+/// Recovers core 0 with a buffer pool of `pool` bytes, and starts its background tasks.
 pub async fn start(
     world: &World,
     pool: usize,
@@ -53,7 +53,7 @@ pub async fn start(
     Ok((shard, recovered.report))
 }
 
-/// The same where the start must succeed.
+/// Like `start`, but panics if recovery fails.
 pub async fn open(
     world: &World,
     pool: usize,
@@ -63,14 +63,14 @@ pub async fn open(
     start(world, pool, hosted, settings).await.expect("recovery")
 }
 
-/// A batch of one record with so many equal bytes.
+/// Builds a batch of one record whose value is `bytes` copies of `fill`.
 pub fn batch(fill: u8, bytes: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.push(1_000, None, Some(&vec![fill; bytes]), &[]);
     builder.finish()
 }
 
-/// The same with a key that all have.
+/// Builds a batch of one record with a fixed key and a value of `bytes` bytes.
 pub fn keyed(bytes: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.push(1_000, Some(b"k"), Some(&vec![5; bytes]), &[]);
@@ -86,7 +86,7 @@ pub fn pair(fill: u8) -> Vec<u8> {
     builder.finish()
 }
 
-/// Appends as soon as there is room.
+/// Appends a batch, waiting first if there is backpressure.
 pub async fn append(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, batch: &[u8]) -> Ticket {
     append_at(world, shard, key, batch).await.0
 }
@@ -106,14 +106,15 @@ async fn append_at(
     }
 }
 
-/// Appends, and waits for the acknowledgement: its offset.
+/// Appends a batch, waits for its acknowledgement and returns its offset.
 pub async fn produce(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, batch: &[u8]) -> Offset {
     let (ticket, offset) = append_at(world, shard, key, batch).await;
     shard.until_durable(ticket).await.expect("online");
     offset
 }
 
-/// Appends until it is acknowledged, as a client that tries again does. The offset, and the tries.
+/// Appends a batch and retries until it is acknowledged, as a producer would. Returns its offset and the number of
+/// attempts.
 pub async fn insist(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, batch: &[u8]) -> (Offset, u32) {
     for tries in 1..2_000 {
         match shard.append(world.now(), key, batch) {
@@ -129,7 +130,7 @@ pub async fn insist(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, ba
     panic!("a batch of {key} never gets through: {:?}", shard.stats());
 }
 
-/// The batches that a read brought, each with its offset.
+/// Splits a read result into batches, each with its base offset.
 pub fn batches(fetched: &FetchedBatches<Chunk>) -> Vec<(Offset, Vec<u8>)> {
     let bytes = joined(&fetched.slices);
     let (mut found, mut rest) = (Vec::new(), &bytes[..]);
@@ -142,7 +143,7 @@ pub fn batches(fetched: &FetchedBatches<Chunk>) -> Vec<(Offset, Vec<u8>)> {
     found
 }
 
-/// All batches of a partition.
+/// Returns all batches of a partition.
 pub async fn read_all(shard: &Shard<SimDisk>, key: PartitionKey) -> Vec<(Offset, Vec<u8>)> {
     let (mut found, mut next) = (Vec::new(), shard.bounds(key).expect("hosted").log_start);
     while next < shard.bounds(key).expect("hosted").high_watermark {
@@ -154,12 +155,12 @@ pub async fn read_all(shard: &Shard<SimDisk>, key: PartitionKey) -> Vec<(Offset,
     found
 }
 
-/// What fills a batch of one record: behind it stands only the number of its headers.
+/// Returns the fill byte of a single-record batch. Only the header count follows the value.
 pub fn fill(batch: &[u8]) -> u8 {
     batch[batch.len() - 2]
 }
 
-/// What fills each batch of a partition, in order.
+/// Returns the fill byte of each batch in a partition, in order.
 pub async fn fills(shard: &Shard<SimDisk>, key: PartitionKey) -> Vec<u8> {
     read_all(shard, key).await.iter().map(|(_, batch)| fill(batch)).collect()
 }

@@ -1,7 +1,8 @@
-//! Which rare ways of the engine a world goes (`engine::base::Site`), and how often it did.
+//! Decides which rare code paths (`engine::base::Site`) the engine takes in a simulation, and counts how often it
+//! takes each.
 //!
-//! Each site is on in a quarter of the worlds, and where it is on the engine goes the rare way in a quarter of
-//! the times that it comes there. Every site has a stream of chance of its own: what one draws shifts no other.
+//! Each site is enabled in a quarter of the runs. An enabled site takes its rare path a quarter of the times that it
+//! is reached. Every site has its own random number generator, so that sites do not affect each other's decisions.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -11,10 +12,10 @@ use base::{HAS_SITES, Site};
 
 use crate::random::Random;
 
-/// A site is on in this part of the worlds, in a million.
+/// The probability that a site is enabled in a run, in parts per million.
 const ON_PPM: u32 = 250_000;
 
-/// One that is on fires this often, in a million.
+/// The probability that an enabled site fires, in parts per million.
 const FIRES_PPM: u32 = 250_000;
 
 /// The rate of a site that always fires.
@@ -30,7 +31,7 @@ pub fn site_named(name: &str) -> Option<Site> {
 
 const SITES: usize = Site::ALL.len();
 
-/// How often each site fired, in one world or in many.
+/// The number of times that each site fired, in one or more runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SiteCounts([u64; SITES]);
 
@@ -41,17 +42,17 @@ impl Default for SiteCounts {
 }
 
 impl SiteCounts {
-    /// Adds what fired in another world.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &SiteCounts) {
         self.0.iter_mut().zip(other.0).for_each(|(n, more)| *n += more);
     }
 
-    /// Every site and how often it fired.
+    /// Returns each site with the number of times that it fired.
     pub fn counts(&self) -> impl Iterator<Item = (Site, u64)> {
         Site::ALL.iter().copied().zip(self.0)
     }
 
-    /// Those that never did; none in a build without sites.
+    /// Returns the sites that never fired. The list is empty in a build without sites.
     #[must_use]
     pub fn never(&self) -> Vec<Site> {
         self.counts().filter(|(_, n)| *n == 0 && HAS_SITES).map(|(site, _)| site).collect()
@@ -88,7 +89,8 @@ impl Sites {
         Sites { rates: Site::ALL.iter().map(draw).collect() }
     }
 
-    /// Lets the sites decide for this thread's engine while `world` runs.
+    /// Runs `world` with these sites installed for the current thread. Returns its result and how often each site
+    /// fired.
     pub fn run<T>(self, world: impl FnOnce() -> T) -> (T, SiteCounts) {
         let fired = Rc::new(RefCell::new(SiteCounts::default()));
         let _deciding = BuggifyGuard::begin(self, fired.clone());
@@ -98,7 +100,7 @@ impl Sites {
     }
 }
 
-/// Nobody decides any more when it goes, also where an assertion ended the world.
+/// Uninstalls the thread's site callback when dropped, even if the simulation panics.
 struct BuggifyGuard;
 
 #[cfg(all(feature = "buggify", debug_assertions))]

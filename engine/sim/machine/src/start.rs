@@ -1,4 +1,4 @@
-//! Starts the storage of a node without the node: by the calls that a broker makes, one core after the other.
+//! Recovers a node's storage without starting a broker. It makes the same calls as a broker, for one core at a time.
 
 use base::io::Disk;
 use base::{CoreId, Now, Offset, PartitionKey};
@@ -7,23 +7,24 @@ use storage::shard::{RecoveryError, RecoveryReport, Shard};
 
 use crate::disk::SimDisk;
 
-/// What a start found.
+/// The result of recovery.
 pub struct Recovered<D: Disk = SimDisk> {
-    /// By core, from 0: [`Shard::open`] each.
+    /// The recovered shards, indexed by core. Call [`Shard::open`] on each before using it.
     pub cores: Vec<Shard<D>>,
-    /// What happened on all of them.
+    /// The combined recovery report of all cores.
     pub report: RecoveryReport,
 }
 
 impl<D: Disk> Recovered<D> {
-    /// Where a partition ends; `None` if no core hosts it.
+    /// Returns the partition's high watermark, or `None` if no core hosts it.
     #[must_use]
     pub fn end_of(&self, key: PartitionKey) -> Option<Offset> {
         self.cores.iter().find_map(|shard| shard.bounds(key).ok()).map(|bounds| bounds.high_watermark)
     }
 }
 
-/// Recovers so many cores, which share the memory of one disk. A partition of a core that is not there goes to another.
+/// Recovers `cores` cores that share the buffer pool of `disk`. A partition assigned to a core that does not exist
+/// moves to another core.
 ///
 /// # Errors
 /// See [`RecoveryError`].
@@ -36,7 +37,7 @@ pub async fn recover<D: Disk>(
     recover_each(&vec![disk.clone(); usize::from(cores)], hosted, now).await
 }
 
-/// The same with memory of its own for each core.
+/// Like [`recover`], but each core has its own disk handle and buffer pool.
 ///
 /// # Errors
 /// See [`RecoveryError`].
@@ -48,7 +49,7 @@ pub async fn recover_each<D: Disk>(
     let cores = disks.len() as u16;
     let on_core = |p: &HostedPartition| HostedPartition { core: CoreId(p.core.0 % cores), ..p.clone() };
     let hosted: Vec<HostedPartition> = hosted.iter().map(on_core).collect();
-    // Nobody wrote down whether a partition that no checkpoint names was moved.
+    // There is no metadata here that records whether a partition missing from the checkpoints was moved.
     let (journals, moved) = storage::shard::prepare_recovery(
         &disks[0],
         &hosted,
@@ -66,7 +67,7 @@ pub async fn recover_each<D: Disk>(
         recovered.cores.push(shard);
         add(&mut recovered.report, report);
     }
-    // What was done together is told once.
+    // If the journals were replayed together, use that report, so that nothing is counted twice.
     recovered.report = moved.unwrap_or(recovered.report);
     Ok(recovered)
 }

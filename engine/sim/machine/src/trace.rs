@@ -1,8 +1,8 @@
-//! What happened in a world, as one number and, for whoever asks, as lines.
+//! Records the events of a simulation as a hash, and optionally prints them.
 
 use std::cell::Cell;
 
-/// Folds events into a hash. The same seed gives the same hash, or the simulator is broken.
+/// Hashes the events of a run. The same seed must always give the same hash.
 pub(crate) struct Trace {
     hash: Cell<u64>,
     printed: Cell<bool>,
@@ -21,7 +21,7 @@ impl Trace {
         self.hash.get()
     }
 
-    /// Notes an event at a virtual time, nanoseconds. `words` are made only if somebody reads them.
+    /// Records an event at virtual time `nanos`. `words` is called only if the trace is being printed.
     pub(crate) fn note(&self, nanos: u64, numbers: &[u64], words: impl FnOnce() -> String) {
         let mut hash = fold(self.hash.get(), nanos);
         for number in numbers {

@@ -1,5 +1,6 @@
-//! [`Universe`]: several machines under one virtual clock, each with its own disk, wall clock and chance, and the network
-//! between them. Whichever can run does, in an order that the seed chooses; time passes only when none can.
+//! [`Universe`] simulates several machines and their network on one virtual clock. Each machine has its own disk,
+//! wall clock and random number generator. The seed decides the order in which machines run, and time advances only
+//! when no task is ready.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -9,7 +10,7 @@ use crate::network::Net;
 use crate::random::Random;
 use crate::world::World;
 
-/// More steps than any run of a test needs: one that takes them runs in a circle.
+/// The step limit of a run. No test needs this many, so reaching it indicates a livelock.
 const STEPS_MAX: u64 = 40_000_000;
 
 thread_local! {
@@ -23,10 +24,11 @@ pub fn current_step() -> (usize, Duration) {
     (machine, Duration::from_nanos(nanos))
 }
 
-/// Machines and what lies between them. They are run by it alone: none of them by itself, for then its clock would be ahead.
+/// Simulated machines and the network between them. Always run the machines through the universe, because a machine
+/// that is run directly gets ahead of the shared clock.
 pub struct Universe {
     machines: Vec<World>,
-    /// Until when each does nothing, in nanoseconds.
+    /// The time until which each machine is paused, in nanoseconds.
     frozen: Vec<Cell<u64>>,
     net: Net,
     random: RefCell<Random>,
@@ -35,7 +37,7 @@ pub struct Universe {
 }
 
 impl Universe {
-    /// So many machines with empty disks.
+    /// Creates `machines` machines with empty disks.
     #[must_use]
     pub fn new(seed: u64, machines: usize) -> Universe {
         let mut random = Random::new(seed);
@@ -49,7 +51,7 @@ impl Universe {
         }
     }
 
-    /// A machine, by its number.
+    /// Returns the machine with the given index.
     ///
     /// # Panics
     /// If there is no such machine.
@@ -58,51 +60,52 @@ impl Universe {
         &self.machines[number]
     }
 
-    /// What lies between them.
+    /// Returns the network between the machines.
     #[must_use]
     pub fn net(&self) -> &Net {
         &self.net
     }
 
-    /// Virtual time since it began.
+    /// Returns the virtual time since the simulation began.
     #[must_use]
     pub fn now(&self) -> Duration {
         Duration::from_nanos(self.clock.get())
     }
 
-    /// Draws from chance that belongs to no machine.
+    /// Calls `draw` with the universe's random number generator, which is separate from those of the machines.
     pub fn random<T>(&self, draw: impl FnOnce(&mut Random) -> T) -> T {
         draw(&mut self.random.borrow_mut())
     }
 
-    /// Ends every task of a machine, as `kill -9` would: its connections end.
+    /// Stops all tasks of a machine and closes its connections, like `kill -9`.
     pub fn kill(&self, machine: usize) {
         self.frozen[machine].set(0);
         self.machines[machine].kill();
     }
 
-    /// Cuts the power of a machine: nobody is told, and its disk keeps what was flushed and some of the rest.
+    /// Simulates a power loss on a machine. Its peers are not notified. Its disk keeps the flushed data and some of
+    /// the unflushed data.
     pub fn crash(&self, machine: usize) {
         self.frozen[machine].set(0);
         self.net.silence(machine);
         self.machines[machine].crash();
     }
 
-    /// A machine does nothing for so long, as after SIGSTOP: its connections stay, and its clocks go on.
+    /// Pauses a machine for `time`, like SIGSTOP. Its connections stay open and its clocks keep running.
     pub fn freeze(&self, machine: usize, time: Duration) {
         self.frozen[machine].set((self.now() + time).as_nanos() as u64);
     }
 
-    /// Stands for everything that was noted on any machine: equal for equal runs.
+    /// Returns a hash of the traces of all machines. Identical runs have the same hash.
     #[must_use]
     pub fn trace_hash(&self) -> u64 {
         self.machines.iter().fold(self.steps.get(), |hash, world| hash.rotate_left(7) ^ world.trace_hash())
     }
 
-    /// Runs everything until `main` ends, a task of this machine.
+    /// Spawns `main` on `machine`, and runs all machines until it completes.
     ///
     /// # Panics
-    /// If nothing can ever happen any more, or the universe runs in a circle.
+    /// On a deadlock, or if the step limit is reached.
     pub fn run_until<T: 'static>(&self, machine: usize, main: impl Future<Output = T> + 'static) -> T {
         let running = self.machines[machine].start(main);
         loop {
@@ -113,17 +116,18 @@ impl Universe {
         }
     }
 
-    /// Lets time pass and everything happen that does meanwhile.
+    /// Runs the simulation for `time` of virtual time.
     ///
     /// # Panics
-    /// If the universe runs in a circle.
+    /// If the step limit is reached.
     pub fn pass(&self, time: Duration) {
         let end = self.clock.get().saturating_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
         while self.step(end) {}
         self.set_clock(end);
     }
 
-    /// One task's turn, or the next event of any machine or of the network. False if there is none before `end`.
+    /// Polls one task, or processes the next event of a machine or the network. Returns false if there is nothing to
+    /// do before `end`.
     fn step(&self, end: u64) -> bool {
         self.steps.set(self.steps.get() + 1);
         assert!(self.steps.get() < STEPS_MAX, "the universe runs in a circle");

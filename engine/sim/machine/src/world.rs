@@ -1,5 +1,5 @@
-//! [`World`]: one machine on one thread. Its tasks run in an order that the seed chooses, time
-//! passes only when nobody can run, and its disk may lose power at any step.
+//! [`World`] simulates one machine on one thread. The seed decides the order in which its tasks run, time advances
+//! only when no task is ready, and the disk can lose power at any step.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -23,10 +23,10 @@ use crate::random::Random;
 use crate::trace::Trace;
 use crate::volume::Volume;
 
-/// More steps than any job of a test needs: a job that takes them runs in a circle.
+/// The step limit of a run. No test needs this many, so reaching it indicates a livelock.
 pub const STEPS_MAX: u64 = 4_000_000;
 
-/// The wall clock when a world begins, milliseconds since the epoch.
+/// The initial wall-clock time of a simulation, in milliseconds since the Unix epoch.
 pub const WALL_AT_START: i64 = 1_700_000_000_000;
 
 /// A machine. Cloning shares it. Dropping the original ends its tasks, whose clones would otherwise leak the disk.
@@ -64,23 +64,23 @@ pub(crate) struct Inner {
     steps: Cell<u64>,
     random: RefCell<Random>,
     volumes: RefCell<BTreeMap<usize, Rc<Volume>>>,
-    /// Rises with every crash: what belongs to an older life is void.
+    /// The machine's incarnation. Every crash increments it, which invalidates everything from earlier incarnations.
     pub(crate) life: Cell<u64>,
-    /// The machine stopped at a crash point.
+    /// Whether the machine has stopped at a crash point.
     is_cut: Cell<bool>,
-    /// What the wall clock says beyond the time that passed, ms.
+    /// The sum of all wall-clock jumps, in milliseconds.
     wall_ahead_ms: Cell<i64>,
-    /// What this life believes of its clock.
+    /// A model of the time that this incarnation of the broker may trust.
     pub(crate) belief: Cell<ClockModel>,
-    /// How much faster the wall clock runs, in a million.
+    /// How much faster the wall clock runs than the monotonic clock, in parts per million.
     drift_ppm: Cell<i64>,
     trace: Trace,
-    /// What must hold after every step, see [`World::check_always`].
+    /// The invariants to check after every step. See [`World::check_always`].
     checks: RefCell<Vec<Check>>,
     never_checks: Cell<bool>,
 }
 
-/// Something that must hold; it is told how many steps there were.
+/// An invariant check. Its argument is the number of steps so far.
 type Check = Box<dyn Fn(usize)>;
 
 type Ready = Arc<ReadyTasks>;
@@ -142,14 +142,15 @@ impl PartialOrd for Timer {
 }
 
 impl Ord for Timer {
-    /// The heap gives the greatest first: that is the earliest, and of those the first made.
+    /// Reverses the order, so that the max-heap yields the earliest timer first. Ties go to the timer that was
+    /// created first.
     fn cmp(&self, other: &Timer) -> std::cmp::Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
     }
 }
 
 impl World {
-    /// A machine with an empty disk.
+    /// Creates a machine with an empty disk.
     #[must_use]
     pub fn new(seed: u64) -> World {
         let volume = Rc::new(Volume::new());
@@ -183,58 +184,58 @@ impl World {
         World { inner: self.inner.clone(), volume, is_original: false }
     }
 
-    /// A core's view of the disk, with a pool of its own of `pool_bytes`.
+    /// Returns a disk handle for one core, with its own buffer pool of `pool_bytes`.
     #[must_use]
     pub fn disk(&self, pool_bytes: usize) -> SimDisk {
         SimDisk::new(self.clone(), pool_bytes)
     }
 
-    /// Changes what goes wrong from now on.
+    /// Changes which faults are injected from now on.
     pub fn faults(&self, change: impl FnOnce(&mut Faults)) {
         change(&mut self.volume.faults.borrow_mut());
     }
 
-    /// Gives the disk so many bytes, or all it wants; how many it had.
+    /// Sets the disk's capacity in bytes, where `None` is unlimited. Returns the previous capacity.
     pub fn capacity(&self, bytes: Option<u64>) -> Option<u64> {
         std::mem::replace(&mut self.volume.faults.borrow_mut().capacity, bytes)
     }
 
-    /// What has been done to the disk since the world began.
+    /// Returns the disk's counters since the simulation began.
     #[must_use]
     pub fn counters(&self) -> Counters {
         self.volume.storage.borrow().counters.clone()
     }
 
-    /// Steps that changed the disk so far, see [`Counters::persist_steps`].
+    /// Returns the number of steps that have modified the disk. See [`Counters::persist_steps`].
     #[must_use]
     pub fn persist_steps(&self) -> u64 {
         self.volume.storage.borrow().counters.persist_steps
     }
 
-    /// Bytes that all files together have.
+    /// Returns the total size of all files, in bytes.
     #[must_use]
     pub fn used(&self) -> u64 {
         self.volume.storage.borrow().used()
     }
 
-    /// Whether there is a file whose name `pick` accepts.
+    /// Returns whether `pick` accepts the name of any file.
     #[must_use]
     pub fn has_file(&self, pick: impl Fn(&str) -> bool) -> bool {
         self.volume.storage.borrow().has_file(pick)
     }
 
-    /// Whether operations may fail now, or no longer did a moment ago.
+    /// Returns whether any disk operation has failed because of an injected fault.
     pub fn has_errors(&self) -> bool {
         self.volume.storage.borrow().counters.faults > 0
     }
 
-    /// Time passes at once: what was due meanwhile is late.
+    /// Advances the clock without running tasks. Timers that expire in that interval fire late.
     pub fn skip(&self, time: Duration) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self.inner.clock.set(self.inner.clock.get().saturating_add(nanos));
     }
 
-    /// Both clocks.
+    /// Returns the current monotonic and wall-clock time.
     #[must_use]
     pub fn now(&self) -> Now {
         let nanos = self.inner.clock.get();
@@ -244,38 +245,41 @@ impl World {
         Now { mono: Instant(nanos), wall: WallMs(wall) }
     }
 
-    /// The wall clock jumps, forward or back.
+    /// Moves the wall clock forward by `ms`, or backward if `ms` is negative.
     pub fn jump(&self, ms: i64) {
         self.inner.wall_ahead_ms.set(self.inner.wall_ahead_ms.get() + ms);
     }
 
-    /// The wall clock runs faster than the monotonic one, or slower, from the world's beginning on.
+    /// Sets the wall clock's drift from the monotonic clock, in parts per million. It applies from the beginning of
+    /// the simulation.
     pub fn drift(&self, ppm: i64) {
         self.inner.drift_ppm.set(ppm);
     }
 
-    /// Notes something for the trace: numbers that its hash holds, and words for whoever reads it.
+    /// Records an event in the trace. `numbers` go into the trace hash, and `words` builds the text for a printed
+    /// trace.
     pub fn note(&self, numbers: &[u64], words: impl FnOnce() -> String) {
         self.inner.trace.note(self.inner.clock.get(), numbers, words);
     }
 
-    /// From now on what is noted is printed.
+    /// Prints all trace events from now on.
     pub fn print_trace(&self) {
         self.inner.trace.print();
     }
 
-    /// Stands for everything that was noted, and when: equal for equal runs.
+    /// Returns a hash of all trace events and their times. Identical runs have the same hash.
     #[must_use]
     pub fn trace_hash(&self) -> u64 {
         self.inner.trace.hash()
     }
 
-    /// The machine stops at that step, if it comes there: what it does then is never heard of.
+    /// Sets the crash point. If the machine reaches that step, it halts and the operation never returns.
     pub fn cut_at(&self, cut: Option<CrashPoint>) {
         self.volume.cut_at.set(cut);
     }
 
-    /// Whether it stopped where [`World::cut_at`] said. It goes on only after a crash.
+    /// Returns whether the machine halted at the crash point set by [`World::cut_at`]. It runs again only after a
+    /// crash.
     #[must_use]
     pub fn is_cut(&self) -> bool {
         self.inner.is_cut.get()
@@ -287,51 +291,52 @@ impl World {
         stops
     }
 
-    /// The files on the platter whose names `pick` accepts, with what they hold.
+    /// Returns the names and durable contents of the files whose names `pick` accepts.
     #[must_use]
     pub fn files(&self, pick: impl Fn(&str) -> bool) -> Vec<(String, Vec<u8>)> {
         let files = self.volume.storage.borrow().files(pick);
         files.into_iter().map(|(name, inode)| (name, inode.borrow().on_platter())).collect()
     }
 
-    /// What a reader is given of a file: also what is not on the platter yet.
+    /// Returns a file's contents as a reader would see them, including unflushed writes.
     pub fn as_seen(&self, name: &FileName) -> Vec<u8> {
         let file = self.volume.storage.borrow().file(name).ok().flatten();
         file.map_or_else(Vec::new, |inode| inode.borrow().as_seen())
     }
 
-    /// A page of a file is damaged on the platter. False if there is nothing to damage.
+    /// Corrupts one page of a file on disk. Returns false if there is no such page.
     pub fn harm(&self, name: &str, page: usize, harm: PageCorruption) -> bool {
         let mut random = self.random(Random::split);
         self.volume.storage.borrow_mut().harm(name, page, harm, &mut random)
     }
 
-    /// The pages of a file that at some time held something else than what was written there last.
+    /// Returns the pages of a file that have ever differed from the data last written to them.
     #[must_use]
     pub fn damaged(&self, name: &FileName) -> BTreeSet<usize> {
         let file = self.volume.storage.borrow().file(name).ok().flatten();
         file.map_or_else(BTreeSet::new, |inode| inode.borrow().damaged().clone())
     }
 
-    /// Whether any of the files that `pick` accepts was ever damaged.
+    /// Returns whether any file that `pick` accepts was ever corrupted.
     #[must_use]
     pub fn is_damaged(&self, pick: impl Fn(&str) -> bool) -> bool {
         let storage = self.volume.storage.borrow();
         storage.seen_files().any(|(name, inode)| pick(name) && !inode.borrow().damaged().is_empty())
     }
 
-    /// Draws from the world's chance.
+    /// Calls `draw` with this machine's random number generator.
     pub fn random<T>(&self, draw: impl FnOnce(&mut Random) -> T) -> T {
         draw(&mut self.inner.random.borrow_mut())
     }
 
-    /// Ends after a while of virtual time.
+    /// Returns a future that completes after `time` of virtual time.
     pub fn sleep(&self, time: Duration) -> Sleep {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         Sleep { world: self.clone(), at: self.inner.clock.get().saturating_add(nanos), armed: false }
     }
 
-    /// Starts a task. It runs until it ends or the power goes, or [`World::stop_task`] is told its number.
+    /// Spawns a task and returns its ID. The task runs until it completes, the machine crashes, or
+    /// [`World::stop_task`] cancels it.
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) -> u64 {
         let number = self.inner.next_task.replace(self.inner.next_task.get() + 1);
         let waker = Waker::from(Arc::new(TaskWaker { task: number, ready: self.inner.ready.clone() }));
@@ -340,27 +345,29 @@ impl World {
         number
     }
 
-    /// Ends a task where it waits. One that runs at this moment cannot end itself.
+    /// Cancels a task at its current await point. A task cannot cancel itself.
     pub fn stop_task(&self, number: u64) {
         let task = self.inner.tasks.borrow_mut().remove(&number);
-        // Its destructors may reach back into the world.
+        // Drop the task after releasing the borrow, because its destructors may access the world.
         drop(task);
     }
 
-    /// Has this looked at after every step of any task, until the machine stops; it is told how many there were.
+    /// Runs `check` after every step of any task, until the machine stops. Its argument is the number of steps so
+    /// far.
     pub fn check_always(&self, check: impl Fn(usize) + 'static) {
         if !self.inner.never_checks.get() {
             self.inner.checks.borrow_mut().push(Box::new(check));
         }
     }
 
-    /// Looks at nothing of that any more, in later lives either: who counts what the broker does wants that alone.
+    /// Disables all invariant checks, also after restarts, so that they do not distort measurements of the broker's
+    /// work.
     pub fn check_nothing(&self) {
         self.inner.never_checks.set(true);
         self.inner.checks.borrow_mut().clear();
     }
 
-    /// Starts a task whose value others can wait for.
+    /// Spawns a task and returns a handle for awaiting its result.
     pub fn start<T: 'static>(&self, task: impl Future<Output = T> + 'static) -> TaskHandle<T> {
         let running = TaskHandle { value: Rc::default() };
         let value = running.value.clone();
@@ -372,10 +379,10 @@ impl World {
         running
     }
 
-    /// Runs the world until `main` ends, and no step longer.
+    /// Runs the simulation until `main` completes, and stops immediately afterwards.
     ///
     /// # Panics
-    /// If nothing can ever happen any more, or not within [`STEPS_MAX`] steps.
+    /// On a deadlock, or if `main` does not complete within [`STEPS_MAX`] steps.
     pub fn run_until<T: 'static>(&self, main: impl Future<Output = T> + 'static) -> T {
         let running = self.start(main);
         loop {
@@ -387,18 +394,19 @@ impl World {
         }
     }
 
-    /// As [`World::run_until`], with a handle to this world for what runs in it.
+    /// Like [`World::run_until`], but passes a handle to this world to `main`.
     ///
     /// # Panics
-    /// As `run_until`.
+    /// See [`World::run_until`].
     pub fn run<T: 'static, F: Future<Output = T> + 'static>(&self, main: impl FnOnce(World) -> F) -> T {
         self.run_until(main(self.clone()))
     }
 
-    /// As [`World::run_until`]; `None` if the machine stopped first where [`World::cut_at`] said.
+    /// Like [`World::run_until`], but returns `None` if the machine first reaches the crash point set by
+    /// [`World::cut_at`].
     ///
     /// # Panics
-    /// As `run_until`.
+    /// See [`World::run_until`].
     pub fn run_until_cut<T: 'static>(&self, main: impl Future<Output = T> + 'static) -> Option<T> {
         let running = self.start(main);
         loop {
@@ -413,10 +421,10 @@ impl World {
         }
     }
 
-    /// Lets time pass and everything happen that does meanwhile, or until the machine stops.
+    /// Runs the simulation for `time` of virtual time, or until the machine reaches its crash point.
     ///
     /// # Panics
-    /// If the world takes more than [`STEPS_MAX`] steps.
+    /// If the simulation takes more than [`STEPS_MAX`] steps.
     pub fn pass(&self, time: Duration) {
         let end = self.inner.clock.get().saturating_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
         while !self.is_cut() {
@@ -429,7 +437,7 @@ impl World {
         }
     }
 
-    /// Runs the world for some steps; fewer if nothing is left to do.
+    /// Runs the simulation for up to `steps` steps. Stops early if there is nothing left to do.
     pub fn run_steps(&self, steps: u64) {
         for _ in 0..steps {
             if !self.step() {
@@ -438,23 +446,22 @@ impl World {
         }
     }
 
-    /// Whether a task can run now.
+    /// Returns whether any task is ready to run.
     pub(crate) fn is_ready(&self) -> bool {
         self.inner.ready.has_any.load(Ordering::Relaxed)
     }
 
-    /// When the next timer is due, in nanoseconds.
+    /// Returns the deadline of the next timer, in nanoseconds.
     pub(crate) fn next_timer(&self) -> Option<u64> {
         self.inner.timers.borrow().peek().map(|timer| timer.at)
     }
 
-    /// It is so late now, by the clock of whoever runs this machine beside others.
+    /// Sets the virtual time. The universe calls this to keep the clocks of its machines in step.
     pub(crate) fn set_clock(&self, nanos: u64) {
         self.inner.clock.set(nanos);
     }
 
-    /// Polls one ready task of chance's choice, or lets time pass to the next timer. False if
-    /// there is neither.
+    /// Polls a randomly chosen ready task, or advances time to the next timer. Returns false if there is neither.
     pub(crate) fn step(&self) -> bool {
         self.inner.steps.set(self.inner.steps.get() + 1);
         let task = self.inner.ready.update(|ready| match ready.len() {
@@ -482,8 +489,8 @@ impl World {
         true
     }
 
-    /// Cuts the power: every task is gone, the disk keeps what was flushed and some of the rest.
-    /// The next disks and tasks are those of a machine that starts again.
+    /// Simulates a power loss. All tasks are dropped, and the disk keeps the flushed data and some of the unflushed
+    /// data. Disk handles and tasks created afterwards belong to the restarted machine.
     pub fn crash(&self) {
         self.inner.life.set(self.inner.life.get() + 1);
         let in_flight: Vec<_> = self.inner.volumes.borrow().values().map(|v| v.in_flight.take()).collect();
@@ -493,14 +500,14 @@ impl World {
         }
     }
 
-    /// Ends every task, as `kill -9` would: the kernel goes on with what it was given.
+    /// Stops all tasks, like `kill -9`. Writes that were already submitted still complete.
     pub fn kill(&self) {
         self.inner.life.set(self.inner.life.get() + 1);
         self.inner.volumes.borrow().values().for_each(|volume| volume.complete_writes());
         self.stop();
     }
 
-    /// Cuts the power, and another disk takes the place of this one: an empty one.
+    /// Simulates a power loss and replaces the disk with an empty one.
     pub fn exchange_disk(&self) {
         self.crash();
         self.volume.storage.replace(Storage::new());
@@ -511,7 +518,7 @@ impl World {
         self.inner.is_cut.set(false);
         let checks = std::mem::take(&mut *self.inner.checks.borrow_mut());
         drop(checks);
-        // Dropping a task runs its destructors, which may reach back into the world.
+        // Dropping a task runs its destructors, which may access the world.
         let tasks = std::mem::take(&mut *self.inner.tasks.borrow_mut());
         drop(tasks);
         let timers = std::mem::take(&mut *self.inner.timers.borrow_mut());
@@ -520,13 +527,13 @@ impl World {
     }
 }
 
-/// A task's value, once it has one.
+/// A handle to the result of a spawned task.
 pub struct TaskHandle<T> {
     value: Rc<(RefCell<Option<T>>, Signal)>,
 }
 
 impl<T> TaskHandle<T> {
-    /// Waits for it.
+    /// Waits for the task to complete and returns its result.
     pub async fn join(self) -> T {
         loop {
             let ended = self.value.1.wait();
@@ -537,19 +544,19 @@ impl<T> TaskHandle<T> {
         }
     }
 
-    /// Whether it has ended.
+    /// Returns whether the task has completed.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.value.0.borrow().is_some()
     }
 
-    /// It, if it is there.
+    /// Takes the result if the task has completed.
     pub(crate) fn take(&self) -> Option<T> {
         self.value.0.borrow_mut().take()
     }
 }
 
-/// Ends when virtual time has come. See [`World::sleep`].
+/// A future that completes at a given virtual time. See [`World::sleep`].
 pub struct Sleep {
     world: World,
     at: u64,
@@ -573,7 +580,7 @@ impl Future for Sleep {
     }
 }
 
-/// Runs two futures in one task.
+/// Runs two futures concurrently in one task, and returns both results.
 pub async fn both<A, B>(a: impl Future<Output = A>, b: impl Future<Output = B>) -> (A, B) {
     let (mut a, mut b) = (pin!(a), pin!(b));
     let (mut first, mut second) = (None, None);

@@ -29,19 +29,20 @@ use uuid::Uuid;
 
 use crate::node::{SimNode, setup};
 
-/// The broker that is real.
+/// The ID of the one real broker. All others are stubs.
 pub const REAL: NodeId = NodeId(1);
 
-/// Records of one change while the cluster is made.
+/// The number of records per metadata change while the cluster is set up.
 const RECORDS_AT_ONCE: usize = 20_000;
 
-/// How closely a wait is measured.
+/// The polling interval, which is also the resolution of measured times.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 
-/// Whatever is waited for has happened by then.
+/// The timeout for every wait.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A large cluster. Times that its methods give are virtual: time-outs, disk and network count, work does not.
+/// A large cluster of one real broker and many stubs. Its methods return virtual times, which include timeouts, disk
+/// and network latency, but no CPU time.
 pub struct LargeCluster {
     universe: Universe,
     shape: ClusterShape,
@@ -51,10 +52,10 @@ pub struct LargeCluster {
 }
 
 impl LargeCluster {
-    /// One of this shape in which every broker is connected, knows the metadata, and leads what it is the preferred leader of.
+    /// Creates a cluster in which every broker is connected, has the metadata and leads its preferred partitions.
     ///
     /// # Panics
-    /// Here and below: if the real broker does not do what it is waited for.
+    /// This and the other methods panic if the real broker does not reach the expected state in time.
     #[must_use]
     pub fn gather(seed: u64, shape: ClusterShape) -> LargeCluster {
         let universe = Universe::new(seed, 2);
@@ -81,24 +82,24 @@ impl LargeCluster {
         crowd
     }
 
-    /// The metadata, as the real broker has them.
+    /// Returns the real broker's metadata image.
     #[must_use]
     pub fn image(&self) -> Image {
         self.real().cores[0].catalog().image().clone()
     }
 
-    /// What has passed between it and the others so far.
+    /// Returns the traffic between the real broker and the stubs so far.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
         self.shared.traffic.get()
     }
 
-    /// Lets time pass.
+    /// Advances the virtual time.
     pub fn pass(&self, time: Duration) {
         self.universe.pass(time);
     }
 
-    /// Makes a change. How long it took until every core of the real broker had it, and every other broker that follows.
+    /// Commits a metadata change. Returns the time until all cores of the real broker and all following stubs had it.
     pub fn change(&self, records: Vec<MetadataRecord>) -> Duration {
         let (core, began) = (self.real().cores[0].clone(), self.universe.now());
         let made = self
@@ -108,7 +109,7 @@ impl LargeCluster {
         self.until_told(began)
     }
 
-    /// Kills another broker. How long it took until it was fenced, and everybody was told who leads in its place.
+    /// Kills a stub broker. Returns the time until it was fenced and all brokers knew the new leaders.
     pub fn fail_over(&mut self, node: NodeId) -> Duration {
         let began = self.universe.now();
         self.others.extract_if(.., |other| other.node() == node).for_each(|other| other.kill());
@@ -116,14 +117,15 @@ impl LargeCluster {
         self.until_told(began)
     }
 
-    /// Kills the real broker, and lets the others notice.
+    /// Kills the real broker, and waits for the stubs to notice.
     pub fn kill(&mut self) {
         self.real = None;
         self.universe.kill(0);
         self.pass(Duration::from_secs(1));
     }
 
-    /// Starts it on what its disk holds. How long it took until it was registered and every partition had a leader.
+    /// Starts the real broker from its disk. Returns the time until it was registered and every partition had a
+    /// leader.
     pub fn start(&mut self) -> Duration {
         let (world, net, began) =
             (self.universe.machine(0).clone(), self.universe.net().clone(), self.universe.now());
@@ -137,7 +139,7 @@ impl LargeCluster {
             address: Net::address(0),
         };
         let setup = setup(self.shape.cores, &[("node.id", &REAL.0.to_string())]);
-        // Looking at every core after every step would be most of the work.
+        // Checking the invariants of every core after every step would dominate the run time.
         world.check_nothing();
         let real =
             self.universe.run_until(0, async move { SimNode::join(&world, (&net, 0), setup, peers).await });

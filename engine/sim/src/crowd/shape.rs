@@ -1,36 +1,36 @@
-//! How large a cluster is, and the records that make it.
+//! The dimensions of a large cluster, and the metadata records that create it.
 
 use base::{CoreId, NodeId, PartitionKey, TopicId};
 use metadata::{Broker, BrokerSession, Endpoint, MetadataRecord, PartitionState};
 use sim_machine::network::Net;
 use uuid::Uuid;
 
-/// Of each partition, and so many racks there are.
+/// The replication factor, which is also the number of racks.
 const REPLICAS: i32 = 3;
 
-/// A broker shares partitions with so many neighbours at most, and with those twice as far away.
+/// The maximum stride between the broker IDs of a partition's replicas.
 const NEIGHBOURS_MAX: i32 = 32;
 
-/// A cluster whose brokers have the ids from 1 on, and whose partitions have three replicas each, spread evenly.
+/// The dimensions of a cluster. Broker IDs start at 1, and each partition has three replicas, spread evenly.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterShape {
-    /// Three at least.
+    /// The number of brokers, at least 3.
     pub brokers: i32,
-    /// Of each.
+    /// The number of cores of each broker.
     pub cores: u16,
-    /// One at least.
+    /// The number of topics, at least 1.
     pub topics: i32,
-    /// Of all topics together, a multiple of their number.
+    /// The total number of partitions, which must be a multiple of `topics`.
     pub partitions: i32,
 }
 
-/// Of a broker's directory, and of its life.
+/// Returns the UUID that serves as both the directory ID and the incarnation ID of a broker.
 pub(super) fn id_of(node: NodeId) -> Uuid {
     Uuid::from_u128(1000 + node.0 as u128)
 }
 
 impl ClusterShape {
-    /// What registers one of the brokers.
+    /// Returns the records that register a broker.
     #[must_use]
     pub fn broker(self, node: NodeId) -> [MetadataRecord; 3] {
         let endpoint =
@@ -45,7 +45,7 @@ impl ClusterShape {
         ]
     }
 
-    /// What creates the topics, each before its partitions.
+    /// Returns the records that create each topic, followed by its partitions.
     pub fn partitions(self) -> impl Iterator<Item = MetadataRecord> {
         let each = self.partitions / self.topics;
         (0..self.topics).flat_map(move |topic| {
@@ -61,7 +61,8 @@ impl ClusterShape {
 
     fn place(self, nth: i32) -> PartitionState {
         let (round, cores) = (nth / self.brokers, i32::from(self.cores));
-        // Each core has all neighbours in turn: a broker that is gone leaves its work to all of them.
+        // Each core cycles through all strides, so that a failed broker's partitions are spread over all its
+        // neighbours.
         let step = 1 + round / cores % NEIGHBOURS_MAX.min((self.brokers - 1) / 2);
         let replicas: Vec<NodeId> =
             (0..REPLICAS).map(|place| NodeId((nth + place * step) % self.brokers + 1)).collect();

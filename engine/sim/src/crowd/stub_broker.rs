@@ -1,5 +1,6 @@
-//! What one broker notices of another that has nothing to do: it connects to each core and asks for signs of life, follows the
-//! metadata, and has whatever it is asked about. It keeps nothing, and sends no copies of what it leads.
+//! A stub that looks like an idle broker to the real one. It connects to each core, sends heartbeat probes, follows
+//! the metadata and acknowledges all replication requests. It stores nothing, and does not replicate the partitions
+//! that it leads.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -22,26 +23,26 @@ use metadata::Position;
 use sim_machine::network::{Net, SimLink, SimNetwork};
 use sim_machine::runtime::SimRuntime;
 
-/// As a real broker asks, and dials again.
+/// The interval of heartbeat probes and reconnection attempts, as in a real broker.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 const DIAL_EVERY: Duration = Duration::from_millis(100);
 
-/// What passed between the real broker and all others.
+/// Counts the traffic between the real broker and all stubs.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Traffic {
-    /// Connections that were made, in either direction.
+    /// The connections opened, in either direction.
     pub connections: u64,
-    /// Signs of life that were asked for, in either direction; each has its answer.
+    /// The heartbeat probes sent, in either direction. Each has a response.
     pub probes: u64,
-    /// Answers to who follows the metadata.
+    /// The metadata fetch responses received by stubs.
     pub news: u64,
-    /// Their bytes.
+    /// The total size of the metadata fetch responses, in bytes.
     pub news_bytes: u64,
-    /// Those of them that were all of the metadata.
+    /// The metadata fetch responses that were full snapshots.
     pub snapshots: u64,
 }
 
-/// What all stand-ins have in common.
+/// The state that all stub brokers share.
 pub(super) struct Shared {
     pub(super) runtime: SimRuntime,
     pub(super) secret: Secret,
@@ -56,26 +57,26 @@ impl Shared {
     }
 }
 
-/// What one of its cores has to say to the real broker's of the same number.
+/// The messages queued from one of the stub's cores to the real broker's core with the same number.
 #[derive(Default)]
 struct StubOutbox {
     words: RefCell<VecDeque<RpcMessage>>,
     changed: Signal,
 }
 
-/// One of them.
+/// A stub that stands in for one of the other brokers.
 pub(super) struct StubBroker {
     shared: Rc<Shared>,
     myself: LocalBroker,
     mouths: Vec<StubOutbox>,
-    /// How far it has the metadata; `None` while it does not follow them.
+    /// The stub's position in the metadata log, or `None` while it does not follow the metadata.
     known: Cell<Option<Position>>,
     dialled: Cell<u64>,
     tasks: RefCell<Vec<u64>>,
 }
 
 impl StubBroker {
-    /// It takes connections as the machine of its id, and dials machine 0.
+    /// Starts a stub that listens on the machine numbered by its broker ID, and connects to machine 0.
     pub(super) fn start(shared: Rc<Shared>, net: &Net, myself: LocalBroker) -> Rc<StubBroker> {
         let mouths = (0..myself.cores).map(|_| StubOutbox::default()).collect();
         let (known, dialled, tasks) = Default::default();
@@ -104,13 +105,13 @@ impl StubBroker {
         self.known.get()
     }
 
-    /// It has the metadata up to there, and asks for more from now on.
+    /// Sets the stub's metadata position to `after`, and fetches the later entries.
     pub(super) fn follow(&self, after: Position) {
         self.known.set(Some(after));
         self.say(CoreId(0), RpcMessage::FetchMetadata { request_id: after.index, after });
     }
 
-    /// Its process ends, and so its connections.
+    /// Stops the stub's tasks, which closes its connections.
     pub(super) fn kill(&self) {
         self.tasks.take().into_iter().for_each(|task| self.shared.runtime.world().stop_task(task));
     }
@@ -132,7 +133,7 @@ impl StubBroker {
         }
     }
 
-    /// One connection to the real broker, until it ends.
+    /// Runs one outgoing connection to the real broker until it closes.
     async fn tell(&self, network: &SimNetwork, core: CoreId) -> Option<()> {
         let (runtime, mouth) = (&self.shared.runtime, &self.mouths[usize::from(core.0)]);
         let link = network.dial(&Net::address(0)).await.ok()?;
@@ -144,16 +145,16 @@ impl StubBroker {
         link.send(&[&hello]).await.ok()?;
         dialling.finish(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
         self.shared.count(|traffic| traffic.connections += 1);
-        // The last question may have gone with the last connection.
+        // The last metadata fetch may have been lost with the previous connection, so send it again.
         mouth.words.borrow_mut().retain(|word| !matches!(word, RpcMessage::FetchMetadata { .. }));
         self.known.get().filter(|_| core == CoreId(0)).into_iter().for_each(|known| self.follow(known));
-        // As a real one, it waits for no acknowledgement before its next word.
+        // Like a real broker, the stub sends its next message without waiting for an acknowledgement.
         let listens = async { while link.receive(HANDSHAKE_BYTES_MAX).await.is_ok() {} };
         select(pin!(self.speak(core, &link)), pin!(listens)).await;
         None
     }
 
-    /// What one core has to say, and its signs of life, until the connection ends.
+    /// Sends one core's queued messages and heartbeat probes until the connection closes.
     async fn speak(&self, core: CoreId, link: &SimLink) -> Option<()> {
         let (runtime, mouth) = (&self.shared.runtime, &self.mouths[usize::from(core.0)]);
         let (mut number, mut probe_at) = (0, runtime.monotonic().after(PROBE_EVERY));
@@ -179,7 +180,7 @@ impl StubBroker {
         }
     }
 
-    /// One connection from the real broker, until it ends.
+    /// Serves one incoming connection from the real broker until it closes.
     async fn hear(&self, link: SimLink) -> Option<()> {
         let answering = InboundHandshake::new(self.shared.runtime.random_id());
         link.send(&[&answering.challenge()]).await.ok()?;
@@ -190,7 +191,7 @@ impl StubBroker {
         };
         link.send(&[&welcome]).await.ok()?;
         if guest.connection == 0 {
-            // A starting broker asks for later metadata, which a stand-in never has.
+            // A starting broker asks for newer metadata, which a stub never has.
             return None;
         }
         self.shared.count(|traffic| traffic.connections += 1);

@@ -1,4 +1,4 @@
-//! What must hold after every event, and what was seen so far.
+//! The Raft safety invariants, which are checked after every event.
 
 use std::collections::BTreeMap;
 
@@ -6,32 +6,32 @@ use base::VoterId;
 use cluster::quorum::{ElectionKind, QuorumStatus, RaftMessage, RaftMessageBody, RaftRole};
 use metadata::{Image, Position};
 
-/// Everything that was seen.
+/// Records the history of the quorum and checks each observation against it.
 #[derive(Default)]
 pub(super) struct InvariantChecker {
     leaders: BTreeMap<u64, VoterId>,
-    /// Whom a voter said that it voted for, by voter and term.
+    /// The candidate that each voter voted for, by voter and term.
     votes: BTreeMap<(VoterId, u64), VoterId>,
-    /// The newest term that a voter has named as its own.
+    /// The highest term that each voter has announced.
     terms: BTreeMap<VoterId, u64>,
-    /// What was applied, by index.
+    /// The applied metadata images, by index.
     images: BTreeMap<u64, Image>,
-    /// The last place that somebody was told of.
+    /// The position of the last change that was acknowledged to a client.
     promised: Position,
 }
 
 impl InvariantChecker {
-    /// How many terms had a leader.
+    /// Returns the number of terms that had a leader.
     pub(super) fn elections(&self) -> u64 {
         self.leaders.len() as u64
     }
 
-    /// The furthest image that anybody has applied.
+    /// Returns the latest image that any member has applied.
     pub(super) fn last(&self) -> Option<&Image> {
         self.images.values().next_back()
     }
 
-    /// A voter says something.
+    /// Checks a message that a voter sends.
     pub(super) fn said(&mut self, message: &RaftMessage) -> Result<(), String> {
         let RaftMessage { from, to, term, ref body } = *message;
         let vote = match body {
@@ -62,15 +62,15 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// Somebody was told that a change is made.
+    /// Records that the change at `made` was acknowledged to a client.
     pub(super) fn promise(&mut self, made: Position) {
         self.promised = self.promised.max(made);
     }
 
-    /// What a voter has come to.
+    /// Checks a voter's current status and image.
     pub(super) fn look(&mut self, status: &QuorumStatus, image: &Image) -> Result<(), String> {
         let QuorumStatus { id, term, .. } = *status;
-        // Who is alone leads in terms that nobody hears of before its log has them.
+        // A sole voter's term is not visible to other members until its log contains an entry of that term.
         let is_known = status.voters.len() > 1 || image.position().term == term;
         if status.role == RaftRole::Leader && is_known {
             let first = *self.leaders.entry(term).or_insert(id);
@@ -89,7 +89,7 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// What somebody has applied.
+    /// Checks that all members apply the same image at each index.
     pub(super) fn applied(&mut self, id: VoterId, image: &Image) -> Result<(), String> {
         let index = image.position().index;
         let known = self.images.entry(index).or_insert_with(|| image.clone());

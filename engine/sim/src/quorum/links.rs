@@ -1,40 +1,40 @@
-//! What is on its way between voters. Connections keep their order and lose only their end.
+//! The simulated connections between quorum members. They preserve message order and can lose only a suffix.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster::quorum::{CommittedMetadata, RaftMessage};
 use sim_machine::random::Random;
 
-/// A message is under way for so long, µs; now and then for ten times as long.
+/// The range of message latencies, in µs. Occasionally a message takes ten times as long.
 const WAY_US: std::ops::Range<u64> = 50..3_000;
 
-/// What one says to another.
+/// A message between quorum members.
 #[derive(Clone, Debug)]
 pub(super) enum LinkMessage {
-    /// As a voter.
+    /// A Raft message between voters.
     Vote(RaftMessage),
-    /// What is committed, for it was asked.
+    /// Committed metadata, sent in response to a fetch.
     News(CommittedMetadata),
 }
 
-/// One way of a connection.
+/// One direction of a connection.
 #[derive(Default)]
 struct Link {
-    /// When each arrives, µs, and what.
+    /// The in-flight messages with their arrival times in µs.
     under_way: VecDeque<(u64, LinkMessage)>,
     is_stalled: bool,
 }
 
-/// All connections, each way by (from, to).
+/// All connections, with one link per (from, to) pair.
 #[derive(Default)]
 pub(super) struct Links {
     links: BTreeMap<(usize, usize), Link>,
-    /// Who is reached by nobody.
+    /// The members that are isolated from all others.
     isolated: Vec<usize>,
 }
 
 impl Links {
-    /// Sends a message at this time, µs. False if there is no connection.
+    /// Sends a message at time `at`, in µs. Returns false if there is no connection.
     pub(super) fn send(
         &mut self,
         (from, to): (usize, usize),
@@ -52,27 +52,27 @@ impl Links {
         true
     }
 
-    /// When the next message arrives, and on which way.
+    /// Returns the arrival time and link of the next message.
     pub(super) fn next(&self) -> Option<(u64, (usize, usize))> {
         let heads = self.links.iter().filter(|(_, link)| !link.is_stalled);
         heads.filter_map(|(way, link)| Some((link.under_way.front()?.0, *way))).min()
     }
 
-    /// Takes the message that arrives first on this way.
+    /// Takes the next message from a link.
     ///
     /// # Panics
-    /// If there is none.
+    /// If the link has no message in flight.
     pub(super) fn take(&mut self, way: (usize, usize)) -> LinkMessage {
         let link = self.links.get_mut(&way).expect("a connection");
         link.under_way.pop_front().expect("a message on its way").1
     }
 
-    /// Nothing arrives on this way any more, until the connection ends.
+    /// Stalls a link until its connection is cut.
     pub(super) fn stall(&mut self, way: (usize, usize)) {
         self.links.entry(way).or_default().is_stalled = true;
     }
 
-    /// The connection ends with what is on its way, and begins anew.
+    /// Resets the connection between two members, losing its in-flight messages.
     pub(super) fn cut(&mut self, a: usize, b: usize) {
         self.links.remove(&(a, b));
         self.links.remove(&(b, a));
@@ -82,7 +82,7 @@ impl Links {
         self.isolated.push(voter);
     }
 
-    /// Everybody can be reached again. Connections that were stalled have ended: which.
+    /// Ends all isolation, and returns the links that are still stalled.
     pub(super) fn heal(&mut self) -> Vec<(usize, usize)> {
         self.isolated.clear();
         self.links.iter().filter(|(_, link)| link.is_stalled).map(|(way, _)| *way).collect()

@@ -1,4 +1,4 @@
-//! One member: its process, which stops and starts again, and its disk.
+//! One quorum member: its disk, and a process that can crash and restart.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -16,23 +16,23 @@ use sim_machine::world::World;
 
 use crate::node::POOL_BYTES;
 
-/// What reaches a member.
+/// An event for a member to process.
 pub(super) enum Input {
-    /// What a voter says.
+    /// A Raft message from a voter.
     Heard(RaftMessage),
-    /// What is committed.
+    /// Committed metadata fetched from another member.
     Told(CommittedMetadata),
-    /// The connection to another one has ended.
+    /// The connection to another voter has closed.
     Disconnected(VoterId),
 }
 
-/// How a member's work ended.
+/// The outcome of one round of a member's pending work.
 pub(super) enum SettleOutcome {
-    /// It is done.
+    /// The work completed without a disk error.
     Done,
-    /// The disk failed, and it goes on.
+    /// A disk write failed, and the member keeps running.
     Failed,
-    /// The machine stopped meanwhile.
+    /// The machine crashed during the work.
     Stopped,
 }
 
@@ -40,20 +40,20 @@ pub(super) struct Member {
     pub(super) key: ReplicaKey,
     pub(super) id: VoterId,
     pub(super) world: World,
-    /// Its part in the quorum, while its process runs.
+    /// The member's voter or observer state, while its process runs.
     pub(super) part: Option<Part<SimDisk>>,
-    /// What it was told, and has not written yet.
+    /// Fetched metadata that is not yet written.
     pub(super) told: Vec<CommittedMetadata>,
     pub(super) inbox: VecDeque<Input>,
-    /// It does nothing before then, µs: its disk is at work, or it stands still.
+    /// The time in µs until which the member is paused or waiting for its disk.
     pub(super) busy_until: u64,
-    /// When it starts again, µs.
+    /// The time at which the member restarts, in µs.
     pub(super) starts_at: u64,
-    /// When it last knew a leader, or follows one, µs.
+    /// The time at which the member last knew of a leader, in µs.
     pub(super) led_at: u64,
-    /// Whether the power goes when it stops.
+    /// Whether the member's next stop is a power loss.
     pub(super) power: bool,
-    /// A block of its log was lost: it must not start.
+    /// Whether a block of the member's log was lost, so that it must refuse to start.
     pub(super) is_damaged: bool,
 }
 
@@ -74,7 +74,8 @@ impl Member {
         }
     }
 
-    /// Starts the process: as a founder of the quorum among these, or with what its disk has. `None` if the machine stopped meanwhile.
+    /// Starts the process. With an empty disk, it bootstraps as a voter if it is among `founders`. Returns `None` if
+    /// the machine crashes during startup.
     pub(super) fn start(&mut self, founders: &[ReplicaKey]) -> Option<Result<(), OpenError>> {
         let (disk, own, founders) = (self.world.disk(POOL_BYTES), self.key, founders.to_vec());
         let opened = self.world.run_until_cut(async move {
@@ -93,7 +94,7 @@ impl Member {
         Some(opened?.map(|part| self.part = Some(part)))
     }
 
-    /// The voter that runs, if it is one.
+    /// Returns the member's voter, if it is running as one.
     pub(super) fn voter(&self) -> Option<&Voter<SimDisk>> {
         match &self.part {
             Some(Part::Voter(voter)) => Some(voter),
@@ -108,7 +109,7 @@ impl Member {
         }
     }
 
-    /// Ends it. What was on its way to it is gone.
+    /// Stops the process and discards its pending input.
     pub(super) fn stop(&mut self) {
         self.part = None;
         self.told.clear();
@@ -120,17 +121,18 @@ impl Member {
         }
     }
 
-    /// The n-th step from now that changes its disk is its last.
+    /// Schedules a crash at the `step`-th disk modification from now.
     pub(super) fn stop_at(&self, step: u64) {
         let side =
             if self.world.random(sim_machine::Random::coin) { StepSide::Before } else { StepSide::After };
         self.world.cut_at(Some(CrashPoint { step: self.world.persist_steps() + step, side }));
     }
 
-    /// Lets it do its work at this time, µs. What it says, and when; and how it ended.
+    /// Runs the member's pending work at time `now`, in µs. Returns the messages that it sends with their times, and
+    /// the outcome.
     ///
     /// # Errors
-    /// It cannot go on.
+    /// If the member fails with an unexpected error.
     pub(super) fn settle(&mut self, now: u64) -> Result<(Vec<(u64, RaftMessage)>, SettleOutcome), String> {
         let Some(mut part) = self.part.take() else { return Ok((Vec::new(), SettleOutcome::Stopped)) };
         let (world, said) = (self.world.clone(), Rc::new(RefCell::new(Vec::new())));
@@ -163,14 +165,14 @@ impl Member {
             (Err(VoterError::Write(_)), _) | (Ok(()), Err(MetadataCatchUpError::Write(_))) => {
                 Ok((said, SettleOutcome::Failed))
             }
-            // Somebody else was first to tell it.
+            // A gap is harmless: another member's response arrived first.
             (Ok(()), Ok(()) | Err(MetadataCatchUpError::Gap { .. })) => Ok((said, SettleOutcome::Done)),
             (Err(error), _) => Err(format!("voter {}: {error}", self.id)),
             (_, Err(error)) => Err(format!("{} was told: {error}", self.id)),
         }
     }
 
-    /// Asks the voter for a change.
+    /// Proposes a metadata change to the member's voter.
     pub(super) fn propose(&mut self, records: &[MetadataRecord]) -> Option<Position> {
         self.voter_mut()?.propose(records).ok()
     }
@@ -185,7 +187,7 @@ impl Member {
         }
     }
 
-    /// A block of its log is lost, one that was written before the last: it is down. False if there is none.
+    /// Zeroes a block before the last frame of a stopped member's log. Returns false if there is no such block.
     pub(super) fn damage(&mut self, draw: u64) -> bool {
         let logs = self.world.files(|name| name.starts_with("meta/log-"));
         let Some((name, bytes)) = logs.into_iter().next_back() else { return false };
@@ -198,7 +200,7 @@ impl Member {
         true
     }
 
-    /// It is down, and gets an empty disk: whoever it was is gone.
+    /// Gives a stopped member an empty disk, and with it a new identity.
     pub(super) fn exchange(&mut self, key: ReplicaKey) {
         self.world.exchange_disk();
         (self.key, self.id, self.is_damaged) = (key, key.voter(), false);

@@ -1,4 +1,5 @@
-//! What a seed wants to happen to a quorum, as data: so that a failing run can be made smaller by leaving things out.
+//! The plan of a quorum run, generated from a seed. It is plain data, so a failing run can be shrunk by removing
+//! acts.
 
 use std::time::Duration;
 
@@ -6,54 +7,55 @@ use sim_machine::random::Random;
 
 use crate::run::Op;
 
-/// Acts of a run: less than this, and half of it at least.
+/// The exclusive upper bound on the number of acts per run. A run has at least half as many.
 const ACTS_MAX: u64 = 80;
 
-/// One thing that happens.
+/// One workload step or fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the fields are what their names say")]
 pub enum Act {
-    /// A client asks a voter for a change: made where that one leads.
+    /// A client proposes a change to a voter, which succeeds only on the leader.
     Change { voter: usize },
-    /// The connections between two voters end, and new ones begin.
+    /// The connections between two voters are reset.
     Cut { a: usize, b: usize },
-    /// What one says to the other does not come before the connection ends.
+    /// Messages from one voter to another stall until the connection is reset.
     Stall { from: usize, to: usize },
-    /// Nobody hears a voter, and it hears nobody.
+    /// A voter is partitioned from all others.
     Isolate { voter: usize },
-    /// All connections work again.
+    /// All network faults end.
     Heal,
-    /// A voter's process stands still.
+    /// A voter's process is paused.
     Pause { voter: usize, ms: u64 },
-    /// It ends, at once or at the n-th step from now that changes its disk; with power gone what was not flushed is gone too.
+    /// A voter crashes, immediately or at the `step`-th disk modification from now. With `power`, unflushed data is
+    /// lost.
     Crash { voter: usize, step: u64, power: bool, down_ms: u64 },
-    /// Operations of a voter's disk fail, this often in a million.
+    /// A voter's disk operations fail with this probability, in parts per million.
     Fail { voter: usize, ppm: u32 },
-    /// A block of a voter's log is lost while it is down. It must not start again.
+    /// A block of a voter's log is lost while the voter is down. It must then refuse to start.
     Damage { voter: usize, draw: u64 },
-    /// A leader gives its place away.
+    /// The voter transfers its leadership, if it is the leader.
     Transfer { voter: usize },
-    /// A client asks one for other voters: begun where that one leads.
+    /// A client requests a new voter set, which only the leader accepts.
     Voters { by: usize, draw: u64 },
-    /// One gets an empty disk, if the others can do without what it had: it follows them without a vote.
+    /// A member gets an empty disk and rejoins as an observer, if the quorum can tolerate the loss.
     Exchange { voter: usize },
 }
 
-/// Everything that a seed decides before anything runs.
+/// The setup and acts of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The seed of everything that the plan leaves open.
+    /// The seed for all random choices during the run.
     pub seed: u64,
-    /// How many voters found the quorum.
+    /// The number of initial voters.
     pub voters: usize,
-    /// How many there are with those that follow it, and may vote later.
+    /// The total number of members, including observers that may become voters later.
     pub members: usize,
-    /// In order.
+    /// The actions, in execution order.
     pub ops: Vec<Op<Act>>,
 }
 
 impl Plan {
-    /// The plan of a seed.
+    /// Generates the plan for a seed.
     #[must_use]
     pub fn of(seed: u64) -> Plan {
         let mut random = Random::new(seed);
@@ -62,7 +64,7 @@ impl Plan {
         let acts = random.within(ACTS_MAX / 2..ACTS_MAX);
         let ops = (0..acts).map(|_| {
             let act = draw(&mut random, members);
-            // Changes come in bursts; the rest leaves time for an election now and then.
+            // Changes come in bursts. The longer pauses before other acts sometimes leave time for an election.
             let ms = if matches!(act, Act::Change { .. }) { 60 } else { 1_500 };
             Op { after: Duration::from_micros(random.within(0..ms * 1_000)), act }
         });

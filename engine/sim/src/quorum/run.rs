@@ -1,4 +1,4 @@
-//! Carries a plan out.
+//! Executes the plan of a quorum run.
 
 use std::time::Duration;
 
@@ -20,19 +20,19 @@ use crate::run::Outcome;
 use crate::run::keep::ActSelection;
 use crate::run::story::Story;
 
-/// A voter is told so often that time passes, µs: as a busy core is.
+/// The range of intervals between a voter's ticks, in µs, as on a busy core.
 const TICK_US: std::ops::Range<u64> = 20_000..70_000;
 
-/// A healed quorum has come to rest after so long.
+/// The time within which the quorum must stabilize after all faults end.
 const REST: Duration = Duration::from_secs(12);
 
-/// A change of a quorum at rest is everywhere after so long.
+/// The time within which a change must reach all members of a stable quorum.
 const CHANGE: Duration = Duration::from_secs(2);
 
-/// Who follows the quorum, or hears no leader, asks somebody what is committed at so many of a million ticks.
+/// The probability per tick that an observer or a leaderless voter fetches committed metadata, in parts per million.
 const ASKS_PPM: u32 = 500_000;
 
-/// Every so many changes one is longer than a block of the log, and than what voters keep in memory for each other.
+/// One in this many changes is larger than a log block and than a voter's in-memory entry cache.
 const LONG_EVERY: u64 = 9;
 
 pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
@@ -50,7 +50,7 @@ struct Run {
     links: Links,
     facts: InvariantChecker,
     random: Random,
-    /// Changes that somebody waits for: by which voter, and where.
+    /// The pending proposals, each with its voter and log position.
     asked: Vec<(usize, Position)>,
     changes: u64,
     now: u64,
@@ -132,7 +132,7 @@ impl Run {
                 if self.voters.ask(&mut self.members, by, draw) {
                     self.story.voters_changed += 1;
                     if draw.is_multiple_of(3) {
-                        // The change may be in its log and nowhere else.
+                        // Crash the leader soon, so that the change may exist only in its log.
                         let member = &mut self.members[by];
                         (member.power, member.starts_at) = (true, self.now + draw % 4 * 700_000);
                         member.stop_at(1 + draw % 5);
@@ -149,7 +149,7 @@ impl Run {
         self.changes += 1;
         let (n, member) = (self.changes, &mut self.members[voter]);
         let made = if n.is_multiple_of(2) {
-            // One of the two fits, by what the log comes to.
+            // Exactly one of the two records is valid, depending on whether the topic exists at the end of the log.
             let id = TopicId(Uuid::from_u128(u128::from(1 + n % 3)));
             let created = MetadataRecord::TopicCreated { id, name: format!("t{}", n % 3) };
             member.propose(&[created]).or_else(|| member.propose(&[MetadataRecord::TopicDeleted { id }]))
@@ -166,12 +166,13 @@ impl Run {
         Ok(())
     }
 
-    /// A voter whose log is damaged must not start; the others go on, if they are enough.
+    /// Corrupts a voter's log if the quorum can tolerate its loss, and checks that the voter refuses to start.
     fn damage(&mut self, voter: usize, draw: u64) -> Result<(), String> {
         if self.members[voter].is_damaged || !self.may_lose(voter) {
             return Ok(());
         }
-        // With caches beside the disk nobody could say which frame a start takes for the last one, whose loss it cannot notice.
+        // Use a power loss. With cached writes it would be unclear which frame is the last, and recovery cannot
+        // detect the loss of that frame.
         self.members[voter].power = true;
         self.stop(voter);
         let member = &mut self.members[voter];
@@ -226,13 +227,13 @@ impl Run {
 
     fn heal(&mut self) {
         self.links.heal();
-        // Whoever could not be reached is called anew.
+        // Reset all connections, so that unreachable members reconnect.
         for a in 0..self.members.len() {
             (a + 1..self.members.len()).for_each(|b| self.cut(a, b));
         }
     }
 
-    /// Lets this much time pass, and everything happen that is due meanwhile.
+    /// Advances the virtual time and processes all events that become due.
     fn pass(&mut self, time: Duration) -> Result<(), String> {
         let end = self.now + time.as_micros() as u64;
         loop {
@@ -275,7 +276,7 @@ impl Run {
         self.note(&[way.0 as u64, way.1 as u64, message.term], || format!("{way:?}: {}", told(&message)));
         self.story.parted += u64::from(matches!(message.body, RaftMessageBody::AppendRejected { .. }));
         self.story.installed += u64::from(matches!(message.body, RaftMessageBody::Snapshot { .. }));
-        // What voters say is what they would read.
+        // Check that every message survives encoding and decoding.
         let read = RaftMessage::decode(&message.encode()).expect("what we write, we read");
         assert_eq!(read, message);
         self.members[way.1].inbox.push_back(Input::Heard(read));
@@ -291,7 +292,7 @@ impl Run {
             self.ticks[voter] = now + self.random.within(TICK_US);
             self.ask(voter);
         }
-        // Some of what came, then the work that it makes.
+        // Process some of the inbox, then run the resulting work.
         for _ in 0..=self.random.index(4) {
             let member = &mut self.members[voter];
             match (member.inbox.pop_front(), &mut member.part) {
@@ -300,7 +301,7 @@ impl Run {
                 (Some(Input::Heard(message)), Some(Part::Voter(of))) => {
                     let words = told(&message);
                     match of.step(message) {
-                        // It may have had a vote a moment ago, or may get one.
+                        // The sender may just have left the voter set, or be about to join it.
                         Ok(())
                         | Err(RaftMessageError::UnknownVoter { .. } | RaftMessageError::WritePending) => {}
                         Err(refused) => return Err(format!("{refused}, to {words}")),
@@ -313,7 +314,8 @@ impl Run {
         self.settle(voter)
     }
 
-    /// Who has no vote asks somebody what is committed, and who hears no leader for long.
+    /// Makes an observer, or a voter that has long been without a leader, fetch committed metadata from another
+    /// member.
     fn ask(&mut self, one: usize) {
         let member = &self.members[one];
         let is_led = match &member.part {
@@ -374,7 +376,7 @@ impl Run {
         let (said, how) = self.members[voter].settle(self.now)?;
         for (at, message) in said {
             self.facts.said(&message)?;
-            // It may be meant for somebody whose disk is gone.
+            // The recipient may no longer exist, because its disk was replaced.
             if let Some(to) = self.members.iter().position(|member| member.id == message.to) {
                 self.links.send((voter, to), at, LinkMessage::Vote(message), &mut self.random);
             }
@@ -399,7 +401,7 @@ impl Run {
         self.look(voter)
     }
 
-    /// What the voter is and has, and who is answered now.
+    /// Checks a member's state, and acknowledges its proposals that have been applied.
     fn look(&mut self, number: usize) -> Result<(), String> {
         let member = &self.members[number];
         let Some(part) = &member.part else { return Ok(()) };
@@ -408,7 +410,7 @@ impl Run {
         let applied = image.position().index;
         for (_, position) in self.asked.extract_if(.., |(asked, at)| *asked == number && at.index <= applied)
         {
-            // Who leads in the same term still has made what it proposed.
+            // A proposal is committed if its voter still leads in the same term.
             if status.role == RaftRole::Leader && status.term == position.term {
                 self.facts.promise(position);
                 self.story.changes += 1;
@@ -419,7 +421,7 @@ impl Run {
         self.facts.applied(member.id, image)
     }
 
-    /// Everything works from now on: the quorum has one leader and one image, and takes a change.
+    /// Ends all faults, and checks that the quorum converges on one leader and one image and accepts a change.
     fn come_to_rest(&mut self) -> Result<(), String> {
         self.note(&[], || "all is healed".to_owned());
         self.heal();
@@ -466,7 +468,7 @@ impl Run {
     }
 }
 
-/// A message without the bytes in it.
+/// Describes a message for the trace, without its payload.
 fn told(message: &RaftMessage) -> String {
     let words = match &message.body {
         RaftMessageBody::Append { before, committed, entries } => {

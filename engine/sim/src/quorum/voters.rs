@@ -1,4 +1,4 @@
-//! Others vote: whom a client asks for, and whose disk may be lost without harm.
+//! Voter set changes, and the decision whether the quorum can tolerate the loss of a member's disk.
 
 use cluster::quorum::{QuorumMember as Part, VoterChangeError};
 use metadata::{Position, ReplicaKey, VoterSet};
@@ -7,13 +7,13 @@ use uuid::Uuid;
 
 use super::member::Member;
 
-/// What is known of the voters that there were, to lose no more than a quorum can do without.
+/// The history of voter sets, used to avoid destroying more disks than the quorum can tolerate.
 pub(super) struct Voters {
-    /// Each set, and the entry that named it.
+    /// Each voter set, with the index at which it was first observed.
     sets: Vec<(u64, VoterSet)>,
-    /// The last change that was begun.
+    /// The position of the last voter change that was started.
     begun: Position,
-    /// Directories that are gone, or damaged.
+    /// The directories that were replaced or corrupted.
     lost: Vec<ReplicaKey>,
 }
 
@@ -23,24 +23,24 @@ impl Voters {
         Voters { sets: vec![(0, set)], begun: Position::default(), lost: Vec::new() }
     }
 
-    /// What somebody has applied.
+    /// Records the voter set that a member has applied.
     pub(super) fn look(&mut self, member: &Member) {
         let Some(voter) = member.voter() else { return };
         let (index, set) = (voter.image().position().index, voter.voter_set());
         let after = self.sets.partition_point(|(at, _)| *at <= index);
         if self.sets[after - 1].1 != set {
-            // Those who are behind have said so before.
+            // Insert by index, because a lagging member reports an earlier set.
             self.sets.insert(after, (index, set));
         }
     }
 
-    /// A client asks a leader for other voters, of those whose disk is whole. Whether a change was begun.
+    /// Asks member `by` to switch to a random set of voters with intact disks. Returns whether a change was started.
     pub(super) fn ask(&mut self, members: &mut [Member], by: usize, draw: u64) -> bool {
         let mut random = Random::new(draw);
         let mut whole: Vec<ReplicaKey> =
             members.iter().filter(|member| !member.is_damaged).map(|member| member.key).collect();
         let count = [1, 3, 3, 5][random.index(4)].min(whole.len());
-        // Two are worse than one.
+        // Two voters are less available than one.
         let count = if count == 2 { 1 } else { count };
         while whole.len() > count {
             whole.swap_remove(random.index(whole.len()));
@@ -58,14 +58,14 @@ impl Voters {
         }
     }
 
-    /// Whether a member's disk may go, where `committed` is the last entry that anybody knows to be committed: of all sets that
-    /// anybody may still go by, most voters are left.
+    /// Returns whether the quorum can tolerate losing the disk of member `one`. A majority must remain in every voter
+    /// set that any member may still use. `committed` is the highest index known to be committed.
     pub(super) fn may_lose(&self, members: &[Member], one: usize, committed: u64) -> bool {
         if self.begun.index > committed {
             return false;
         }
         let key = members[one].key;
-        // One that is down may know anything from the beginning.
+        // A member that is down may still use any earlier voter set.
         let known =
             members.iter().enumerate().filter(|(other, m)| *other != one && !m.is_damaged).map(|(_, m)| {
                 match &m.part {
@@ -90,7 +90,7 @@ impl Voters {
     }
 }
 
-/// A new directory for the same broker.
+/// Returns a key for the same broker with a new directory ID.
 pub(super) fn other_directory(key: ReplicaKey, random: &mut Random) -> ReplicaKey {
     ReplicaKey { directory: Uuid::from_u64_pair(random.bits(), random.bits()), ..key }
 }

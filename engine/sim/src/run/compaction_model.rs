@@ -1,25 +1,25 @@
-//! What compaction may take from a partition and what it must leave, record by record.
+//! A model of which records compaction may remove from a partition.
 //!
-//! A record may be missing if a later one has its key, or if it is the tombstone that ended its key and its
-//! time has come; it must be old enough to be compacted, and once it is gone it stays so. What is there is as
-//! it was written. Where the tombstone of a key is gone no older record of that key is left.
+//! A record may be removed if a later record has the same key, or if it is its key's final tombstone and its delete
+//! horizon has passed. It must also be old enough to be compacted. Removed records never reappear, and the remaining
+//! ones are unchanged. Once a key's tombstone is removed, no older record of that key may remain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::record::{BatchHeader, Records, crc_matches, payload};
 use metadata::config::{INFLATED_BYTES_MAX, TopicSettings};
 
-/// A record that was given an offset.
+/// A record that was assigned an offset.
 struct ModelRecord {
     key: Vec<u8>,
     value: Option<Vec<u8>>,
-    /// Its timestamp, ms.
+    /// The record's timestamp, in ms.
     time: i64,
-    /// The earliest time that the machine may have believed since, ms.
+    /// The earliest time that the broker may have trusted since the append, in ms.
     since: i64,
-    /// The read that found it gone.
+    /// The number of the read that found the record removed.
     gone: Option<u64>,
-    /// When it may go if it is a tombstone, as its batch says, ms.
+    /// For a tombstone, the delete horizon from its batch, in ms.
     horizon: Option<i64>,
 }
 
@@ -29,17 +29,17 @@ pub(super) struct CompactionModel {
     lag_min_ms: i64,
     told: BTreeMap<i64, ModelRecord>,
     by_key: BTreeMap<Vec<u8>, BTreeSet<i64>>,
-    /// The earliest time that the machine may believe now, and the latest that it ever may have, ms.
+    /// The earliest time that the broker may trust now, and the latest that it may ever have trusted, in ms.
     time: i64,
     time_max: i64,
     reads: u64,
-    /// Records that compaction took.
+    /// The number of records that compaction removed.
     pub(super) dropped: u64,
-    /// Of these, tombstones that ended their keys.
+    /// The number of removed records that were the final tombstone of their key.
     pub(super) ended: u64,
 }
 
-/// Records of a batch: offset, timestamp, key and value.
+/// The offset, timestamp, key and value of each record in a batch.
 type Decoded = Vec<(i64, i64, Vec<u8>, Option<Vec<u8>>)>;
 
 fn decode(batch: &[u8]) -> Result<Decoded, String> {
@@ -59,7 +59,7 @@ fn decode(batch: &[u8]) -> Result<Decoded, String> {
 }
 
 impl CompactionModel {
-    /// Of a topic that is compacted; `None` for others.
+    /// Creates the model for a compacted topic, or returns `None` for other topics.
     pub(super) fn new(settings: &TopicSettings) -> Option<CompactionModel> {
         settings.cleanup.compacts().then(|| CompactionModel {
             delete_retention_ms: settings.delete_retention_ms as i64,
@@ -74,7 +74,7 @@ impl CompactionModel {
         })
     }
 
-    /// The earliest and the latest time that the machine may believe.
+    /// Records the earliest and the latest time that the broker may trust.
     pub(super) fn told_time(&mut self, (earliest, latest): (i64, i64)) {
         if earliest < self.time {
             self.told.values_mut().for_each(|told| told.since = told.since.min(earliest));
@@ -83,7 +83,7 @@ impl CompactionModel {
         self.time_max = self.time_max.max(latest);
     }
 
-    /// A batch was given its place.
+    /// Records a batch that was assigned its offsets.
     pub(super) fn give(&mut self, batch: &[u8]) -> Result<(), String> {
         for (offset, time, key, value) in decode(batch)? {
             self.by_key.entry(key.clone()).or_default().insert(offset);
@@ -94,7 +94,8 @@ impl CompactionModel {
         Ok(())
     }
 
-    /// The log ends here after a crash. Nothing went for the sake of what the crash took.
+    /// Truncates the model to `end` after a crash. Checks that no record was compacted away in favour of one that the
+    /// crash lost.
     pub(super) fn end_at(&mut self, end: i64) -> Result<(), String> {
         let lost = self.told.split_off(&end);
         self.forget(&lost);
@@ -108,7 +109,7 @@ impl CompactionModel {
         Ok(())
     }
 
-    /// The log holds nothing below this any more.
+    /// Removes the records below the new log start offset.
     pub(super) fn start_at(&mut self, start: i64) {
         let kept = self.told.split_off(&start);
         let gone = std::mem::replace(&mut self.told, kept);
@@ -125,13 +126,13 @@ impl CompactionModel {
         }
     }
 
-    /// A read begins: what is known to be gone by now it may not show.
+    /// Starts a read and returns its number. The read must not return records that are already known to be removed.
     pub(super) fn begin_read(&mut self) -> u64 {
         self.reads += 1;
         self.reads
     }
 
-    /// The read that began as `began` shows this batch, which was given as `given`.
+    /// Checks a `batch` that read number `began` returned against the batch as it was appended, `given`.
     pub(super) fn show(&mut self, began: u64, batch: &[u8], given: &[u8]) -> Result<(), String> {
         let (now, was) = (BatchHeader::peek(batch), BatchHeader::peek(given));
         let (now, was) = now.zip(was).ok_or("a torn header")?;
@@ -163,7 +164,7 @@ impl CompactionModel {
         self.skip(next, end)
     }
 
-    /// A read shows nothing of these offsets: each record is gone that was there.
+    /// Records that a read skipped the offsets `from..to`, and checks that their records were allowed to be removed.
     pub(super) fn skip(&mut self, from: i64, to: i64) -> Result<(), String> {
         if from >= to {
             return Ok(());
@@ -191,18 +192,18 @@ impl CompactionModel {
         Ok(())
     }
 
-    /// Whether the time of a tombstone may have come.
+    /// Returns whether a tombstone's delete horizon may have passed.
     fn has_come(&self, told: &ModelRecord) -> bool {
         let earliest = told.since.saturating_add(self.delete_retention_ms);
         self.time_max >= told.horizon.unwrap_or(earliest)
     }
 
-    /// The next record with the key of this one.
+    /// Returns the offset of the next record with the same key.
     fn later(&self, offset: i64) -> Option<i64> {
         self.by_key[&self.told[&offset].key].range(offset + 1..).next().copied()
     }
 
-    /// All of the log from `start` on was read: no key that ended goes on with what it had before.
+    /// After the whole log from `start` was read, checks that no deleted key has an older record left.
     pub(super) fn check_ends(&self, start: i64) -> Result<(), String> {
         for offsets in self.by_key.values() {
             let mut back = offsets.iter().rev().map(|offset| (*offset, &self.told[offset]));
@@ -217,19 +218,19 @@ impl CompactionModel {
         Ok(())
     }
 
-    /// The first record at `start` or above that is there and of that time or later.
+    /// Returns the first remaining offset at or above `start` whose timestamp is at least `time`.
     pub(super) fn offset_since(&self, start: i64, time: i64) -> Option<i64> {
         let mut there = self.told.range(start..).filter(|(_, told)| told.gone.is_none());
         there.find(|(_, told)| told.time >= time).map(|(&offset, _)| offset)
     }
 
-    /// Whether no round may have taken it yet. Without a lag its time says nothing: a clock that jumped stamps
-    /// records ahead of what is believed.
+    /// Returns whether `min.compaction.lag.ms` still protects a record. Without a lag the timestamp is ignored,
+    /// because after a clock jump it can be ahead of the trusted time.
     fn is_young(&self, time: i64) -> bool {
         self.lag_min_ms > 0 && self.time_max.saturating_sub(time) < self.lag_min_ms
     }
 
-    /// The timestamps of the records that compaction may not take: retention has to go by them.
+    /// Returns the timestamps of the records that compaction may not remove, which retention must respect.
     pub(super) fn times_that_stay(&self, of: std::ops::Range<i64>) -> impl Iterator<Item = i64> + '_ {
         let stays = move |(offset, told): &(&i64, &ModelRecord)| {
             told.value.is_some() && self.later(**offset).is_none()
@@ -246,7 +247,7 @@ impl ModelRecord {
         }
     }
 
-    /// Its batch says until when its tombstones stay.
+    /// Checks and records the delete horizon in this record's batch.
     fn waits_until(&mut self, offset: i64, horizon: i64, retention_ms: i64) -> Result<(), String> {
         let earliest = self.since.saturating_add(retention_ms);
         if horizon < earliest || self.horizon.is_some_and(|known| known != horizon) {

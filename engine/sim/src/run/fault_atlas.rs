@@ -1,16 +1,16 @@
-//! The fault atlas: what a run damages on its disk, and what that may cost.
+//! The fault atlas: the disk corruption that a run injects, and the losses that it may cause.
 //!
-//! | damaged | which pages | what it may cost |
+//! | corrupt file | pages | allowed consequence |
 //! |---|---|---|
-//! | a journal | of frames with another behind them whose flush mark covers them, and which no later file calls unflushed; and what no start reads | those batches and what follows of their partitions, told by every start from then on; no offset is given again |
-//! | a checkpoint | any | the start; or what was written since the older one, told |
-//! | a segment | any | the batches in and around the page, fenced |
-//! | a retained journal file | of frames with deferred batches | the same as corruption of those batches in their segments |
-//! | an index or a map | any | nothing |
+//! | journal | frames that a later frame's flush mark covers and no later file lists as unflushed; pages that recovery never reads | loss of those batches and all later ones of their partitions, reported at every start; no offset is reused |
+//! | checkpoint | any | startup fails; or reported loss of the data written since the older checkpoint |
+//! | segment | any | the batches in and around the page are quarantined |
+//! | retained journal file | frames with deferred batches | the same as corruption of those batches in their segments |
+//! | index or map | any | none |
 //!
-//! The frame that was flushed last is spared: its bytes are all that says so. What a power cut tore of a frame
-//! that was never acknowledged looks the same, and a broker that took it for damage would refuse to go on after
-//! every other power cut.
+//! The last flushed frame is never corrupted, because only its own bytes show that it was flushed. Its corruption
+//! would look like an unacknowledged frame torn by a power loss. A broker that treated those as corrupt would fail to
+//! start after many power losses.
 
 use std::collections::BTreeSet;
 
@@ -24,13 +24,13 @@ use storage::log::CorruptRange;
 use super::plan::{CorruptionTarget, Rot};
 use super::stored_journal::{SegmentPages, StoredBacklog, core_dirs, covered_files, frames};
 
-/// One page in so many is damaged where no start looks.
+/// One in this many journal corruptions hits a page that recovery never reads.
 const UNREAD_EVERY: u64 = 4;
 
-/// What was damaged so far while the machine was down.
+/// The corruption injected so far while the machine was down.
 #[derive(Default)]
 pub(super) struct FaultAtlas {
-    /// Partitions with something in a damaged frame.
+    /// The partitions with entries in a corrupt frame.
     suspects: BTreeSet<PartitionKey>,
     journals: u64,
     checkpoints: u64,
@@ -38,7 +38,7 @@ pub(super) struct FaultAtlas {
     pub(super) backlog_pages: u64,
 }
 
-/// A page, and whose batches lie in it.
+/// A page of a file, and the partitions whose batches it holds.
 struct PageLocation {
     file: String,
     page: usize,
@@ -54,7 +54,7 @@ impl PageLocation {
 }
 
 impl FaultAtlas {
-    /// Damages a page, if there is one of that kind. Says where.
+    /// Corrupts a page of the requested kind, if there is one, and describes its location.
     pub(super) fn damage(&mut self, world: &World, rot: &Rot) -> Option<String> {
         let mut random = Random::new(rot.draw);
         let place = match rot.part {
@@ -81,29 +81,29 @@ impl FaultAtlas {
         Some(format!("page {} of {}", place.page, place.file))
     }
 
-    /// Whether there is damage that a start may tell of, or refuse to go on with.
+    /// Returns whether a journal or checkpoint was corrupted, which startup may report or fail on.
     pub(super) fn has_any(&self) -> bool {
         self.journals + self.checkpoints > 0
     }
 
-    /// Whether a partition may end before what was promised of it, and go on there.
+    /// Returns whether a partition may lose acknowledged records and reuse their offsets.
     pub(super) fn may_give_again(&self) -> bool {
         self.checkpoints > 0
     }
 
-    /// Whether a damaged frame held anything of a partition, or the older checkpoint may count: the journal files
-    /// behind it may be in use again.
+    /// Returns whether a partition may have lost data. Either a corrupt frame held its entries, or recovery may use
+    /// the older checkpoint, whose journal files may have been reused.
     pub(super) fn is_suspect(&self, key: &PartitionKey) -> bool {
         self.checkpoints > 0 || self.suspects.contains(key)
     }
 }
 
-/// The directory of a partition.
+/// Returns the path of a partition's directory.
 pub(super) fn dir_of(key: &PartitionKey) -> String {
     format!("{}/", FileName::partition_dir(*key))
 }
 
-/// A range is fenced: there must be damage in it, and no more than `most` bytes behind that.
+/// Checks that a quarantined range contains corruption, and extends at most `most` bytes beyond it.
 pub(super) fn judge(
     world: &World,
     key: &PartitionKey,
@@ -117,7 +117,7 @@ pub(super) fn judge(
         return Err(format!("intact records are fenced: {range:?}, damaged pages {pages:?}"));
     };
     let behind = u64::from(range.end_position).saturating_sub((last + 1) as u64 * BLOCK as u64);
-    // Where a range ends is told by the index.
+    // The end of a range comes from the index, so a corrupt index may make it longer.
     if behind > most && world.damaged(&name("index")).is_empty() {
         return Err(format!(
             "{behind} intact bytes behind the damage are fenced: {range:?}, pages {pages:?}"
@@ -169,7 +169,7 @@ fn journal_page(world: &World, random: &mut Random) -> Option<PageLocation> {
         mark = mark.max(header.first_sequence().saturating_sub(1));
         headers.push(header);
         unread.push(place(0));
-        // After a kill a start reads frames of which the platter has only a part.
+        // After a process kill, recovery also reads frames that are only partly durable.
         let seen = world.as_seen(&FileName::new(file));
         let read: BTreeSet<usize> = frames(bytes).chain(frames(&seen)).flat_map(|(pages, _)| pages).collect();
         let held = bytes.chunks(BLOCK).enumerate().skip(1).filter(|(_, page)| page.iter().any(|b| *b != 0));

@@ -1,5 +1,5 @@
-//! A life of the machine: its start, through recoveries that are cut short; what that start tells of damage; the
-//! comparison of everything with what was promised; and who lives in it then.
+//! Starts one incarnation of the machine: runs recovery, which may be interrupted, checks the corruption that it
+//! reports, verifies the acknowledged data, and starts the background jobs and clients.
 
 use base::PartitionKey;
 use base::io::IO_BYTES_MAX;
@@ -16,32 +16,32 @@ use super::topic::CheckResult;
 
 const POOL_BYTES: usize = 16 * IO_BYTES_MAX;
 
-/// Segment files that a shard may keep open where they are made few.
+/// The limit on open segment files per shard when `few_files` is enabled.
 const FEW_FILES: usize = 2;
 
-/// Starts that may fail on a disk with errors before it has none.
+/// The number of starts that may fail before disk errors are turned off.
 const STARTS_MAX: u32 = 3;
 
-/// A machine that is up.
+/// A running machine.
 pub(super) struct MachineIncarnation {
     pub(super) shards: Vec<Shard<SimDisk>>,
 }
 
-/// How a start ended, if nothing was wrong.
+/// The legitimate outcomes of a start.
 enum Start {
     Up(Vec<Shard<SimDisk>>, RecoveryReport),
-    /// It stopped on the way.
+    /// The machine crashed during recovery.
     Stopped,
-    /// It said that it cannot.
+    /// Recovery failed with this error.
     Refused(String),
 }
 
 impl Machine {
-    /// Starts the machine, through the recoveries that are cut short. `None` if it refuses to for damage,
-    /// which it may.
+    /// Starts the machine, after any interrupted recoveries. Returns `None` if injected corruption legitimately
+    /// prevents startup.
     pub(super) fn start(&mut self, crash: Option<&Crash>) -> Result<Option<MachineIncarnation>, String> {
         let (mut cut, mut told_torn) = (false, false);
-        // A start that failed on errors may have kept a journal aside, and left word of that to the next.
+        // A start that hit disk errors may have set a journal file aside, which the next start then reports.
         let mut erred = false;
         for (steps, side) in crash.iter().flat_map(|c| &c.recoveries) {
             let step = self.world.persist_steps() + steps;
@@ -89,17 +89,17 @@ impl Machine {
             }
         };
         let told = self.hear(&shards, &report, erred)?;
-        // An extent that did not reach its segment was told of, by this start or an earlier one, or one that was cut.
+        // A torn extent is excused if this or an earlier start reported it, or if a start was interrupted.
         let torn = told_torn || report.extents_torn > 0 || cut;
-        // What is there is compared on a disk that works.
+        // Turn off disk faults during verification.
         self.set_errors(&NO_ERRORS);
         self.verify(&shards, &report, told, torn)?;
         self.set_errors(&self.errors);
         Ok(Some(self.live(shards)))
     }
 
-    /// Damage of journals is told only where there is some, and only partitions that lay in it are fenced.
-    /// Whether it is told.
+    /// Checks that recovery reports journal corruption only if some was injected, and quarantines only affected
+    /// partitions. Returns whether it reported any.
     fn hear(
         &mut self,
         shards: &[Shard<SimDisk>],
@@ -120,7 +120,7 @@ impl Machine {
         let found = report.frames_corrupt > 0 || !fenced.is_empty();
         let told = found || report.journals_set_aside > 0;
         self.story.damages_told += u64::from(told);
-        // A file with a block that could not be read is kept aside too.
+        // Recovery also sets aside a file with an unreadable block.
         let may_keep = self.atlas.has_any() || erred;
         if found && !self.atlas.has_any() || told && !may_keep {
             return Err(format!("recovery takes a crash for damage: {report:?}"));
@@ -137,7 +137,7 @@ impl Machine {
 
     fn boot(&mut self) -> Start {
         self.story.holds_recalled += u64::from(self.world.begin_life(self.scene.settings.clock_synchronised));
-        // Nobody else runs in a recovery: who is refused memory there would wait for ever.
+        // Nothing else runs during recovery, so an injected allocation failure would wait forever.
         self.world.faults(|f| {
             f.buggify = Buggify { refuse_memory: false, ..self.scene.buggify };
             f.files_max = self.scene.buggify.few_files.then_some(FEW_FILES);
@@ -162,7 +162,8 @@ impl Machine {
         match started {
             Some(Ok((shards, report))) => {
                 self.world.read_clock(self.scene.settings.clock_synchronised);
-                // A start may believe less than the life before, and goes by its first look for a while.
+                // The new incarnation may trust an earlier time than the previous one, and keeps using its first
+                // reading for a while.
                 self.tell_time();
                 self.world.note(&[10, report.frames, report.batches], || format!("it is up: {report:?}"));
                 Start::Up(shards, report)
@@ -172,7 +173,7 @@ impl Machine {
         }
     }
 
-    /// Compares every partition with what was promised.
+    /// Checks every partition against its acknowledged batches.
     fn verify(
         &self,
         shards: &[Shard<SimDisk>],
@@ -201,7 +202,7 @@ impl Machine {
         Ok(())
     }
 
-    /// The jobs of every shard, and the clients of every topic.
+    /// Starts the background jobs of every shard and the clients of every topic.
     fn live(&self, shards: Vec<Shard<SimDisk>>) -> MachineIncarnation {
         self.world.faults(|f| f.buggify = self.scene.buggify);
         for shard in &shards {

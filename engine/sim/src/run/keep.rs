@@ -1,22 +1,23 @@
-//! What is left of a plan: how a failure is made small, and told.
+//! Selects a subset of a plan's acts, for shrinking and replaying failures.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// Which of a plan's acts happen, and how. Written `calm,3-7,9!`: acts 3 to 7 and 9 on a machine where nothing rare
-/// is made usual; act 9 is a crash and the start behind it is not cut short, no partition moves and nothing rots.
+/// The acts of a plan to run, and the simplifications to apply. For example, `calm,3-7,9!` runs acts 3 to 7 and 9
+/// without `Buggify` behaviours. The `!` makes the crash in act 9 plain: no interrupted recovery, partition moves or
+/// corruption.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ActSelection {
-    /// Their numbers, in order.
+    /// The indexes of the selected acts, in order.
     pub acts: Vec<usize>,
-    /// Of these, the crashes with a start that nothing disturbs.
+    /// The selected crashes that are followed by an undisturbed start.
     pub plain: BTreeSet<usize>,
-    /// The clock runs true, and nothing rare is made usual.
+    /// Whether to disable clock drift and the forcing of rare behaviours.
     pub calm: bool,
 }
 
 impl ActSelection {
-    /// These acts as they are.
+    /// Selects these acts without any simplification.
     #[must_use]
     pub fn acts(acts: Vec<usize>) -> ActSelection {
         ActSelection { acts, ..ActSelection::default() }

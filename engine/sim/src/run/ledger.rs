@@ -1,4 +1,4 @@
-//! What was promised: the truth that every recovery is compared with.
+//! The expected contents of each partition, against which every read and recovery is checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,55 +10,55 @@ use metadata::config::TopicSettings;
 use super::compaction_model::CompactionModel;
 use super::durability::flushed_end;
 
-/// A batch that the engine took and gave a place.
+/// A batch that the engine accepted and assigned offsets to.
 pub(crate) struct AcceptedBatch {
-    /// Its bytes as they must be read.
+    /// The bytes that a read must return.
     bytes: Vec<u8>,
     end: i64,
     epoch: LeaderEpoch,
-    /// The timestamp of all its records, ms.
+    /// The timestamp of all its records, in ms.
     time: i64,
-    /// Its acknowledgement left, or a consumer saw it: it may never go away again.
+    /// Whether the batch was acknowledged or consumed, and therefore must not be lost.
     promised: bool,
-    /// The highest `flush.messages` under which it may have been appended.
+    /// The highest `flush.messages` that may have been in effect when the batch was appended.
     flush_messages: u64,
 }
 
-/// One partition's truth, over all lives of the machine.
+/// The expected state of one partition, across all incarnations of the machine.
 #[derive(Default)]
 pub(crate) struct Ledger {
     given: BTreeMap<i64, AcceptedBatch>,
-    /// Of a topic that is compacted: what of each batch is left.
+    /// For a compacted topic, the model of which records remain.
     fold: Option<CompactionModel>,
     log_start: i64,
-    /// What lies below this and was not given could not be read when it was to be learnt: it is damaged.
+    /// Unknown batches below this offset were skipped, because they were corrupt when they were first read.
     passed: i64,
-    /// The least that retention had to leave since the last start.
+    /// The lowest `retention.bytes` in effect since the last start.
     retention_bytes: Option<u64>,
-    /// Bytes that were cut off since the log's start moved last, by a leader or by a power cut: retention may have counted them.
+    /// The bytes lost to truncation or power loss since the log start last moved. Retention may have counted them.
     cut_bytes: u64,
-    /// A crash may have taken the end of the log, and nobody has looked yet.
+    /// Whether a crash may have lost the end of the log, which has not been checked yet.
     forgiven: bool,
     retention_ms: Option<u64>,
-    /// What it has to leave now.
+    /// The current `retention.bytes` and `retention.ms`.
     retention: (Option<u64>, Option<u64>),
-    /// The latest time that the machine may ever have believed, ms.
+    /// The latest time that the machine may ever have trusted, in ms.
     time_max: i64,
-    /// The highest high watermark seen in this life.
+    /// The highest high watermark seen in this incarnation.
     high_watermark: i64,
-    /// Log starts that a client asked for, answered or not.
+    /// The log start offsets that clients requested, whether or not they were acknowledged.
     starts_asked: BTreeSet<i64>,
-    /// A client asked for all to be deleted that is visible when that is done: at least what was below this.
+    /// Set if a client requested deletion up to the high watermark: a lower bound on the resulting log start offset.
     all_asked: Option<i64>,
-    /// The highest that was answered: it may never go back.
+    /// The highest acknowledged log start offset. The log start must never fall below it.
     start_promised: i64,
-    /// Batches whose fate a crash left open and that turned out lost.
+    /// The number of batches whose fate a crash left open and that turned out to be lost.
     pub(crate) lost: u64,
     pub(crate) acknowledged: u64,
     pub(crate) read: u64,
-    /// Times that the log was cut.
+    /// The number of truncations.
     pub(crate) cuts: u64,
-    /// Where it is being cut: it may end there or where it did.
+    /// The target of the truncation in progress. The log may end there or at its previous end.
     cutting: Option<i64>,
     /// The `flush.messages` that applies to the next batch.
     pub(crate) flush_messages: u64,
@@ -77,7 +77,7 @@ impl Ledger {
         }
     }
 
-    /// Other settings count from now on. What went by those of before is only seen later.
+    /// Applies new topic settings. The old limits stay allowed, because their effects may be observed only later.
     pub(crate) fn alter(&mut self, settings: &TopicSettings) {
         self.retention = retention(settings);
         let less = |a: Option<u64>, b: Option<u64>| a.into_iter().chain(b).min();
@@ -85,7 +85,7 @@ impl Ledger {
         self.retention_ms = less(self.retention_ms, self.retention.1);
     }
 
-    /// The engine gave a batch its place.
+    /// Records that the engine appended a batch at offset `base`.
     pub(crate) fn give(
         &mut self,
         base: Offset,
@@ -107,31 +107,31 @@ impl Ledger {
         Ok(())
     }
 
-    /// The end of what was given, or passed over.
+    /// Returns the end offset of the batches that were appended or skipped.
     pub(crate) fn end(&self) -> i64 {
         let least = self.log_start.max(self.passed);
         self.given.last_key_value().map_or(least, |(_, g)| g.end.max(least))
     }
 
-    /// Where the last batch ends that was acknowledged or shown, unless the log is being cut.
+    /// Returns the end offset of the last acknowledged or consumed batch, or 0 during a truncation.
     pub(crate) fn promised_end(&self) -> i64 {
         let promised = self.given.values().rev().find(|given| given.promised && self.cutting.is_none());
         promised.map_or(0, |given| given.end)
     }
 
-    /// Nobody can read what lies below this and was not given yet: it is damaged, and that was told.
+    /// Skips the unknown batches below `end`, which the engine has reported as corrupt.
     pub(crate) fn pass_over(&mut self, end: i64) {
         if end > self.end() {
             self.passed = end;
         }
     }
 
-    /// Where the log starts and ends, as far as anybody was told.
+    /// Returns the log start and end offsets as far as clients know them.
     pub(crate) fn known(&self) -> (i64, i64) {
         (self.log_start.max(self.start_promised), self.end())
     }
 
-    /// The highest log start that a client asked for.
+    /// Returns the highest log start offset that a client requested.
     pub(crate) fn start_asked(&self) -> i64 {
         self.starts_asked.last().copied().unwrap_or(0)
     }
@@ -151,13 +151,14 @@ impl Ledger {
         self.forgiven = true;
     }
 
-    /// A consumer begins to read. What it is told names its read to [`Ledger::show`].
+    /// Starts a read, and returns the number to pass to [`Ledger::show`].
     pub(crate) fn begin_read(&mut self) -> u64 {
         self.fold.as_mut().map_or(0, CompactionModel::begin_read)
     }
 
-    /// A consumer was shown these bytes: whole batches from the one with `from` on, below `high_watermark`.
-    /// Of a compacted log also from one behind it, if nothing has to be left of those between.
+    /// Checks the bytes that a read at `from` returned. They must be complete batches below `high_watermark`,
+    /// starting with the one that contains `from`. A compacted log may start later, if compaction was allowed to
+    /// remove the skipped records.
     pub(crate) fn show(
         &mut self,
         began: u64,
@@ -203,7 +204,8 @@ impl Ledger {
         next.ok_or_else(|| format!("a read at {from} below {high_watermark} returned nothing"))
     }
 
-    /// A consumer is told how far it may read. Within a life that never goes back.
+    /// Checks the log bounds reported to a consumer. They must not decrease within an incarnation, except by
+    /// truncation.
     pub(crate) fn bounded(&mut self, log_start: Offset, high_watermark: Offset) -> Result<(), String> {
         let least = self.cutting.map_or(self.high_watermark, |to| to.min(self.high_watermark));
         if high_watermark.0 < least {
@@ -218,46 +220,47 @@ impl Ledger {
         Ok(())
     }
 
-    /// Where the log could be cut: the first offsets of its batches.
+    /// Returns the possible truncation points, which are the base offsets of the batches.
     pub(crate) fn places(&self) -> Vec<i64> {
         self.given.range(self.log_start..).map(|(&base, _)| base).collect()
     }
 
-    /// The log, which starts here now, is about to be cut.
+    /// Records that the log, which starts at `log_start`, is about to be truncated to `to`.
     pub(crate) fn begin_cut(&mut self, log_start: Offset, to: i64) -> Result<(), String> {
-        // Retention may be raising it by settings that count no more.
+        // Keep the old limits, because retention may still be advancing the log start under the previous settings.
         let least = (self.retention_bytes, self.retention_ms);
         self.starts_at(log_start)?;
         (self.retention_bytes, self.retention_ms) = least;
         self.cutting = Some(to);
-        // Who asked for all that is visible may be given less.
+        // A pending deletion up to the high watermark may now end at a lower offset.
         self.all_asked = self.all_asked.map(|from| from.min(to));
         Ok(())
     }
 
-    /// Whether the log was cut since it had been so often, or may be by now.
+    /// Returns whether the log was truncated since the count was `cuts`, or is being truncated.
     pub(crate) fn was_cut_since(&self, cuts: u64) -> bool {
         self.cuts > cuts || self.cutting.is_some()
     }
 
-    /// It was not.
+    /// Records that the pending truncation did not happen.
     pub(crate) fn leave_uncut(&mut self) {
         self.cutting = None;
     }
 
-    /// It was: gives the first batch that is gone.
+    /// Records that the truncation has completed, and returns the first removed batch.
     pub(crate) fn end_cut(&mut self) -> Option<Vec<u8>> {
         let to = self.cutting.take()?;
         self.high_watermark = to;
         self.cuts += 1;
-        // A batch that the log start divides goes with all behind it.
+        // Truncating to the log start also removes a batch that straddles it.
         let first = if to <= self.log_start { 0 } else { to };
         let gone = self.given.split_off(&first);
         self.cut_bytes += bytes_of(gone.values());
         gone.into_values().next().map(|given| given.bytes)
     }
 
-    /// Where each leader epoch ended that has a batch in the log: one that is deleted may have ended anywhere below its start.
+    /// Returns the end offset of each leader epoch with a batch in the log. A fully deleted epoch may have ended
+    /// anywhere below the log start.
     pub(crate) fn epoch_ends(&self) -> Vec<(LeaderEpoch, i64)> {
         let mut ends: Vec<(LeaderEpoch, i64)> = Vec::new();
         for given in self.given.values().filter(|given| given.end > self.log_start) {
@@ -269,12 +272,12 @@ impl Ledger {
         ends
     }
 
-    /// The machine starts again.
+    /// Resets the high watermark for a new incarnation.
     pub(crate) fn begin_life(&mut self) {
         self.high_watermark = 0;
     }
 
-    /// The earliest and the latest time that the machine may believe.
+    /// Records the earliest and the latest time that the machine may trust.
     pub(crate) fn told_time(&mut self, times: (i64, i64)) {
         self.time_max = self.time_max.max(times.1);
         if let Some(fold) = &mut self.fold {
@@ -282,12 +285,12 @@ impl Ledger {
         }
     }
 
-    /// The batch that holds an offset: its base and the epoch it was written under.
+    /// Returns the leader epoch of the batch that contains `offset`.
     pub(crate) fn epoch_of(&self, offset: i64) -> Option<LeaderEpoch> {
         self.given.range(..=offset).next_back().filter(|(_, g)| g.end > offset).map(|(_, g)| g.epoch)
     }
 
-    /// The first offset whose record is of that time or later.
+    /// Returns the first offset whose timestamp is at least `time`.
     pub(crate) fn offset_since(&self, time: i64) -> Option<i64> {
         if let Some(fold) = &self.fold {
             return fold.offset_since(self.log_start, time);
@@ -296,28 +299,29 @@ impl Ledger {
         batch.map(|(&base, _)| base.max(self.log_start))
     }
 
-    /// The timestamps of what is in the log.
+    /// Returns the timestamps of the batches in the log.
     pub(crate) fn times(&self) -> Vec<i64> {
         self.given.values().map(|g| g.time).collect()
     }
 
-    /// A client asks for a higher log start, or with `all` for whatever is visible then.
+    /// Records a client's request to delete records below `start`, or with `all`, below the high watermark.
     pub(crate) fn ask_start(&mut self, start: Offset, all: bool) {
         self.starts_asked.insert(start.0);
         if all {
-            // While the log is cut, what is visible then may be less than now.
+            // During a truncation, the high watermark may decrease before the request is handled.
             let least = self.cutting.map_or(start.0, |to| to.min(start.0));
             self.all_asked = Some(self.all_asked.map_or(least, |from| from.min(least)));
         }
     }
 
-    /// Whether a client asked for a log start: this one, or all that was visible, which ends with a batch.
+    /// Returns whether a client requested this log start offset, either explicitly or as a high watermark, which is a
+    /// batch boundary.
     fn was_asked(&self, start: i64) -> bool {
         let ends_there = || start == self.end() || self.given.contains_key(&start);
         self.starts_asked.contains(&start) || self.all_asked.is_some_and(|from| start >= from) && ends_there()
     }
 
-    /// A client was told where the log starts.
+    /// Records the log start offset that was acknowledged to a client.
     pub(crate) fn promise_start(&mut self, asked: Offset, start: Offset) -> Result<(), String> {
         if start < asked {
             return Err(format!("the log starts at {start} where {asked} was asked for"));
@@ -326,8 +330,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// The engine says where the log starts. A client may have moved it, or retention, which never goes past what it
-    /// keeps.
+    /// Checks the log start offset that the engine reports. It may advance only at a client's request or as far as
+    /// retention allows.
     pub(crate) fn starts_at(&mut self, log_start: Offset) -> Result<(), String> {
         let start = log_start.0;
         if start < self.start_promised {
@@ -350,7 +354,7 @@ impl Ledger {
                     ));
                 }
             }
-            // A batch that the start divides is still read whole.
+            // A batch that straddles the log start is still returned in full.
             let divided = self.given.range(..start).next_back().filter(|(_, g)| g.end > start);
             let first = divided.map_or(start, |(&base, _)| base);
             self.given = self.given.split_off(&first);
@@ -363,8 +367,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether all below an offset is older than it has to be kept, but for what may go for its size before, or
-    /// because a client asked for it.
+    /// Returns whether all records below `start` are older than `retention.ms`, except those that size-based
+    /// retention or a client's request may delete.
     fn is_old_below(&self, start: i64) -> bool {
         let Some(ms) = self.retention_ms else { return false };
         let is_old = |time: i64| self.time_max.saturating_sub(time) > ms as i64;
@@ -376,7 +380,7 @@ impl Ledger {
         }
     }
 
-    /// The offset below which the log may go for its size alone.
+    /// Returns the offset up to which `retention.bytes` alone allows deletion.
     fn sized_to(&self) -> i64 {
         let Some(limit) = self.retention_bytes else { return 0 };
         let mut kept = 0;
@@ -388,8 +392,8 @@ impl Ledger {
         first.map_or(0, |(&base, _)| base)
     }
 
-    /// After a recovery the log ends here: everything promised is below, the rest never was. Gives the first batch that
-    /// went because the log was being cut.
+    /// Checks the log bounds after recovery: all acknowledged batches must be below `end`, and later ones are
+    /// forgotten. Returns the first batch that a pending truncation removed.
     pub(crate) fn ends_at(&mut self, start: Offset, end: Offset) -> Result<Option<Vec<u8>>, String> {
         let mut cut = None;
         if self.cutting == Some(end.0) {
@@ -399,7 +403,7 @@ impl Ledger {
         self.cutting = None;
         let mut gone = self.given.split_off(&end.0);
         self.passed = self.passed.min(end.0);
-        // What was deleted up to there, inside a batch, may have gone with what was not promised.
+        // If the log start is inside a batch and the unacknowledged rest was lost, that batch is gone too.
         if start == end && self.end() > end.0 {
             gone.extend(self.given.pop_last());
             self.log_start = self.log_start.max(start.0);
@@ -420,32 +424,32 @@ impl Ledger {
         Ok(cut)
     }
 
-    /// All of the log was read after a recovery.
+    /// Runs the checks that apply after the whole log was read following a recovery.
     pub(crate) fn read_whole(&self) -> Result<(), String> {
         self.fold.as_ref().map_or(Ok(()), |fold| fold.check_ends(self.log_start))
     }
 
-    /// Records that compaction took, and those of them that ended their keys.
+    /// Returns the number of records that compaction removed, and how many of them were final tombstones.
     pub(crate) fn compacted(&self) -> (u64, u64) {
         self.fold.as_ref().map_or((0, 0), |fold| (fold.dropped, fold.ended))
     }
 
-    /// The longest batch in the log, bytes.
+    /// Returns the size of the largest batch in the log, in bytes.
     pub(crate) fn largest(&self) -> u64 {
         self.given.values().map(|g| g.bytes.len() as u64).max().unwrap_or(0)
     }
 
-    /// Whether a client was ever told of a higher log start.
+    /// Returns whether a DeleteRecords request was ever acknowledged with a log start above 0.
     pub(crate) fn deleted(&self) -> bool {
         self.start_promised > 0
     }
 
-    /// Whether the log's start ever moved.
+    /// Returns whether the log start offset has ever advanced.
     pub(crate) fn moved(&self) -> bool {
         self.log_start > 0
     }
 
-    /// Whether this batch is still in the log or was deleted by retention after it was there.
+    /// Returns whether the batch at `base` is in the log or below the log start offset.
     pub(crate) fn holds(&self, base: i64) -> bool {
         base < self.log_start || self.given.contains_key(&base)
     }
@@ -455,13 +459,13 @@ fn bytes_of<'a>(batches: impl Iterator<Item = &'a AcceptedBatch>) -> u64 {
     batches.map(|given| given.bytes.len() as u64).sum()
 }
 
-/// What retention has to leave of a topic, in bytes and ms. One that is only compacted keeps what is old.
+/// Returns a topic's retention limits in bytes and ms. They do not apply to a topic that is only compacted.
 fn retention(settings: &TopicSettings) -> (Option<u64>, Option<u64>) {
     let deletes = settings.cleanup.deletes();
     (settings.retention_bytes.filter(|_| deletes), settings.retention_ms.filter(|_| deletes))
 }
 
-/// The bytes of a fetch in one piece.
+/// Concatenates the bytes that a fetch returned.
 pub(crate) fn joined<D: Disk>(fetched: &storage::shard::FetchedBatches<D::Chunk>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(fetched.bytes);
     fetched.slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
@@ -472,7 +476,8 @@ pub(crate) fn joined<D: Disk>(fetched: &storage::shard::FetchedBatches<D::Chunk>
 mod tests {
     use super::*;
 
-    /// Three batches of 100 bytes where 200 have to stay: retention takes the first, a crash the last.
+    /// Appends three 100-byte batches with `retention.bytes=200`. Retention deletes the first, and a crash loses the
+    /// last.
     fn judge_after_crash(is_relaxed: bool) -> Result<(), String> {
         let mut ledger = Ledger::new(&TopicSettings {
             retention_bytes: Some(200),
@@ -490,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn retention_may_count_what_a_power_cut_then_takes_only_of_a_relaxed_topic() {
+    fn retention_may_count_bytes_lost_to_power_loss_only_for_relaxed_topics() {
         assert_eq!(judge_after_crash(true), Ok(()));
         assert!(judge_after_crash(false).is_err_and(|finding| finding.contains("100 bytes left")));
     }

@@ -1,5 +1,5 @@
-//! Carries out a plan: boots the machine, lets its clients act, stops it, and compares what is left with
-//! what was promised.
+//! Executes a storage plan: boots the machine, runs its clients, crashes it, and checks that all acknowledged data
+//! survives.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -22,23 +22,24 @@ use super::story::Story;
 use super::topic::{CheckResult, Topic};
 use super::{Outcome, maintenance};
 
-/// A machine that was told to stop at a step and does not come there stops after this.
+/// A machine that does not reach its scheduled crash step within this time is stopped anyway.
 const STOP_WITHIN: Duration = Duration::from_millis(60);
 
-/// What is sent at the end is acknowledged within this.
+/// The time within which the final batches must be acknowledged.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
-/// The clock of every shard, and how many beats are a round of retention.
+/// The tick interval of every shard, and the number of ticks per retention round.
 pub(super) const BEAT: Duration = Duration::from_millis(20);
 pub(super) const BEATS_PER_ROUND: u32 = 5;
 
-/// What is old is brought to its segment in one round and deleted in the next, or the one behind it.
+/// The retention rounds to wait after a clock jump. One round writes old records to their segment, and one of the
+/// next two deletes them.
 const ROUNDS_AFTER_JUMP: u32 = 4;
 
-/// What is sent last is compacted for so long.
+/// The time that compaction gets for the final batches.
 const LAST_ROUND: Duration = Duration::from_millis(200);
 
-/// The first thing that was wrong.
+/// The first failure that a client detected.
 type Verdict = Rc<RefCell<Option<String>>>;
 
 pub(super) struct Machine {
@@ -48,7 +49,7 @@ pub(super) struct Machine {
     pub(super) cores: u16,
     verdict: Verdict,
     pub(super) story: Story,
-    /// What was damaged on the disk: it may be lost, but not in silence.
+    /// The injected corruption. It may cause data loss, but the loss must be reported.
     pub(super) atlas: FaultAtlas,
     pub(super) errors: Act,
     /// The result of [`awaits_checkpoint`] at the last stop. It also applies to interrupted recoveries.
@@ -57,7 +58,7 @@ pub(super) struct Machine {
 
 pub(super) const NO_ERRORS: Act = Act::Errors { eio_ppm: 0, stall_ppm: 0, only: None };
 
-/// Runs a plan, or those of its acts that are kept.
+/// Runs a plan, or only the acts that `keep` selects.
 pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let scene = if keep.is_some_and(|k| k.calm) { plan.scene.calm() } else { plan.scene.clone() };
     let mut machine = Machine::new(&scene);
@@ -117,7 +118,7 @@ impl Machine {
         self.at_last(life)
     }
 
-    /// The machine came to a step where it was told to stop.
+    /// Restarts the machine after it has reached its scheduled crash step.
     fn stopped_by_itself(&mut self, life: MachineIncarnation) -> Result<Option<MachineIncarnation>, String> {
         self.story.stops_at_steps += 1;
         life.shards.iter().for_each(|shard| self.story.count_journal(&shard.stats(), true));
@@ -131,7 +132,7 @@ impl Machine {
         self.verdict.borrow_mut().take().map_or(Ok(()), Err)
     }
 
-    /// Everything is healed: the machine starts, holds what it must, and takes what is sent.
+    /// The final phase: ends all faults, restarts the machine, verifies its data and checks that it accepts appends.
     fn at_last(&mut self, life: MachineIncarnation) -> CheckResult {
         self.heal();
         self.world.kill();
@@ -182,7 +183,7 @@ impl Machine {
         &life.shards[usize::from(topic.hosted.borrow().core.0)]
     }
 
-    /// Lets one act happen.
+    /// Performs one act.
     fn act(&mut self, life: &MachineIncarnation, act: &Act) {
         self.tell_time();
         let world = &self.world;
@@ -225,7 +226,7 @@ impl Machine {
                 world.jump(*ms);
                 self.story.jumps += 1;
                 if *ms > JUMP_MS {
-                    // It is there for rounds of retention to see.
+                    // Let several retention rounds observe the jump.
                     world.pass(BEAT * (ROUNDS_AFTER_JUMP * BEATS_PER_ROUND));
                 }
             }
@@ -249,7 +250,7 @@ impl Machine {
         self.tell_time();
     }
 
-    /// The ledgers hear how late it may be.
+    /// Passes the range of times that the machine may trust to the ledgers.
     pub(super) fn tell_time(&self) {
         let times = self.world.believable();
         self.topics.iter().for_each(|t| t.ledger.borrow_mut().told_time(times));
@@ -264,7 +265,7 @@ impl Machine {
         });
     }
 
-    /// Ends a life.
+    /// Stops the running machine in the way that `crash` specifies.
     fn stop(&mut self, life: &MachineIncarnation, crash: &Crash) -> CheckResult {
         if let Some((steps, side)) = crash.stop {
             let step = self.world.persist_steps() + steps;
@@ -306,7 +307,7 @@ impl Machine {
         Ok(())
     }
 
-    /// The machine is down.
+    /// Takes the machine down, by a power loss or by killing the process.
     pub(super) fn fall(&mut self, power: bool) {
         self.world.note(&[7, u64::from(power)], || {
             (if power { "the power goes" } else { "the process is killed" }).to_owned()

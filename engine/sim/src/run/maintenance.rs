@@ -1,4 +1,4 @@
-//! What must hold of the work that shards do by themselves.
+//! Checks on the background work of shards.
 
 use std::time::Duration;
 
@@ -9,12 +9,13 @@ use storage::shard::{KnownCorruption, Shard};
 use super::story::Story;
 use super::topic::CheckResult;
 
-/// How often it is looked whether a jump that is held is written down, and after how many looks it must be: the engine
-/// tries every five seconds.
+/// The polling interval for checking that an ignored clock jump is persisted, and the number of polls allowed. The
+/// engine tries every five seconds.
 const LOOK: Duration = Duration::from_millis(250);
 const WRITTEN_WITHIN: u32 = 30;
 
-/// What background work came to when a life ends: on a disk that `works` none of it fails or finds damage.
+/// Checks a shard's background work at the end of an incarnation. On a disk that `works`, none of it may fail or find
+/// corruption.
 pub(super) fn judge(shard: &Shard<SimDisk>, works: bool, story: &mut Story) -> CheckResult {
     let (stats, scrub) = (shard.stats(), shard.scrubber().scrub_report());
     story.compactions += stats.compactions;
@@ -33,11 +34,11 @@ pub(super) fn judge(shard: &Shard<SimDisk>, works: bool, story: &mut Story) -> C
     Ok(())
 }
 
-/// Core 0 writes down whether it holds a jump of the clock.
+/// Checks that core 0 persists whether it is ignoring a clock jump.
 pub(super) async fn see_time_written(world: World, shard: Shard<SimDisk>) -> CheckResult {
     let mut differs = 0;
     while !world.has_errors() {
-        // Looks are counted and not time: where it passes at once, the shard had none to write.
+        // Count polls instead of elapsed time, because the shard cannot write during a time skip.
         world.sleep(LOOK).await;
         let held = shard.clock().clock_report(world.now()).held;
         let is_written = world.remembered().map(|time| time.held) == Some(held);

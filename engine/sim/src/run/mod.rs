@@ -58,30 +58,30 @@ use plan::Plan;
 use sim_machine::sites::{SiteRates, Sites};
 use story::Story;
 
-/// One act and the time before it.
+/// One act of a plan and the delay before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Op<A> {
-    /// Virtual time since the one before.
+    /// The virtual time since the previous act.
     pub after: Duration,
-    /// What.
+    /// The workload step or fault.
     pub act: A,
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// What was wrong.
+    /// The failure, if a check failed.
     pub failure: Option<String>,
-    /// What happened.
+    /// The counts of the events in the run.
     pub story: Story,
-    /// Equal for equal runs: everything that happened, and when.
+    /// A hash of all events and their times, which is equal for identical runs.
     pub hash: u64,
 }
 
-/// Runs a plan, or of its acts those that are kept; `printed` prints what happens as it does.
+/// Runs a plan, or only the acts that `keep` selects. With `printed`, prints the trace during the run.
 ///
 /// # Panics
-/// If an assertion of the engine fails: that is a failure of the run too.
+/// If an assertion in the engine fails, which also counts as a failed run.
 #[must_use]
 pub fn run(plan: &(impl SimulationPlan + ?Sized), keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let calm = keep.is_some_and(|keep| keep.calm);
@@ -91,15 +91,15 @@ pub fn run(plan: &(impl SimulationPlan + ?Sized), keep: Option<&ActSelection>, p
     outcome
 }
 
-/// What a seed wants to happen, in one kind of world or another.
+/// The plan of a run in any simulation mode.
 pub trait SimulationPlan {
-    /// The seed of everything that the plan leaves open.
+    /// Returns the seed for all random choices during the run.
     fn world_seed(&self) -> u64;
 
-    /// How many acts there are.
+    /// Returns the number of acts.
     fn acts(&self) -> usize;
 
-    /// Whether the machine crashes with this act.
+    /// Returns whether the act with this index is a crash.
     fn is_crash(&self, act: usize) -> bool;
 
     /// The sites whose rates the plan sets instead of chance.
@@ -111,7 +111,7 @@ pub trait SimulationPlan {
     /// that need no special conditions.
     fn aim_at(&mut self, _event: &str) {}
 
-    /// Runs it; see [`run`].
+    /// Executes the plan. See [`run`].
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome;
 }
 

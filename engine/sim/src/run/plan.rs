@@ -1,4 +1,5 @@
-//! What a seed wants to happen, as data: so that a failing run can be made smaller by leaving things out.
+//! The plan of a storage run, generated from a seed. It is plain data, so a failing run can be shrunk by removing
+//! acts.
 
 use std::time::Duration;
 
@@ -17,28 +18,28 @@ use super::durability::{NEVER_FLUSHED, draw_flush_messages, insert_changes};
 use super::machine::{BEAT, BEATS_PER_ROUND};
 use super::topic_plan::TopicPlan;
 
-/// The wall clock is set ahead or back by at most this, ms: a third of it or more is a jump.
+/// The maximum wall clock adjustment in either direction, in ms. The engine treats a third of this or more as a jump.
 pub(super) const JUMP_MS_MAX: u64 = 3 * 3_600_000;
 
-/// An idle producer is remembered this long, ms: longer than a run lasts.
+/// The producer ID expiration time in ms, which is longer than any run.
 const PRODUCER_EXPIRATION_MS: u64 = 30 * 86_400_000;
 
-/// Journal files where there is little room.
+/// The journal file size in runs with minimal journals.
 const TIGHT_BYTES: u64 = 64 * 1024;
 
-/// Segments and journal files where batches are large.
+/// The segment and journal file size in runs with large batches.
 const LARGE_BYTES: u64 = 1 << 20;
 
 /// The minimum segment size in runs that concentrate on the backlog.
 const BACKLOG_SEGMENT_BYTES: u32 = 32 * 1024;
 
-/// Acts of a run that is stopped at every step.
+/// The number of acts in a run that is crashed at every step.
 const SYSTEMATIC_ACTS: usize = 24;
 
-/// After this long what was sent is on the disk.
+/// The time after which all sent batches are on disk.
 const SETTLED: Duration = Duration::from_millis(60);
 
-/// Every kind of operation that may fail.
+/// All kinds of disk operations that can fail.
 pub(super) const OPERATIONS: [DiskOp; 12] = [
     DiskOp::Open,
     DiskOp::Allocate,
@@ -54,20 +55,20 @@ pub(super) const OPERATIONS: [DiskOp; 12] = [
     DiskOp::Replace,
 ];
 
-/// What may go wrong in a run beside crashes.
+/// The disk faults that a run injects in addition to crashes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FaultProfile {
-    /// Nothing.
+    /// No faults other than crashes.
     Fair,
     /// Operations fail or hang.
     Errors,
-    /// The disk gets full.
+    /// The disk fills up.
     Full,
-    /// Pages rot while the machine is down, and writes go astray or are lost while it is up.
+    /// Pages are corrupted while the machine is down, and writes are lost or misdirected while it runs.
     Damage,
 }
 
-/// How the machine is set up.
+/// The machine's configuration for a run.
 #[derive(Clone, Debug)]
 pub struct MachineSetup {
     pub(super) world_seed: u64,
@@ -78,49 +79,49 @@ pub struct MachineSetup {
     pub(super) backlog: BacklogPlan,
     pub(super) weather: FaultProfile,
     pub(super) buggify: Buggify,
-    /// What its disk says that it does, and does not.
+    /// An operation that the disk skips while reporting success.
     pub(super) lie: Option<SilentFault>,
-    /// The wall clock runs faster by this, in a million.
+    /// The drift of the wall clock, in parts per million.
     pub(super) drift_ppm: i64,
 }
 
-/// How a life ends.
+/// The way in which an incarnation ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StopKind {
-    /// The power goes: what was not flushed may be gone.
+    /// A power loss, which may lose unflushed data.
     Power,
-    /// `kill -9`: the kernel goes on with what it was given.
+    /// `kill -9`: the kernel keeps the writes that it has received.
     Kill,
-    /// A clean stop, and then the power goes.
+    /// A clean shutdown, followed by a power loss.
     Close,
 }
 
-/// A step of the disk from now on at which the machine stops.
+/// An optional crash point, counted in disk-modifying steps from now.
 pub type Stop = Option<(u64, StepSide)>;
 
-/// One crash and what comes until the machine is up again.
+/// A crash and the events until the machine is running again.
 #[derive(Clone, Debug)]
 pub struct Crash {
-    /// How.
+    /// How the machine stops.
     pub end: StopKind,
-    /// Where: at once, or at a step that changes the disk.
+    /// The step at which to crash, or `None` to crash immediately.
     pub stop: Stop,
-    /// Recoveries that are cut short before one is not, each at a step.
+    /// The crash points of the interrupted recoveries that precede the complete one.
     pub recoveries: Vec<(u64, StepSide)>,
-    /// The partitions are spread anew, by this draw.
+    /// If set, the seed for redistributing the partitions over the cores.
     pub spread: Option<u64>,
-    /// What is damaged meanwhile.
+    /// The corruption to inject while the machine is down.
     pub rot: Option<Rot>,
 }
 
 impl Crash {
-    /// The same end, and a start that nothing disturbs.
+    /// Returns the same crash, followed by an undisturbed start.
     pub(super) fn plain(&self) -> Crash {
         Crash { recoveries: Vec::new(), spread: None, rot: None, ..self.clone() }
     }
 }
 
-/// What is damaged.
+/// The kind of file to corrupt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "each is the file of that name")]
 pub enum CorruptionTarget {
@@ -130,75 +131,75 @@ pub enum CorruptionTarget {
     Index,
 }
 
-/// Damage that comes while the machine is down.
+/// Corruption that is injected while the machine is down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rot {
-    /// Of which files.
+    /// The kind of file to corrupt.
     pub part: CorruptionTarget,
-    /// What becomes of a page.
+    /// The way in which the page is corrupted.
     pub harm: PageCorruption,
-    /// Which page, by this draw.
+    /// The seed that selects the page.
     pub draw: u64,
 }
 
-/// One thing that happens. Places are given in a million parts of the log as it is then.
+/// One workload step or fault. Log positions are given in parts per million of the log's length at that time.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the fields are what their names say")]
 pub enum Act {
     /// A producer sends some batches at once.
     Produce { topic: usize, batches: usize, draw: u64 },
-    /// A client that lost the answer sends an acknowledged batch once more, the last or one before.
+    /// A client resends one of its recently acknowledged batches, as if the response was lost.
     Again { topic: usize, back: usize },
     /// A consumer reads.
     Read { topic: usize, at_ppm: u64, bytes: usize },
     /// A client deletes records.
     Delete { topic: usize, at_ppm: u64 },
-    /// An operator changes when what is old goes, by this draw.
+    /// An operator changes the retention settings to values chosen by `draw`.
     Alter { topic: usize, draw: u64 },
     /// An operator changes `flush.messages`.
     SetDurability { topic: usize, flush_messages: u64 },
-    /// The log ends earlier, on the word of a new leader, at a place by this draw.
+    /// The log is truncated as if by a new leader, at an offset chosen by `draw`.
     Cut { topic: usize, draw: u64 },
     /// Retention is applied.
     Housekeep,
     /// The wall clock jumps.
     Jump { ms: i64 },
-    /// Nothing happens for long.
+    /// A long idle period.
     Wait { ms: u64 },
-    /// Operations fail and hang this often in a million from now on; those of one kind, or all.
+    /// Sets the probabilities of disk errors and hangs in parts per million, for one kind of operation or all.
     Errors { eio_ppm: u32, stall_ppm: u32, only: Option<DiskOp> },
-    /// The disk has room for this many bytes more, or all it wants.
+    /// Limits the disk to this many more bytes, or removes the limit.
     Room { bytes: Option<u64> },
-    /// Writes of segments and indexes go astray or are lost this often in a million.
+    /// Sets the probability that a segment or index write is lost or misdirected, in parts per million.
     Stray { ppm: u32 },
-    /// The machine stops by itself before or after the n-th step from now on that changes its disk.
+    /// Schedules a crash before or after the `step`-th disk modification from now.
     StopAt { step: u64, side: StepSide },
-    /// The machine stops and starts again.
+    /// The machine stops and restarts.
     Crash(Crash),
 }
 
-/// Everything that a seed decides before anything runs.
+/// The setup and acts of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(super) scene: MachineSetup,
-    /// In order.
+    /// The actions, in execution order.
     pub ops: Vec<Op<Act>>,
 }
 
 impl Plan {
-    /// The plan of a seed in fair weather: the machine crashes, its disk works.
+    /// Generates the plan for a seed, with crashes but without disk faults.
     #[must_use]
     pub fn of(seed: u64) -> Plan {
         Plan::draw(seed, false)
     }
 
-    /// The plan of a seed on a disk that fails, hangs, fills or rots.
+    /// Generates the plan for a seed, with a disk that fails, hangs, fills up or corrupts data.
     #[must_use]
     pub fn rough(seed: u64) -> Plan {
         Plan::draw(seed, true)
     }
 
-    /// As [`Plan::large`], with small segments that are kept once retention has taken them: the next ones replace their blocks.
+    /// Like [`Plan::large`], but with small segments whose files are reused after retention deletes them.
     #[must_use]
     pub fn recycled(seed: u64) -> Plan {
         let mut plan = Plan::large(seed);
@@ -211,7 +212,7 @@ impl Plan {
         plan
     }
 
-    /// The plan of a seed in fair weather, with batches that go straight to their segments.
+    /// Like [`Plan::of`], but with large batches that are written directly to their segments as extents.
     #[must_use]
     pub fn large(seed: u64) -> Plan {
         let mut plan = Plan::of(seed);
@@ -228,7 +229,7 @@ impl Plan {
         plan
     }
 
-    /// The plan of a seed in fair weather, with the least of journal files.
+    /// Like [`Plan::of`], but with the fewest and smallest journal files.
     #[must_use]
     pub fn tight(seed: u64) -> Plan {
         let mut plan = Plan::of(seed);
@@ -238,7 +239,8 @@ impl Plan {
         plan
     }
 
-    /// As [`Plan::tight`], of topics that nobody flushes: their frames stay in the system's memory, where later ones take their place.
+    /// Like [`Plan::tight`], but with relaxed topics that are never flushed. Their frames stay in the page cache,
+    /// where later frames overwrite them.
     #[must_use]
     pub fn relaxed(seed: u64) -> Plan {
         let mut plan = Plan::tight(seed);
@@ -248,7 +250,7 @@ impl Plan {
         plan
     }
 
-    /// The plan of a seed in fair weather, all of whose topics are compacted and keep their tombstones.
+    /// Like [`Plan::of`], but all topics are compacted and keep their tombstones.
     #[must_use]
     pub fn compacted(seed: u64) -> Plan {
         let mut plan = Plan::of(seed);
@@ -297,15 +299,15 @@ impl Plan {
         self
     }
 
-    /// The same on a disk that lies.
+    /// Makes the disk skip the operation `lie` while reporting success.
     #[must_use]
     pub fn lied_to(mut self, lie: SilentFault) -> Plan {
         self.scene.lie = Some(lie);
         self
     }
 
-    /// The first acts of this plan, without its crashes, on a machine that loses its power at one step: of the load, or
-    /// of the `recovery` behind it.
+    /// Returns the first acts of this plan without its crashes, and with a power loss at one step of the workload or,
+    /// with `recovery`, of the following recovery.
     #[must_use]
     pub fn stopped_at(&self, step: u64, side: StepSide, recovery: bool) -> Plan {
         let (mut plan, seed) = (self.clone(), self.scene.world_seed);
@@ -322,7 +324,7 @@ impl Plan {
         plan
     }
 
-    /// Whether its disk may do worse than lose what was not flushed.
+    /// Returns whether the plan injects disk faults beyond the loss of unflushed data.
     #[must_use]
     pub fn is_rough(&self) -> bool {
         self.scene.weather != FaultProfile::Fair
@@ -335,7 +337,7 @@ impl Plan {
             scene.weather = FaultProfile::Fair;
         }
         if scene.weather == FaultProfile::Damage {
-            // What compaction takes and what damage takes is not told apart here.
+            // The checks cannot distinguish records removed by compaction from those lost to corruption.
             scene.topics.iter_mut().for_each(TopicPlan::leave_uncompacted);
         }
         let mut ops = Vec::new();
@@ -387,7 +389,7 @@ impl Plan {
 }
 
 impl MachineSetup {
-    /// The same, with a clock that runs true and nothing rare made usual.
+    /// Returns this setup without clock drift and `Buggify` behaviours.
     pub(super) fn calm(&self) -> MachineSetup {
         MachineSetup { buggify: Buggify::default(), drift_ppm: 0, ..self.clone() }
     }
@@ -415,7 +417,7 @@ impl MachineSetup {
         };
         let drift_ppm = if random.within(0..4) == 0 { random.within(0..1_000) as i64 - 500 } else { 0 };
         let buggify = Buggify::draw(random);
-        // Room for three keys makes every round a partial one.
+        // A key map with space for only three keys makes every compaction round partial.
         let cleaner = CleanerSettings {
             dedupe_bytes: [72, 512, 1 << 20][random.index(3)],
             io_bytes_per_second: [u64::MAX, u64::MAX, 1 << 20][random.index(3)],
@@ -440,7 +442,7 @@ impl MachineSetup {
         scene
     }
 
-    /// What a server does by itself.
+    /// Chooses the settings of the background tasks.
     fn draw_upkeep(&mut self, random: &mut Random) {
         let settings = &mut self.settings;
         settings.clock_synchronised = random.coin();
@@ -458,7 +460,7 @@ impl MachineSetup {
                 at_ppm: random.within(0..1_000_000),
                 bytes: random.within(1..60_000) as usize,
             },
-            // A quarter of them delete all that there is.
+            // A quarter of the deletions remove all records.
             22 | 23 => Act::Delete { topic, at_ppm: random.within(0..1_333_333).min(1_000_000) },
             24 => Act::Jump { ms: random.within(0..2 * JUMP_MS_MAX) as i64 - JUMP_MS_MAX as i64 },
             25 => Act::Wait { ms: 1 << random.within(0..24) },
@@ -470,7 +472,7 @@ impl MachineSetup {
 }
 
 impl FaultProfile {
-    /// What goes wrong next.
+    /// Chooses the next disk fault for this profile.
     pub(super) fn trouble(self, random: &mut Random) -> Act {
         match self {
             FaultProfile::Fair => Act::Housekeep,
@@ -495,7 +497,7 @@ impl FaultProfile {
 }
 
 impl Crash {
-    /// One that such a machine may have.
+    /// Generates a crash that suits the fault profile.
     pub(super) fn draw(weather: FaultProfile, random: &mut Random) -> Crash {
         let side = |random: &mut Random| if random.coin() { StepSide::Before } else { StepSide::After };
         let end = match random.within(0..10) {
@@ -522,7 +524,7 @@ fn rot(random: &mut Random) -> Rot {
         4..7 => CorruptionTarget::Segment,
         _ => CorruptionTarget::Index,
     };
-    // A start is refused where it cannot read what it needs; nothing is learnt from that.
+    // Never make journals or checkpoints unreadable. Startup would simply fail, which tests nothing.
     let kinds = if matches!(part, CorruptionTarget::Journal | CorruptionTarget::Checkpoint) {
         3
     } else {

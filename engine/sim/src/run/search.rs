@@ -1,4 +1,4 @@
-//! Many seeds on all cores.
+//! Runs many seeds in parallel.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, PoisonError};
@@ -9,13 +9,13 @@ use super::SimulationPlan;
 use super::plan::Plan;
 use super::story::Story;
 
-/// A seed and what was wrong with it.
+/// A failing seed and its failure message.
 pub type Failure = (u64, String);
 
-/// Runs one plan; an assertion that fails is a failure like any other. It needs a build that unwinds.
+/// Runs one plan, and converts a panic into a failure. This requires a build that unwinds.
 ///
 /// # Errors
-/// What was wrong.
+/// The failure message.
 pub fn try_plan(plan: &(impl SimulationPlan + ?Sized)) -> Result<Story, String> {
     match catch_unwind(AssertUnwindSafe(|| super::run(plan, None, false))) {
         Ok(outcome) => outcome.failure.map_or(Ok(outcome.story), Err),
@@ -26,8 +26,8 @@ pub fn try_plan(plan: &(impl SimulationPlan + ?Sized)) -> Result<Story, String> 
     }
 }
 
-/// Hands seeds to `jobs` threads until there are none, or until `goes_on` says so; the sum of the stories,
-/// how many there were, and each failure.
+/// Runs seeds on `jobs` threads until they are exhausted or `goes_on` returns false. Returns the summed event counts,
+/// the number of runs and all failures.
 pub fn search(
     seeds: impl Iterator<Item = u64> + Send,
     jobs: usize,
@@ -84,8 +84,8 @@ pub fn complete_coverage(
     Vec::new()
 }
 
-/// Runs the first acts of a plan, and the recovery behind them, as often as they have steps that change the disk:
-/// each run stops before or after another one. The sum of the stories, and what was wrong first.
+/// Runs the first acts of a plan and the following recovery repeatedly, crashing before or after a different disk
+/// modification each time. Returns the summed event counts and the first failure.
 pub fn stop_everywhere(plan: &Plan, one: impl Fn(&Plan) -> Result<Story, String>) -> (Story, Option<String>) {
     let mut all = Story::default();
     for (recovery, side) in
@@ -105,7 +105,7 @@ pub fn stop_everywhere(plan: &Plan, one: impl Fn(&Plan) -> Result<Story, String>
     (all, None)
 }
 
-/// How many threads a search should have.
+/// Returns the default number of threads for a search.
 #[must_use]
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)

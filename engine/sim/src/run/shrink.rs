@@ -1,22 +1,21 @@
-//! Leaves out of a failing run what it does not need to fail.
+//! Shrinks a failing run by removing the acts that the failure does not need.
 
 use super::keep::ActSelection;
 
-/// What is alike of two failures: their words without the numbers.
+/// Returns the first line of a failure message without its numbers, so that similar failures compare equal.
 #[must_use]
 pub fn kind(failure: &str) -> String {
     failure.lines().next().unwrap_or_default().chars().filter(|c| !c.is_ascii_digit() && *c != '-').collect()
 }
 
-/// Leaves out acts, in ever smaller pieces, and then what is not needed of those that are left, as long as `fails`
-/// says that the rest still does.
+/// Removes acts in ever smaller chunks and then simplifies the remaining ones, as long as `fails` still returns true.
 pub fn shrink(
     acts: usize,
     is_crash: impl Fn(usize) -> bool,
     mut fails: impl FnMut(&ActSelection) -> bool,
 ) -> ActSelection {
     let mut kept: Vec<usize> = (0..acts).collect();
-    // What comes after the failure is not needed: the shortest beginning that fails.
+    // Acts after the failure are irrelevant, so find the shortest failing prefix.
     let (mut fewer, mut enough) = (0, acts);
     while fewer + 1 < enough {
         let middle = usize::midpoint(fewer, enough);
@@ -58,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_a_failure_needs_is_kept() {
+    fn shrink_keeps_only_the_acts_that_the_failure_needs() {
         let needs = [3, 17, 40];
         let enough = |keep: &ActSelection| needs.iter().all(|n| keep.acts.contains(n));
         let kept =
@@ -68,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_written_and_read_back() {
+    fn act_selection_round_trips_through_its_text_form() {
         let keep = ActSelection::acts(vec![0, 1, 2, 5, 8, 9]);
         assert_eq!(keep.to_string(), "0-2,5,8-9");
         assert_eq!("0-2,5,8-9".parse(), Ok(keep));
@@ -79,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_alike_whatever_their_numbers() {
+    fn failure_kind_ignores_numbers() {
         assert_eq!(
             kind("a batch got offset 12, the log ends at 9"),
             kind("a batch got offset 3, the log ends at 70")

@@ -1,4 +1,4 @@
-//! What happened in a run, to show that it was no idle one.
+//! Event counters, which show that a run exercised the intended behaviour.
 
 use std::fmt;
 
@@ -8,16 +8,16 @@ use storage::shard::ShardStats;
 
 macro_rules! story {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// Counts of what happened, in one run or in many.
+        /// The event counts of one or more runs.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
         pub struct Story {
             $($(#[$doc])* pub $name: u64,)*
-            /// How often each rare way of the engine was gone.
+            /// The number of times that each rare code path of the engine was forced.
             pub fired: SiteCounts,
         }
 
         impl Story {
-            /// Adds what happened in another run.
+            /// Adds the counts of another run.
             pub fn add(&mut self, other: &Story) {
                 $(self.$name += other.$name;)*
                 self.fired.add(&other.fired);
@@ -31,127 +31,127 @@ macro_rules! story {
 }
 
 story! {
-    /// Times that the machine stopped, in a recovery or not.
+    /// Machine stops, including those during recovery.
     crashes,
-    /// Recoveries that were cut short.
+    /// Recoveries that were interrupted by a crash.
     recoveries_cut,
-    /// Machines that stopped right before or after a step that changes the disk.
+    /// Crashes directly before or after a step that modifies the disk.
     stops_at_steps,
-    /// Clean stops.
+    /// Clean shutdowns.
     closes,
     /// Batches acknowledged.
     acknowledged,
     /// Batches that consumers read.
     read,
-    /// Batches that idempotent producers sent again and that were known.
+    /// Resent batches that were recognized as duplicates.
     duplicates,
-    /// Batches without an answer that a crash took.
+    /// Unacknowledged batches that a crash lost.
     batches_lost,
-    /// Logs that were cut.
+    /// Log truncations.
     cuts,
-    /// Starts that found the state of a partition in a journal, once for each.
+    /// Partition state entries that recovery found in a journal.
     states,
-    /// Writes that a power cut took.
+    /// Writes that a power loss discarded.
     writes_lost,
-    /// Writes of which it took a part.
+    /// Writes that a power loss tore.
     writes_torn,
-    /// Names that it took.
+    /// Directory changes that a power loss discarded.
     names_lost,
-    /// Partitions whose log start retention raised.
+    /// Partitions whose log start offset was advanced by retention.
     retained,
-    /// Partitions whose log start a client raised.
+    /// Partitions whose log start offset was advanced by a client.
     deleted,
-    /// Offsets committed and answered.
+    /// Acknowledged offset commits.
     commits,
-    /// Offsets whose end was committed and answered.
+    /// Acknowledged offset deletions.
     commits_ended,
-    /// Offsets that had ended because nobody used them for long.
+    /// Committed offsets that expired.
     commits_expired,
-    /// Settings of topics that were changed.
+    /// Topic config changes.
     altered,
-    /// Shards that a scrub was at work on when they stopped, or before.
+    /// Shards that had started a scrub by the time they stopped.
     scrubbed,
-    /// Starts that went on to hold a clock, or did not believe it.
+    /// Starts that distrusted the wall clock and continued from the persisted time.
     holds_recalled,
-    /// Members of a classic group that were told their parts.
+    /// Assignments that members of a classic group received.
     synced,
-    /// Heartbeats of members of the new protocol that were answered.
+    /// Successful heartbeats of KIP-848 group members.
     beats,
-    /// Groups that coordinators found when a broker started.
+    /// Groups that coordinators loaded at startup.
     groups_loaded,
-    /// Commits that were refused and stood all the same, in one life: a coordinator in doubt had read its log again.
+    /// Failed commits that took effect within the same incarnation, after the coordinator reloaded its log.
     commits_settled,
-    /// Frames that were written while another was.
+    /// Journal frames that were written while another was in flight.
     overlapped,
-    /// Batches that went straight to their segments.
+    /// Batches written directly to their segments as extents.
     extents,
-    /// Of these, the ones that recovery read back.
+    /// Extents that recovery read back.
     extents_read,
-    /// Of these, the ones that were not there.
+    /// Extents that recovery found incomplete.
     extents_torn,
-    /// Partitions that changed their core.
+    /// Partitions that moved to another core.
     moved,
-    /// Partitions that did while the broker ran.
+    /// Partitions that moved to another core while the broker was running.
     moved_live,
-    /// Operations that failed or hung.
+    /// Disk operations that failed or hung.
     faults,
-    /// Starts that failed on a disk with errors, or without room.
+    /// Starts that failed because of disk errors or a full disk.
     starts_failed,
-    /// Pages that were damaged, and writes that went astray or were lost.
+    /// Corrupted pages, and lost or misdirected writes.
     damages,
-    /// Starts that told of damage in a journal.
+    /// Starts that reported journal corruption.
     damages_told,
-    /// Reads that met a fenced range.
+    /// Reads that hit a quarantined range.
     fenced,
     /// Jumps of the wall clock.
     jumps,
-    /// Rounds of compaction that ended.
+    /// Completed compaction rounds.
     compactions,
-    /// Records that compaction took.
+    /// Records that compaction removed.
     compacted,
-    /// Keys of which it took the tombstone at last.
+    /// Keys whose final tombstone compaction removed.
     keys_ended,
-    /// Rounds in which the machine stopped.
+    /// Compaction rounds that were interrupted by a crash.
     rounds_cut,
-    /// Of these, the ones that had begun to put files in the place of others.
+    /// Interrupted compaction rounds that had begun to swap files.
     swaps_cut,
-    /// Requests that clients sent as frames.
+    /// Requests that clients sent over the Kafka protocol.
     requests,
     /// Topics that clients created.
     created,
-    /// Topics that they gave more partitions.
+    /// Topics to which clients added partitions.
     grown,
-    /// Topics that they deleted.
+    /// Topics that clients deleted.
     removed,
-    /// Terms in which a metadata quorum had a leader.
+    /// Terms in which the metadata quorum had a leader.
     elections,
-    /// Changes that it made.
+    /// Metadata changes that the quorum committed.
     changes,
-    /// Answers of followers whose log was another than the leader's.
+    /// Raft appends that a follower rejected because its log did not match the leader's.
     parted,
-    /// Snapshots that followers were sent.
+    /// Metadata snapshots sent to followers.
     installed,
-    /// Changes of the voters that a quorum began.
+    /// Voter set changes that the quorum started.
     voters_changed,
-    /// Brokers that got a vote, or lost it, while they ran.
+    /// Switches between voter and observer in running brokers.
     parts_changed,
-    /// Disks of voters and observers that were exchanged for empty ones.
+    /// Disks of voters and observers that were replaced with empty ones.
     exchanged,
-    /// Partitions that another broker went on to lead.
+    /// Partition leader changes.
     failovers,
-    /// Replicas that were in sync again.
+    /// ISR expansions.
     joined,
-    /// Brokers that no other one heard.
+    /// Brokers that were isolated from all others.
     isolated,
-    /// Partitions that got other replicas.
+    /// Partition reassignments.
     reassigned,
-    /// Closed segments that followers got file to file.
+    /// Closed segments that followers copied from their leaders.
     adopted,
-    /// Leaders that were not in sync.
+    /// Unclean leader elections.
     unclean,
-    /// Transactions that ended.
+    /// Completed transactions.
     transactions,
-    /// Aborted transactions that readers of committed records were told of.
+    /// Aborted transactions that were reported to `read_committed` consumers.
     aborted_named,
     /// Transaction markers that compaction removed, counted for each read of a replica.
     markers_removed,
@@ -203,7 +203,8 @@ story! {
     telemetry_pushes,
 }
 
-/// What every mode with partitions must do with the backlog and the lanes, and the number of runs that may take.
+/// The backlog and lane events that every mode with partitions must produce, each with the number of runs that it may
+/// take.
 const BY_JOURNAL: [(&str, u64); 9] = [
     ("deferrals", 16),
     ("backlog_reads", 16),
@@ -216,7 +217,7 @@ const BY_JOURNAL: [(&str, u64); 9] = [
     ("copies_skipped", 200),
 ];
 
-/// What only worlds do whose clients send frames: topics come and go, and there are groups.
+/// The events that occur only in `--frames` runs, which have topic changes and groups.
 const BY_FRAMES: [&str; 11] = [
     "requests",
     "created",
@@ -231,14 +232,14 @@ const BY_FRAMES: [&str; 11] = [
     "moved_live",
 ];
 
-/// What only quorums do.
+/// The events that occur only in `--quorum` runs.
 const BY_QUORUM: [&str; 7] =
     ["elections", "changes", "parted", "installed", "voters_changed", "parts_changed", "exchanged"];
 
-/// What else happens to them.
+/// The other events that `--quorum` runs must produce.
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
-/// What only clusters do.
+/// The events that occur only in `--cluster` runs.
 const BY_CLUSTER: [&str; 20] = [
     "failovers",
     "joined",
@@ -262,7 +263,7 @@ const BY_CLUSTER: [&str; 20] = [
     "telemetry_pushes",
 ];
 
-/// What else happens to them.
+/// The other events that `--cluster` runs must produce.
 const TOO_BY_CLUSTER: [&str; 11] = [
     "crashes",
     "acknowledged",
@@ -291,26 +292,26 @@ const BY_OPTIONAL_CLIENTS: [&str; 10] = [
     "telemetry_pushes",
 ];
 
-/// What only happens where producers have transactions.
+/// The events that occur only in runs with transactions.
 const BY_TRANSACTIONS: [&str; 2] = ["transactions", "aborted_named"];
 
-/// What else happens there.
+/// The other events that `--transactions` runs must produce.
 const TOO_BY_TRANSACTIONS: [&str; 5] = ["crashes", "acknowledged", "read", "cuts", "closes"];
 
-/// The same on a disk that fails.
+/// The events that occur only in `--frames` runs with disk faults.
 const BY_FRAMES_ROUGH: [&str; 1] = ["commits_settled"];
 
-/// What any machine meets on a disk that fails, and on no other.
+/// The events that occur in every mode with disk faults, and never without them.
 const ROUGH: [&str; 6] =
     ["faults", "starts_failed", "damages", "damages_told", "fenced", "backlog_corruptions"];
 
-/// Rare ways of groups, and of the metadata.
+/// The rare code paths of group coordinators and the metadata log.
 const SITES_BY_FRAMES: [Site; 3] = [Site::TimerLate, Site::ForgetEntries, Site::MetadataLogFull];
 
 /// Sites of the transaction coordinator, which only clusters run.
 const SITES_BY_CLUSTER: [Site; 1] = [Site::HighProducerEpoch];
 
-/// What else happens in them.
+/// The other events that `--frames` runs must produce.
 const TOO_BY_FRAMES: [&str; 14] = [
     "crashes",
     "recoveries_cut",
@@ -369,8 +370,8 @@ impl Story {
         Story::default().counts().iter().any(|(counter, _)| *counter == name) || site_named(name).is_some()
     }
 
-    /// What should have happened in this many runs, in rough weather or fair, and did not. Nobody proves anything by
-    /// idle runs.
+    /// Returns the events that occurred too rarely in `runs` storage runs, with disk faults if `rough` is set. A
+    /// search that misses events proves little.
     #[must_use]
     pub fn missing(&self, runs: u64, rough: bool) -> Vec<String> {
         let mut missing = self.missing_by_journal(runs);
@@ -380,7 +381,7 @@ impl Story {
         if self.acknowledged < runs * 4 {
             missing.push("acknowledged".to_owned());
         }
-        // A power cut between an extent's frame and its blocks: once in thousands of runs.
+        // A power loss between an extent's frame and its blocks occurs only once in thousands of runs.
         let rare = ["extents_torn"];
         let wanted = |(name, n): &(&str, u64)| {
             let by_frames = [&BY_FRAMES[..], &BY_FRAMES_ROUGH, &BY_QUORUM, &BY_CLUSTER, &BY_TRANSACTIONS];
@@ -400,7 +401,7 @@ impl Story {
         missing
     }
 
-    /// The same of runs whose clients send frames.
+    /// Returns the events that occurred too rarely in `--frames` runs.
     #[must_use]
     pub fn missing_by_frames(&self, runs: u64, rough: bool) -> Vec<String> {
         let expected = |name: &str| match name {
@@ -418,7 +419,7 @@ impl Story {
         missing
     }
 
-    /// The same of runs of a metadata quorum.
+    /// Returns the events that occurred too rarely in `--quorum` runs.
     #[must_use]
     pub fn missing_by_quorum(&self, runs: u64) -> Vec<String> {
         let is_expected = |name: &str| BY_QUORUM.contains(&name) || TOO_BY_QUORUM.contains(&name);
@@ -426,7 +427,7 @@ impl Story {
         idle.map(|(name, _)| name.to_owned()).collect()
     }
 
-    /// The same of runs with transactions.
+    /// Returns the events that occurred too rarely in `--transactions` runs.
     #[must_use]
     pub fn missing_by_transactions(&self, runs: u64) -> Vec<String> {
         let is_expected = |name: &str| BY_TRANSACTIONS.contains(&name) || TOO_BY_TRANSACTIONS.contains(&name);
@@ -434,7 +435,7 @@ impl Story {
         idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
     }
 
-    /// The same of runs of whole clusters.
+    /// Returns the events that occurred too rarely in `--cluster` runs.
     #[must_use]
     pub fn missing_by_cluster(&self, runs: u64) -> Vec<String> {
         let is_expected = |name: &str| BY_CLUSTER.contains(&name) || TOO_BY_CLUSTER.contains(&name);

@@ -1,4 +1,4 @@
-//! A partition as its clients see it: producers, idempotent or not, consumers, those who delete.
+//! The clients of one partition in a storage run: its producer, consumers and record deletions.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -20,28 +20,28 @@ use super::fault_atlas;
 use super::ledger::{Ledger, joined};
 use super::topic_plan::{BIG_BYTES, TopicPlan, alter};
 
-/// What the disk could not read is tried again after this long, ms.
+/// The time after which the engine retries an unreadable range, in ms.
 const UNREADABLE_AGAIN_MS: i64 = 10_000;
 
-/// … and no more than so often in one look at a log.
+/// The maximum number of waits for such a retry during one scan of a log.
 const WAITS_MAX: u32 = 40;
 
-/// Batches that a producer's answers are remembered for, as Kafka does.
+/// The number of recent batches per producer for which duplicates are detected, as in Kafka.
 const REMEMBERED: usize = 5;
 
-/// Values are shorter than this, bytes, now and then …
+/// The exclusive upper bound on the size of occasional large values, in bytes.
 const VALUE_BYTES_MAX: u64 = 2500;
 
-/// … or than this where batches are to become extents …
+/// The exclusive upper bound on the size of large values in topics that use extents, in bytes.
 const VALUE_BYTES_EXTENT: u64 = 30_000;
 
-/// … and usually than this.
+/// The exclusive upper bound on the size of ordinary values, in bytes.
 const VALUE_BYTES_USUAL: u64 = 300;
 
-/// One in so many records with keys is a tombstone.
+/// One in this many keyed records is a tombstone.
 const TOMBSTONE_EVERY: u64 = 5;
 
-/// What some batches with keys are compressed with.
+/// The compression codecs used for some keyed batches.
 const CODECS: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
 /// A batch that a producer sent.
@@ -50,34 +50,34 @@ struct SentBatch {
     bytes: Vec<u8>,
     records: i64,
     time: i64,
-    /// Where it was put.
+    /// The base offset that the batch was assigned.
     base: Option<Offset>,
 }
 
-/// What a producer is asked to do.
+/// A command for the producer task.
 enum ProducerCommand {
     Batches(usize, u64),
     Again(usize),
     Cut(u64),
 }
 
-/// A partition and its clients. It outlives the machine's lives.
+/// A partition and its clients, which outlive restarts of the machine.
 pub(super) struct Topic {
     pub(super) hosted: RefCell<HostedPartition>,
     pub(super) ledger: RefCell<Ledger>,
     pub(super) duplicates: Cell<u64>,
-    /// Damage was told of it: nothing is promised any more.
+    /// Whether recovery reported corruption of this partition, so that its contents are no longer checked.
     pub(super) given_up: Cell<bool>,
-    /// Reads that met a fenced range.
+    /// The number of reads that hit a quarantined range.
     pub(super) fenced: Cell<u64>,
     producer: Option<ProducerId>,
     /// Whether the topic has been relaxed at any time.
     was_relaxed: Cell<bool>,
     big: bool,
-    /// How many keys its records have, if they have keys: those of a compacted topic.
+    /// The number of distinct keys, if the records have keys, as in a compacted topic.
     keys: Option<u64>,
     value_bytes_max: u64,
-    /// One value in so many is larger than usual.
+    /// One in this many values is large.
     large_every: u64,
     next_sequence: Cell<i32>,
     /// The offset of the last truncation, or 0.
@@ -88,7 +88,7 @@ pub(super) struct Topic {
     answered: RefCell<VecDeque<SentBatch>>,
 }
 
-/// What a client finds: nothing wrong, or what.
+/// The result of a check, with a failure message as the error.
 pub(super) type CheckResult = Result<(), String>;
 
 impl Topic {
@@ -120,7 +120,7 @@ impl Topic {
         }
     }
 
-    /// Another retention, and of a topic whose records have keys another cleanup, from now on.
+    /// Changes the retention settings, and for a topic with keys also the cleanup policy.
     pub(super) fn alter(&self, shard: &Shard<SimDisk>, random: &mut Random) {
         let settings = {
             let mut hosted = self.hosted.borrow_mut();
@@ -146,8 +146,8 @@ impl Topic {
         shard.update(self.key(), self.hosted.borrow().settings.clone());
     }
 
-    /// What a crash means to the clients: an idempotent one will send again what was not answered,
-    /// the other will never know.
+    /// Updates the clients after a crash. An idempotent producer will resend its unacknowledged batches, and any
+    /// other producer drops them.
     pub(super) fn crashed(&self, power: bool, awaits_checkpoint: bool) {
         self.orders.borrow_mut().clear();
         if self.producer.is_none() {
@@ -160,19 +160,19 @@ impl Topic {
         }
     }
 
-    /// Has the producer send some batches, drawn from `draw`.
+    /// Makes the producer send `batches` batches, generated from the seed `draw`.
     pub(super) fn order(&self, batches: usize, draw: u64) {
         self.orders.borrow_mut().push_back(ProducerCommand::Batches(batches, draw));
         self.ordered.notify();
     }
 
-    /// Has the log cut, once the producer has its answers: a place by this draw.
+    /// Queues a truncation at an offset chosen by `draw`. It runs once the producer's batches are acknowledged.
     pub(super) fn order_cut(&self, draw: u64) {
         self.orders.borrow_mut().push_back(ProducerCommand::Cut(draw));
         self.ordered.notify();
     }
 
-    /// Has an idempotent producer send a batch again that was acknowledged.
+    /// Makes an idempotent producer resend an acknowledged batch.
     pub(super) fn order_again(&self, back: usize) {
         self.orders.borrow_mut().push_back(ProducerCommand::Again(back));
         self.ordered.notify();
@@ -210,7 +210,7 @@ impl Topic {
         SentBatch { bytes: builder.finish(), records, time, base: None }
     }
 
-    /// Sends one batch and notes where it went. `None` when the machine cannot take it any more.
+    /// Appends one batch and records its offset. Returns `None` if the shard no longer accepts appends.
     async fn send(
         &self,
         world: &World,
@@ -227,7 +227,7 @@ impl Topic {
                     | AppendError::LargerThanSegment { .. }
                     | AppendError::Producer(_)),
                 ) => return Err(format!("{key}: an append failed: {error}")),
-                // The machine says that it can keep nothing now.
+                // The shard cannot store anything at the moment.
                 Err(_) => return Ok(None),
             }
         };
@@ -238,7 +238,7 @@ impl Topic {
         let mut ledger = self.ledger.borrow_mut();
         let repeated = self.producer.is_some() && sent.base.is_some_and(|old| ledger.holds(old.0));
         if repeated {
-            // It is in the log already, so the answer must be its old place.
+            // The batch is already in the log, so the append must return its original offset.
             self.duplicates.set(self.duplicates.get() + 1);
             if sent.base != Some(base) {
                 return Err(format!("{key}: a batch at {:?} was sent again and went to {base}", sent.base));
@@ -254,7 +254,8 @@ impl Topic {
         Ok(Some(appended.ticket))
     }
 
-    /// The producer: what was sent before the last crash first, in its old order; then its orders.
+    /// Runs the producer. It first resends the batches from before the last crash in their original order, and then
+    /// executes its commands.
     pub(super) async fn produce(self: Rc<Self>, world: World, shard: Shard<SimDisk>) -> CheckResult {
         let mut resend = self.unanswered.borrow().len();
         loop {
@@ -279,8 +280,8 @@ impl Topic {
                 }
                 Some(ProducerCommand::Batches(batches, draw)) => {
                     let mut random = Random::new(draw);
-                    // One that is larger than any buffer goes alone: its frame fits the small journals of
-                    // these worlds.
+                    // Send an oversized batch alone, so that its frame fits into the small journal files of these
+                    // runs.
                     for _ in 0..if self.big { 1 } else { batches } {
                         let batch = self.next_batch(&world, &mut random);
                         self.unanswered.borrow_mut().push_back(batch);
@@ -294,7 +295,8 @@ impl Topic {
         }
     }
 
-    /// Sends what has no answer and waits for all of them. False when the machine takes no more.
+    /// Sends all unacknowledged batches and waits for their acknowledgements. Returns false if the shard no longer
+    /// accepts appends.
     async fn send_all(&self, world: &World, shard: &Shard<SimDisk>) -> Result<bool, String> {
         let mut tickets = Vec::new();
         let count = self.unanswered.borrow().len();
@@ -305,7 +307,7 @@ impl Topic {
             let Some(ticket) = ticket else { return Ok(false) };
             tickets.push(ticket);
             if self.producer.is_some() && sent.bytes.len().is_multiple_of(10) {
-                // A client that lost patience sends the same once more.
+                // Simulate a client that times out and retries.
                 self.send(world, shard, &mut sent).await?;
             }
         }
@@ -335,11 +337,12 @@ impl Topic {
         Ok(shard.until_durable(ticket).await.is_ok())
     }
 
-    /// A new leader asks for an earlier end of the log. False when the machine cannot tell what became of that.
+    /// Truncates the log as a new leader would. Returns false if the outcome is unknown.
     async fn cut(&self, world: &World, shard: &Shard<SimDisk>, draw: u64) -> Result<bool, String> {
         let key = self.key();
         let told = |e: String| format!("{key}: {e}");
-        // What compaction took for the sake of a record that is cut would be missing: no leader asks for that.
+        // Never truncate a compacted log. Records compacted away in favour of truncated ones would be lost, and no
+        // real leader asks for that.
         let places = if self.keys.is_some() { Vec::new() } else { self.ledger.borrow().places() };
         let (Ok(bounds), false) = (shard.bounds(key), places.is_empty()) else { return Ok(true) };
         // A segment starts at the last truncation, so truncating there again reuses its name and positions.
@@ -357,9 +360,9 @@ impl Topic {
                 self.rewind(gone);
                 Ok(true)
             }
-            // It may be cut in memory alone.
+            // The truncation may have been applied only in memory.
             Err(TruncateError::Offline | TruncateError::Disk(_)) => Ok(false),
-            // A client deleted more meanwhile, or the place lies in damage.
+            // A client has deleted more records meanwhile, or the offset is in a corrupt range.
             Err(
                 error @ (TruncateError::OutOfRange { .. }
                 | TruncateError::NotBatchBoundary(_)
@@ -376,7 +379,7 @@ impl Topic {
         }
     }
 
-    /// The log was cut and this batch is the first that is gone: the producer goes on from there.
+    /// After a truncation, rewinds the producer to the sequence number of the first removed batch.
     fn rewind(&self, gone: Option<Vec<u8>>) {
         let Some(gone) = gone else { return };
         let header = BatchHeader::peek(&gone).expect("a batch has a header");
@@ -385,7 +388,7 @@ impl Topic {
         self.answered.borrow_mut().retain(|sent| sent.base.is_some_and(|base| base < first));
     }
 
-    /// One read of a consumer, somewhere in the log.
+    /// Performs and checks one read at a position in the log.
     pub(super) async fn consume(
         self: Rc<Self>,
         world: World,
@@ -405,7 +408,7 @@ impl Topic {
         let cuts = self.ledger.borrow().cuts;
         let began = self.ledger.borrow_mut().begin_read();
         match shard.read(key, Offset(from), max_bytes, true).await {
-            // It was cut right there.
+            // The log was truncated to exactly this offset.
             Ok(now) if now.bounds.high_watermark.0 == from && self.ledger.borrow().was_cut_since(cuts) => {}
             Ok(fetched) => {
                 let high_watermark = fetched.bounds.high_watermark.0;
@@ -417,9 +420,9 @@ impl Topic {
                 ledger.told_time(world.believable());
                 ledger.show(began, from, high_watermark, &bytes).map_err(told)?;
             }
-            // Retention was faster.
+            // Retention has deleted this offset meanwhile.
             Err(FetchError::OutOfRange(now)) if now.log_start.0 > from => {}
-            // It was cut.
+            // The log was truncated.
             Err(FetchError::OutOfRange(now)) if now.high_watermark.0 < end => {}
             Err(FetchError::Disk(_)) if world.has_errors() => {}
             Err(FetchError::Quarantined(range)) => self.meet(&world, &range).map_err(told)?,
@@ -429,7 +432,7 @@ impl Topic {
         Ok(())
     }
 
-    /// A client raises the log start, to somewhere in the log or to all that is visible.
+    /// Deletes the records up to a position in the log, or up to the high watermark.
     pub(super) async fn delete(
         self: Rc<Self>,
         world: World,
@@ -448,7 +451,7 @@ impl Topic {
             Ok(start) => {
                 world.note(&[4, start.0 as u64], || format!("{key} starts at {start}"));
                 let mut ledger = self.ledger.borrow_mut();
-                // All that is visible is less where the log was cut meanwhile.
+                // A concurrent truncation may have lowered the high watermark.
                 let asked = if ledger.was_cut_since(cuts) { asked.min(start) } else { asked };
                 ledger.promise_start(asked, start).map_err(|e| format!("{key}: {e}"))
             }
@@ -458,7 +461,7 @@ impl Topic {
         }
     }
 
-    /// Reads the whole partition and compares it with what was promised, as after every recovery.
+    /// Reads the whole partition and checks it against the ledger. This runs after every recovery.
     pub(super) async fn verify(self: Rc<Self>, world: World, shard: Shard<SimDisk>) -> CheckResult {
         let key = self.key();
         let told = |e: String| format!("{key} after recovery: {e}");
@@ -483,7 +486,7 @@ impl Topic {
                 Err(FetchError::Quarantined(range))
                     if waits < WAITS_MAX && self.is_passing(&world, &range) =>
                 {
-                    // The disk works again, and that is tried after a while.
+                    // The disk works again, so wait until the engine retries the range.
                     waits += 1;
                     let until = range.found_at.0 + UNREADABLE_AGAIN_MS - world.now().wall.0;
                     world.skip(Duration::from_millis(u64::try_from(until).unwrap_or(1)));
@@ -501,7 +504,7 @@ impl Topic {
             let shown = self.ledger.borrow_mut().show(began, next, bounds.high_watermark.0, &bytes);
             next = shown.map_err(told)?;
         }
-        // Who asks for a time is not told of what is fenced.
+        // Timestamp lookups do not report quarantined ranges, so skip corrupt partitions.
         if self.is_damaged(&world) {
             return Ok(());
         }
@@ -517,18 +520,18 @@ impl Topic {
         self.verify_times(&world, &shard).await.map_err(told)
     }
 
-    /// Whether any of its files was damaged.
+    /// Returns whether any of the partition's files was corrupted.
     pub(super) fn is_damaged(&self, world: &World) -> bool {
         let dir = fault_atlas::dir_of(&self.key());
         world.is_damaged(|name| name.starts_with(&dir))
     }
 
-    /// Whether a range is fenced only because the disk gave an error once.
+    /// Returns whether a range is quarantined only because of a transient read error.
     fn is_passing(&self, world: &World, range: &CorruptRange) -> bool {
         range.cause == CorruptionCause::Unreadable && world.has_errors() && !self.is_damaged(world)
     }
 
-    /// A reader is told that a range is fenced: it must hold damage, and little else.
+    /// Checks a quarantined range that a read hit. It must contain corruption and little intact data.
     fn meet(&self, world: &World, range: &CorruptRange) -> CheckResult {
         self.fenced.set(self.fenced.get() + 1);
         world.note(&[12, range.first.0 as u64, range.end.0 as u64], || {
@@ -544,7 +547,7 @@ impl Topic {
         fault_atlas::judge(world, &self.key(), range, most)
     }
 
-    /// Asks for an offset by time and compares it with what was written.
+    /// Checks an offset lookup by timestamp against the ledger.
     async fn verify_times(&self, world: &World, shard: &Shard<SimDisk>) -> CheckResult {
         let times = self.ledger.borrow().times();
         if times.is_empty() {

@@ -1,4 +1,4 @@
-//! The partitions of a seed: how each is set up, and what its clients send.
+//! The per-partition part of a plan: the topic settings and the shape of the records.
 
 use base::io::IO_BYTES_MAX;
 use base::{CoreId, LeaderEpoch, PartitionKey, ProducerId, TopicId};
@@ -7,33 +7,33 @@ use sim_machine::random::Random;
 use storage::partition::HostedPartition;
 use uuid::Uuid;
 
-/// A record larger than any buffer.
+/// The size of a record that exceeds the largest buffer.
 pub(super) const BIG_BYTES: u32 = IO_BYTES_MAX as u32 + 20_000;
 
-/// Segments of at least this many bytes get values that become extents.
+/// The segment size from which values are made large enough to become extents.
 const SEGMENT_BYTES_EXTENT: u32 = 64 * 1024;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Keys of a topic that would have none.
+/// The number of keys for a topic that is switched to compaction and had none.
 const KEYS: u64 = 10;
 
-/// A partition and its clients.
+/// The setup of one partition and its clients.
 #[derive(Clone, Debug)]
 pub(super) struct TopicPlan {
     pub(super) hosted: HostedPartition,
     pub(super) producer: Option<ProducerId>,
-    /// A record of [`BIG_BYTES`] comes now and then.
+    /// Whether the producer occasionally sends a record of [`BIG_BYTES`].
     pub(super) big: bool,
-    /// Values that become extents come now and then.
+    /// Whether the producer occasionally sends values that become extents.
     pub(super) extents: bool,
-    /// Its records have so many keys, if it is compacted.
+    /// The number of distinct keys, if the topic is compacted.
     pub(super) keys: Option<u64>,
 }
 
 impl TopicPlan {
-    /// The `n`-th partition of a machine of so many cores; `large` ones have room for a record of
-    /// [`BIG_BYTES`].
+    /// Generates the `n`-th partition for a machine with `cores` cores. With `large`, its segments can hold a record
+    /// of [`BIG_BYTES`].
     pub(super) fn draw(n: u64, cores: u16, large: bool, random: &mut Random) -> TopicPlan {
         let segment_bytes =
             if large { 1024 * 1024 } else { [16 * 1024, SEGMENT_BYTES_EXTENT][random.index(2)] };
@@ -66,7 +66,7 @@ impl TopicPlan {
         TopicPlan { hosted, producer, big, extents, keys }
     }
 
-    /// It is compacted, and its tombstones stay for longer than most runs last.
+    /// Makes the topic compacted, with tombstones that outlast most runs.
     pub(super) fn keep_tombstones(&mut self) {
         self.keys.get_or_insert(KEYS);
         (self.big, self.extents) = (false, false);
@@ -78,14 +78,14 @@ impl TopicPlan {
         settings.delete_retention_ms = HOUR_MS;
     }
 
-    /// It is not compacted.
+    /// Disables compaction for the topic.
     pub(super) fn leave_uncompacted(&mut self) {
         self.keys = None;
         self.hosted.settings.cleanup = Cleanup::Delete;
     }
 }
 
-/// Makes a topic a compacted one, of segments so small that there is something to compact.
+/// Enables compaction, with segments small enough that some close during a run.
 fn compact(settings: &mut TopicSettings, random: &mut Random) {
     let of = |random: &mut Random, times: &[u64]| times[random.index(times.len())];
     settings.cleanup = [Cleanup::Compact, Cleanup::Compact, Cleanup::CompactAndDelete][random.index(3)];
@@ -97,7 +97,7 @@ fn compact(settings: &mut TopicSettings, random: &mut Random) {
     settings.max_compaction_lag_ms = of(random, &[u64::MAX, u64::MAX, u64::MAX, 1_000]);
 }
 
-/// Changes when what is old goes, and where records have keys whether they are compacted.
+/// Changes the retention settings, and for a topic with keys also the cleanup policy.
 pub(super) fn alter(settings: &mut TopicSettings, has_keys: bool, random: &mut Random) {
     settings.retention_bytes = random.coin().then(|| random.within(1..4) * u64::from(settings.segment_bytes));
     settings.retention_ms = [None, Some(HOUR_MS), Some(2 * HOUR_MS)][random.index(3)];

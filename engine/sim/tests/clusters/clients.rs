@@ -1,4 +1,4 @@
-//! What clients of a cluster meet where brokers are slow, away, or lead anew.
+//! Tests what clients observe when brokers are slow or down, or when leadership changes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use wire::{
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::follower_reads::VERSION;
 
-/// Long enough for a cluster to do what needs no patience.
+/// Enough time for cluster operations that do not wait for a timeout.
 const SOON: Duration = Duration::from_secs(1);
 
 const GROUP: &str = "readers";
@@ -29,7 +29,7 @@ fn batch(bytes: usize) -> Vec<u8> {
 }
 
 impl Cluster {
-    /// The partitions of a topic, as the first broker that runs knows them.
+    /// Returns a topic's partitions from the metadata of the first running broker.
     fn partitions(&self, name: &str) -> Vec<(PartitionKey, PartitionState)> {
         let node = self.nodes.iter().flatten().next().expect("one runs");
         let catalog = node.cores[0].catalog();
@@ -37,7 +37,7 @@ impl Cluster {
         topic.keyed().map(|(key, state)| (key, state.clone())).collect()
     }
 
-    /// Where the replica of a broker begins, and up to where it shows what it has.
+    /// Returns the log start offset and high watermark of a broker's replica.
     fn bounds(&self, machine: usize, key: PartitionKey) -> (Offset, Offset) {
         let cores = &self.nodes[machine].as_ref().expect("it runs").cores;
         let ends = cores
@@ -47,7 +47,7 @@ impl Cluster {
         (ends.log_start, ends.high_watermark)
     }
 
-    /// The broker that coordinates a group.
+    /// Asks `machine` which broker coordinates the test's group.
     fn coordinator(&self, machine: usize) -> Option<usize> {
         self.ask(machine, async |connection| {
             let request = find_coordinator::Request { coordinator_keys: vec![GROUP], ..Default::default() };
@@ -59,7 +59,7 @@ impl Cluster {
         })
     }
 
-    /// Commits an offset, for a consumer that is no member. `None` if nobody says soon what became of it.
+    /// Commits an offset without joining the group. Returns `None` if no response arrives in time.
     pub(crate) fn commit(&self, coordinator: usize, topic: &'static str) -> Option<ErrorCode> {
         let runtime = SimRuntime::new(self.universe.machine(coordinator).clone(), true);
         self.ask(coordinator, async move |connection| {
@@ -78,7 +78,7 @@ impl Cluster {
         })
     }
 
-    /// An idempotent producer sends a record to the leader of partition 0 of `orders`.
+    /// Sends one record from an idempotent producer to partition 0 of `orders`, without retries.
     fn send_once(&self, leader: usize, core: usize, sequence: i32) -> ErrorCode {
         let mut connection = self.nodes[leader].as_ref().expect("it runs").connect(core);
         let mut builder = BatchBuilder::new(Codec::None);
@@ -98,7 +98,7 @@ impl Cluster {
         })
     }
 
-    /// A consumer asks where a leader epoch of partition 0 of `orders` ends.
+    /// Sends a consumer's OffsetForLeaderEpoch request for partition 0 of `orders`, and returns the error code.
     fn ask_epoch_end(&self, machine: usize, leader_epoch: i32) -> ErrorCode {
         self.ask(machine, async move |connection| {
             let partition = epochs::Partition { partition: 0, current_leader_epoch: -1, leader_epoch };
@@ -110,7 +110,7 @@ impl Cluster {
         })
     }
 
-    /// Has the leader of partition 0 of `orders` delete what is below an offset; where the log begins then.
+    /// Sends DeleteRecords for partition 0 of `orders`. Returns the error code and the new log start offset.
     fn delete_orders(&self, leader: usize, offset: i64) -> (ErrorCode, i64) {
         self.ask(leader, async move |connection| {
             let partitions = vec![delete_records::Partition { partition_index: 0, offset }];
@@ -123,7 +123,7 @@ impl Cluster {
         })
     }
 
-    /// A group has committed something, and this broker coordinates it.
+    /// Creates a group by committing an offset, and returns its coordinator.
     pub(crate) fn begin_group(&self) -> usize {
         assert_eq!(self.create(0, "orders", 1), ErrorCode::None);
         for _ in 0..50 {
@@ -139,12 +139,12 @@ impl Cluster {
 }
 
 #[test]
-fn who_writes_to_other_partitions_does_not_wait_for_replicas_that_are_away() {
+fn produce_is_not_blocked_by_another_partition_waiting_for_offline_replicas() {
     let mut cluster = Cluster::start(1);
     cluster.create_replicated("orders", 12, 3);
     let alone = Topic { name: "logs", num_partitions: 12, replication_factor: 1, ..Default::default() };
     assert_eq!(cluster.create_as(0, alone), ErrorCode::None);
-    // Both lie on the second core of one broker, and clients come to its first.
+    // Pick two partitions on core 1 of the same broker. The clients connect to core 0.
     let on_second = |name| cluster.partitions(name).into_iter().filter(|(_, state)| state.core == CoreId(1));
     let places =
         on_second("orders").flat_map(|orders| on_second("logs").map(move |logs| (orders.clone(), logs)));
@@ -163,7 +163,7 @@ fn who_writes_to_other_partitions_does_not_wait_for_replicas_that_are_away() {
         connection.send(9, &produce::Request { acks, timeout_ms, topic_data, ..Default::default() });
         connection
     };
-    // More than may be on its way between two cores, of which nothing can be acknowledged.
+    // Send more than the in-flight limit between two cores. None of these requests can be acknowledged.
     let _waiting: Vec<_> = (0..12).map(|_| send("orders", orders, -1, 900_000)).collect();
     cluster.universe.pass(SOON);
     let mut connection = send("logs", logs, 1, 10);
@@ -176,34 +176,34 @@ fn who_writes_to_other_partitions_does_not_wait_for_replicas_that_are_away() {
 }
 
 #[test]
-fn what_a_new_producer_has_sent_behind_a_refused_batch_does_not_come_before_it() {
+fn new_producer_cannot_skip_a_rejected_first_batch() {
     for seed in 0..4 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 2);
         let (_, state) = cluster.partitions("orders").remove(0);
         let leader = cluster.leader("orders").expect("somebody leads");
         let follower = state.replicas.iter().map(|node| node.0 as usize - 1).find(|node| *node != leader);
-        // To either core: one of them has the partition.
+        // Alternate between the cores, so that some seeds reach the partition's core and others do not.
         let send = |cluster: &Cluster, sequence| cluster.send_once(leader, seed as usize % 2, sequence);
         cluster.kill(follower.expect("there are two"));
         cluster.universe.pass(SETTLED);
         assert_eq!(send(&cluster, 0), ErrorCode::NotEnoughReplicas, "seed {seed}");
         cluster.start_all();
         cluster.universe.pass(WHOLE);
-        // It was on its way already.
+        // The second batch was already in flight when the first was rejected.
         assert_eq!(send(&cluster, 1), ErrorCode::OutOfOrderSequenceNumber, "seed {seed}");
         assert_eq!((send(&cluster, 0), send(&cluster, 1)), (ErrorCode::None, ErrorCode::None), "seed {seed}");
     }
 }
 
 #[test]
-fn a_batch_that_is_sent_again_long_after_it_was_taken_is_known_whoever_was_restarted_meanwhile() {
+fn late_retry_of_a_batch_is_deduplicated_after_broker_restarts() {
     let mut cluster = Cluster::start(1);
     cluster.create_replicated("orders", 1, 3);
     let send = |cluster: &Cluster, sequence| {
         cluster.send_once(cluster.leader("orders").expect("somebody leads"), 0, sequence)
     };
-    // Java's producer goes on with the next leader before it gives up on what the last one did not answer.
+    // The Java producer sends new batches to the next leader before its requests to the previous leader time out.
     (0..9).for_each(|sequence| assert_eq!(send(&cluster, sequence), ErrorCode::None));
     for machine in 0..BROKERS {
         let node = cluster.nodes[machine].take().expect("it runs");
@@ -216,13 +216,14 @@ fn a_batch_that_is_sent_again_long_after_it_was_taken_is_known_whoever_was_resta
     assert_eq!(send(&cluster, 9), ErrorCode::None);
 }
 
-/// It called a producer's next batch out of order, which ends librdkafka's for good, and a consumer's place out of range.
+/// Regression test: the old leader returned `OUT_OF_ORDER_SEQUENCE_NUMBER` for a producer's next batch, which is
+/// fatal in librdkafka, and `OFFSET_OUT_OF_RANGE` for a valid consumer position.
 #[test]
-fn a_leader_that_is_cut_off_denies_nothing_that_its_successor_has() {
+fn isolated_leader_returns_not_leader_for_requests_ahead_of_its_log() {
     for seed in 0..4 {
         let cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
-        // To either core: one of them has the partition.
+        // Alternate between the cores, so that some seeds reach the partition's core and others do not.
         let core = seed as usize % 2;
         let leader_for = |machine| cluster.leaders(machine, "orders").0[0] as usize - 1;
         let old = leader_for(0);
@@ -252,7 +253,7 @@ fn a_leader_that_is_cut_off_denies_nothing_that_its_successor_has() {
 }
 
 #[test]
-fn replicas_do_not_wait_for_the_metadata_of_a_broker_whose_disk_is_slow() {
+fn replication_does_not_wait_for_metadata_on_a_broker_with_a_slow_disk() {
     let cluster = Cluster::start(2);
     cluster.create_replicated("orders", 12, 3);
     // Every broker must know the topic before the fault begins.
@@ -278,7 +279,7 @@ fn replicas_do_not_wait_for_the_metadata_of_a_broker_whose_disk_is_slow() {
 }
 
 #[test]
-fn records_that_were_deleted_stay_deleted_whoever_leads_next() {
+fn deleted_records_stay_deleted_after_a_leader_change() {
     for seed in 0..3 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
@@ -293,9 +294,10 @@ fn records_that_were_deleted_stay_deleted_whoever_leads_next() {
     }
 }
 
-/// It said that it had deleted them when they were on their way to its disk, and could lead with them.
+/// Regression test: the follower confirmed a deletion while the records were still being flushed, and could later
+/// become leader with them.
 #[test]
-fn a_replica_that_catches_up_has_nothing_that_was_deleted_meanwhile() {
+fn follower_applies_delete_records_while_catching_up() {
     let mut tried = 0;
     for seed in 0..6 {
         let mut cluster = Cluster::start(seed);
@@ -337,7 +339,7 @@ fn a_replica_that_catches_up_has_nothing_that_was_deleted_meanwhile() {
 }
 
 #[test]
-fn what_was_read_can_be_read_from_the_next_leader_though_too_few_are_in_sync() {
+fn new_leader_serves_committed_records_below_min_isr() {
     for seed in 0..3 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 2);
@@ -352,7 +354,7 @@ fn what_was_read_can_be_read_from_the_next_leader_though_too_few_are_in_sync() {
 }
 
 #[test]
-fn what_was_read_can_be_read_after_its_leader_was_restarted_though_too_few_are_in_sync() {
+fn restarted_leader_serves_committed_records_below_min_isr() {
     for (seed, end) in ["killed", "without power", "stopped"].into_iter().enumerate() {
         let mut cluster = Cluster::start(seed as u64);
         cluster.create_replicated("orders", 1, 2);
@@ -361,7 +363,7 @@ fn what_was_read_can_be_read_after_its_leader_was_restarted_though_too_few_are_i
         let leader = cluster.leader("orders").expect("somebody leads");
         let follower = state.replicas.iter().map(|node| node.0 as usize - 1).find(|node| *node != leader);
         cluster.kill(follower.expect("there are two"));
-        // Nobody was shown it.
+        // This record is never committed, so consumers do not see it.
         let told = cluster.send("orders", 0, "on one alone", 1_000).map(|(error, _)| error);
         assert_ne!(told, Some(ErrorCode::None));
         cluster.universe.pass(SETTLED);
@@ -382,7 +384,7 @@ fn what_was_read_can_be_read_after_its_leader_was_restarted_though_too_few_are_i
 }
 
 #[test]
-fn a_group_whose_commits_cannot_be_kept_safe_is_told_so_at_once() {
+fn offset_commit_fails_immediately_below_min_isr() {
     let mut cluster = Cluster::start(3);
     let coordinator = cluster.begin_group();
     let altered = cluster.ask(coordinator, async |connection| {
@@ -405,13 +407,13 @@ fn a_group_whose_commits_cannot_be_kept_safe_is_told_so_at_once() {
 }
 
 #[test]
-fn a_coordinator_reads_its_log_again_if_another_broker_led_meanwhile() {
+fn coordinator_reloads_its_log_if_another_broker_led_in_between() {
     let cluster = Cluster::start(4);
     let coordinator = cluster.begin_group();
     let cores = &cluster.nodes[coordinator].as_ref().expect("it runs").cores;
     let core = cores.iter().find(|core| !core.groups.group_list().0.is_empty()).expect("the group is there");
     let mut image = core.catalog().image().clone();
-    // It hears of both changes of the leader at once, and leads before and after.
+    // The broker learns of both leader changes in one update, so it is the leader both before and after.
     for (key, mut state) in cluster.partitions(OFFSETS_TOPIC) {
         for _ in 0..2 {
             state.leader_epoch = LeaderEpoch(state.leader_epoch.0 + 1);

@@ -1,4 +1,4 @@
-//! Three brokers are one cluster: whatever one of them is asked for, all of them know.
+//! A test harness for simulated clusters, and basic tests of metadata propagation and replication.
 
 #[path = "cluster/audit.rs"]
 mod audit;
@@ -30,25 +30,25 @@ use wire::{ErrorCode, List, Message, Reader, Records, fetch, produce};
 
 pub(crate) const BROKERS: usize = 3;
 
-/// Long enough for a broker that was killed to be missed, and for others to take its place.
+/// Enough time for the cluster to fence a killed broker and elect new leaders.
 pub(crate) const SETTLED: Duration = Duration::from_secs(4);
 
-/// Long enough for connections that fell silent to be missed, and for replicas behind them to be in sync again.
+/// Enough time for silent connections to time out and for the affected replicas to rejoin the ISR.
 pub(crate) const WHOLE: Duration = Duration::from_secs(12);
 
 pub(crate) fn id(machine: usize) -> i32 {
     machine as i32 + 1
 }
 
-/// Brokers of one cluster, each on a machine of its own.
+/// A simulated cluster with one broker per machine.
 pub(crate) struct Cluster {
     pub(crate) universe: Universe,
     pub(crate) nodes: Vec<Option<SimNode>>,
-    /// The data directory of each machine that has a broker.
+    /// The directory ID of each machine, or `None` if the machine has no broker.
     pub(crate) directories: Vec<Option<Uuid>>,
-    /// So many of them found the cluster, and vote; the others join it.
+    /// The number of initial voters. The remaining brokers join the cluster later.
     founders: usize,
-    /// Settings that all have.
+    /// Settings applied to every broker.
     settings: Vec<(&'static str, &'static str)>,
     /// The core count of each machine.
     cores: Vec<u16>,
@@ -61,12 +61,13 @@ impl Cluster {
         Cluster::found(seed, BROKERS, BROKERS)
     }
 
-    /// The first of these machines found a cluster.
+    /// Starts a cluster in which the first `founders` machines are the initial voters.
     pub(crate) fn found(seed: u64, founders: usize, machines: usize) -> Cluster {
         Cluster::found_with(seed, (founders, machines), &[])
     }
 
-    /// The same, with settings that all have, and each broker in a rack of its own: `rack-1`, `rack-2` …
+    /// Like `found`, but applies `settings` to every broker and puts each in its own rack: `rack-1`, `rack-2` and so
+    /// on.
     pub(crate) fn found_with(
         seed: u64,
         (founders, machines): (usize, usize),
@@ -111,7 +112,7 @@ impl Cluster {
         cluster
     }
 
-    /// A machine has a broker from now on, on an empty disk.
+    /// Gives a machine a new directory ID, so that it runs a new broker when it is next started.
     pub(crate) fn give_directory(&mut self, machine: usize) {
         let directory = self.universe.random(|r| r.bits());
         self.directories[machine] = Some(Uuid::from_u64_pair(directory, machine as u64));
@@ -120,7 +121,7 @@ impl Cluster {
     pub(crate) fn peers_of(&self, machine: usize) -> PeerSetup {
         let founders = (0..self.founders).filter(|other| *other != machine);
         let founds = machine < self.founders;
-        // Whoever runs will do.
+        // Any running broker can be the bootstrap server.
         let known = (0..self.nodes.len()).find(|other| *other != machine && self.nodes[*other].is_some());
         let bootstrap = known.filter(|_| !founds).map(Net::address);
         PeerSetup {
@@ -137,11 +138,11 @@ impl Cluster {
         }
     }
 
-    /// Starts the broker of a machine, as soon as it can.
+    /// Starts a broker with the given ID on `machine`, without waiting for the startup to complete.
     pub(crate) fn starts_as(&self, machine: usize, id: i32) -> TaskHandle<Result<SimNode, String>> {
         let world = self.universe.machine(machine).clone();
         let (here, net) = (world.clone(), self.universe.net().clone());
-        // Rot is found within a second.
+        // The short scrub interval finds corruption within a second.
         let (id, rack) = (id.to_string(), format!("rack-{id}"));
         let mut settings = vec![("node.id", id.as_str()), ("log.scrub.interval.ms", "1000")];
         if !self.settings.is_empty() {
@@ -151,14 +152,15 @@ impl Cluster {
         let mut setup = setup(self.cores[machine], &settings);
         setup.directory = self.directories[machine].expect("it has one");
         with_log_dirs(&mut setup, &world, &self.log_dirs[machine]);
-        // Most are killed here, and a first start has nothing to lose.
+        // Always start as if after an unclean shutdown. Most brokers in these tests are killed, and a first start has
+        // no data to lose.
         setup.unclean = true;
         setup.advertised[0].host = format!("machine-{machine}");
         let peers = self.peers_of(machine);
         world.start(async move { SimNode::join(&here, (&net, machine), setup, peers).await })
     }
 
-    /// Starts all that do not run, each as soon as it can.
+    /// Starts all stopped brokers concurrently.
     pub(crate) fn start_all(&mut self) {
         let is_absent =
             |machine: &usize| self.nodes[*machine].is_none() && self.directories[*machine].is_some();
@@ -187,7 +189,7 @@ impl Cluster {
         self.nodes[machine].as_ref().expect("it runs").connect(0)
     }
 
-    /// Asks a broker and reads its answer.
+    /// Runs `ask` on a new connection to a broker, and returns its result.
     pub(crate) fn ask<T: 'static>(
         &self,
         machine: usize,
@@ -212,7 +214,8 @@ impl Cluster {
         })
     }
 
-    /// The leaders of a topic's partitions as a broker tells them, and the brokers that it names.
+    /// Sends a Metadata request to `machine`. Returns the leader ID of each partition of the topic, and the IDs of
+    /// the listed brokers.
     pub(crate) fn leaders(&self, machine: usize, name: &'static str) -> (Vec<i32>, Vec<i32>) {
         self.ask(machine, async move |connection| {
             let topic = wire::metadata::RequestTopic { name: Some(name), ..Default::default() };
@@ -226,7 +229,7 @@ impl Cluster {
 }
 
 #[test]
-fn any_broker_takes_a_change_and_all_know_of_it() {
+fn topic_created_on_any_broker_is_visible_on_all() {
     let cluster = Cluster::start(1);
     for (machine, name) in [(0, "first"), (1, "second"), (2, "third")] {
         assert_eq!(cluster.create(machine, name, 3), ErrorCode::None);
@@ -242,7 +245,7 @@ fn any_broker_takes_a_change_and_all_know_of_it() {
 }
 
 #[test]
-fn a_broker_whose_disk_fails_gives_its_partitions_to_others_until_it_can_write() {
+fn broker_with_a_failing_disk_gives_up_leadership_until_it_recovers() {
     for seed in 0..6 {
         let cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 3, 3);
@@ -251,10 +254,10 @@ fn a_broker_whose_disk_fails_gives_its_partitions_to_others_until_it_can_write()
             sent.filter(Option::is_some).count()
         };
         assert_eq!(send("before"), 3, "seed {seed}");
-        // The first broker is the one that `leaders` asks.
+        // Never fail the first broker, because the test sends its Metadata requests there.
         let failing = cluster.universe.machine(1 + seed as usize % 2);
         failing.faults(|faults| faults.eio_ppm = 1_000_000);
-        // Nobody knows before somebody writes.
+        // The broker detects the failure only when it writes.
         let _ = send("meanwhile");
         cluster.universe.pass(SETTLED);
         assert_eq!(send("without it"), 3, "seed {seed}");
@@ -267,12 +270,13 @@ fn a_broker_whose_disk_fails_gives_its_partitions_to_others_until_it_can_write()
 }
 
 #[test]
-fn what_rots_on_one_broker_is_put_back_from_another() {
+fn corrupt_records_are_repaired_from_another_replica() {
     for machine in 0..BROKERS {
         let mut cluster = Cluster::start(machine as u64);
         cluster.create_replicated("orders", 1, 3);
         for number in 0..20 {
-            // The last block of a log is in memory, and heals with the next record.
+            // Write several blocks, because the log's last block is served from memory and is rewritten by the next
+            // append.
             assert!(cluster.produce("orders", &format!("{number:500}")).is_some());
         }
         let node = cluster.nodes[machine].take().expect("it runs");
@@ -290,7 +294,7 @@ fn what_rots_on_one_broker_is_put_back_from_another() {
     }
 }
 
-/// A record that a client was told to be safe, and where.
+/// The offset and value of an acknowledged record.
 type Acknowledged = (i64, String);
 
 impl Cluster {
@@ -301,19 +305,19 @@ impl Cluster {
         assert_eq!(self.create_as(0, topic), ErrorCode::None);
     }
 
-    /// How many replicas of partition 0 of a topic are in sync, as its leader knows.
+    /// Returns the ISR size of partition 0 of a topic, according to its leader.
     pub(crate) fn in_sync(&self, name: &'static str) -> usize {
         let node = self.nodes[self.leader(name).expect("somebody leads")].as_ref().expect("it runs");
         let catalog = node.cores[0].catalog();
         catalog.image().topic(name).expect("it was created").partitions[0].isr.len()
     }
 
-    /// The broker that leads partition 0 of a topic, as some broker that runs knows.
+    /// Returns the leader of partition 0 of a topic, according to a running broker.
     pub(crate) fn leader(&self, name: &'static str) -> Option<usize> {
         self.leader_of(name, 0)
     }
 
-    /// The machine that leads each partition of a topic; all run.
+    /// Returns the machine that leads each partition of a topic. All brokers must be running.
     pub(crate) fn led(&self, name: &'static str) -> Vec<usize> {
         self.leaders(0, name).0.into_iter().map(|leader| leader as usize - 1).collect()
     }
@@ -336,13 +340,13 @@ impl Cluster {
         assert_eq!(deleted, ErrorCode::None);
     }
 
-    /// Where partition 0 of a topic begins and ends on each broker; all run.
+    /// Returns each broker's offsets for partition 0 of a topic. All brokers must be running.
     pub(crate) fn ends(&self, name: &'static str) -> Vec<ReplicaOffsets> {
         let ends = |machine| self.ends_on(machine, name).expect("it has a replica");
         (0..self.nodes.len()).map(ends).collect()
     }
 
-    /// The same on one of them, if it has a replica.
+    /// Returns one broker's offsets for partition 0 of a topic, or `None` if it has no replica.
     pub(crate) fn ends_on(&self, machine: usize, name: &'static str) -> Option<ReplicaOffsets> {
         let cores = &self.nodes[machine].as_ref().expect("it runs").cores;
         let catalog = cores[0].catalog();
@@ -350,7 +354,7 @@ impl Cluster {
         cores.iter().find_map(|core| core.shard.replica_log().replica_offsets(key))
     }
 
-    /// Sends a record once, and waits for all replicas. `None` if it was refused, or nobody answered.
+    /// Produces a record with `acks=all` and no retries. Returns its offset, or `None` after an error or a timeout.
     pub(crate) fn produce(&self, name: &'static str, text: &str) -> Option<i64> {
         self.produce_to(name, 0, text)
     }
@@ -359,13 +363,14 @@ impl Cluster {
         self.produce_at(self.leader_of(name, partition as usize)?, name, partition, text)
     }
 
-    /// The same, to a broker that leads the partition or takes itself for its leader.
+    /// Like `produce`, but sends to the given broker, which may be a stale leader.
     fn produce_at(&self, leader: usize, name: &'static str, partition: i32, text: &str) -> Option<i64> {
         let (error, offset) = self.send_at(leader, name, partition, text, 1_000)?;
         (error == ErrorCode::None).then_some(offset)
     }
 
-    /// As its leader tells it, who waits no longer than `timeout_ms`. `None` if nobody leads or answers.
+    /// Sends a Produce request with `timeout_ms` to the partition's leader, and returns the error code and offset.
+    /// Returns `None` if there is no leader or no response.
     pub(crate) fn send(
         &self,
         name: &'static str,
@@ -408,12 +413,12 @@ impl Cluster {
                 let told = response.responses.iter().next()?.partition_responses.iter().next()?;
                 Some((told.error_code, told.base_offset))
             };
-            // What it waits for may never come.
+            // The response may never arrive.
             SimRuntime::new(world, true).limited(Duration::from_secs(8), send).await.flatten()
         })
     }
 
-    /// All that a consumer reads of partition 0, by offset.
+    /// Consumes all records of partition 0, and returns their offsets and values.
     pub(crate) fn consume(&self, name: &'static str) -> Vec<Acknowledged> {
         let leader = self.leader(name).expect("somebody leads");
         self.ask(leader, async move |connection| {
@@ -454,12 +459,12 @@ impl Cluster {
 }
 
 #[test]
-fn a_record_reaches_all_replicas_before_it_is_acknowledged() {
+fn record_reaches_all_replicas_before_it_is_acknowledged() {
     let mut cluster = Cluster::start(3);
     cluster.create_replicated("orders", 1, 3);
     let offsets: Vec<_> = (0..5).map(|n| cluster.produce("orders", &format!("order {n}"))).collect();
     assert_eq!(offsets, (0..5).map(Some).collect::<Vec<_>>());
-    // Two of three are gone at once: whoever is left has all of it.
+    // Kill the leader. The new leader must have every acknowledged record.
     let leader = cluster.leader("orders").expect("somebody leads");
     cluster.kill(leader);
     cluster.universe.pass(SETTLED);
@@ -470,7 +475,7 @@ fn a_record_reaches_all_replicas_before_it_is_acknowledged() {
 }
 
 #[test]
-fn whichever_broker_dies_nothing_that_was_acknowledged_is_lost() {
+fn acknowledged_records_survive_the_loss_of_any_broker() {
     for seed in 100..120 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
@@ -509,7 +514,7 @@ fn whichever_broker_dies_nothing_that_was_acknowledged_is_lost() {
 }
 
 #[test]
-fn every_partition_goes_on_without_a_broker() {
+fn every_partition_stays_available_with_one_broker_down() {
     for seed in 0..10 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 6, 3);
@@ -530,7 +535,7 @@ fn every_partition_goes_on_without_a_broker() {
 }
 
 #[test]
-fn a_replica_comes_back_to_a_log_of_which_all_was_deleted() {
+fn follower_rejoins_after_all_records_were_deleted() {
     for seed in 0..3 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
@@ -557,7 +562,7 @@ fn a_replica_comes_back_to_a_log_of_which_all_was_deleted() {
 }
 
 #[test]
-fn a_replica_whose_answers_were_lost_is_asked_again_while_others_answer() {
+fn replication_is_retried_when_one_followers_responses_are_lost() {
     const PARTITIONS: i32 = 4;
     for seed in 0..3 {
         let cluster = Cluster::start(seed);

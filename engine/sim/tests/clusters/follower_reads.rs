@@ -1,4 +1,4 @@
-//! Consumers read from a replica in their rack (KIP-392).
+//! Tests fetching from the replica in the consumer's rack (KIP-392).
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use crate::cluster::{BROKERS, Cluster, SETTLED, id};
 const BY_RACK: (&str, &str) =
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
 
-/// By name, and with a rack.
+/// A Fetch version that identifies topics by name and carries a rack ID.
 pub(crate) const VERSION: i16 = 12;
 
-/// Long enough for a follower to hear what readers may see.
+/// Enough time for a follower to learn the high watermark.
 const TOLD: Duration = Duration::from_millis(300);
 
-/// What a consumer is told of partition 0 of `orders`.
+/// The Fetch response for partition 0 of `orders`.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Told {
     pub(crate) error: ErrorCode,
-    /// Who should be asked instead.
+    /// The preferred read replica.
     nearer: i32,
     has_records: bool,
 }
@@ -29,7 +29,7 @@ fn told(error: ErrorCode, nearer: i32, has_records: bool) -> Told {
 }
 
 impl Cluster {
-    /// A consumer that stands in the rack of broker `rack` asks for what is behind an offset.
+    /// Fetches from `offset` as a consumer in the same rack as machine `rack`.
     pub(crate) fn fetch(&self, machine: usize, version: i16, rack: usize, offset: i64) -> Told {
         self.ask(machine, async move |connection| {
             let rack = format!("rack-{}", id(rack));
@@ -59,7 +59,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_consumer_is_sent_to_the_replica_in_its_rack_and_reads_there() {
+fn consumer_is_redirected_to_the_replica_in_its_rack() {
     for seed in 0..4 {
         let mut cluster = Cluster::found_with(seed, (BROKERS, BROKERS), &[BY_RACK]);
         cluster.create_replicated("orders", 1, 3);
@@ -76,7 +76,7 @@ fn a_consumer_is_sent_to_the_replica_in_its_rack_and_reads_there() {
         assert_eq!(cluster.produce("orders", "second"), Some(1));
         cluster.universe.pass(TOLD);
         assert_eq!(cluster.fetch(near, VERSION, near, 1), records(), "seed {seed}: it goes on there");
-        // Whether an offset is gone or yet to come only a leader knows.
+        // Only the leader can decide that an offset is out of range.
         assert_eq!(cluster.fetch(near, VERSION, near, 99).error, ErrorCode::NotLeaderOrFollower);
         assert_eq!(cluster.fetch(leader, VERSION, leader, 99).error, ErrorCode::OffsetOutOfRange);
         cluster.kill(near);
@@ -87,7 +87,7 @@ fn a_consumer_is_sent_to_the_replica_in_its_rack_and_reads_there() {
 }
 
 #[test]
-fn without_the_selector_the_leader_serves_everybody() {
+fn leader_serves_all_consumers_without_a_replica_selector() {
     let cluster = Cluster::found_with(1, (BROKERS, BROKERS), &[("replica.selector.class", "")]);
     cluster.create_replicated("orders", 1, 3);
     assert_eq!(cluster.produce("orders", "first"), Some(0));

@@ -66,7 +66,7 @@ fn replace_first_disk(cluster: &mut Cluster) {
 fn restored_copies_with_their_own_voter_list_leave_the_original_cluster_alone() {
     let mut cluster = with_one_record(BROKERS, 2 * BROKERS);
     (0..BROKERS).for_each(|machine| copy_disk(&mut cluster, machine, BROKERS + machine));
-    // Its copy would not be refused as a duplicate.
+    // Stop broker 2, so that its copy is not refused as a duplicate of a running broker.
     cluster.kill(2);
     let before = incarnations(&cluster);
     let copies = [2, 1, 0].map(|original| {

@@ -1,4 +1,4 @@
-//! Brokers join a cluster that runs, follow its metadata without a vote, and leave it.
+//! Tests brokers that join a running cluster, follow its metadata as observers, and leave it.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, SETTLED, WHOLE, id};
 const FOUNDERS: usize = 3;
 const FOURTH: usize = 3;
 
-/// Three that found a cluster, and a fourth that joins them.
+/// Starts a cluster of three voters, and adds a fourth broker.
 fn joined(seed: u64) -> Cluster {
     let mut cluster = Cluster::found(seed, FOUNDERS, FOUNDERS + 1);
     assert_eq!(cluster.create(0, "before", 3), ErrorCode::None);
@@ -19,14 +19,14 @@ fn joined(seed: u64) -> Cluster {
     cluster
 }
 
-/// A topic that every broker has heard of.
+/// Creates the topic `orders`, and waits until every broker knows it.
 fn create_orders(cluster: &Cluster, partitions: i32, replicas: i16) {
     cluster.create_replicated("orders", partitions, replicas);
     cluster.universe.pass(Duration::from_secs(1));
 }
 
 #[test]
-fn a_fourth_broker_joins_gets_partitions_and_serves_them() {
+fn fourth_broker_joins_and_serves_new_partitions() {
     for seed in 0..5 {
         let cluster = joined(seed);
         assert_eq!(cluster.leaders(FOURTH, "before").1, [1, 2, 3, 4], "seed {seed}: it knows the cluster");
@@ -43,7 +43,7 @@ fn a_fourth_broker_joins_gets_partitions_and_serves_them() {
 }
 
 #[test]
-fn a_broker_without_a_vote_replicates_and_leads_when_others_are_gone() {
+fn observer_replicates_and_takes_over_leadership() {
     for seed in 0..5 {
         let mut cluster = joined(seed);
         create_orders(&cluster, 4, 4);
@@ -63,7 +63,7 @@ fn a_broker_without_a_vote_replicates_and_leads_when_others_are_gone() {
 }
 
 #[test]
-fn a_broker_without_a_vote_that_cannot_write_down_what_is_committed_leads_nothing() {
+fn observer_that_cannot_persist_metadata_loses_leadership() {
     for seed in 0..4 {
         let cluster = joined(seed);
         create_orders(&cluster, 4, 4);
@@ -71,7 +71,7 @@ fn a_broker_without_a_vote_that_cannot_write_down_what_is_committed_leads_nothin
         let failing = cluster.universe.machine(FOURTH);
         let mut metadata = failing.files(|name| name.starts_with("meta/log-"));
         let (log, _) = metadata.pop().expect("it writes down what is committed");
-        // Journals and logs of partitions can be written.
+        // Only metadata writes fail. Journals and partition logs remain writable.
         failing.faults(|faults| {
             faults.eio_writes_of = Some(log.leak());
             (faults.eio_ppm, faults.eio_ops) = (1_000_000, vec![DiskOp::Replace]);
@@ -90,11 +90,11 @@ fn a_broker_without_a_vote_that_cannot_write_down_what_is_committed_leads_nothin
 }
 
 #[test]
-fn it_finds_its_cluster_again_whoever_leads_the_quorum_and_whoever_is_gone() {
+fn observer_reconnects_after_voter_failures_and_controller_changes() {
     for seed in 0..6 {
         let mut cluster = joined(seed);
         cluster.kill(FOURTH);
-        // The one that it joined at is the first.
+        // Some seeds kill the first broker, through which the observer originally joined.
         let gone = seed as usize % FOUNDERS;
         cluster.kill(gone);
         cluster.universe.pass(SETTLED);
@@ -110,7 +110,7 @@ fn it_finds_its_cluster_again_whoever_leads_the_quorum_and_whoever_is_gone() {
         for machine in 0..=FOURTH {
             assert_eq!(cluster.leaders(machine, "later").1, [1, 2, 3, 4], "seed {seed}");
         }
-        // Each of the others leads the quorum at some time.
+        // Restart each voter in turn, so that the active controller changes.
         for machine in 0..FOUNDERS {
             cluster.kill(machine);
             cluster.universe.pass(SETTLED);
@@ -128,7 +128,7 @@ fn it_finds_its_cluster_again_whoever_leads_the_quorum_and_whoever_is_gone() {
 }
 
 #[test]
-fn two_brokers_join_one_that_was_alone() {
+fn two_brokers_join_a_single_broker_cluster() {
     for seed in 0..5 {
         let mut cluster = Cluster::found(seed, 1, 3);
         assert_eq!(cluster.create(0, "old", 2), ErrorCode::None);
@@ -139,7 +139,7 @@ fn two_brokers_join_one_that_was_alone() {
         for partition in 0..3 {
             assert_eq!(cluster.produce_to("orders", partition, "order"), Some(0), "seed {seed}");
         }
-        // Who began it is gone for a while.
+        // Stop the original broker for a while.
         cluster.kill(0);
         cluster.universe.pass(WHOLE);
         cluster.start_all();
@@ -152,7 +152,7 @@ fn two_brokers_join_one_that_was_alone() {
 }
 
 impl Cluster {
-    /// Asks a broker to forget another one: the code, and what it says.
+    /// Sends UnregisterBroker to `machine`, and returns the error code and message.
     pub(crate) fn remove(&self, machine: usize, broker_id: i32) -> (ErrorCode, String) {
         self.ask(machine, async move |connection| {
             let request = unregister_broker::Request { broker_id };
@@ -165,7 +165,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_broker_leaves_once_it_holds_nothing_and_is_stopped() {
+fn broker_can_be_unregistered_only_when_empty_and_stopped() {
     for asked in [0, 1] {
         let mut cluster = joined(7);
         create_orders(&cluster, 1, 4);
@@ -183,15 +183,15 @@ fn a_broker_leaves_once_it_holds_nothing_and_is_stopped() {
         assert_eq!(cluster.remove(asked, 4).0, ErrorCode::BrokerIdNotRegistered);
         cluster.delete(0, "before");
         refused(&cluster, 3, "is running: stop it");
-        // It may come back, as any other.
+        // The unregistered broker can join again like a new one.
         cluster.start_all();
         assert_eq!(cluster.leaders(FOURTH, "before").1, [1, 2, 3, 4]);
     }
 }
 
 #[test]
-fn a_broker_with_an_exchanged_disk_is_in_sync_with_nothing() {
-    // The third voted, and the fourth did not.
+fn broker_with_a_replaced_disk_leaves_every_isr() {
+    // Machine 2 is a voter, and `FOURTH` is an observer.
     for (seed, machine) in [(0, 2), (1, 2), (2, FOURTH), (3, FOURTH)] {
         let mut cluster = joined(seed);
         create_orders(&cluster, 4, 4);
@@ -215,7 +215,7 @@ fn a_broker_with_an_exchanged_disk_is_in_sync_with_nothing() {
 }
 
 #[test]
-fn a_disk_that_is_exchanged_while_all_are_without_power_brings_no_empty_leader() {
+fn disk_replaced_during_a_full_outage_does_not_produce_an_empty_leader() {
     for seed in 0..6 {
         let mut cluster = joined(seed);
         create_orders(&cluster, 4, 4);
@@ -234,7 +234,7 @@ fn a_disk_that_is_exchanged_while_all_are_without_power_brings_no_empty_leader()
 }
 
 #[test]
-fn a_second_broker_with_the_same_id_waits_until_the_first_is_gone() {
+fn broker_with_a_duplicate_id_waits_until_the_first_stops() {
     let mut cluster = Cluster::found(9, FOUNDERS, FOUNDERS + 2);
     cluster.give_directory(FOURTH);
     cluster.start_all();

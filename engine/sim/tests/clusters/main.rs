@@ -1,4 +1,4 @@
-//! Clusters of whole simulated brokers, a script each. They run by name only: `cargo test --workspace --test clusters`.
+//! Scripted scenarios on simulated clusters. They run only by name: `cargo test --workspace --test clusters`.
 
 #[path = "../it/allocator.rs"]
 mod allocator;

@@ -1,4 +1,4 @@
-//! Replicas go to other brokers, while clients work and brokers die.
+//! Tests partition reassignment with concurrent client traffic and broker failures.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use wire::{ErrorCode, Message, Reader, find_coordinator};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
-/// What `DescribeConfigs` and its like call a broker.
+/// The resource type of a broker in DescribeConfigs and related requests.
 const BROKER: i8 = 4;
 
 impl Cluster {
-    /// Asks for other replicas of partition 0 of a topic: these machines.
+    /// Reassigns partition 0 of a topic to the machines in `to`. `None` cancels the reassignment.
     pub(crate) fn reassign(&self, machine: usize, name: &'static str, to: Option<&[usize]>) -> ErrorCode {
         let replicas = to.map(|to| to.iter().map(|machine| id(*machine)).collect());
         self.ask(machine, async move |connection| {
@@ -26,7 +26,7 @@ impl Cluster {
         })
     }
 
-    /// The replicas of those partitions that are on their way.
+    /// Lists the reassignments in progress, each as its replicas, adding replicas and removing replicas.
     fn on_their_way(&self, machine: usize) -> Vec<(Vec<i32>, Vec<i32>, Vec<i32>)> {
         self.ask(machine, async move |connection| {
             let bytes = connection.call(0, &list::Request::default()).await.expect("an answer");
@@ -38,7 +38,7 @@ impl Cluster {
         })
     }
 
-    /// Whether a machine has files of a topic.
+    /// Returns whether a machine has any files of a topic.
     fn has_files(&self, machine: usize, name: &'static str) -> bool {
         let core = self.nodes[machine].as_ref().expect("it runs").cores[0].clone();
         let topic = core.catalog().image().topic(name).expect("it is there").id;
@@ -46,7 +46,7 @@ impl Cluster {
         !self.universe.run_until(machine, there).expect("a sound disk").is_empty()
     }
 
-    /// Some records, each as soon as somebody takes it. Gives their texts.
+    /// Produces `count` records, retrying each until it is acknowledged. Returns their values.
     fn write(&self, name: &'static str, count: usize, what: &str) -> Vec<String> {
         let texts: Vec<String> = (0..count).map(|number| format!("{what} {number:600}")).collect();
         for text in &texts {
@@ -63,7 +63,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_topic_gets_more_replicas_while_it_is_written_and_outlives_its_first_broker() {
+fn replicas_added_under_load_survive_the_loss_of_the_original_broker() {
     for seed in 0..4 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 1);
@@ -85,7 +85,7 @@ fn a_topic_gets_more_replicas_while_it_is_written_and_outlives_its_first_broker(
 }
 
 #[test]
-fn a_replica_goes_to_another_broker_with_all_it_has_and_comes_back() {
+fn replica_moves_to_another_broker_and_back_with_all_records() {
     for seed in 0..4 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 1);
@@ -98,7 +98,7 @@ fn a_replica_goes_to_another_broker_with_all_it_has_and_comes_back() {
             assert_eq!(cluster.leader("orders"), Some(to), "seed {seed}");
             assert!(!cluster.has_files(from, "orders"), "seed {seed}: its files are gone");
             written.extend(cluster.write("orders", 5, "there"));
-            // What a start finds in its journal of the time before it was away does not count.
+            // Recovery must ignore journal entries from an earlier assignment of the replica to this broker.
             cluster.crash(from);
             cluster.crash(to);
             cluster.start_all();
@@ -110,7 +110,7 @@ fn a_replica_goes_to_another_broker_with_all_it_has_and_comes_back() {
 }
 
 #[test]
-fn a_move_is_listed_and_can_be_taken_back() {
+fn reassignment_is_listed_and_can_be_cancelled() {
     let mut cluster = Cluster::start(7);
     cluster.create_replicated("orders", 1, 1);
     let written = cluster.write("orders", 3, "here");
@@ -131,7 +131,7 @@ fn a_move_is_listed_and_can_be_taken_back() {
 }
 
 #[test]
-fn a_move_comes_to_its_end_whoever_dies_on_the_way() {
+fn reassignment_completes_despite_the_failure_of_any_broker() {
     for seed in 0..12 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 2);
@@ -154,7 +154,7 @@ fn a_move_comes_to_its_end_whoever_dies_on_the_way() {
 }
 
 #[test]
-fn where_groups_live_gets_its_replicas_as_brokers_come() {
+fn offsets_topic_gains_replicas_as_brokers_join() {
     let mut cluster = Cluster::found(3, 2, BROKERS);
     cluster.universe.pass(SETTLED);
     let here = 0;
@@ -177,7 +177,7 @@ fn where_groups_live_gets_its_replicas_as_brokers_come() {
 }
 
 #[test]
-fn a_new_replica_is_given_no_more_than_its_throttle_allows() {
+fn new_replica_respects_the_replication_throttle() {
     const RATE: &str = "leader.replication.throttled.rate";
     let cluster = Cluster::start(4);
     let list = vec![TopicConfig { name: "leader.replication.throttled.replicas", value: Some("*") }];
@@ -204,7 +204,7 @@ fn a_new_replica_is_given_no_more_than_its_throttle_allows() {
         });
         assert_eq!(code, ErrorCode::None);
     };
-    // A megabyte takes 100 s, or no time.
+    // Copying 1 MB takes 100 s with this throttle, and almost no time without it.
     throttle(OPERATION_SET, Some("10000"));
     let all: Vec<usize> = (0..BROKERS).map(|at| (here + at) % BROKERS).collect();
     assert_eq!(cluster.reassign(here, "orders", Some(&all)), ErrorCode::None);
@@ -216,7 +216,7 @@ fn a_new_replica_is_given_no_more_than_its_throttle_allows() {
 }
 
 #[test]
-fn a_new_replica_gets_closed_segments_file_to_file() {
+fn new_replica_copies_closed_segments_without_the_journal() {
     let cluster = Cluster::start(3);
     let configs = vec![TopicConfig { name: "segment.bytes", value: Some("1048576") }];
     let topic = create_topics::Topic {
@@ -227,7 +227,8 @@ fn a_new_replica_gets_closed_segments_file_to_file() {
         ..Default::default()
     };
     assert_eq!(cluster.create_as(0, topic), ErrorCode::None);
-    // Thirteen to a segment and three to a message: one would reach into the active segment, and nothing follows that.
+    // A segment holds 13 batches and a replication message holds 3. The last message therefore crosses into the
+    // active segment, and no message follows it.
     let written = cluster.write("orders", 40, &"o".repeat(78_000));
     let to = (cluster.leader("orders").expect("somebody leads") + 1) % BROKERS;
     cluster.universe.pass(SETTLED);

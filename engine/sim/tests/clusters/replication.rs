@@ -1,4 +1,4 @@
-//! What becomes of a record whose leader or followers fail while it is on its way to their disks.
+//! Tests leader and follower failures while records are being replicated.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use wire::create_topics::{Topic, TopicConfig};
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 
 #[test]
-fn what_a_leader_cannot_flush_its_followers_have_and_nobody_is_shown() {
+fn record_that_the_leader_cannot_flush_stays_above_the_high_watermark() {
     for seed in 0..4 {
         let cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
@@ -31,7 +31,7 @@ fn what_a_leader_cannot_flush_its_followers_have_and_nobody_is_shown() {
 }
 
 #[test]
-fn a_leader_that_lost_what_its_followers_have_leads_them_again() {
+fn replicas_converge_after_the_leader_loses_records_that_followers_have() {
     for seed in 0..8 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
@@ -39,7 +39,7 @@ fn a_leader_that_lost_what_its_followers_have_leads_them_again() {
         let leader = cluster.leader("orders").expect("somebody leads");
         cluster.universe.machine(leader).faults(|faults| faults.eio_ppm = 1_000_000);
         assert_eq!(cluster.produce("orders", "lost"), None);
-        // Nobody misses it before it is back, so it leads again.
+        // The leader restarts before it is fenced, so it leads again.
         cluster.crash(leader);
         cluster.universe.machine(leader).faults(|faults| faults.eio_ppm = 0);
         cluster.start_all();
@@ -53,7 +53,7 @@ fn a_leader_that_lost_what_its_followers_have_leads_them_again() {
 }
 
 #[test]
-fn who_waits_for_all_replicas_is_told_that_time_is_over_or_that_there_are_too_few() {
+fn acks_all_returns_a_timeout_or_not_enough_replicas_when_a_follower_is_down() {
     for seed in 0..6 {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 2);
@@ -66,7 +66,7 @@ fn who_waits_for_all_replicas_is_told_that_time_is_over_or_that_there_are_too_fe
         let replicas = &catalog.image().topic("orders").expect("it was created").partitions[0].replicas;
         let other = replicas.iter().find(|node| **node != NodeId(leader as i32 + 1)).expect("there are two");
         cluster.kill(other.0 as usize - 1);
-        // Nobody misses it yet.
+        // The follower is still in the ISR.
         assert_eq!(told(&cluster, "late", 100), Some(ErrorCode::RequestTimedOut), "seed {seed}");
         let alone = told(&cluster, "alone", 30_000);
         assert_eq!(alone, Some(ErrorCode::NotEnoughReplicasAfterAppend), "seed {seed}");
@@ -80,11 +80,11 @@ fn who_waits_for_all_replicas_is_told_that_time_is_over_or_that_there_are_too_fe
 }
 
 #[test]
-fn a_broker_whose_disk_is_slow_leads_nothing_that_others_can_lead_until_it_is_well() {
+fn broker_with_a_slow_disk_gives_up_leadership_until_it_recovers() {
     const PARTITIONS: i32 = 6;
     for seed in 0..4 {
         let cluster = Cluster::start(seed);
-        // The first broker is the one that is asked who leads.
+        // Never slow down the first broker, because the test sends its Metadata requests there.
         let slow = 1 + seed as usize % 2;
         cluster.create_replicated("orders", PARTITIONS, 3);
         let send = |text: &str| {
@@ -98,7 +98,7 @@ fn a_broker_whose_disk_is_slow_leads_nothing_that_others_can_lead_until_it_is_we
         cluster.universe.pass(SETTLED);
         assert_eq!(led(), 0, "seed {seed}");
         assert_eq!(send("without it"), PARTITIONS as usize, "seed {seed}: nobody waits for it");
-        // It is well for a moment now and then.
+        // The disk recovers briefly and then becomes slow again.
         for flushes_late in [0, 3, 0, 3] {
             cluster
                 .universe
@@ -115,7 +115,7 @@ fn a_broker_whose_disk_is_slow_leads_nothing_that_others_can_lead_until_it_is_we
 }
 
 #[test]
-fn brokers_whose_disks_are_all_slow_keep_what_they_lead() {
+fn leadership_does_not_move_when_all_disks_are_slow() {
     for seed in 0..8 {
         let cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 3, 3);
@@ -137,7 +137,7 @@ fn brokers_whose_disks_are_all_slow_keep_what_they_lead() {
 }
 
 #[test]
-fn a_replica_catches_up_with_more_than_its_connection_takes_at_once() {
+fn follower_catches_up_when_its_lag_exceeds_the_connection_window() {
     let mut cluster = Cluster::start(1);
     cluster.create_replicated("orders", 2, 3);
     assert!(cluster.produce("orders", "before").is_some());
@@ -156,7 +156,7 @@ fn a_replica_catches_up_with_more_than_its_connection_takes_at_once() {
 }
 
 #[test]
-fn nobody_tends_the_replicas_of_a_topic_that_was_deleted() {
+fn replication_stops_when_a_topic_is_deleted() {
     let cluster = Cluster::start(1);
     cluster.create_replicated("orders", 3, 3);
     assert!(cluster.produce("orders", "before").is_some());
@@ -171,7 +171,7 @@ fn nobody_tends_the_replicas_of_a_topic_that_was_deleted() {
 }
 
 #[test]
-fn followers_are_sent_records_from_where_they_lie() {
+fn leader_replicates_from_log_memory_without_copying() {
     let cluster = Cluster::start(1);
     cluster.create_replicated("orders", 1, 3);
     for _ in 0..20 {
@@ -181,13 +181,13 @@ fn followers_are_sent_records_from_where_they_lie() {
     let (lent, copied) = cores
         .map(|core| core.replicas.replicated_bytes())
         .fold((0, 0), |sum, p| (sum.0 + p.lent, sum.1 + p.copied));
-    // Of a batch that lies in two buffers one part may be short.
+    // If a batch spans two buffers, one part may be small enough to be copied.
     assert!(lent + copied > 2 * 20 * 16_000 && copied < lent / 50, "{lent} bytes were lent, {copied} copied");
 }
 
 /// The high watermark entries must use the relaxed lane too.
 #[test]
-fn replicas_of_a_relaxed_topic_flush_nothing_and_write_to_the_page_cache() {
+fn replicas_of_a_relaxed_topic_write_to_the_page_cache_without_flushing() {
     const RECORDS: i64 = 12;
     let cluster = Cluster::start(5);
     let configs = vec![TopicConfig { name: "flush.messages", value: Some("1000") }];

@@ -71,7 +71,7 @@ fn brokers_name_the_command_that_recovers_from_restored_controllers() {
     {
         let mut cluster = with_restored_controllers(2, count, late);
         if count == 1 {
-            // After another restart, it cannot know that no broker has seen its new entries.
+            // After another restart, a sole controller cannot know that no broker has seen its new entries.
             kill_all(&mut cluster);
             start_role(&mut cluster, "controller");
         }

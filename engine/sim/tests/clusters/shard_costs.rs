@@ -131,7 +131,7 @@ fn a_fetch_sees_a_commit_between_its_peek_and_its_registration() {
     let client = ShardClient::start([2; BROKERS], &[]);
     let partitions = client.one_per_shard(SINGLE);
     let high_watermark = || client.locate(SINGLE, partitions[0]).1.high_watermark.0;
-    // The commit falls into that gap for some of the delays.
+    // For some of these delays, the commit falls between the fetch's peek and its registration.
     for delay_us in (0..1_000).step_by(5) {
         let (before, producer) = (high_watermark(), client.send_produce(SINGLE, &partitions[..1], None));
         client.cluster.universe.pass(Duration::from_micros(delay_us));

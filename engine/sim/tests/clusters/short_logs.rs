@@ -45,7 +45,8 @@ fn populate(
     (cluster, backups)
 }
 
-/// Zeroes a stopped broker's journal from the frame of "new" on, which recovery cannot tell from a write that never happened.
+/// Zeroes a stopped broker's journal, starting at the frame that holds the record "new". Recovery cannot distinguish
+/// this from a write that never happened.
 pub(crate) fn lose_journal_tail(cluster: &Cluster, machine: usize) {
     let world = cluster.universe.machine(machine);
     let mut is_lost = false;

@@ -100,7 +100,7 @@ pub(crate) fn replica(cluster: &Cluster, machine: usize, name: &str) -> (Shard<S
     (core.shard.clone(), key)
 }
 
-/// What a `read_committed` consumer finds in one replica.
+/// The contents of one replica, as seen by a `read_committed` consumer.
 #[derive(Default, Debug)]
 pub(crate) struct Contents {
     /// The keys whose latest record has a value, sorted.

@@ -1,4 +1,5 @@
-//! Where every replica that is in sync is gone, one that is not leads: only if it is allowed or asked for, and then for good.
+//! Tests unclean leader elections. When the whole ISR is down, an out-of-sync replica is elected only if that is
+//! enabled or requested, and the result is permanent.
 
 use std::time::Duration;
 
@@ -12,13 +13,13 @@ use wire::{ErrorCode, Message, Reader, elect_leaders, incremental_alter_configs 
 use crate::cluster::{Cluster, SETTLED, WHOLE, id};
 use crate::txn_client::replica;
 
-/// Long enough for whoever is away to count as lost.
+/// Enough time for an automatic unclean election to stop waiting for a missing replica.
 const LOST: Duration = Duration::from_secs(12);
 
 const SETTING: &str = "unclean.leader.election.enable";
 const UNCLEAN: i8 = 1;
 
-/// Broker 1 alone is in sync with a partition that broker 2 has too; broker 3 has none of it.
+/// Broker 1, the partition's only in-sync replica. Broker 2 has an out-of-sync replica, and broker 3 has none.
 const HAS_ALL: usize = 0;
 const HAS_SOME: usize = 1;
 const OTHER: usize = 2;
@@ -38,7 +39,7 @@ impl Cluster {
         cluster
     }
 
-    /// Sends records that both have, and then some that only one has.
+    /// Produces three records to both replicas, then kills one replica and produces four more.
     fn part_ways(&mut self) {
         (0..3).for_each(|at| assert_eq!(self.produce("orders", "kept"), Some(at)));
         self.kill(HAS_SOME);
@@ -46,7 +47,7 @@ impl Cluster {
         (3..7).for_each(|at| assert_eq!(self.produce("orders", "lost"), Some(at)));
     }
 
-    /// The machine is gone with its disk, as far as anybody knows. Gives what it takes to bring it back.
+    /// Kills a broker and keeps it from being restarted. Returns the directory ID that is needed to bring it back.
     fn lose(&mut self, machine: usize) -> Option<Uuid> {
         self.kill(machine);
         self.directories[machine].take()
@@ -72,7 +73,7 @@ impl Cluster {
         })
     }
 
-    /// Allows unclean elections, for the topic or by the default of all brokers.
+    /// Enables unclean elections, for the topic or as the cluster-wide default.
     fn allow(&self, resource_type: i8, resource_name: &'static str) {
         self.alter_one(resource_type, resource_name, (SETTING, "true"));
     }
@@ -98,7 +99,7 @@ impl Cluster {
         self.consume("orders").into_iter().map(|(_, text)| text).collect()
     }
 
-    /// Both replicas are in sync, and have the same.
+    /// Asserts that both replicas are in the ISR, with their log end and high watermark at `log_end`.
     fn check_whole(&self, log_end: i64) {
         assert_eq!(self.in_sync("orders"), 2);
         for machine in [HAS_ALL, HAS_SOME] {
@@ -109,7 +110,7 @@ impl Cluster {
 }
 
 #[test]
-fn nobody_leads_who_lacks_something_unless_it_is_asked_for() {
+fn out_of_sync_replica_is_elected_only_on_request() {
     let mut cluster = Cluster::start_with_two_replicas(1);
     cluster.part_ways();
     let directory = cluster.lose(HAS_ALL);
@@ -117,14 +118,14 @@ fn nobody_leads_who_lacks_something_unless_it_is_asked_for() {
     cluster.universe.pass(LOST + LOST);
     assert_eq!(cluster.leader("orders"), None, "it is off by default");
     assert_eq!(cluster.state().isr, [NodeId(id(HAS_ALL))]);
-    // Any broker may be asked.
+    // Any broker accepts the ElectLeaders request.
     assert_eq!(cluster.elect(OTHER), ErrorCode::None);
     assert_eq!(cluster.elect(HAS_SOME), ErrorCode::ElectionNotNeeded);
     let state = cluster.state();
     assert_eq!((state.leader, &state.isr[..]), (Some(NodeId(id(HAS_SOME))), &[NodeId(id(HAS_SOME))][..]));
     assert_eq!(cluster.texts(), ["kept"; 3]);
     assert_eq!(cluster.produce("orders", "new"), Some(3));
-    // Whoever had everything follows.
+    // The former leader returns as a follower.
     cluster.directories[HAS_ALL] = directory;
     cluster.start_all();
     cluster.universe.pass(WHOLE);
@@ -136,8 +137,8 @@ fn nobody_leads_who_lacks_something_unless_it_is_asked_for() {
 }
 
 #[test]
-fn a_partition_without_a_leader_gets_one_as_soon_as_its_setting_allows_who_is_left() {
-    // Of the topic, and of all brokers.
+fn enabling_unclean_elections_elects_a_leader_for_an_offline_partition() {
+    // Test the topic setting and the cluster-wide default.
     for (seed, (kind, name)) in [(2, "orders"), (4, "")].into_iter().enumerate() {
         let mut cluster = Cluster::start_with_two_replicas(seed as u64);
         cluster.part_ways();
@@ -152,7 +153,7 @@ fn a_partition_without_a_leader_gets_one_as_soon_as_its_setting_allows_who_is_le
 }
 
 #[test]
-fn a_broker_that_is_started_again_at_once_loses_nothing_where_others_may_lead() {
+fn quick_leader_restart_does_not_trigger_an_unclean_election() {
     for seed in 0..3 {
         let mut cluster = Cluster::start_with_two_replicas(seed);
         cluster.allow(2, "orders");
@@ -169,7 +170,7 @@ fn a_broker_that_is_started_again_at_once_loses_nothing_where_others_may_lead() 
 }
 
 #[test]
-fn what_is_left_can_be_read_though_too_few_are_in_sync() {
+fn records_are_readable_below_min_isr_after_an_unclean_election() {
     let mut cluster = Cluster::start_with_two_replicas(3);
     (0..3).for_each(|at| assert_eq!(cluster.produce("orders", "kept"), Some(at)));
     cluster.kill(HAS_SOME);
@@ -186,7 +187,7 @@ fn what_is_left_can_be_read_though_too_few_are_in_sync() {
 }
 
 #[test]
-fn a_leader_that_nobody_reached_drops_what_it_alone_has_shown() {
+fn isolated_leader_truncates_committed_records_after_an_unclean_election() {
     for seed in 0..3 {
         let mut cluster = Cluster::start_with_two_replicas(seed);
         cluster.part_ways();
@@ -199,7 +200,7 @@ fn a_leader_that_nobody_reached_drops_what_it_alone_has_shown() {
         };
         apart(&cluster, true);
         cluster.universe.pass(SETTLED);
-        // With it the others can decide.
+        // Restarting the stopped broker restores a quorum without the isolated leader.
         cluster.start_all();
         cluster.universe.pass(SETTLED);
         assert_eq!(cluster.elect(OTHER), ErrorCode::None, "seed {seed}");
@@ -211,7 +212,7 @@ fn a_leader_that_nobody_reached_drops_what_it_alone_has_shown() {
 }
 
 #[test]
-fn a_log_that_begins_behind_the_end_of_its_leaders_begins_anew() {
+fn follower_resets_a_log_that_starts_after_the_leaders_log_end() {
     for is_killed in [false, true] {
         let mut cluster = Cluster::start_with_two_replicas(5);
         cluster.part_ways();
@@ -241,7 +242,7 @@ fn a_log_that_begins_behind_the_end_of_its_leaders_begins_anew() {
 }
 
 #[test]
-fn an_empty_disk_leads_nothing_that_another_replica_has_some_of() {
+fn replica_on_an_empty_disk_is_not_elected_over_one_with_records() {
     for is_allowed in [false, true] {
         let mut cluster = Cluster::start_with_two_replicas(6);
         if is_allowed {

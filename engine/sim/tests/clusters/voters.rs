@@ -1,4 +1,4 @@
-//! Who votes on the metadata of a cluster, while brokers come, go, and get other disks.
+//! Tests changes to the quorum's voters as brokers join, leave and have their disks replaced.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use wire::{ErrorCode, Message, Reader, add_raft_voter, remove_raft_voter};
 use crate::cluster::{Cluster, SETTLED, WHOLE, id};
 
 impl Cluster {
-    /// The brokers that vote by what a broker knows, and their directories; none while they change, or have not since the founding.
+    /// Returns the node and directory ID of each voter, according to `machine`. The list is empty during a change,
+    /// and if the voters have not changed since bootstrap.
     fn voters(&self, machine: usize) -> Vec<(i32, Uuid)> {
         let image = self.nodes[machine].as_ref().expect("it runs").cores[0].catalog().image().clone();
         let set = image.voters().filter(|set| !set.is_joint());
@@ -24,7 +25,7 @@ impl Cluster {
 }
 
 #[test]
-fn one_voter_becomes_three_and_the_cluster_outlives_the_first() {
+fn quorum_grows_from_one_voter_to_three_and_survives_losing_the_first() {
     for seed in 0..6 {
         let mut cluster = Cluster::found(seed, 1, 3);
         assert_eq!(cluster.create(0, "old", 1), ErrorCode::None, "seed {seed}");
@@ -38,7 +39,7 @@ fn one_voter_becomes_three_and_the_cluster_outlives_the_first() {
         cluster.crash(0);
         cluster.universe.pass(SETTLED);
         assert_eq!(cluster.create(1, "without-it", 2), ErrorCode::None, "seed {seed}");
-        // It comes back as what it was, and others may go.
+        // The first broker returns as a voter, so the quorum can tolerate another failure.
         cluster.start_all();
         cluster.universe.pass(SETTLED);
         cluster.kill(seed as usize % 2 + 1);
@@ -48,7 +49,7 @@ fn one_voter_becomes_three_and_the_cluster_outlives_the_first() {
 }
 
 #[test]
-fn a_voter_with_an_exchanged_disk_votes_again_once_it_has_the_metadata() {
+fn voter_with_a_replaced_disk_votes_again_after_catching_up() {
     for seed in 0..4 {
         let mut cluster = Cluster::start(seed);
         assert_eq!(cluster.create(0, "before", 1), ErrorCode::None);
@@ -60,7 +61,7 @@ fn a_voter_with_an_exchanged_disk_votes_again_once_it_has_the_metadata() {
         cluster.universe.pass(WHOLE);
         let other = (exchanged + 1) % 3;
         assert_eq!(cluster.voters(other), cluster.wanted(&[0, 1, 2]), "seed {seed}");
-        // The one that is left could not decide alone.
+        // The other remaining voter has no majority without the one whose disk was replaced.
         cluster.kill(other);
         cluster.universe.pass(SETTLED);
         assert_eq!(cluster.create(exchanged, "with-its-vote", 1), ErrorCode::None, "seed {seed}");
@@ -68,7 +69,7 @@ fn a_voter_with_an_exchanged_disk_votes_again_once_it_has_the_metadata() {
 }
 
 #[test]
-fn the_vote_of_a_broker_that_leaves_goes_to_another_one() {
+fn unregistered_voter_is_replaced_by_an_observer() {
     let mut cluster = Cluster::found(3, 3, 4);
     cluster.give_directory(3);
     cluster.start_all();
@@ -82,14 +83,14 @@ fn the_vote_of_a_broker_that_leaves_goes_to_another_one() {
     assert_eq!(cluster.remove(1, 4).0, ErrorCode::None);
     let left = cluster.voters(0);
     assert!(left == cluster.wanted(&[0]) || left == cluster.wanted(&[1]), "one of two: {left:?}");
-    // Whoever comes again is welcome.
+    // The removed brokers can join again.
     cluster.start_all();
     cluster.universe.pass(WHOLE);
     assert_eq!(cluster.voters(3).len(), 3);
 }
 
 #[test]
-fn voters_are_added_and_removed_by_whichever_broker_is_asked() {
+fn any_broker_accepts_add_voter_and_remove_voter() {
     let mut cluster = Cluster::found(4, 3, 4);
     cluster.give_directory(3);
     cluster.start_all();
@@ -114,7 +115,7 @@ fn voters_are_added_and_removed_by_whichever_broker_is_asked() {
     assert_eq!(add(3, 4, directory(3)), ErrorCode::None);
     cluster.universe.pass(SETTLED);
     assert_eq!(cluster.voters(0), cluster.wanted(&[0, 1, 2, 3]));
-    // One of these leads the quorum: it gives its place away first.
+    // One of these voters is the active controller, which must transfer leadership before it is removed.
     for machine in 0..3 {
         assert_eq!(remove(3, id(machine), Uuid::from_u128(9)), ErrorCode::VoterNotFound, "another directory");
     }
@@ -124,7 +125,7 @@ fn voters_are_added_and_removed_by_whichever_broker_is_asked() {
 }
 
 #[test]
-fn a_voter_that_stays_away_keeps_its_vote_for_ten_minutes() {
+fn unreachable_voter_is_replaced_after_ten_minutes() {
     let mut cluster = Cluster::found(5, 3, 4);
     cluster.give_directory(3);
     cluster.start_all();
@@ -134,7 +135,7 @@ fn a_voter_that_stays_away_keeps_its_vote_for_ten_minutes() {
     assert_eq!(cluster.voters(0), [], "the voters are those of the founding");
     cluster.universe.pass(Duration::from_mins(2));
     assert_eq!(cluster.voters(0), cluster.wanted(&[0, 1, 3]));
-    // It comes back, hears that others vote, and follows them.
+    // The former voter restarts, learns the new voter set and becomes an observer.
     cluster.start_all();
     cluster.universe.pass(WHOLE);
     assert_eq!(cluster.voters(2), cluster.wanted(&[0, 1, 3]));
@@ -142,7 +143,7 @@ fn a_voter_that_stays_away_keeps_its_vote_for_ten_minutes() {
 }
 
 #[test]
-fn a_founder_with_an_exchanged_disk_votes_again_although_another_founder_is_gone_for_good() {
+fn initial_voter_with_a_replaced_disk_rejoins_after_another_was_removed() {
     for seed in 0..3 {
         let mut cluster = Cluster::found(seed, 3, 4);
         cluster.give_directory(3);

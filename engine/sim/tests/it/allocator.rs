@@ -1,4 +1,5 @@
-//! A simulated disk takes and frees megabytes all the time, and the system's allocator would give each back to the kernel.
+//! Selects the allocator for these tests. A simulated disk constantly allocates and frees megabytes, which the system
+//! allocator would return to the kernel each time.
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

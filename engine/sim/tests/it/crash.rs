@@ -1,4 +1,4 @@
-//! What a power cut may take and what it must leave.
+//! Tests which data the simulated disk may lose, and which it must keep, on a power loss.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn file(disk: &SimDisk) -> sim_machine::disk::File {
     file
 }
 
-/// Runs `before`, cuts the power, and gives what the first two blocks of `d/a` hold afterwards.
+/// Runs `before`, simulates a power loss, and returns the first two blocks of `d/a`.
 fn survivors<F: Future<Output = ()> + 'static>(
     seed: u64,
     before: impl FnOnce(SimDisk) -> F,
@@ -41,7 +41,7 @@ fn survivors<F: Future<Output = ()> + 'static>(
 }
 
 #[test]
-fn flushed_bytes_under_a_synced_name_survive_every_seed() {
+fn flushed_bytes_survive_if_the_directory_was_synced() {
     for seed in 0..SEEDS {
         let left = survivors(seed, |disk| async move {
             let file = file(&disk).await;
@@ -54,7 +54,7 @@ fn flushed_bytes_under_a_synced_name_survive_every_seed() {
 }
 
 #[test]
-fn writes_in_flight_together_are_lost_and_torn_one_by_one() {
+fn concurrent_writes_are_lost_or_torn_independently() {
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -94,7 +94,7 @@ fn writes_in_flight_together_are_lost_and_torn_one_by_one() {
 }
 
 #[test]
-fn one_sync_saves_new_directories_files_and_bytes_at_every_seed() {
+fn sync_all_persists_new_directories_files_and_contents() {
     for seed in 0..SEEDS {
         let world = World::new(seed);
         let disk = world.disk(POOL_BYTES);
@@ -115,7 +115,7 @@ fn one_sync_saves_new_directories_files_and_bytes_at_every_seed() {
 }
 
 #[test]
-fn unflushed_bytes_are_kept_lost_and_torn() {
+fn unflushed_bytes_can_be_kept_lost_or_torn() {
     let (mut kept, mut lost, mut torn) = (0, 0, 0);
     for seed in 0..SEEDS {
         let left = survivors(seed, |disk| async move {
@@ -137,7 +137,7 @@ fn unflushed_bytes_are_kept_lost_and_torn() {
 }
 
 #[test]
-fn a_broken_flush_loses_what_it_promised() {
+fn silently_failing_flush_loses_data() {
     let lost = |seed: &u64| {
         let world = World::new(*seed);
         world.faults(|f| f.lie = Some(SilentFault::Flush));
@@ -159,7 +159,7 @@ fn a_broken_flush_loses_what_it_promised() {
 }
 
 #[test]
-fn names_that_were_not_synced_come_and_go() {
+fn unsynced_directory_entries_may_be_lost() {
     let there = (0..SEEDS).filter(|seed| {
         let left = survivors(*seed, |disk| async move {
             let file = disk.open(&FileName::new("d/a"), Open::OrCreate).await.unwrap();
@@ -176,7 +176,7 @@ fn names_that_were_not_synced_come_and_go() {
 }
 
 #[test]
-fn a_replaced_file_is_old_or_new_whatever_the_moment() {
+fn file_replacement_is_atomic_at_every_crash_point() {
     let (mut old, mut new) = (0, 0);
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -200,7 +200,7 @@ fn a_replaced_file_is_old_or_new_whatever_the_moment() {
 }
 
 #[test]
-fn a_killed_process_loses_nothing_that_the_kernel_has() {
+fn kill_keeps_completed_but_unflushed_writes() {
     let world = World::new(1);
     let disk = world.disk(POOL_BYTES);
     let work = disk.clone();
@@ -219,7 +219,7 @@ fn a_killed_process_loses_nothing_that_the_kernel_has() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_run() {
+fn same_seed_gives_the_same_run() {
     let run = |seed| {
         let world = World::new(seed);
         let disk = world.disk(POOL_BYTES);
@@ -242,7 +242,7 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 #[test]
-fn faults_come_as_typed_errors_and_a_stalled_write_keeps_its_buffer() {
+fn faults_return_typed_errors_and_a_stalled_write_keeps_its_buffer() {
     let world = World::new(3);
     let disk = world.disk(POOL_BYTES);
     world.run(|w| async move {
@@ -270,7 +270,7 @@ fn faults_come_as_typed_errors_and_a_stalled_write_keeps_its_buffer() {
 }
 
 #[test]
-fn counters_name_the_files_that_were_read() {
+fn counters_list_the_files_that_were_read() {
     let world = World::new(4);
     let disk = world.disk(POOL_BYTES);
     world.run_until(async move {

@@ -1,4 +1,4 @@
-//! One real broker, which is the controller too, among many that only seem to be there.
+//! Tests a large cluster of mock brokers around one real broker, which is also the active controller.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ fn in_sync(crowd: &LargeCluster) -> usize {
 }
 
 #[test]
-fn at_rest_nothing_changes_and_no_connection_is_made() {
+fn idle_cluster_makes_no_metadata_changes_or_new_connections() {
     let crowd = LargeCluster::gather(1, SHAPE);
     let (known, before) = (crowd.image().position(), crowd.traffic());
     crowd.pass(Duration::from_secs(10));
@@ -27,7 +27,7 @@ fn at_rest_nothing_changes_and_no_connection_is_made() {
 }
 
 #[test]
-fn others_lead_in_the_place_of_one_that_is_gone_and_the_real_one_leads_again_behind_its_start() {
+fn leadership_fails_over_and_returns_to_the_real_broker_after_its_restart() {
     let mut crowd = LargeCluster::gather(2, SHAPE);
     assert_eq!(
         (crowd.image().led_by(NodeId(10)), crowd.image().led_by(REAL), in_sync(&crowd)),
@@ -47,9 +47,10 @@ fn others_lead_in_the_place_of_one_that_is_gone_and_the_real_one_leads_again_beh
     assert_eq!((image.led_by(REAL), in_sync(&crowd)), (first, 2700));
 }
 
-/// An entry of more than a MiB was forgotten as soon as it was applied: one broker's failover, in a large cluster.
+/// Regression test: metadata entries above 1 MiB were evicted from the cache as soon as they were applied. One
+/// broker's failover in a large cluster produces such an entry.
 #[test]
-fn a_change_of_many_partitions_reaches_brokers_without_a_vote_as_an_entry_and_not_as_all_metadata() {
+fn observers_receive_a_large_metadata_change_as_an_entry_not_a_snapshot() {
     let crowd = LargeCluster::gather(3, SHAPE);
     let image = crowd.image();
     let (key, state) = image.topics().flat_map(|topic| topic.keyed()).next().expect("a partition");

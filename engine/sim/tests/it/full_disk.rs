@@ -1,4 +1,4 @@
-//! A disk that fills up: producers are refused in time, the rest goes on, and nothing needs a restart.
+//! Tests a disk that fills up. Producers are rejected early, other operations continue, and no restart is needed.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn limits() -> SpaceLimits {
     SpaceLimits { floor: Some(FLOOR), ballast: BALLAST, shards: 1 }
 }
 
-/// The disk's word about a recovery: nothing else stops one here.
+/// Extracts the disk error from a failed recovery. Any other error fails the test.
 fn of_disk(error: RecoveryError) -> base::io::DiskError {
     match error {
         RecoveryError::Disk(error) => error,
@@ -42,7 +42,7 @@ fn of_disk(error: RecoveryError) -> base::io::DiskError {
     }
 }
 
-/// A shard with its jobs and its clock.
+/// Recovers a shard, and starts its background tasks and its timer.
 async fn open(world: &World, settings: &TopicSettings, space: SpaceLimits) -> DiskResult<Shard<SimDisk>> {
     let disk = world.disk(POOL);
     let mut recovered = recover(&disk, &hosted(settings), 1, world.now()).await.map_err(of_disk)?;
@@ -54,13 +54,13 @@ async fn open(world: &World, settings: &TopicSettings, space: SpaceLimits) -> Di
     Ok(shard)
 }
 
-/// As [`open`], with somebody who looks at the space.
+/// Like [`open`], but also spawns a task that polls the free space.
 async fn open_watched(world: &World, settings: &TopicSettings, space: SpaceLimits) -> Shard<SimDisk> {
     let shard = open(world, settings, space).await.expect("room to start");
     let (watched, clock) = (shard.clone(), world.clone());
     world.spawn(async move {
         loop {
-            // What it could not do for lack of space it tries again.
+            // Ignore errors, because the next poll retries any work that failed for lack of space.
             let _ = watched.poll_disk_space(clock.now()).await;
             clock.sleep(Duration::from_millis(250)).await;
         }
@@ -101,7 +101,7 @@ async fn produce(
     append_for(world, shard, AppendPurpose::Produce, index, bytes).await
 }
 
-/// How many records of a partition can be read, from its log start on.
+/// Returns the number of readable records from the partition's log start offset.
 async fn readable(shard: &Shard<SimDisk>, index: i32) -> i64 {
     let mut from = shard.bounds(key(index)).expect("hosted").log_start;
     let first = from;
@@ -125,7 +125,7 @@ async fn delete_all(shard: &Shard<SimDisk>, index: i32) {
     shard.retention().delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
 }
 
-/// Bytes that all files take.
+/// Returns the used disk space in bytes.
 async fn used(disk: &SimDisk) -> u64 {
     let space = disk.space().await.expect("no fault");
     space.total - space.free
@@ -165,7 +165,7 @@ fn batches_after_a_storage_error_get_a_storage_error_until_it_is_retried() {
 }
 
 #[test]
-fn producers_are_refused_before_the_disk_fails_and_served_again_when_records_were_deleted() {
+fn producers_are_rejected_before_the_disk_fills_and_resume_after_deletion() {
     for seed in 0..8 {
         let world = World::new(seed);
         let inner = world.clone();
@@ -175,7 +175,8 @@ fn producers_are_refused_before_the_disk_fails_and_served_again_when_records_wer
             let shard =
                 open_watched(&inner, &TopicSettings { flush_messages, ..small_segments() }, limits()).await;
             let mut acked = [0; PARTITIONS as usize];
-            // Between two readings what is let in is counted at its worst: one refusal is not the end.
+            // Between two free-space checks, appends are charged their worst-case size. A rejection can therefore be
+            // temporary.
             let mut refusals = 0;
             while shard.space().space_level() == SpaceLevel::Plenty {
                 let index = inner.random(|r| r.index(PARTITIONS as usize));
@@ -190,10 +191,10 @@ fn producers_are_refused_before_the_disk_fails_and_served_again_when_records_wer
             }
             assert!(acked.iter().sum::<i64>() > 100 && refusals < 100, "{acked:?} is early");
             assert_eq!(produce(&inner, &shard, 0, 1).await, Err(AppendError::NoSpace));
-            // The reserve is for what the broker itself remembers, and everything is still served.
+            // The broker's own writes can still use the reserved space, and reads still work.
             append_for(&inner, &shard, AppendPurpose::Commit, 2, 60_000).await.expect("in reserve");
             acked[2] += 1;
-            // So it is with a follower, which learns for what its leader took a batch.
+            // The same applies on a follower, which learns the purpose of each batch from its leader.
             let mut copy = batch(60_000);
             let header = BatchHeader::peek_mut(&mut copy).expect("a batch");
             header.stamp(Offset(acked[2]), LeaderEpoch(0));
@@ -217,7 +218,7 @@ fn producers_are_refused_before_the_disk_fails_and_served_again_when_records_wer
 }
 
 #[test]
-fn a_disk_that_others_fill_takes_nothing_down_and_nothing_is_lost() {
+fn disk_filled_by_another_process_causes_no_outage_or_data_loss() {
     let mut failures = 0;
     for seed in 0..16 {
         let world = World::new(seed);
@@ -267,7 +268,7 @@ fn a_disk_that_others_fill_takes_nothing_down_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_checkpoint_without_space_is_taken_when_there_is_some() {
+fn checkpoint_that_fails_on_a_full_disk_is_retried() {
     let world = World::new(3);
     world.run(|inner| async move {
         let journal_files = 1;
@@ -283,7 +284,7 @@ fn a_checkpoint_without_space_is_taken_when_there_is_some() {
         };
         let shard = recovered.cores.remove(0).open(journals, inner.now()).await.expect("room");
         inner.run_shard(&shard);
-        // The segment has blocks ahead, the second checkpoint's file has none.
+        // The segment gets preallocated blocks, while the second checkpoint file has none.
         for _ in 0..3 {
             produce(&inner, &shard, 0, 250_000).await.expect("room");
         }
@@ -308,7 +309,7 @@ fn a_checkpoint_without_space_is_taken_when_there_is_some() {
 }
 
 #[test]
-fn a_start_on_a_full_disk_gives_its_ballast_up_and_trims() {
+fn startup_on_a_full_disk_releases_the_ballast_and_can_delete_records() {
     let mut refused = 0;
     for seed in 0..10 {
         let world = World::new(seed);
@@ -318,7 +319,7 @@ fn a_start_on_a_full_disk_gives_its_ballast_up_and_trims() {
                 produce(&inner, &shard, i % 2, 30_000).await.expect("room");
             }
             assert_eq!(shard.stats().ballast_bytes, BALLAST);
-            // These are in the journal alone, and have no file.
+            // These records are only in the journal. Their partition has no segment file yet.
             for _ in 0..3 {
                 produce(&inner, &shard, 2, 30_000).await.expect("room");
             }
@@ -352,7 +353,7 @@ fn a_start_on_a_full_disk_gives_its_ballast_up_and_trims() {
             inner.sleep(Duration::from_secs(3)).await;
             let space = disk.space().await.expect("no fault");
             assert!(space.free > BALLAST, "{space:?}");
-            // Others leave as well.
+            // Simulate other processes freeing space too.
             set_capacity(&inner, Some(space.total + 2 * FLOOR));
             inner.sleep(Duration::from_secs(3)).await;
             produce(&inner, &shard, 0, 1).await.expect("served again");
@@ -363,7 +364,7 @@ fn a_start_on_a_full_disk_gives_its_ballast_up_and_trims() {
 }
 
 #[test]
-fn a_change_of_the_metadata_without_space_is_refused_and_the_next_is_made() {
+fn metadata_change_fails_on_a_full_disk_and_the_next_one_succeeds() {
     for seed in 0..20 {
         let world = World::new(seed);
         world.run(|inner| async move {
@@ -377,7 +378,7 @@ fn a_change_of_the_metadata_without_space_is_refused_and_the_next_is_made() {
             };
             let mut long: Vec<MetadataRecord> = (0..600).map(setting).collect();
             long.push(cluster(1));
-            // Two of its three pieces find space.
+            // Leave space for only two of the change's three writes.
             set_capacity(&inner, Some(used(&disk).await + 512 * 1024));
             let refused = log.append(&long).await;
             assert!(matches!(refused, Err(MetadataError::Disk(e)) if e.fault == DiskFault::NoSpace));

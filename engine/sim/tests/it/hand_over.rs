@@ -1,4 +1,4 @@
-//! Partitions that go to another core while the broker runs.
+//! Tests moving partitions between the cores of a running broker.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::node::{create, fetch_from, read_all, send, start};
 const POOL: usize = 8 << 20;
 const CORES: u16 = 2;
 
-/// Records of each batch.
+/// Records per batch.
 const RECORDS: i64 = 3;
 
 fn settings() -> TopicSettings {
@@ -36,7 +36,7 @@ fn batch(number: i64) -> Vec<u8> {
     builder.finish()
 }
 
-/// So many cores over what the disk holds; the one partition is on `owner`.
+/// Recovers `cores` shards, with the only partition on core `owner`.
 async fn open(world: &World, cores: u16, owner: u16) -> Vec<Shard<SimDisk>> {
     open_hosting(world, cores, &[on_core(owner, key(0), &settings())]).await
 }
@@ -59,7 +59,7 @@ async fn fill(world: &World, shard: &Shard<SimDisk>, numbers: std::ops::Range<i6
     }
 }
 
-/// Each batch up to `end` is there, is known as its producer's, and is found by its time.
+/// Asserts that the batches up to `end` are readable, tracked in the producer state, and found by timestamp.
 async fn check(world: &World, shard: &Shard<SimDisk>, end: i64) {
     assert_eq!(shard.bounds(key(0)).expect("it is here").high_watermark, Offset(end * RECORDS));
     let mut next = Offset(0);
@@ -72,12 +72,12 @@ async fn check(world: &World, shard: &Shard<SimDisk>, end: i64) {
         let found = shard.reader().offset_for_time(key(0), 10_000 + number).await.expect("it can be read");
         assert_eq!(found.map(|found| found.offset), Some(Offset(number * RECORDS)));
     }
-    // The same once more is no other batch.
+    // A retry of the last batch is deduplicated.
     assert_eq!(produce(world, shard, key(0), &batch(end - 1)).await, Offset((end - 1) * RECORDS));
     assert!(!shard.known_corruptions().iter().any(|part| matches!(part, KnownCorruption::Range(..))));
 }
 
-/// Up to where the metadata would name the new core.
+/// Performs a move up to the point where the new core would be committed to the metadata.
 async fn take_over(
     from: &Shard<SimDisk>,
     to: &Shard<SimDisk>,
@@ -91,13 +91,13 @@ async fn take_over(
 }
 
 #[test]
-fn a_partition_goes_on_where_another_core_left_it() {
+fn moved_partition_continues_at_the_same_offset() {
     for seed in 0..10 {
         let world = World::new(seed);
         world.run(|w| async move {
             let shards = open(&w, CORES, 0).await;
             let mut end = 0;
-            // There, back, and there again.
+            // Move the partition back and forth three times.
             for round in 0..3 {
                 let (from, to) = (&shards[round % 2], &shards[(round + 1) % 2]);
                 fill(&w, from, end..end + 50).await;
@@ -113,7 +113,7 @@ fn a_partition_goes_on_where_another_core_left_it() {
             fill(&w, &shards[1], end..end + 7).await;
         });
         world.crash();
-        // Whether the number of cores stays or not: all journals are read together, or each alone.
+        // Recovery replays all journals together if the core count changes, and separately otherwise. Test both.
         let (w, cores) = (world.clone(), CORES + seed as u16 % 2);
         world.run_until(async move {
             let shards = open(&w, cores, 1).await;
@@ -123,9 +123,9 @@ fn a_partition_goes_on_where_another_core_left_it() {
     }
 }
 
-/// What its new core was told of it is older than what it took since.
+/// After an aborted move, the state journaled on the destination core is older than the source's later appends.
 #[test]
-fn a_partition_that_stays_after_all_keeps_what_it_takes_then() {
+fn appends_after_an_aborted_move_survive_a_crash() {
     for (seed, cores) in [(0, CORES), (1, CORES + 1), (2, CORES), (3, CORES + 1)] {
         let world = World::new(seed);
         world.run(|w| async move {
@@ -178,10 +178,10 @@ fn an_abandoned_move_does_not_quarantine_the_partition_at_restart() {
     });
 }
 
-/// A start found it with its old core. The state that the new one had in its journal must not come back when a checkpoint
-/// is damaged later.
+/// Recovery keeps the partition on its old core. The state entry in the new core's journal must not take effect if a
+/// checkpoint is corrupted later.
 #[test]
-fn the_state_of_a_move_that_a_crash_ended_is_never_found_again() {
+fn state_entry_of_a_move_interrupted_by_a_crash_is_never_replayed() {
     for slot in 0..2 {
         let world = World::new(slot);
         world.run(|w| async move {
@@ -203,10 +203,10 @@ fn the_state_of_a_move_that_a_crash_ended_is_never_found_again() {
     }
 }
 
-/// A frame of the new core had the state that came with a partition, and was damaged. What the core had appended since was
-/// passed over in silence, and its offsets were given again.
+/// Regression test: the frame with a moved partition's state entry was corrupt. Recovery silently skipped the new
+/// core's later appends, and their offsets were assigned again.
 #[test]
-fn a_damaged_state_of_a_move_gives_no_offset_again() {
+fn offsets_are_not_reused_if_the_state_entry_of_a_move_is_corrupt() {
     let world = World::new(3);
     world.run(|w| async move {
         let shards = open(&w, CORES, 0).await;
@@ -226,7 +226,7 @@ fn a_damaged_state_of_a_move_gives_no_offset_again() {
     });
 }
 
-/// The first partition of a topic, and the core that owns it.
+/// Returns the first partition of a topic, and the core that owns it.
 fn place(node: &SimNode, topic: &str) -> (PartitionKey, CoreId) {
     let catalog = node.cores[0].catalog();
     let (key, partition) = catalog.topic(topic).expect("it is there").topic.keyed().next().expect("one");
@@ -239,16 +239,16 @@ async fn until_moved(world: &World, node: &SimNode) {
     }
 }
 
-/// The other core of two.
+/// Returns the other core of a two-core broker.
 fn other(core: CoreId) -> CoreId {
     CoreId(1 - core.0)
 }
 
-/// Each step of the disk, before and after it, while producers go on.
+/// Crashes before and after each disk step of a move, while a producer is running.
 #[test]
-fn a_crash_at_any_step_of_a_move_leaves_one_owner_with_everything() {
+fn crash_at_any_step_of_a_move_leaves_one_owner_with_all_records() {
     let (mut cut, mut moved, mut stayed) = (0, 0, 0);
-    // More steps than a move has.
+    // The range covers more steps than a move takes.
     for (seed, step) in (0..5).flat_map(|seed| (0..18).map(move |step| (seed, step))) {
         for side in [StepSide::Before, StepSide::After] {
             let world = World::new(seed);
@@ -294,7 +294,7 @@ fn a_crash_at_any_step_of_a_move_leaves_one_owner_with_everything() {
             world.run_until(async move {
                 let mut client = node.connect(0);
                 let (high_watermark, end) = read_all(&mut client, "orders").await;
-                // One more was on its way.
+                // One unacknowledged record may have been in flight.
                 assert!(
                     high_watermark == end && (told..=told + 1).contains(&end),
                     "step {step}: {end}, {told}"
@@ -307,7 +307,7 @@ fn a_crash_at_any_step_of_a_move_leaves_one_owner_with_everything() {
 }
 
 #[test]
-fn a_partition_whose_move_cannot_be_written_down_stays_and_is_served() {
+fn partition_stays_available_if_its_move_cannot_be_committed() {
     let world = World::new(7);
     let node = world.run_until(start(world.clone(), CORES));
     world.run(|w| async move {
@@ -315,7 +315,7 @@ fn a_partition_whose_move_cannot_be_written_down_stays_and_is_served() {
         assert_eq!(create(&mut client, "orders", 1).await, ErrorCode::None);
         assert_eq!(send(&mut client, "orders", 0, "text").await, (ErrorCode::None, 0));
         let (key, before) = place(&node, "orders");
-        // The log of the metadata.
+        // Fail writes to the metadata log.
         w.faults(|f| f.eio_writes_of = Some("00000000000000000001"));
         node.cores[0].mover.move_partition(key, other(before));
         until_moved(&w, &node).await;
@@ -333,9 +333,9 @@ fn a_partition_whose_move_cannot_be_written_down_stays_and_is_served() {
     });
 }
 
-/// Whoever proposed it may not have heard that the quorum has made the change.
+/// The quorum can commit a move without the proposing broker receiving the response.
 #[test]
-fn a_partition_follows_when_the_metadata_names_another_core_first() {
+fn partition_moves_when_the_metadata_names_a_new_core_first() {
     let world = World::new(5);
     let node = world.run_until(start(world.clone(), CORES));
     world.run(|w| async move {
@@ -360,7 +360,7 @@ fn a_partition_follows_when_the_metadata_names_another_core_first() {
 }
 
 #[test]
-fn a_fetch_that_waits_for_a_partition_that_moves_does_not_wait_in_vain() {
+fn long_poll_fetch_completes_when_its_partition_moves() {
     const LONG_MS: i32 = 60_000;
     for from in 0..CORES {
         let world = World::new(u64::from(from));
@@ -416,7 +416,7 @@ async fn committed(client: &mut Connection) -> (ErrorCode, i64) {
 }
 
 #[test]
-fn a_group_is_coordinated_by_the_core_that_its_commits_went_to() {
+fn group_coordinator_moves_with_its_offsets_partition() {
     let world = World::new(3);
     let own = world.clone();
     let one = [("offsets.topic.num.partitions", "1")];
@@ -439,7 +439,7 @@ fn a_group_is_coordinated_by_the_core_that_its_commits_went_to() {
                 place(&node, "__consumer_offsets").1 == before
                     || !node.cores.iter().all(|core| core.mover.pending_moves().is_empty())
             };
-            // Whoever asks meanwhile is told what was committed, or to come again.
+            // During the move, OffsetFetch returns either the committed offset or a retriable error.
             while is_moving() || last != round {
                 match committed(&mut client).await {
                     (ErrorCode::None, offset) => {

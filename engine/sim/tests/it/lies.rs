@@ -1,18 +1,18 @@
-//! The simulator finds whoever leaves out an operation of the disk: one that only says that it did it shows within
-//! [`SEEDS_MAX`] seeds, from whichever seed one begins.
+//! Checks that the simulator detects omitted disk operations. An operation that reports success without doing
+//! anything must cause a failure within [`SEEDS_MAX`] seeds, from any starting seed.
 
 use sim::run::SimulationPlan;
 use sim::run::plan::Plan;
 use sim::run::search::try_plan;
 use sim_machine::SilentFault;
 
-/// Where the search for each begins.
+/// The starting seeds of the searches.
 pub(crate) const BASES: [u64; 3] = [0, 1_000_000, 2_000_000];
 
-/// Seeds within which it must show.
+/// The number of seeds within which a fault must be detected.
 pub(crate) const SEEDS_MAX: u64 = 300;
 
-/// How many seeds of so many it takes until something is wrong, and what.
+/// Runs up to `seeds` seeds starting at `base`. Returns the number of seeds up to the first failure, and its message.
 pub(crate) fn find(
     base: u64,
     seeds: u64,
@@ -30,14 +30,14 @@ fn finds(lie: SilentFault, plan: fn(u64) -> Plan) {
 }
 
 #[test]
-fn a_disk_that_lies_is_found() {
+fn simulator_detects_every_silent_disk_fault() {
     for lie in SilentFault::ALL {
-        // A write must fail to be told otherwise.
+        // This fault hides a write error, so it needs a plan that injects write errors.
         finds(lie, if lie == SilentFault::JournalWrite { Plan::rough } else { Plan::of });
     }
 }
 
 #[test]
-fn an_extent_without_its_flush_is_found() {
+fn simulator_detects_a_missing_extent_flush() {
     finds(SilentFault::SegmentFlush, Plan::large);
 }

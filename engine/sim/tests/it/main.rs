@@ -1,4 +1,4 @@
-//! The engine on simulated machines: one program, one module a subject.
+//! Integration tests of the engine on simulated machines. They form one binary, with one module per subject.
 
 mod allocator;
 mod backlog;

@@ -1,4 +1,5 @@
-//! The metadata of a node that is alone, on a disk that fails, tears and forgets: every acknowledged change is kept and none invented.
+//! Tests a standalone node's metadata log with I/O errors, torn writes and lost writes. Every acknowledged change
+//! must survive, and no change may appear that was never made.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -18,14 +19,14 @@ type Log = Voter<SimDisk>;
 
 const ALONE: ReplicaKey = ReplicaKey { node: NodeId(1), directory: uuid::Uuid::from_u128(7) };
 
-/// Opens the log of a node that is alone; what it holds.
+/// Opens a standalone node's metadata log, and returns it with its current image.
 pub(crate) async fn open(disk: SimDisk) -> Result<(Log, Image), OpenError> {
     let voter = Voter::open(disk, ALONE, &[ALONE]).await?;
     let image = voter.image().clone();
     Ok((voter, image))
 }
 
-/// A machine with the log open.
+/// A simulated machine with an open metadata log.
 struct Machine {
     world: World,
     disk: SimDisk,
@@ -40,7 +41,7 @@ impl Machine {
         machine
     }
 
-    /// Opens the log anew.
+    /// Reopens the log and returns its image.
     fn open(&mut self) -> Result<Image, OpenError> {
         let (log, image) = self.world.run_until(open(self.disk.clone()))?;
         self.log = Some(log);
@@ -72,12 +73,12 @@ impl Machine {
         listed.expect("a directory").into_iter().map(|entry| entry.name.to_string()).collect()
     }
 
-    /// The disk has lost a block.
+    /// Zeroes one block of a file.
     fn lose(&self, name: &str, block: usize) {
         assert!(self.world.harm(name, block, PageCorruption::Zeros), "{name} has no block {block}");
     }
 
-    /// These operations fail from now on, all if none is named.
+    /// Makes these operations fail from now on. An empty list makes all operations fail.
     fn fail(&self, ops: &[DiskOp]) {
         self.world.faults(|faults| (faults.eio_ops, faults.eio_ppm) = (ops.to_vec(), 1_000_000));
     }
@@ -106,20 +107,20 @@ fn set(value: String) -> MetadataRecord {
     MetadataRecord::ConfigSet { resource: ConfigResource::AllBrokers, name: "n".into(), value }
 }
 
-/// The `n`th change of a test: a setting whose value grows past a block now and then.
+/// Returns a test's `n`th change, which sets a config value. Every fifth value is larger than a block.
 fn change(n: u64) -> MetadataRecord {
     let padding = if n % 5 == 4 { " ".repeat(2 * BLOCK) } else { String::new() };
     set(format!("{n}{padding}"))
 }
 
-/// Which change an image ends with, 0 for none.
+/// Returns the number of the last change applied to `image`, or 0 if there is none.
 fn ends_with(image: &Image) -> u64 {
     let value = image.configs(ConfigResource::AllBrokers).and_then(|configs| configs.get("n"));
     value.map_or(0, |v| v.trim_end().parse().expect("a number"))
 }
 
 #[test]
-fn what_was_appended_is_there_after_opening_again() {
+fn appended_records_survive_reopening() {
     let mut machine = Machine::new();
     let image = machine.append(&[created(1, "one"), change(1)]).unwrap();
     assert_eq!(image.position(), Position { index: 2, term: 1 }, "behind the leader's first entry");
@@ -134,7 +135,7 @@ fn what_was_appended_is_there_after_opening_again() {
 }
 
 #[test]
-fn deleted_topics_are_those_whose_deletion_was_read_and_no_others() {
+fn topics_count_as_deleted_only_if_their_deletion_record_was_replayed() {
     let mut machine = Machine::new();
     let deleted = |machine: &mut Machine| {
         machine.open().unwrap();
@@ -147,7 +148,7 @@ fn deleted_topics_are_those_whose_deletion_was_read_and_no_others() {
     assert_eq!(deleted(&mut machine), [id(2)], "until a snapshot ends the file");
     machine.snapshot().unwrap();
     assert_eq!(deleted(&mut machine), []);
-    // A log whose end is gone knows nothing of the topics that it made: nobody deleted them.
+    // A topic whose creation record was lost is unknown, but must not be reported as deleted.
     machine.append(&[created(4, "lost")]).unwrap();
     machine.lose("meta/log-00000000000000000006", 0);
     assert!(machine.open().unwrap().topic("lost").is_none());
@@ -155,7 +156,7 @@ fn deleted_topics_are_those_whose_deletion_was_read_and_no_others() {
 }
 
 #[test]
-fn a_change_that_does_not_fit_writes_nothing() {
+fn invalid_change_writes_nothing() {
     let mut machine = Machine::new();
     let before = machine.append(&[created(1, "a")]).unwrap();
     let error = machine.append(&[created(2, "b"), created(3, "a")]).unwrap_err();
@@ -164,11 +165,11 @@ fn a_change_that_does_not_fit_writes_nothing() {
 }
 
 #[test]
-fn a_change_is_written_also_where_producers_have_all_of_the_memory() {
+fn change_is_written_even_if_the_buffer_pool_is_exhausted() {
     let mut machine = Machine::new();
     let mut held: Vec<_> = std::iter::from_fn(|| machine.disk.take(BLOCK)).collect();
     assert_eq!(ends_with(&machine.append(&[change(1)]).unwrap()), 1);
-    // Some is left, and never in one piece.
+    // Free a few blocks, but not enough contiguous memory for the change.
     held.truncate(held.len() - 3);
     let image = machine.append(&[change(4)]).unwrap();
     assert_eq!((ends_with(&image), image.position().index), (4, 3));
@@ -177,7 +178,7 @@ fn a_change_is_written_also_where_producers_have_all_of_the_memory() {
 }
 
 #[test]
-fn more_than_a_frame_at_once_is_refused() {
+fn change_larger_than_a_frame_is_rejected() {
     let mut machine = Machine::new();
     let records: Vec<_> = (0..80).map(|_| set("x".repeat(60_000))).collect();
     assert!(matches!(machine.append(&records), Err(AppendError::TooLarge { .. })));
@@ -185,7 +186,7 @@ fn more_than_a_frame_at_once_is_refused() {
 }
 
 #[test]
-fn the_log_stays_bounded_by_snapshots() {
+fn snapshots_bound_the_log_size() {
     let mut machine = Machine::new();
     let appends = 3 * LOG_BYTES_MAX / BLOCK as u64;
     for n in 1..=appends {
@@ -197,7 +198,7 @@ fn the_log_stays_bounded_by_snapshots() {
 }
 
 #[test]
-fn a_disk_that_takes_no_snapshot_still_takes_changes_up_to_a_bound() {
+fn log_accepts_changes_up_to_a_limit_while_snapshots_fail() {
     let mut machine = Machine::new();
     machine.fail(&[DiskOp::Replace]);
     let bound = 4 * LOG_BYTES_MAX / BLOCK as u64;
@@ -215,8 +216,8 @@ fn a_disk_that_takes_no_snapshot_still_takes_changes_up_to_a_bound() {
 }
 
 #[test]
-fn a_change_whose_write_failed_is_void_once_the_next_one_is_made() {
-    // The write fails, or the flush, and for a while all that is tried to go on.
+fn failed_change_is_discarded_once_a_later_change_succeeds() {
+    // Fail either the write or the flush, and also the log's first attempts to recover.
     for ops in [&[][..], &[DiskOp::Flush, DiskOp::Replace, DiskOp::Open]] {
         let mut machine = Machine::new();
         machine.append(&[change(1)]).unwrap();
@@ -238,9 +239,9 @@ fn a_change_whose_write_failed_is_void_once_the_next_one_is_made() {
     }
 }
 
-/// The snapshot stands at the position of the void change, and the log that goes on is the old one.
+/// After the crash, the snapshot is at the index of the failed change, but the old log file is still in place.
 #[test]
-fn a_crash_between_the_snapshot_and_the_log_that_pass_over_a_failed_change_stops_no_start() {
+fn crash_between_snapshot_and_new_log_after_a_failed_change_is_recoverable() {
     for failing in [DiskOp::Write, DiskOp::Flush] {
         let mut machine = Machine::new();
         machine.append(&[change(1)]).unwrap();
@@ -258,7 +259,7 @@ fn a_crash_between_the_snapshot_and_the_log_that_pass_over_a_failed_change_stops
 }
 
 #[test]
-fn a_log_file_that_a_killed_process_had_just_made_outlives_a_power_cut() {
+fn log_file_created_just_before_a_kill_survives_a_later_power_loss() {
     for step in 1..16 {
         let world = World::new(step);
         let disk = || world.disk(POOL_BYTES);
@@ -286,7 +287,7 @@ fn a_log_file_that_a_killed_process_had_just_made_outlives_a_power_cut() {
 }
 
 #[test]
-fn damage_below_an_acknowledged_change_is_refused_not_guessed() {
+fn corruption_before_an_acknowledged_change_fails_the_open() {
     let mut machine = Machine::new();
     for n in 1..4 {
         machine.append(&[change(n)]).unwrap();
@@ -306,7 +307,7 @@ fn damage_below_an_acknowledged_change_is_refused_not_guessed() {
 }
 
 #[test]
-fn a_log_whose_snapshot_is_gone_is_refused() {
+fn log_with_a_missing_snapshot_fails_to_open() {
     let mut machine = Machine::new();
     machine.append(&[change(1)]).unwrap();
     machine.snapshot().unwrap();
@@ -316,8 +317,8 @@ fn a_log_whose_snapshot_is_gone_is_refused() {
     assert!(matches!(machine.open(), Err(OpenError::Gap { expected: 1, got: 3, .. })));
 }
 
-/// Appends and snapshots until the power goes or the disk fails, and opens again, several times over. What was
-/// acknowledged must be there, and of what was not, at most the change in flight. Gives the last change.
+/// Repeatedly appends and snapshots until a power loss or I/O error, and then reopens the log. It must hold every
+/// acknowledged change, and at most the one that was in flight. Returns the number of the last change.
 fn lives(seed: u64, lying: bool) -> Result<u64, String> {
     let world = World::new(seed);
     let (acknowledged, tried) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
@@ -333,18 +334,18 @@ fn lives(seed: u64, lying: bool) -> Result<u64, String> {
         world.run_until_cut(async move {
             let Ok((mut log, image)) = open(w.disk(POOL_BYTES)).await else { return };
             let found = ends_with(&image);
-            // Once shown to be there, it must stay.
+            // A recovered change must survive later crashes too.
             told.set(found.max(told.get()));
             for n in found + 1.. {
                 if w.random(|r| r.index(4)) == 0 {
-                    // The old file goes on where it fails.
+                    // If the snapshot fails, appends continue in the old log file.
                     let _ = log.snapshot().await;
                 }
                 sent.set(n);
                 match log.append(&[change(n)]).await {
                     Ok(_) => told.set(n),
                     Err(_) if w.random(|r| r.index(2)) == 0 => return,
-                    // It is void once the next one is made.
+                    // The next successful change discards the failed one.
                     Err(_) => {}
                 }
             }
@@ -363,12 +364,12 @@ fn lives(seed: u64, lying: bool) -> Result<u64, String> {
 }
 
 #[test]
-fn no_acknowledged_change_is_lost_in_any_crash() {
+fn acknowledged_changes_survive_any_crash() {
     let changes: u64 = (0..500).map(|seed| lives(seed, false).unwrap()).sum();
     assert!(changes > 5_000, "only {changes} changes: the crashes came too early to mean anything");
 }
 
 #[test]
-fn a_flush_that_does_nothing_is_caught() {
+fn skipped_flush_is_detected() {
     assert!((0..50).any(|seed| lives(seed, true).is_err()));
 }

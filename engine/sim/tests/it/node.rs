@@ -1,4 +1,4 @@
-//! The broker itself in a world: requests as frames, cores that talk by mail, crashes in between.
+//! Tests a whole simulated broker through the Kafka protocol, with several cores and with crashes.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ pub(crate) async fn send(
 }
 
 #[test]
-fn what_a_client_was_told_is_there_after_the_power_went() {
+fn acknowledged_requests_survive_a_power_loss() {
     for seed in 0..20 {
         let world = World::new(seed);
         let start = {
@@ -108,17 +108,17 @@ fn what_a_client_was_told_is_there_after_the_power_went() {
     }
 }
 
-/// What is read of a partition from its start: the high watermark that the answer tells, and where its batches end.
+/// Fetches a partition from offset 0. Returns the response's high watermark and the end offset of its batches.
 pub(crate) async fn read_all(client: &mut Connection, topic: &str) -> (i64, i64) {
     read_from(client, topic, 0, 0).await
 }
 
-/// The same from an offset on, where it waits so long for the first record.
+/// Like `read_all`, but fetches from `fetch_offset` and waits up to `max_wait_ms` for the first record.
 async fn read_from(client: &mut Connection, topic: &str, fetch_offset: i64, max_wait_ms: i32) -> (i64, i64) {
     fetch_from(client, topic, fetch_offset, max_wait_ms).await.expect("it can be read")
 }
 
-/// The same, or what is wrong with the partition.
+/// Like `read_from`, but returns the partition's error code instead of panicking.
 pub(crate) async fn fetch_from(
     client: &mut Connection,
     topic: &str,
@@ -150,10 +150,10 @@ pub(crate) async fn fetch_from(
     Ok((told.high_watermark, end))
 }
 
-/// A fetch from the disk goes on until its answer is full, and producers go on meanwhile.
+/// A fetch reads from disk in several steps until its response is full, and producers append in the meantime.
 #[test]
-fn a_fetch_brings_nothing_above_the_high_watermark_that_it_tells() {
-    // More than is read from the disk at a time.
+fn fetch_returns_no_records_above_its_reported_high_watermark() {
+    // More than one disk read returns.
     const LONG: i64 = 40;
     let mut grown = 0;
     for seed in 0..20 {
@@ -189,10 +189,10 @@ fn a_fetch_brings_nothing_above_the_high_watermark_that_it_tells() {
     assert!(grown > 0, "no fetch met a producer");
 }
 
-/// Consumers of one partition wait by the thousand. Those whose time is up end amid the others, which go on to wait and are
-/// told of each record.
+/// A thousand fetches wait on one partition. Some time out, while the others keep waiting and must still be woken by
+/// new records.
 #[test]
-fn each_of_many_fetches_that_wait_for_one_partition_is_answered() {
+fn every_long_poll_fetch_on_one_partition_gets_a_response() {
     const MANY: usize = 1_000;
     const SHORT: Duration = Duration::from_millis(100);
     const LONG_MS: i32 = 60_000;
@@ -238,9 +238,9 @@ fn each_of_many_fetches_that_wait_for_one_partition_is_answered() {
     }
 }
 
-/// A flush that failed may have dropped the change from the disk, and not from what is read.
+/// After a failed flush, a change can still be readable from the cache although it never reached the disk.
 #[test]
-fn a_broker_starts_again_after_a_start_that_could_not_flush_its_metadata() {
+fn broker_restarts_after_a_failed_metadata_flush() {
     let created = |n: u128| {
         let id = TopicId(uuid::Uuid::from_u128(n));
         [MetadataRecord::TopicCreated { id, name: format!("topic-{n}") }]
@@ -273,10 +273,10 @@ pub(crate) async fn start(world: World, cores: u16) -> SimNode {
     SimNode::start(&world, setup(cores, &[])).await.expect("it starts")
 }
 
-/// Deleted topics leave a core with nothing, so the next start gives it a partition of the other. What that holds lies in the
-/// other's journal alone, and no checkpoint names it.
+/// Deleting topics leaves one core empty, so the next startup moves a partition to it. That partition's records are
+/// only in the old core's journal, and no checkpoint lists it.
 #[test]
-fn a_partition_that_moves_brings_along_what_only_a_journal_has() {
+fn partition_moved_at_startup_keeps_records_that_are_only_in_the_journal() {
     let (mut moved, mut cut) = (0, 0);
     for seed in 0..60 {
         let world = World::new(seed);
@@ -296,7 +296,7 @@ fn a_partition_that_moves_brings_along_what_only_a_journal_has() {
             client.call(4, &request).await.expect("an answer");
         });
         world.crash();
-        // A start may end anywhere: the next one finds what it left.
+        // Interrupt the startup at an arbitrary step. The next startup must recover from that state.
         world.cut_at(Some(CrashPoint { step: world.persist_steps() + seed, side: StepSide::After }));
         cut += u64::from(world.run_until_cut(start(world.clone(), 2)).is_none());
         world.crash();
@@ -313,7 +313,7 @@ fn a_partition_that_moves_brings_along_what_only_a_journal_has() {
 }
 
 #[test]
-fn a_broker_that_gets_more_cores_and_fewer_keeps_everything() {
+fn changing_the_core_count_keeps_all_records() {
     for seed in 0..5 {
         let world = World::new(seed);
         for (round, cores) in (0..).zip([2, 3, 3, 1, 1, 2, 2]) {

@@ -1,4 +1,4 @@
-//! Members of the metadata quorum that are told what a seed rarely tells them.
+//! Tests quorum members with message sequences that random simulation rarely produces.
 
 use base::{NodeId, TopicId};
 use cluster::quorum::{
@@ -10,7 +10,7 @@ use sim_machine::World;
 use uuid::Uuid;
 
 #[test]
-fn a_start_removes_nothing_whose_deletion_is_not_committed() {
+fn startup_does_not_apply_an_uncommitted_topic_deletion() {
     let voters = [1, 2, 3].map(|n| ReplicaKey { node: NodeId(n), directory: Uuid::from_u128(n as u128) });
     let (leader, own) = (voters[0].voter(), voters[1]);
     let says = move |body| RaftMessage { from: leader, to: own.voter(), term: 1, body };
@@ -37,14 +37,14 @@ fn a_start_removes_nothing_whose_deletion_is_not_committed() {
         voter.process_ready(|_| {}).await.expect("a disk that works");
         assert_eq!((voter.image().position().index, voter.image().topic("kept")), (2, None));
         drop(voter);
-        // Who was alone would take everything for committed.
+        // A sole voter would treat every entry as committed, so opening the log as one must fail.
         let alone = Voter::open(disk, own, &[own]).await.map(|_| ());
         assert!(matches!(alone, Err(OpenError::OtherVoters { .. })), "{alone:?}");
     });
 }
 
 #[test]
-fn an_observer_takes_what_follows_and_knows_it_after_a_restart() {
+fn observer_applies_fetched_entries_and_keeps_them_after_a_restart() {
     let own = ReplicaKey { node: NodeId(1), directory: Uuid::from_u128(1) };
     let (source, target) = (World::new(1), World::new(2));
     let created =

@@ -1,4 +1,5 @@
-//! A few seeds of each kind of world, twice: what must hold does, and a seed is the same run each time. `searches` has thousands.
+//! Runs a few seeds of each simulation mode twice, to check the invariants and determinism. The `searches` suite runs
+//! thousands of seeds.
 
 use sim::quorum;
 use sim::run::plan::Plan;
@@ -17,21 +18,21 @@ fn hold_and_repeat<P: SimulationPlan>(seeds: u64, plan: fn(u64) -> P) {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+fn storage_simulation_is_deterministic() {
     hold_and_repeat(40, Plan::of);
 }
 
 #[test]
-fn the_same_seed_is_the_same_broker() {
+fn broker_simulation_is_deterministic() {
     hold_and_repeat(4, broker::plan::Plan::of);
 }
 
 #[test]
-fn the_same_seed_is_the_same_quorum() {
+fn quorum_simulation_is_deterministic() {
     hold_and_repeat(20, quorum::Plan::of);
 }
 
 #[test]
-fn the_same_seed_is_the_same_cluster() {
+fn cluster_simulation_is_deterministic() {
     hold_and_repeat(3, cluster::plan::Plan::of);
 }

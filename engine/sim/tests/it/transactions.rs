@@ -1,4 +1,5 @@
-//! Transactions in a partition: what readers of committed records see, before and after a start, and where it is written.
+//! Tests transactions within a partition: what `read_committed` consumers see before and after a restart, and how
+//! that state is stored.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use storage::shard::{AppendError, DeleteRecords, FetchError, Isolation, Marker, 
 
 const POOL: usize = 8 << 20;
 
-/// Small segments: their ends are soon on the disk.
+/// Returns settings with small segments, so that transaction markers reach the segment files quickly.
 fn settings() -> TopicSettings {
     TopicSettings { segment_bytes: 4 * 1024, ..TopicSettings::default() }
 }
@@ -33,7 +34,7 @@ fn marker(producer_id: i64, producer_epoch: i16, committed: bool) -> Marker {
     Marker { producer_id, producer_epoch, coordinator_epoch: 0, committed, transaction_version: 0 }
 }
 
-/// Appends a batch of a transaction: its offset, once it is durable.
+/// Appends a transactional batch, waits until it is durable, and returns its offset.
 async fn send(world: &World, shard: &Shard<SimDisk>, producer: i64, sequence: i32) -> i64 {
     loop {
         match shard.append(world.now(), key(0), &batch(producer, 0, sequence)) {
@@ -58,13 +59,13 @@ fn stable(shard: &Shard<SimDisk>) -> i64 {
     shard.appender().last_stable_offset(key(0)).expect("hosted").0
 }
 
-/// What a reader of committed records is told of aborted ones, by where they begin.
+/// Returns the first offsets of the aborted transactions that a `read_committed` read at `from` reports.
 async fn aborted(shard: &Shard<SimDisk>, from: i64) -> Vec<i64> {
     let fetched = shard.read_committed(key(0), Offset(from), 1 << 20, true).await.expect("it can be read");
     fetched.aborted.iter().map(|txn| txn.first.0).collect()
 }
 
-/// The same over the whole log, each once.
+/// Returns the first offsets of all aborted transactions in the log, without duplicates.
 async fn all_aborted(shard: &Shard<SimDisk>) -> Vec<i64> {
     let (mut found, mut next) = (Vec::new(), Offset(0));
     while next.0 < stable(shard) {
@@ -77,7 +78,7 @@ async fn all_aborted(shard: &Shard<SimDisk>) -> Vec<i64> {
 }
 
 #[test]
-fn a_reader_of_committed_records_waits_for_what_is_open() {
+fn read_committed_stops_at_the_first_open_transaction() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         for (producer, sequence) in [(1, 0), (2, 0), (1, 1)] {
@@ -103,7 +104,7 @@ fn a_reader_of_committed_records_waits_for_what_is_open() {
 }
 
 #[test]
-fn a_batch_that_comes_after_the_end_of_its_transaction_is_refused() {
+fn batch_arriving_after_its_transaction_ended_is_rejected() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         let first = batch(1, 0, 0);
@@ -111,7 +112,7 @@ fn a_batch_that_comes_after_the_end_of_its_transaction_is_refused() {
             .appender()
             .verification(key(0), BatchHeader::peek(&first).expect("a batch"))
             .expect("it is new");
-        // Meanwhile the coordinator gives the transaction up.
+        // The coordinator aborts the transaction while the verification is in flight.
         end(&w, &shard, 1, false).await;
         let late = shard.appender().append_verified(w.now(), key(0), &first, asked);
         assert_eq!(late, Err(AppendError::Producer(ProducerError::Unverified { producer: 1 })));
@@ -119,9 +120,10 @@ fn a_batch_that_comes_after_the_end_of_its_transaction_is_refused() {
     });
 }
 
-/// An older client's offsets may come right behind the end of their transaction, which would leave another one open for ever.
+/// An older client's offset commit can arrive just after its transaction has ended. Accepting it would leave a
+/// hanging transaction.
 #[test]
-fn offsets_that_come_after_the_end_of_their_transaction_are_refused() {
+fn offset_commit_arriving_after_its_transaction_ended_is_rejected() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         let offsets = batch(1, 0, -1);
@@ -130,16 +132,16 @@ fn offsets_that_come_after_the_end_of_their_transaction_are_refused() {
         end(&w, &shard, 1, true).await;
         let unverified = Err(AppendError::Producer(ProducerError::Unverified { producer: 1 }));
         assert_eq!(shard.appender().append_offsets(w.now(), key(0), &offsets, asked), unverified);
-        // A coordinator of an earlier epoch says that the transaction goes on: it does not know that another one has ended it.
+        // A stale coordinator confirms the transaction, unaware that its successor has ended it.
         let asked = shard.appender().verification_of(key(0), 1);
         assert_eq!(shard.appender().append_offsets(w.now(), key(0), &offsets, asked.by(-1)), unverified);
         shard.appender().append_offsets(w.now(), key(0), &offsets, asked.by(0)).expect("it is the next one");
     });
 }
 
-/// Newer clients begin their next transaction while the one before is still being ended.
+/// Newer clients start their next transaction while the previous one is still being completed.
 #[test]
-fn a_marker_of_the_transaction_before_keeps_no_batch_of_the_next_one_out() {
+fn marker_of_the_previous_transaction_does_not_reject_the_next_ones_batch() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         send(&w, &shard, 1, 0).await;
@@ -157,7 +159,7 @@ fn a_marker_of_the_transaction_before_keeps_no_batch_of_the_next_one_out() {
 }
 
 #[test]
-fn a_partition_has_so_many_transactions_open_and_takes_no_more() {
+fn partition_limits_the_number_of_open_transactions() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &TopicSettings::default()), journals(1 << 20)).await;
         let append = async |producer: i64, sequence| loop {
@@ -178,7 +180,7 @@ fn a_partition_has_so_many_transactions_open_and_takes_no_more() {
 }
 
 #[test]
-fn what_was_aborted_is_known_after_a_start_from_the_index_or_from_the_log() {
+fn aborted_transactions_are_recovered_from_the_txnindex_or_the_log() {
     let world = World::new(1);
     let (begun, files) = world.run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
@@ -208,7 +210,7 @@ fn what_was_aborted_is_known_after_a_start_from_the_index_or_from_the_log() {
 }
 
 #[test]
-fn a_transaction_outlives_a_power_cut_and_ends_after_it() {
+fn open_transaction_survives_a_power_loss_and_can_be_completed() {
     let world = World::new(1);
     world.run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
@@ -237,11 +239,11 @@ fn a_transaction_outlives_a_power_cut_and_ends_after_it() {
 }
 
 #[test]
-fn a_log_that_is_cut_far_back_knows_what_was_open_there() {
+fn deep_truncation_restores_open_transactions() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         let (mut open_at, mut sequence) = (0, 0);
-        // More ends than memory holds.
+        // Complete more transactions than the partition keeps in memory.
         for round in 0..300 {
             let first = send(&w, &shard, 1, sequence).await;
             let second = send(&w, &shard, 1, sequence + 1).await;
@@ -260,7 +262,7 @@ fn a_log_that_is_cut_far_back_knows_what_was_open_there() {
 }
 
 #[test]
-fn only_a_checkpoint_with_transactions_is_of_the_later_format() {
+fn checkpoint_uses_the_newer_format_only_with_transactions() {
     let magic = |has_transactions: bool| {
         let world = World::new(1);
         world.run(async move |w| {
@@ -281,7 +283,7 @@ fn only_a_checkpoint_with_transactions_is_of_the_later_format() {
 }
 
 #[test]
-fn transactions_survive_what_happens_to_the_machine() {
+fn transaction_invariants_hold_under_random_crashes() {
     for seed in 0..30 {
         let plan = Plan::of(seed);
         assert!(plan.acts() > 0);
@@ -290,7 +292,7 @@ fn transactions_survive_what_happens_to_the_machine() {
 }
 
 #[test]
-fn a_rough_disk_may_refuse_readers_and_never_shows_them_what_was_aborted() {
+fn faulty_disk_may_fail_reads_but_never_exposes_aborted_records() {
     let mut refused = 0;
     for seed in 0..30 {
         refused +=

@@ -1,4 +1,4 @@
-//! Several brokers under one clock, and what goes wrong between them.
+//! Tests inter-broker connections under network faults and broker failures.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,22 +15,22 @@ use uuid::Uuid;
 
 const BROKERS: usize = 3;
 
-/// Once nothing goes wrong any more, every connection is there again within this: what was silent is given up after 2 s, a
-/// dial that nobody hears after 2 s more, and the next one comes within 1 s.
+/// The time within which all connections recover after the last fault. A silent connection times out after 2 s, a
+/// lost connection attempt after 2 s more, and the next attempt follows within 1 s.
 const WHOLE_WITHIN: Duration = Duration::from_secs(8);
 
 fn node_id(machine: usize) -> NodeId {
     NodeId(machine as i32 + 1)
 }
 
-/// Three brokers that send each other numbers.
+/// Three brokers that send each other sequence numbers.
 struct Cluster {
     universe: Universe,
     nodes: [Option<SimNode>; BROKERS],
     cores: [u16; BROKERS],
-    /// The last number that each sent to each other.
+    /// The last number sent, by sender and receiver.
     sent: BTreeMap<(usize, usize), u64>,
-    /// What each heard last of each life of another.
+    /// The last number received, by receiver, sender and sender incarnation.
     heard: BTreeMap<(usize, NodeId, Uuid), u64>,
     refusals: u64,
 }
@@ -69,7 +69,7 @@ impl Cluster {
         (0..BROKERS).flat_map(|from| (0..BROKERS).map(move |to| (from, to))).filter(|(from, to)| from != to)
     }
 
-    /// Every broker sends its next number to every other, and looks at what has come.
+    /// Makes every broker send its next number to each peer, and check the numbers that it has received.
     fn talk(&mut self) {
         for (from, to) in Cluster::pairs() {
             let Some(node) = &self.nodes[from] else { continue };
@@ -95,7 +95,7 @@ impl Cluster {
         }
     }
 
-    /// Whether each is connected to each other, in both directions.
+    /// Returns whether all brokers are connected to each other in both directions.
     fn is_whole(&self) -> bool {
         self.nodes.iter().enumerate().all(|(machine, node)| {
             let others: Vec<NodeId> = (0..BROKERS).filter(|other| *other != machine).map(node_id).collect();
@@ -105,7 +105,7 @@ impl Cluster {
         })
     }
 
-    /// Half a minute in which anything goes wrong.
+    /// Injects random faults for 30 s.
     fn suffer(&mut self) {
         self.universe.net().faults(|faults| {
             faults.refused_ppm = 100_000;
@@ -152,10 +152,10 @@ fn run(seed: u64) -> (u64, NetFaultCounts) {
     cluster.until_whole();
     cluster.suffer();
     cluster.universe.net().heal();
-    // What fell silent before counts as a connection until somebody misses it.
+    // A connection that went silent earlier still appears connected until it times out.
     cluster.universe.pass(Duration::from_secs(3));
     cluster.until_whole();
-    // Each is told once that a connection was lost. What is sent then arrives.
+    // The first send after a disconnect fails, and later sends must arrive.
     cluster.talk();
     cluster.talk();
     let sent = cluster.sent.clone();
@@ -171,7 +171,7 @@ fn run(seed: u64) -> (u64, NetFaultCounts) {
 }
 
 #[test]
-fn three_brokers_find_each_other_again_whatever_broke_between_them() {
+fn brokers_reconnect_after_any_network_fault() {
     let mut missing: Option<Vec<&str>> = None;
     for seed in 0..10 {
         let (_, broken) = run(seed);
@@ -183,12 +183,12 @@ fn three_brokers_find_each_other_again_whatever_broke_between_them() {
 }
 
 #[test]
-fn the_same_seed_is_the_same_universe() {
+fn multi_machine_simulation_is_deterministic() {
     assert_eq!(run(77), run(77));
 }
 
 #[test]
-fn a_broker_that_is_refused_is_left_out_and_the_others_are_not() {
+fn broker_with_the_wrong_secret_is_rejected_without_affecting_others() {
     let mut cluster = Cluster::start(1);
     drop(cluster.nodes[2].take());
     cluster.universe.kill(2);
@@ -215,9 +215,9 @@ fn a_broker_that_is_refused_is_left_out_and_the_others_are_not() {
     assert_eq!(first.cores[0].peers.connected(), [node_id(1)]);
 }
 
-/// Thousands of clusters run in one process.
+/// A leak would add up, because a search runs thousands of clusters in one process.
 #[test]
-fn what_still_runs_in_a_universe_ends_with_it() {
+fn dropping_a_universe_drops_its_tasks() {
     let (universe, held) = (Universe::new(1, 1), std::rc::Rc::new(()));
     let (world, holding) = (universe.machine(0).clone(), held.clone());
     universe.machine(0).spawn(async move {

@@ -341,7 +341,8 @@ async fn bootstrap_cluster<R: Runtime, N: Network>(
             let handshake =
                 accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
             let peer = runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.flatten();
-            // This directory has never registered, so that cluster knows this node with another one.
+            // This directory has never registered, so the peer's cluster must know this node under another directory
+            // ID.
             if let Some(ConnectingBroker { cluster: Some(cluster), target_is_member: true, node, .. }) = peer
             {
                 log_rejoin(node);

@@ -34,7 +34,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Addresses of other brokers that are tried.
 const SOURCES_MAX: usize = 256;
 
-/// What the broker's log directories prove about its metadata.
+/// The requirements that the metadata must meet, according to the broker's log directories.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::node) struct RequiredMetadata {
     /// A directory has journals, so this is not the broker's first start.
@@ -129,8 +129,8 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
                 || copy.image.session(own.node).is_some_and(|session| session.directory == own.directory)
                 || self.setup.extra_dirs.iter().any(|dir| copy.image.knows_directory(own.node, dir.id))
         };
-        // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial
-        // voter.
+        // Without the cluster ID, an empty replacement would take this broker for an initial voter of a new cluster,
+        // and wait for all the other initial voters.
         let myself = LocalBroker { cluster, ..self.myself };
         let mut reported = self.runtime.monotonic();
         loop {
@@ -205,8 +205,8 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
         loop {
             let link = self.network.accept().await;
             let announced = async {
-                // Unless it receives a cluster id, a new broker would take this directory for an empty one, and found a
-                // cluster with it.
+                // Unless it receives a cluster ID, a new broker would take this directory for an empty one, and
+                // bootstrap a new cluster with it.
                 let screen = async |peer: &ConnectingBroker| {
                     peer.cluster.or(cluster).is_none().then_some(HandshakeRefusal::Starting)
                 };

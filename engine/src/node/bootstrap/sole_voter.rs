@@ -48,8 +48,8 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     }
     peers.status.set("checking whether another broker has later metadata than this sole voter");
     let local = &stored.newest;
-    // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial
-    // voter.
+    // Without the cluster ID, an empty replacement would take this broker for an initial voter of a new cluster, and
+    // wait for all the other initial voters.
     let myself = &LocalBroker { cluster: local.cluster(), ..myself };
     let fetch = |node: NodeId| async move {
         let configured = peers.brokers.iter().find(|(other, _)| *other == node).map(|(_, address)| address);

@@ -141,7 +141,7 @@ impl LeaseBudget {
         self.held.get()
     }
 
-    /// Charges `bytes` until the guard drops.
+    /// Charges `bytes` to the budget until the returned guard is dropped.
     #[must_use]
     pub fn charge(self: &Rc<Self>, bytes: usize) -> LeaseGuard {
         self.set_held(self.held.get() + bytes);

@@ -63,7 +63,7 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
         }
     }
 
-    /// The partitions whose coordinators are hosted here.
+    /// Returns the partitions whose coordinators run on this core.
     pub(crate) fn partitions(&self) -> Vec<i32> {
         self.hosts.borrow().keys().copied().collect()
     }

@@ -51,7 +51,7 @@ pub(crate) struct CollectedPartition<R: Runtime> {
     pub(crate) aborted: Vec<AbortedTxn>,
 }
 
-/// Whole batches, in order.
+/// The record batches read from one partition, complete and in offset order.
 pub(crate) enum CollectedRecords<R: Runtime> {
     /// Slices of the buffers that already hold the batches.
     Pinned(SmallVec<[Slice<Chunk<R>>; 4]>),
@@ -196,7 +196,7 @@ impl<R: Runtime> FetchPlanner<R> {
             aborted
                 .extend(fetched.aborted.into_iter().filter(|more| copies.is_empty() || more.first >= from));
             remaining = remaining.saturating_sub(fetched.bytes);
-            // A read also ends where its segment does.
+            // A read also stops at the end of a segment, so a short read is not necessarily the last.
             let last = (fetched.full && covers)
                 || fetched.bytes == 0
                 || next >= fetched.bounds.end_for(request.isolation);

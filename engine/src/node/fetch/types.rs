@@ -13,7 +13,6 @@ use crate::node::connection::piece::RecordBytes;
 /// A request to read one partition for a fetch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PartitionReadRequest {
-    /// The partition.
     pub(crate) key: PartitionKey,
     /// The fetch offset.
     pub(crate) from: Offset,
@@ -39,7 +38,6 @@ pub(crate) struct LocalMemoryRead {
 pub(crate) struct PartitionReadResult<R: Runtime> {
     /// The partition's offset bounds at the time of the read.
     pub(crate) bounds: LogBounds,
-    /// The record bytes.
     pub(crate) pieces: Vec<RecordBytes<R>>,
     /// The aborted transactions that overlap the records, for `read_committed` consumers.
     pub(crate) aborted: Vec<AbortedTxn>,

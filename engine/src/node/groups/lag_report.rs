@@ -6,7 +6,7 @@ use coordinator::share::ShareSnapshot;
 /// A group's committed offset and lag in one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommitLag {
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
     /// The offset of the next record that the group reads, or a share group's start offset.
     pub committed: i64,

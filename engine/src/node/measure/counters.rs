@@ -63,7 +63,7 @@ impl Counter {
         self.0.set(self.0.get().wrapping_add(n));
     }
 
-    /// The value.
+    /// Returns the current count.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.get()
@@ -72,7 +72,7 @@ impl Counter {
 
 macro_rules! counters {
     ($($name:ident: $doc:literal,)*) => {
-        /// One core's counters since its start.
+        /// The counters of one core, cumulative since startup.
         #[derive(Default, Debug)]
         pub struct Counters {
             $(#[doc = $doc] pub $name: Counter,)*

@@ -7,7 +7,7 @@ use std::ops::AddAssign;
 use base::TopicId;
 use rustc_hash::FxHashMap;
 
-/// What clients have written to and read from a topic. Replication is not included.
+/// The data that clients have produced to and fetched from a topic. Replication is not included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ClientTraffic {
     /// Records appended for producers, without duplicates.

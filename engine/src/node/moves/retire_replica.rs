@@ -28,7 +28,8 @@ impl<R: Runtime> PartitionMover<R> {
     fn reason_to_keep(&self, key: PartitionKey, old: &Image, new: &Image) -> Option<SetAsideReason> {
         let (before, log) = (old.partition(key)?, self.shard.replica_log().replica_offsets(key)?);
         let Some(after) = new.partition(key) else { return Some(SetAsideReason::Orphaned) };
-        // Such a log is a prefix of the leader's, however old its last record is.
+        // The log of a replica that was following the leader is a prefix of the leader's log, however old its last
+        // record is.
         let node = self.context.node.id;
         let was_following = (before.isr.contains(&node) || before.adding().contains(&node))
             && before.last_risky_election() == after.last_risky_election();

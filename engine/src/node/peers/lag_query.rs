@@ -15,7 +15,7 @@ use metadata::bytes::{Malformed, Reader, put_list};
 const RESULT_BYTES: usize = 8 + 16;
 const QUERY_BYTES: usize = 20 + 8 + 16;
 
-/// The first record that a group has not read.
+/// The first record that a consumer group has not yet consumed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FirstUnread {
     pub(crate) offset: Offset,
@@ -58,7 +58,7 @@ pub(super) fn put_lag_queries(out: &mut Vec<u8>, queries: &[LagQuery]) {
     });
 }
 
-/// Reads the rest of a message.
+/// Decodes the lag queries that make up the rest of a message.
 pub(super) fn take_lag_queries(mut r: Reader<'_>) -> Result<Vec<LagQuery>, Malformed> {
     let queries = r.list(QUERY_BYTES, |r| {
         let (key, committed, (offset, timestamp_ms)) = (take_key(r)?, r.i64()?, take_unread(r)?);
@@ -78,7 +78,7 @@ pub(super) fn put_lag_results(out: &mut Vec<u8>, results: &[LagResult]) {
     });
 }
 
-/// Reads the rest of a message.
+/// Decodes the lag results that make up the rest of a message.
 pub(super) fn take_lag_results(mut r: Reader<'_>) -> Result<Vec<LagResult>, Malformed> {
     let results = r.list(RESULT_BYTES, |r| {
         let (lag, (from, timestamp_ms)) = (r.i64()?, take_unread(r)?);

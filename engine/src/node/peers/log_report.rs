@@ -22,7 +22,7 @@ pub(super) fn put_reports(out: &mut Vec<u8>, reports: &[(PartitionKey, LogReport
     });
 }
 
-/// Reads the rest of a message.
+/// Decodes the log reports that make up the rest of a message.
 pub(super) fn take_reports(mut r: Reader<'_>) -> Result<LogReports, Malformed> {
     let reports = r.list(REPORT_BYTES, |r| {
         let key = take_key(r)?;

@@ -20,11 +20,11 @@ use crate::node::context::CoreContext;
 /// The inter-broker configuration, which is the same for all cores.
 #[derive(Clone, Debug)]
 pub struct PeerSetup {
-    /// `interbroker.secret`.
+    /// The shared secret from `interbroker.secret`.
     pub secret: Secret,
     /// A random id for this run of the broker process.
     pub incarnation: Uuid,
-    /// `controller.quorum.voters`, without this broker.
+    /// The other brokers listed in `controller.quorum.voters`.
     pub brokers: Vec<(NodeId, Address)>,
     /// Whether `controller.quorum.voters` lists this broker.
     pub is_listed_voter: bool,

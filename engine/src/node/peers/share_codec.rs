@@ -38,7 +38,7 @@ pub(super) fn put_requests(out: &mut Vec<u8>, requests: &[ShareStateRequest]) {
     });
 }
 
-/// Reads the rest of a message.
+/// Decodes the share state requests that make up the rest of a message.
 pub(super) fn take_requests(mut r: Reader<'_>) -> Result<Vec<ShareStateRequest>, Malformed> {
     let requests = r.list(REQUEST_BYTES_MIN, |r| {
         let (group, key, owner) = (r.string()?, take_key(r)?, r.uuid()?);
@@ -68,7 +68,7 @@ pub(super) fn put_results(out: &mut Vec<u8>, results: &[ShareStateResult]) {
     });
 }
 
-/// Reads the rest of a message.
+/// Decodes the share state results that make up the rest of a message.
 pub(super) fn take_results(mut r: Reader<'_>) -> Result<Vec<ShareStateResult>, Malformed> {
     let results = r.list(1, |r| {
         Ok(match r.u8()? {

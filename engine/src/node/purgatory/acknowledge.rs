@@ -192,7 +192,7 @@ impl<R: Runtime> Purgatory<R> {
 
     fn fail_produce_offline(&self, completion: ProduceCompletion<R>) {
         match completion {
-            // The client tries again and learns that the partition is offline.
+            // The client retries and then learns that the partition is offline.
             ProduceCompletion::Reply(outbox, ..) => outbox.close(CloseReason::Offline),
             ProduceCompletion::Part(sink, part, _) => {
                 sink.appended(part, Err(AppendError::Offline), &AckErrors::new())
@@ -206,7 +206,7 @@ impl<R: Runtime> Purgatory<R> {
         }
     }
 
-    /// Remembers to flush a connection once the burst is over.
+    /// Schedules the connection's outbox to be flushed after the current burst of completions.
     fn defer_outbox_flush(&self, outbox: Rc<Outbox<RecordBytes<R>>>) {
         let mut outboxes = self.outboxes_to_flush.borrow_mut();
         // Consecutive requests usually come from the same connection.

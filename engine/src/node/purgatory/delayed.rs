@@ -474,7 +474,7 @@ mod tests {
 
         /// For any order of events, each produce ends exactly once: when all its batches are committed, or by failing.
         #[test]
-        fn each_produce_ends_once(steps in prop::collection::vec((0..6u8, 0..3i32, 1..4i64), 1..80)) {
+        fn each_delayed_produce_completes_exactly_once(steps in prop::collection::vec((0..6u8, 0..3i32, 1..4i64), 1..80)) {
             let mut purgatory = WatchLists::default();
             let (mut ends, mut watermarks) = ([0; 3], [0; 3]);
             let mut waiting: Vec<(u32, Vec<(usize, i64)>)> = Vec::new();

@@ -1,4 +1,4 @@
-//! What this broker knows about rollbacks of its own data directory and of its peers'.
+//! Evidence that the data directory of this broker or of a peer was rolled back to an older copy.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

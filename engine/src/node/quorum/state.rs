@@ -182,7 +182,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.changed.notify();
     }
 
-    /// Whether this broker is a voter now.
+    /// Returns whether this broker is currently a voter.
     pub(in crate::node) fn is_voter(&self) -> bool {
         self.status.borrow().is_some()
     }

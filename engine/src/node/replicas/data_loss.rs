@@ -15,7 +15,7 @@ use super::state::ReplicaManager;
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 
-/// A partition, the epoch under which this broker leads it, and what a follower reported.
+/// A partition, the epoch in which this broker leads it, and the missing records that a follower reported.
 pub(super) type ShortLog = (PartitionKey, LeaderEpoch, MissingRecords);
 
 impl<R: Runtime> ReplicaManager<R> {

@@ -218,7 +218,7 @@ impl<R: Runtime> ReplicaManager<R> {
                 ),
                 _ => None,
             };
-            // Compaction may have left nothing at the end of a segment.
+            // Compaction may have removed all records at the end of a segment.
             let read = match closed.filter(|read| !read.as_ref().is_ok_and(|fetched| fetched.bytes == 0)) {
                 Some(read) => read,
                 None => {
@@ -294,7 +294,8 @@ impl<R: Runtime> ReplicaManager<R> {
                 self.wake(entry.key, leader, || now);
                 let common = |last, end| self.shard.replica_log().common_end(entry.key, last, end);
                 leader.handle_response(peer.0, (entry.attempt, entry.result), common, ends.log_start, now);
-                // A follower that fell back counts at once; progress can wait for the periodic check.
+                // If the follower may have lost ground, update the replicated end offset at once. Progress can wait
+                // for the periodic check.
                 if !matches!(entry.result, ReplicateResult::Appended(_)) {
                     self.shard.replica_log().set_replicated_end(
                         entry.key,

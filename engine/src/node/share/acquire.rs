@@ -19,7 +19,7 @@ use crate::node::share_sessions::ShareSession;
 /// Each covers twice as many offsets as the previous one.
 const READS_MAX: u32 = 8;
 
-/// What a fetch may still acquire.
+/// The remaining limits on the records that a share fetch may acquire.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AcquireBudget {
     pub(crate) records: usize,

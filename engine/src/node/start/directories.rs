@@ -41,7 +41,7 @@ impl CheckedDirectories {
         Ok(checked)
     }
 
-    /// What the directories prove about the metadata.
+    /// Returns the requirements that the metadata must meet, according to the log directories.
     pub(super) fn required_metadata(&self) -> RequiredMetadata {
         RequiredMetadata { must_exist: self.has_journals, index: self.counters.metadata_index() }
     }

@@ -39,7 +39,7 @@ pub enum StartupError {
     /// The initial users were not created.
     #[error("failed to create the users from `ringlog cluster init`: {0}; restart the broker to retry")]
     Users(#[from] ControlError),
-    /// The broker was told to stop while it waited for other brokers.
+    /// Shutdown was requested while the broker was waiting for other brokers.
     #[error("the broker was stopped during startup")]
     Stopped,
 }
@@ -151,7 +151,8 @@ pub async fn start_cores<R: Runtime, N: Network>(
         );
     }
     for core in cores.iter().filter(|core| core.node.log_dirs.len() > 1 && !setup.read_only) {
-        // Both need current metadata. They are not cancelled at shutdown, because a move holds locks across awaits.
+        // Both tasks below need current metadata. They are not cancelled at shutdown, because a move holds locks
+        // across awaits.
         core.runtime.spawn(core.mover.clone().remove_stray_replicas());
         if core.id == CoreId(0) {
             core.runtime.spawn(core.directory_mover().clone().run());

@@ -18,7 +18,7 @@ use crate::node::process::CoreDirect;
 /// The startup configuration and shared state that every core of a broker receives.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// The cluster's id, if this start creates it.
+    /// The cluster ID to use if this broker creates the cluster.
     pub cluster: Uuid,
     /// The id of the data directory.
     pub directory: Uuid,

@@ -113,7 +113,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         }
     }
 
-    /// Whether nothing was pushed yet.
+    /// Returns whether no entry has been added yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.bytes == 0
@@ -130,7 +130,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.bytes + self.extent_bytes
     }
 
-    /// Bytes that the frame will take on disk if it is sealed now.
+    /// Returns the frame's size on disk if it were sealed now.
     #[must_use]
     pub fn disk_bytes(&self) -> usize {
         self.bytes.next_multiple_of(BLOCK)

@@ -144,7 +144,7 @@ pub struct ExtentView<'a> {
     pub header: &'a BatchHeader,
     /// The batch's bytes before the middle.
     pub head: &'a [u8],
-    /// Where the middle begins in the segment.
+    /// The segment position at which the middle starts.
     pub at: u64,
     /// The length of the middle in bytes.
     pub middle: usize,

@@ -72,7 +72,7 @@ impl<T> IndexMut<Lane> for PerLane<T> {
     }
 }
 
-/// What a checkpoint records about one lane.
+/// The position of one lane, as stored in a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LanePosition {
     /// The sequence number of the last frame that the checkpoint covers.

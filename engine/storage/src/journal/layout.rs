@@ -99,7 +99,7 @@ pub struct FileHeader {
 
 const FILE_CRC_AT: usize = 28;
 
-/// Bits of an incarnation that hold the core.
+/// The number of low bits of an incarnation that hold the core number.
 const CORE_BITS: u32 = 16;
 
 /// Returns the incarnation for a core's next file, given the `highest` one seen on any core.
@@ -184,7 +184,7 @@ impl FileHeader {
         self.incarnation.get()
     }
 
-    /// Whether a frame of the file may hold the state of a partition.
+    /// Returns whether the file may contain state entries.
     #[must_use]
     pub fn may_hold_states(&self) -> bool {
         self.magic == FILE_MAGIC_STATES
@@ -284,7 +284,7 @@ impl FrameHeader {
         self.sequence.get()
     }
 
-    /// The highest sequence known durable when the frame was written.
+    /// Returns the highest sequence number that was known to be durable when the frame was written.
     #[must_use]
     pub fn flush_mark(&self) -> u64 {
         self.flush_mark.get()
@@ -345,7 +345,7 @@ impl EntryKind {
     }
 }
 
-/// One entry's header.
+/// The header of a journal entry.
 #[derive(FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned, Clone, Copy, Debug)]
 #[repr(C)]
 pub struct EntryHeader {
@@ -373,7 +373,7 @@ pub struct BatchPlacement {
     pub key: PartitionKey,
     /// The partition's ownership generation.
     pub generation: u32,
-    /// The leader epoch stamped into the batch.
+    /// The leader epoch written into the batch.
     pub leader_epoch: LeaderEpoch,
     /// The batch's first offset.
     pub base_offset: Offset,
@@ -450,7 +450,7 @@ impl EntryHeader {
         EntryHeader::read_from_prefix(bytes).ok().map(|(header, _)| header)
     }
 
-    /// The kind, or `None` for one this version does not know.
+    /// Returns the entry's kind, or `None` if this release does not know it.
     #[must_use]
     pub fn kind(&self) -> Option<EntryKind> {
         match self.kind {
@@ -470,7 +470,7 @@ impl EntryHeader {
         self.payload_bytes.get() as usize
     }
 
-    /// CRC-32C of the payload of an extent, a state or a list; 0 for other kinds.
+    /// Returns the CRC-32C of the payload for extent, state and list entries, or 0 for other kinds.
     #[must_use]
     pub fn payload_crc(&self) -> u32 {
         self.payload_crc.get()

@@ -51,7 +51,7 @@ enum HeldFile {
 struct UsedFile {
     file: JournalFile,
     last_sequence: u64,
-    /// Where the next frame goes.
+    /// The position of the next frame.
     end: u64,
     /// Frames before this position are covered by a checkpoint.
     covered: u64,
@@ -73,14 +73,14 @@ struct PinnedFile {
 /// a checkpoint covers its last frame.
 #[derive(Debug, Default)]
 pub struct JournalRing {
-    /// The highest sequence that a checkpoint covers.
+    /// The highest sequence number that a checkpoint covers.
     covered: u64,
     /// The active file's number and write position when the current checkpoint started.
     mark: Option<(u32, u64)>,
     active: Option<UsedFile>,
     sealed: VecDeque<UsedFile>,
     free: VecDeque<JournalFile>,
-    /// Files that failed and hold frames that no checkpoint covers yet.
+    /// Failed files with frames that no checkpoint covers yet.
     failed: Vec<UsedFile>,
     /// Failed and surplus files that recovery no longer needs.
     deletable: Vec<JournalFile>,
@@ -101,7 +101,7 @@ impl JournalRing {
         self.sealed.len() + self.free.len() + usize::from(self.active.is_some())
     }
 
-    /// Bytes of frames that no checkpoint covers yet.
+    /// Returns the total size of the frames that no checkpoint covers yet.
     #[must_use]
     pub fn bytes_used(&self) -> u64 {
         let sealed: u64 = self.sealed.iter().map(|u| u.end).sum();
@@ -157,7 +157,7 @@ impl JournalRing {
         self.mark = self.active.map(|used| (used.file.number, used.end));
     }
 
-    /// Adds a prepared file.
+    /// Adds a newly prepared file to the free list.
     pub fn add(&mut self, file: JournalFile) {
         assert!(
             self.members().all(|member| member.number != file.number),

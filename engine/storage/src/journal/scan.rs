@@ -26,9 +26,9 @@ pub enum FrameError {
     /// The frame has an unexpected sequence number.
     #[error("found journal frame {got}, expected {expected}")]
     Sequence {
-        /// The number found.
+        /// The frame's sequence number.
         got: u64,
-        /// The number expected.
+        /// The expected sequence number.
         expected: u64,
     },
     /// The frame header or an entry header is invalid.
@@ -64,7 +64,7 @@ pub struct JournalEntry<'a> {
     pub place: BatchPlacement,
     /// The payload, whose format depends on [`EntryKind`].
     pub payload: &'a [u8],
-    /// Where the payload starts, in bytes from the frame's start.
+    /// The payload's byte position in the frame.
     pub at: usize,
     payload_crc: u32,
 }
@@ -208,7 +208,7 @@ fn is_batch_valid(entry: &JournalEntry<'_>) -> bool {
 /// The point at which a sequential scan of a core's journal stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ScanEnd {
-    /// The first sequence that has no valid frame.
+    /// The first sequence number without a valid frame.
     pub missing: u64,
     /// The highest flush mark found in any frame or checkpoint of the core.
     pub flush_mark: u64,

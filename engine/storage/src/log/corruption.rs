@@ -1,38 +1,39 @@
-//! What is known to be damaged of a partition's log: ranges that are kept, fenced and read around.
+//! The corrupt ranges of a partition's log, which are quarantined and skipped by reads.
 //!
-//! A range begins where bytes that the log vouches for do not hold, and ends at the next batch that the
-//! offset index names and that holds, or with its segment. It is never cut away: what is above it stays
-//! readable, and what it held can be put back from a copy.
+//! A range starts at the first batch that fails verification. It ends at the next valid batch listed in the offset
+//! index, or at the end of its segment. The log is never truncated because of it, so later records stay readable and
+//! the range can be repaired from another replica.
 //!
-//! Stored form, big-endian, in the partition's part of a checkpoint:
+//! The ranges are stored in the partition's part of the checkpoint, big-endian:
 //!
-//! | field | bytes |
+//! | Field | Bytes |
 //! |---|---|
-//! | count | 4 |
-//! | each: segment 8, position 4, end position 4, first offset 8, end offset 8, found (wall clock, ms) 8, cause 1 | 41 |
+//! | Count | 4 |
+//! | Per range: segment (8), position (4), end position (4), first offset (8), end offset (8), detection time in ms (8), cause (1) | 41 |
 
 use base::{Offset, WallMs};
 
 use super::Malformed;
 use super::cursor::Cursor;
 
-/// Ranges listed for one partition; what is found beyond is answered as damage and found again.
+/// The maximum number of ranges tracked per partition. Further corruption still fails reads, but has to be detected
+/// again each time.
 pub const DAMAGED_RANGES_MAX: usize = 1024;
 
 const RANGE_ENCODED_BYTES: usize = 41;
 
-/// What does not hold.
+/// The check that a corrupt range failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CorruptionCause {
-    /// A checksum.
+    /// A checksum does not match.
     Checksum,
-    /// No batch begins there, or one whose length or offsets cannot be true.
+    /// There is no batch header at the position, or its length or offsets are impossible.
     NotABatch,
-    /// A whole batch, but of another place: its offset or leader epoch is not the one due there.
+    /// The batch is well-formed, but its offset or leader epoch is not the one expected at this position.
     Misplaced,
-    /// The file is not there, or ends too early.
+    /// The file is missing or too short.
     Missing,
-    /// The disk gives an error. It is tried again after a while: it may heal.
+    /// The disk returned a read error. The range is retried later, because the error may be transient.
     Unreadable,
 }
 
@@ -45,7 +46,7 @@ impl CorruptionCause {
         CorruptionCause::Unreadable,
     ];
 
-    /// As a word, for people and machines.
+    /// Returns the name of the cause, for logs and machine-readable output.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -57,7 +58,7 @@ impl CorruptionCause {
         }
     }
 
-    /// Whether the bytes are lost as far as this disk goes: reading again will not help.
+    /// Returns whether the data is permanently lost on this disk, so that retrying the read cannot help.
     #[must_use]
     pub fn is_lasting(self) -> bool {
         self != CorruptionCause::Unreadable
@@ -68,52 +69,52 @@ impl CorruptionCause {
     }
 }
 
-/// Damage in one segment.
+/// A corrupt byte range in one segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CorruptRange {
     /// The segment's base offset.
     pub segment: Offset,
-    /// Where it begins, in bytes from the segment's start.
+    /// The byte position of the range's start in the segment.
     pub position: u32,
-    /// Where the next batch that holds begins, or the segment ends.
+    /// The position of the next valid batch, or the end of the segment.
     pub end_position: u32,
     /// The first offset that cannot be read.
     pub first: Offset,
-    /// The next offset that can.
+    /// The first readable offset after the range.
     pub end: Offset,
-    /// When it was found.
+    /// When the corruption was detected.
     pub found_at: WallMs,
-    /// What does not hold at its beginning.
+    /// The check that failed at the start of the range.
     pub cause: CorruptionCause,
 }
 
-/// A partition's damaged ranges, in the order of their offsets; none overlaps another.
+/// A partition's corrupt ranges, sorted by offset and non-overlapping.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CorruptRanges {
     list: Vec<CorruptRange>,
 }
 
 impl CorruptRanges {
-    /// Nothing is known to be damaged.
+    /// Creates an empty list.
     #[must_use]
     pub fn new() -> CorruptRanges {
         CorruptRanges::default()
     }
 
-    /// Whether nothing is.
+    /// Returns whether no corruption is known.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
-    /// All ranges, by offset.
+    /// Returns all ranges, sorted by offset.
     #[must_use]
     pub fn as_slice(&self) -> &[CorruptRange] {
         &self.list
     }
 
-    /// Lists a range. What it overlaps of the same segment becomes one with it. False if it is empty, was
-    /// listed before, or the list is full.
+    /// Adds a range, merging it with overlapping ranges of the same segment. Returns false if the range is empty or
+    /// already covered, or if the list is full.
     pub fn add(&mut self, range: CorruptRange) -> bool {
         if range.first >= range.end || range.position > range.end_position {
             return false;
@@ -138,25 +139,25 @@ impl CorruptRanges {
         true
     }
 
-    /// The range that an offset lies in.
+    /// Returns the range that contains `offset`.
     #[must_use]
     pub fn holding(&self, offset: Offset) -> Option<&CorruptRange> {
         self.after(offset).filter(|r| r.first <= offset)
     }
 
-    /// The first range that ends above an offset: the one that it lies in, or the next.
+    /// Returns the range that contains `offset`, or else the next range after it.
     #[must_use]
     pub fn after(&self, offset: Offset) -> Option<&CorruptRange> {
         self.list.get(self.list.partition_point(|r| r.end <= offset))
     }
 
-    /// The last range that ends at or before an offset.
+    /// Returns the last range that ends at or before `offset`.
     #[must_use]
     pub fn before(&self, offset: Offset) -> Option<&CorruptRange> {
         self.list.partition_point(|r| r.end <= offset).checked_sub(1).map(|at| &self.list[at])
     }
 
-    /// The range of a segment that a position lies in.
+    /// Returns the range that contains a byte position of `segment`.
     #[must_use]
     pub fn at(&self, segment: Offset, position: u64) -> Option<&CorruptRange> {
         let within = |r: &&CorruptRange| {
@@ -165,30 +166,32 @@ impl CorruptRanges {
         self.list.iter().find(within)
     }
 
-    /// Takes the range that an offset lies in off the list: it was put right, or is looked at again.
+    /// Removes the range that contains `offset`, after a repair or in order to check it again.
     pub fn remove(&mut self, offset: Offset) -> Option<CorruptRange> {
         let at = self.list.partition_point(|r| r.end <= offset);
         self.list.get(at).is_some_and(|r| r.first <= offset).then(|| self.list.remove(at))
     }
 
-    /// Forgets ranges of segments that are gone: those that end at or below the first offset kept in one.
+    /// Removes the ranges of deleted segments: those that end at or below `first`, the first retained offset.
     pub fn drop_before(&mut self, first: Offset) {
         self.list.retain(|r| r.end > first);
     }
 
-    /// Forgets ranges at or behind the log's new end, where a batch begins. One that reaches over it begins below the log's start,
-    /// which is the new end then: what is appended next is sound.
+    /// Removes the ranges that extend beyond `end`, the new log end offset after a truncation.
+    ///
+    /// A range can span `end` only if it starts below the log start offset and the log is truncated to that offset.
+    /// It is removed too, because the batches appended next are valid.
     pub fn truncate_from_end(&mut self, end: Offset) {
         self.list.retain(|r| r.end <= end);
     }
 
-    /// Bytes of all ranges.
+    /// Returns the total size of all ranges in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.list.iter().map(|r| u64::from(r.end_position - r.position)).sum()
     }
 
-    /// Appends the checkpoint's bytes.
+    /// Appends the checkpoint encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend((self.list.len() as u32).to_be_bytes());
         for range in &self.list {
@@ -202,10 +205,11 @@ impl CorruptRanges {
         }
     }
 
-    /// Reads what [`CorruptRanges::encode`] wrote, from the start of `bytes`; returns the bytes used.
+    /// Decodes the output of [`CorruptRanges::encode`] from the start of `bytes`. Also returns the number of bytes
+    /// consumed.
     ///
     /// # Errors
-    /// If the bytes end early or contradict themselves.
+    /// If the input is truncated or inconsistent.
     pub fn decode(bytes: &[u8]) -> Result<(CorruptRanges, usize), Malformed> {
         const WHAT: &str = "corrupt range entry";
         let mut from = Cursor::new(bytes);
@@ -255,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_find_the_range_they_lie_in_and_those_around() {
+    fn lookups_find_the_containing_next_and_previous_range() {
         let damages = listed(&[range(0, 50, 60), range(0, 10, 20), range(100, 100, 130)]);
         let bounds = |r: Option<&CorruptRange>| r.map(|r| (r.first.0, r.end.0));
         assert_eq!(bounds(damages.holding(Offset(9))), None);
@@ -271,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn overlapping_finds_become_one_range_of_their_segment() {
+    fn overlapping_ranges_in_a_segment_are_merged() {
         let mut damages = listed(&[range(0, 10, 20), range(0, 30, 40)]);
         assert!(!damages.add(range(0, 12, 20)), "it is listed");
         assert!(!damages.add(range(0, 25, 25)), "it is empty");
@@ -283,22 +287,22 @@ mod tests {
     }
 
     #[test]
-    fn what_retention_took_is_forgotten() {
+    fn ranges_deleted_by_retention_are_dropped() {
         let mut damages = listed(&[range(0, 10, 20), range(0, 90, 100), range(100, 130, 150)]);
         damages.drop_before(Offset(100));
         assert_eq!(damages, listed(&[range(100, 130, 150)]));
     }
 
     #[test]
-    fn what_is_appended_behind_a_cut_is_not_damaged() {
+    fn truncation_drops_ranges_that_extend_beyond_the_new_log_end() {
         let mut damages = listed(&[range(0, 10, 20), range(0, 30, 50), range(100, 130, 150)]);
-        // Records are deleted up to 40, and the log is cut there.
+        // The log start offset is 40, and the log is truncated to it.
         damages.truncate_from_end(Offset(40));
         assert_eq!(damages, listed(&[range(0, 10, 20)]));
     }
 
     #[test]
-    fn the_list_is_bounded() {
+    fn number_of_ranges_is_bounded() {
         let mut damages = CorruptRanges::new();
         for i in 0..DAMAGED_RANGES_MAX as i64 {
             assert!(damages.add(range(0, 10 * i, 10 * i + 5)));
@@ -308,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_carries_the_list_and_lies_are_refused() {
+    fn ranges_round_trip_and_malformed_encodings_are_rejected() {
         let damages = listed(&[range(0, 10, 20), range(100, 130, 150)]);
         let mut bytes = Vec::new();
         damages.encode(&mut bytes);

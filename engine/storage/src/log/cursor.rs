@@ -1,16 +1,17 @@
-//! Reading stored bytes that may end early or lie. Big-endian, like all of Kafka's formats.
+//! A bounds-checked reader for stored data that may be truncated or corrupt. Integers are big-endian, as in all of
+//! Kafka's formats.
 
-/// Stored bytes that are not what their format says: what was being read, and where it began.
+/// An error for stored data that does not match its format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed {what} at byte {at}")]
 pub struct Malformed {
-    /// The field or structure.
+    /// The field or structure that was being read.
     pub what: &'static str,
-    /// Bytes before it.
+    /// The byte position of the error.
     pub at: usize,
 }
 
-/// A position in bytes from outside.
+/// A read position in untrusted bytes.
 pub(super) struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -21,22 +22,22 @@ impl<'a> Cursor<'a> {
         Cursor { bytes, at: 0 }
     }
 
-    /// Bytes not read yet.
+    /// Returns the number of unread bytes.
     pub(super) fn left(&self) -> usize {
         self.bytes.len() - self.at
     }
 
-    /// Bytes read so far.
+    /// Returns the number of bytes read so far.
     pub(super) fn at(&self) -> usize {
         self.at
     }
 
-    /// The error that says `what` cannot be true here.
+    /// Returns an error for a malformed `what` at the current position.
     pub(super) fn malformed(&self, what: &'static str) -> Malformed {
         Malformed { what, at: self.at }
     }
 
-    /// The next `n` bytes.
+    /// Reads the next `n` bytes.
     pub(super) fn take(&mut self, n: usize, what: &'static str) -> Result<&'a [u8], Malformed> {
         if n > self.left() {
             return Err(self.malformed(what));
@@ -76,7 +77,8 @@ impl<'a> Cursor<'a> {
         self.array(what).map(u64::from_be_bytes)
     }
 
-    /// A count of things that take at least `each` bytes: no larger than what can follow.
+    /// Reads the count of a list whose items take at least `each` bytes. Fails if the remaining input cannot hold
+    /// that many items.
     pub(super) fn count(&mut self, each: usize, what: &'static str) -> Result<usize, Malformed> {
         let before = self.malformed(what);
         let count = self.u32(what)? as usize;

@@ -1,7 +1,7 @@
-//! Which leader epoch began at which offset (KIP-101, KIP-279, KIP-320).
+//! The leader epoch cache, which maps each leader epoch to its start offset (KIP-101, KIP-279, KIP-320).
 //!
-//! A replica or consumer that asks "where did epoch e end?" learns where its own log and the
-//! leader's part ways. The file is Kafka's `leader-epoch-checkpoint`:
+//! A follower or consumer asks for the end offset of an epoch to find where its log diverges from the leader's. The
+//! file format is Kafka's `leader-epoch-checkpoint`:
 //!
 //! ```text
 //! 0            version
@@ -16,7 +16,8 @@ use base::{Bug, LeaderEpoch, Offset, planted};
 
 use crate::log::Malformed;
 
-/// Epochs kept per partition; beyond it the oldest are forgotten, as if retention had passed them.
+/// The maximum number of epochs kept per partition. Beyond it, the oldest are dropped as if retention had deleted
+/// their records.
 pub const EPOCHS_MAX: usize = 16 * 1024;
 
 /// An epoch and the offset of the first batch written under it.
@@ -28,49 +29,50 @@ pub struct EpochStart {
     pub start: Offset,
 }
 
-/// Where an epoch ended: the answer to OffsetForLeaderEpoch.
+/// The end offset of an epoch, as returned by OffsetForLeaderEpoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochEnd {
-    /// The largest known epoch not above the one asked for (the asked one itself if all are above).
+    /// The largest known epoch that does not exceed the requested one, or the requested epoch if all known epochs are
+    /// larger.
     pub epoch: LeaderEpoch,
     /// The offset after its last record.
     pub end: Offset,
 }
 
-/// The epochs of a log. Epochs and start offsets both rise strictly.
+/// The leader epochs of a log. Both the epochs and their start offsets strictly increase.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LeaderEpochs {
     list: Vec<EpochStart>,
 }
 
 impl LeaderEpochs {
-    /// No epoch yet.
+    /// Creates an empty cache.
     #[must_use]
     pub fn new() -> LeaderEpochs {
         LeaderEpochs::default()
     }
 
-    /// All epochs, oldest first.
+    /// Returns all epochs, oldest first.
     #[must_use]
     pub fn as_slice(&self) -> &[EpochStart] {
         &self.list
     }
 
-    /// The newest epoch.
+    /// Returns the newest epoch.
     #[must_use]
     pub fn latest(&self) -> Option<LeaderEpoch> {
         self.list.last().map(|e| e.epoch)
     }
 
-    /// The epoch of the record at an offset; `None` before the first known one.
+    /// Returns the epoch of the record at `offset`, or `None` if the offset precedes the first known epoch.
     #[must_use]
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.list.partition_point(|e| e.start <= offset);
         after.checked_sub(1).map(|i| self.list[i].epoch)
     }
 
-    /// Notes that a batch of `epoch` begins at `start`. Returns whether the cache changed, so that
-    /// the caller rewrites the file. Entries that contradict it go: the log was truncated there.
+    /// Records that a batch of `epoch` begins at `start`. Conflicting entries are removed, since the log must have
+    /// been truncated there. Returns whether the cache changed, in which case the caller rewrites the file.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if epoch.0 < 0 || start.0 < 0 {
             return false;
@@ -88,8 +90,8 @@ impl LeaderEpochs {
         true
     }
 
-    /// Where `epoch` ended, in a log that ends at `log_end`. `None` when nothing is known about
-    /// it: it is newer than every epoch here, or the log has none.
+    /// Returns the end offset of `epoch` in a log that ends at `log_end`. Returns `None` if the epoch is newer than
+    /// all known epochs, or the cache is empty.
     #[must_use]
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<EpochEnd> {
         if epoch.0 < 0 {
@@ -105,7 +107,7 @@ impl LeaderEpochs {
         Some(EpochEnd { epoch: floor, end: next.start.plus(-early) })
     }
 
-    /// Forgets epochs that begin at or after the log's new end. Returns whether any did.
+    /// Removes the epochs that start at or after the new log end offset. Returns whether any were removed.
     pub fn truncate_from_end(&mut self, end: Offset) -> bool {
         let keep = self.list.partition_point(|e| e.start < end);
         let changed = keep < self.list.len();
@@ -113,8 +115,8 @@ impl LeaderEpochs {
         changed
     }
 
-    /// Forgets epochs that ended at or before the log's new start; the one that the start lies in
-    /// then begins there. Returns whether anything changed.
+    /// Removes the epochs that end at or before the new log start offset, and moves the start of the first remaining
+    /// epoch to that offset. Returns whether anything changed.
     pub fn truncate_from_start(&mut self, start: Offset) -> bool {
         let Some(current) = self.list.partition_point(|e| e.start <= start).checked_sub(1) else {
             return false;
@@ -127,7 +129,7 @@ impl LeaderEpochs {
         true
     }
 
-    /// The contents of `leader-epoch-checkpoint`.
+    /// Returns the contents of `leader-epoch-checkpoint`.
     #[must_use]
     pub fn encode(&self) -> String {
         let mut text = format!("0\n{}\n", self.list.len());
@@ -138,10 +140,10 @@ impl LeaderEpochs {
         text
     }
 
-    /// Reads `leader-epoch-checkpoint`.
+    /// Parses `leader-epoch-checkpoint`.
     ///
     /// # Errors
-    /// If it is not version 0, the count is not that of the lines, or the entries do not rise.
+    /// If the version is not 0, the count does not match the number of lines, or the entries do not increase.
     pub fn decode(bytes: &[u8]) -> Result<LeaderEpochs, Malformed> {
         let malformed = |at| Malformed { what: "leader-epoch-checkpoint", at };
         let text = std::str::from_utf8(bytes).map_err(|e| malformed(e.valid_up_to()))?;
@@ -190,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_is_noted_once() {
+    fn repeated_or_negative_epoch_adds_no_entry() {
         let mut epochs = epochs(&[(1, 0), (2, 10)]);
         assert!(!epochs.assign(LeaderEpoch(2), Offset(11)));
         assert!(!epochs.assign(LeaderEpoch(-1), Offset(12)));
@@ -200,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contradicting_append_replaces_what_it_overwrote() {
+    fn assign_removes_conflicting_entries() {
         let mut by_offset = epochs(&[(1, 0), (2, 10), (4, 20)]);
         assert!(by_offset.assign(LeaderEpoch(5), Offset(10)));
         assert_eq!(by_offset, epochs(&[(1, 0), (5, 10)]));
@@ -210,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_are_kip_101s() {
+    fn end_offset_for_epoch_follows_kip_101() {
         let epochs = epochs(&[(2, 5), (4, 20), (7, 50)]);
         assert_eq!(end(&epochs, 7), Some((7, 100)), "the latest ends where the log does");
         assert_eq!(end(&epochs, 4), Some((4, 50)));
@@ -222,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_cuts_both_ends() {
+    fn cache_is_truncated_from_either_end() {
         let mut cut = epochs(&[(2, 5), (4, 20), (7, 50)]);
         assert!(!cut.truncate_from_end(Offset(51)));
         assert!(cut.truncate_from_end(Offset(50)));
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_kafkas_and_bounded() {
+    fn checkpoint_file_uses_kafka_format_and_rejects_malformed_input() {
         let written = epochs(&[(0, 0), (3, 1042)]);
         assert_eq!(written.encode(), "0\n2\n0 0\n3 1042\n");
         assert_eq!(LeaderEpochs::decode(written.encode().as_bytes()), Ok(written));
@@ -255,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_epochs_give_way() {
+    fn oldest_epoch_is_evicted_when_the_cache_is_full() {
         let mut full = LeaderEpochs::new();
         for i in 0..=EPOCHS_MAX as i32 {
             full.assign(LeaderEpoch(i), Offset(i64::from(i)));

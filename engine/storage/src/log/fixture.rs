@@ -1,8 +1,8 @@
-//! Batches for the tests of this folder: real headers, filler where records would be.
+//! Record batches for this module's tests, with real headers and filler bytes instead of records.
 
 use base::record::{Attributes, BatchHeader, HEADER_BYTES, LOG_OVERHEAD, MAGIC};
 
-/// What the tests vary.
+/// The batch fields that tests can set.
 #[derive(Clone, Copy)]
 pub(super) struct Batch {
     pub(super) base: i64,

@@ -1,10 +1,9 @@
-//! Whether stored batches still are what was stored, and at their place.
+//! Verifies that stored batches are intact and at the right position.
 //!
-//! A batch's own checksum covers everything behind its first 21 bytes. What lies before, and whose batch
-//! it is, is held against what the log knows without its segments: offsets lie back to back from the
-//! segment's base on, and the leader epoch of each offset is in the checkpoint. So bytes of another
-//! place, another time or another partition pass only if they are a batch of the same position, offset
-//! and epoch.
+//! A batch's CRC does not cover its first 21 bytes, and does not show which log the batch belongs to. The header is
+//! therefore also checked against state kept outside the segments: offsets are contiguous from the segment's base
+//! offset, and the checkpoint has the leader epoch of every offset. Stale or misdirected data passes only if it is a
+//! valid batch with the same position, offset and epoch.
 
 use std::ops::Deref;
 
@@ -16,43 +15,43 @@ use super::corruption::CorruptionCause;
 use super::epochs::LeaderEpochs;
 use super::scan::{CorruptBatch, HeaderScanner, ScannedBatch, Step};
 
-/// What the log knows of the batches that it expects.
+/// The offsets and leader epochs that the checked batches must have.
 #[derive(Clone, Copy, Debug)]
 pub struct Expectation<'a> {
-    /// The offset that the first batch begins with; the next ones follow it.
+    /// The expected base offset of the first batch. Later batches must continue from it.
     pub next: Offset,
-    /// No batch reaches beyond it: where offsets may be missing, nothing else tells those of a later segment.
+    /// The exclusive upper bound on offsets. If gaps are allowed, only this bound detects a batch from a later
+    /// segment.
     pub below: Offset,
-    /// Offsets may be missing between batches: compaction takes records out.
+    /// Whether offset gaps between batches are allowed, as in a compacted log.
     pub gaps: bool,
     /// The epoch under which each offset was written.
     pub epochs: &'a LeaderEpochs,
 }
 
-/// What stopped the check.
+/// The reason that verification stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IntegrityStop {
-    /// The walk's end, or the limit.
+    /// The end of the segment's data, or the byte limit, was reached.
     End,
-    /// The slices hold no whole batch here: this many bytes from the check's start are needed for more.
+    /// The slices end within the next batch. Continuing needs this many bytes, counted from the start position.
     More(usize),
-    /// The batch here does not hold.
+    /// The next batch is corrupt.
     Flaw(CorruptionCause),
 }
 
-/// How far bytes hold.
+/// The valid batches at the start of a checked range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VerifiedPrefix {
-    /// Bytes of whole batches that hold, from the check's start on.
+    /// The total size of the valid batches.
     pub bytes: usize,
-    /// The offset after them.
+    /// The offset after the last valid batch.
     pub next: Offset,
-    /// What lies behind them.
+    /// The reason that verification stopped there.
     pub stop: IntegrityStop,
 }
 
-/// Checks whole batches from `position` on, at most `limit` bytes of them. `end` is where the segment's
-/// valid bytes end.
+/// Verifies up to `limit` bytes of whole batches, starting at `position`. `end` is the end of the segment's data.
 pub fn check<S: Deref<Target = [u8]>>(
     slices: &[S],
     position: u64,
@@ -62,7 +61,7 @@ pub fn check<S: Deref<Target = [u8]>>(
 ) -> VerifiedPrefix {
     let there: usize = slices.iter().map(|s| s.len()).sum();
     let mut checked = VerifiedPrefix { bytes: 0, next: expectation.next, stop: IntegrityStop::End };
-    // What a batch claims is judged below; the walk itself only needs offsets that rise.
+    // Offsets are validated below, so the scanner only needs them to increase.
     let mut walk = HeaderScanner::new(slices, position, end, Offset::ZERO);
     while checked.bytes < limit {
         let found = match walk.next() {
@@ -98,11 +97,14 @@ pub fn check<S: Deref<Target = [u8]>>(
     checked
 }
 
-/// Checks the batch that reaches into the block where another was `found`, if the walk over `slices` from `position` on has passed one.
-/// A block of another partition may have a whole batch just where one is due; the end of the one before gives it away.
+/// Verifies the batch that crosses into the disk block of the batch at `found`, if `slices`, which start at
+/// `position`, contain such a batch.
+///
+/// A misdirected block from another partition can hold a valid batch at exactly the expected position. The CRC of the
+/// batch that crosses into the block exposes it.
 ///
 /// # Errors
-/// [`CorruptBatch`] at that batch, if its checksum fails.
+/// [`CorruptBatch`] with the crossing batch's position, if its CRC is wrong.
 pub fn check_way_in<S: Deref<Target = [u8]>>(
     slices: &[S],
     position: u64,
@@ -121,23 +123,23 @@ pub fn check_way_in<S: Deref<Target = [u8]>>(
     Ok(())
 }
 
-/// What is wrong with a header at the place of the expectation: it says nothing of the batch's bytes.
+/// Checks a header's offsets and leader epoch against `expectation`. Does not check the CRC.
 #[must_use]
 pub fn header_flaw(header: &BatchHeader, expectation: Expectation<'_>) -> Option<CorruptionCause> {
     let (next, base) = (expectation.next, header.base_offset());
     let begins = base == next || (expectation.gaps && base > next);
-    // An epoch that was forgotten, with retention or for their number, is not judged.
+    // Skip the epoch check if retention or the cache's size limit has dropped the entry.
     let epoch = expectation.epochs.epoch_of(base).is_none_or(|epoch| epoch == header.leader_epoch());
     (!begins || !epoch || header.last_offset() >= expectation.below).then_some(CorruptionCause::Misplaced)
 }
 
-/// Whether a batch that begins at `start` of the slices has the checksum that it says.
+/// Returns whether the batch at byte `start` of `slices` matches the CRC in its header.
 fn crc_holds<S: Deref<Target = [u8]>>(slices: &[S], start: usize, batch: &ScannedBatch) -> bool {
     crc_of(slices, start + CRC_FROM, batch.bytes - CRC_FROM) == batch.header.crc()
         || planted(Bug::ReadUnchecked)
 }
 
-/// The CRC-32C of the part `start..start + bytes` of what lies in consecutive slices.
+/// Computes the CRC-32C of the range `start..start + bytes` of the concatenated slices.
 fn crc_of<S: Deref<Target = [u8]>>(slices: &[S], mut start: usize, mut bytes: usize) -> u32 {
     let mut crc = 0;
     for slice in slices {
@@ -165,7 +167,7 @@ mod tests {
 
     const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
-    /// Batches of two records each, from offset 100 on.
+    /// Builds a segment of `count` batches with two records each, starting at offset 100.
     fn segment(count: i64) -> Vec<u8> {
         let batch = |i: i64| {
             let mut builder = BatchBuilder::new(Codec::None);
@@ -192,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn sound_batches_hold_however_they_are_cut() {
+    fn valid_batches_pass_regardless_of_slice_boundaries() {
         let bytes = segment(10);
         for cut in [1, 7, 61, 1000] {
             let whole = VerifiedPrefix { bytes: bytes.len(), next: Offset(120), stop: IntegrityStop::End };
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_found_in_its_own_batch() {
+    fn every_bit_flip_is_detected_at_the_affected_batch() {
         let sound = segment(3);
         let each = sound.len() / 3;
         for at in each..2 * each {
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn zeroed_stale_and_misdirected_batches_do_not_pass() {
+    fn zeroed_stale_and_misdirected_batches_are_rejected() {
         let sound = segment(4);
         let each = sound.len() / 4;
         let put = |from: &[u8]| {
@@ -236,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_are_sound_only_where_records_are_taken_out() {
+    fn offset_gaps_are_accepted_only_in_compacted_logs() {
         let sound = segment(4);
         let each = sound.len() / 4;
         let bytes = [&sound[..each], &sound[2 * each..]].concat();
@@ -246,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_and_missing_bytes_end_the_check() {
+    fn check_stops_at_the_byte_limit_or_at_an_incomplete_batch() {
         let bytes = segment(3);
         let each = bytes.len() / 3;
         let expectation =

@@ -1,4 +1,4 @@
-//! Kafka's file names in a partition's directory, and the small file that says whose it is.
+//! The names of the files in a partition's directory, which follow Kafka's, and the `partition.metadata` format.
 //!
 //! ```text
 //! 00000000000000000042.log          record batches from offset 42 on
@@ -6,11 +6,11 @@
 //! 00000000000000000042.timeindex    sparse: timestamp → offset
 //! 00000000000000000042.txnindex     aborted transactions
 //! 00000000000000000042.snapshot     producer state just before offset 42
-//! 00000000000000000042.log.cleaned  what compaction writes, until it takes the place of the file
-//! 00000000000000000042.log.deleted  what it took the place of, until it is removed
-//! 00000000000000000042.log.7.copied what has come of a leader's segment, until it is adopted
+//! 00000000000000000042.log.cleaned  compaction output, until it replaces the segment
+//! 00000000000000000042.log.deleted  a replaced segment that awaits removal
+//! 00000000000000000042.log.7.copied a segment that is being copied from the leader
 //! leader-epoch-checkpoint           epoch → first offset
-//! partition.metadata                the topic's id
+//! partition.metadata                the topic ID
 //! ```
 
 use base::{Offset, TopicId};
@@ -18,32 +18,32 @@ use uuid::Uuid;
 
 use crate::log::Malformed;
 
-/// Leader epochs and their first offsets; see [`crate::log::epochs`].
+/// The file that lists the leader epochs and their start offsets. See [`crate::log::epochs`].
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
-/// The topic's id; see [`encode_partition_metadata`].
+/// The file that holds the topic ID. See [`encode_partition_metadata`].
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
-/// How the names of files end that compaction writes.
+/// The suffix of files that compaction is writing.
 pub const CLEANED_SUFFIX: &str = ".cleaned";
 
-/// How the names of files end that come from a leader.
+/// The suffix of files that are being copied from the leader.
 pub const COPIED_SUFFIX: &str = ".copied";
-/// How the names of replaced files end.
+/// The suffix of replaced files that await deletion.
 pub const DELETED_SUFFIX: &str = ".deleted";
 
 const DIGITS: usize = 20;
 const UUID_CHARS: usize = 22;
 const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// The files whose names begin with an offset.
+/// The kinds of file that are named after an offset.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub enum SegmentFile {
     /// Record batches.
     Log,
     /// Offset index.
     Index,
-    /// Time index.
+    /// The `.timeindex` file.
     TimeIndex,
     /// Producer state.
     Snapshot,
@@ -61,7 +61,7 @@ impl SegmentFile {
         SegmentFile::TxnIndex,
     ];
 
-    /// The name's end, with its dot.
+    /// Returns the file extension, including the dot.
     #[must_use]
     pub fn suffix(self) -> &'static str {
         match self {
@@ -73,32 +73,32 @@ impl SegmentFile {
         }
     }
 
-    /// The file's name for a base offset, which must not be negative.
+    /// Returns the file name for a base offset, which must not be negative.
     #[must_use]
     pub fn name(self, base: Offset) -> String {
         assert!(base.0 >= 0, "a file at offset {base}");
         format!("{:0DIGITS$}{}", base.0, self.suffix())
     }
 
-    /// The name under which compaction writes the file.
+    /// Returns the temporary name under which compaction writes the file.
     #[must_use]
     pub fn cleaned_name(self, base: Offset) -> String {
         self.name(base) + CLEANED_SUFFIX
     }
 
-    /// The name under which the file comes from a leader, in the attempt with this number.
+    /// Returns the temporary name for attempt `number` to copy the file from the leader.
     #[must_use]
     pub fn copied_name(self, base: Offset, number: u64) -> String {
         format!("{}.{number}{COPIED_SUFFIX}", self.name(base))
     }
 
-    /// The name under which what compaction replaced waits for its removal.
+    /// Returns the name that the file has between being replaced by compaction and being deleted.
     #[must_use]
     pub fn deleted_name(self, base: Offset) -> String {
         self.name(base) + DELETED_SUFFIX
     }
 
-    /// The offset and kind that a name says; `None` for any other name.
+    /// Parses a file name into its offset and kind. Returns `None` for any other name.
     #[must_use]
     pub fn parse(name: &str) -> Option<(Offset, SegmentFile)> {
         let (digits, suffix) = name.split_at_checked(DIGITS)?;
@@ -110,10 +110,10 @@ impl SegmentFile {
     }
 }
 
-/// A UUID as Kafka writes it: 22 characters of unpadded URL-safe base64.
+/// Encodes a UUID as Kafka does: 22 characters of unpadded URL-safe base64.
 #[must_use]
 pub fn encode_uuid(id: Uuid) -> String {
-    // 128 bits and 4 zero bits behind them are 22 digits of 6 bits.
+    // The 128 bits plus 4 trailing zero bits make 22 digits of 6 bits.
     let bits = id.as_u128();
     (0..UUID_CHARS)
         .map(|i| {
@@ -126,7 +126,7 @@ pub fn encode_uuid(id: Uuid) -> String {
         .collect()
 }
 
-/// Reads what [`encode_uuid`] writes; `None` for anything else.
+/// Decodes the output of [`encode_uuid`]. Returns `None` for any other input.
 #[must_use]
 pub fn decode_uuid(text: &str) -> Option<Uuid> {
     let digit = |c: u8| BASE64_URL.iter().position(|&d| d == c).map(|p| p as u128);
@@ -139,7 +139,7 @@ pub fn decode_uuid(text: &str) -> Option<Uuid> {
     (last & 15 == 0).then(|| Uuid::from_u128(bits << 2 | last >> 4))
 }
 
-/// The contents of `partition.metadata`:
+/// Returns the contents of `partition.metadata`:
 ///
 /// ```text
 /// version: 0
@@ -150,10 +150,10 @@ pub fn encode_partition_metadata(topic: TopicId) -> String {
     format!("version: 0\ntopic_id: {}", encode_uuid(topic.0))
 }
 
-/// Reads `partition.metadata`.
+/// Parses `partition.metadata`.
 ///
 /// # Errors
-/// If it is not version 0 with a topic id other than zero.
+/// If the version is not 0, or the topic ID is invalid or zero.
 pub fn decode_partition_metadata(bytes: &[u8]) -> Result<TopicId, Malformed> {
     let malformed = Malformed { what: "partition.metadata", at: 0 };
     let text = std::str::from_utf8(bytes).map_err(|_| malformed)?;
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_kafkas_and_parse_back() {
+    fn file_names_match_kafka_and_round_trip() {
         assert_eq!(SegmentFile::Log.name(Offset(42)), "00000000000000000042.log");
         assert_eq!(SegmentFile::TimeIndex.name(Offset(i64::MAX)), "09223372036854775807.timeindex");
         for kind in SegmentFile::ALL {
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_not_segments() {
+    fn parse_rejects_names_that_are_not_segment_files() {
         for name in [
             "",
             "42.log",
@@ -201,8 +201,8 @@ mod tests {
     }
 
     #[test]
-    fn uuids_read_as_kafka_writes_them() {
-        // From Kafka's own Uuid: METADATA_TOPIC_ID is 0, 1.
+    fn uuid_encoding_matches_kafka() {
+        // This is Kafka's `Uuid.METADATA_TOPIC_ID`, whose value is (0, 1).
         assert_eq!(encode_uuid(Uuid::from_u128(1)), "AAAAAAAAAAAAAAAAAAAAAQ");
         for bits in [0, 1, u128::MAX, 0x0123_4567_89ab_cdef_fedc_ba98_7654_3210] {
             let id = Uuid::from_u128(bits);

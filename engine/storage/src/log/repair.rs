@@ -1,9 +1,8 @@
-//! Putting back what a copy still holds of a damaged range.
+//! Validates replacement data for a corrupt range.
 //!
-//! What is wanted is the range's offsets, `first..end`: whole batches, the same bytes as they were appended
-//! here, from whoever has them (a replica, a backup). They may come in pieces, in order. A piece is held
-//! against the log as everything is that is read, and fits only where the range begins, so nothing that comes
-//! from outside can put a record where another was.
+//! The data comes from a replica or a backup, and must be the original batches for the range's offsets `first..end`,
+//! byte for byte. It may arrive in several pieces, in order. Each piece is verified like a disk read and must start
+//! where the remaining range starts, so a repair cannot put a record in the place of another.
 
 use base::Offset;
 
@@ -11,52 +10,52 @@ use super::corruption::{CorruptRange, CorruptionCause};
 use super::epochs::LeaderEpochs;
 use super::integrity::{self, Expectation, IntegrityStop};
 
-/// Why a piece is not put back.
+/// The reason that a piece of repair data is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RepairMismatch {
-    /// What begins at this byte of the piece is not a whole batch that holds and belongs here.
+    /// The piece contains a batch that is invalid or does not belong at its position.
     #[error("invalid batch at byte {at} of the repair data: {}", .cause.name())]
     Batch {
-        /// In bytes from the piece's start.
+        /// The batch's byte position in the piece.
         at: usize,
-        /// What does not hold.
+        /// The check that failed.
         cause: CorruptionCause,
     },
     /// The piece ends within a batch, or is empty.
     #[error("the repair data ends within a batch")]
     Short,
-    /// The batches hold and are not those that were here: they end at another offset, or another place.
+    /// The batches are valid, but are not the originals: their end offset or position does not match the range.
     #[error(
         "the repair data ends at offset {next} (segment byte {position}), but the corrupt range ends at \
          offset {end} (byte {end_position})"
     )]
     End {
-        /// The offset behind the piece.
+        /// The offset after the piece.
         next: Offset,
-        /// Where it would end.
+        /// The segment position at which the piece would end.
         position: u64,
-        /// The offset behind the range.
+        /// The offset after the range.
         end: Offset,
-        /// Where the range ends.
+        /// The segment position at which the range ends.
         end_position: u64,
     },
 }
 
-/// A piece that fits.
+/// A validated piece of repair data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Patch {
-    /// Where its bytes go, from the segment's start.
+    /// The segment position at which to write the piece.
     pub position: u64,
-    /// Where they end.
+    /// The segment position after the piece.
     pub end_position: u64,
-    /// The offset behind them.
+    /// The offset after the piece.
     pub next: Offset,
-    /// What is damaged still; `None` if that was all.
+    /// The part of the range that is still corrupt, or `None` if the repair is complete.
     pub rest: Option<CorruptRange>,
 }
 
-/// Fits a piece to the beginning of a range. `gaps` says that the log was compacted: there its last offsets
-/// may be missing.
+/// Checks that `piece` can replace the start of `range`. Set `gaps` for a compacted log, where offsets may be
+/// missing, also at the end of the range.
 ///
 /// # Errors
 /// See [`RepairMismatch`].
@@ -69,7 +68,7 @@ pub fn fit(
     let (position, range_end) = (u64::from(range.position), u64::from(range.end_position));
     let piece_end = position + piece.len() as u64;
     let expectation = Expectation { next: range.first, below: Offset(i64::MAX), gaps, epochs };
-    // Beyond the range its own bytes are not judged: where they end is, below.
+    // Let the check run past the range's end. An overlong piece is rejected below, with a more specific error.
     let checked = integrity::check(&[piece], position, piece_end.max(range_end), piece.len(), expectation);
     match checked.stop {
         IntegrityStop::Flaw(cause) => return Err(RepairMismatch::Batch { at: checked.bytes, cause }),
@@ -105,7 +104,7 @@ mod tests {
 
     use super::*;
 
-    /// A batch of one record.
+    /// Builds a batch of one record.
     fn batch(offset: i64, epoch: i32) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.push(1, None, Some(format!("value {offset}").as_bytes()), &[]);
@@ -114,7 +113,7 @@ mod tests {
         batch
     }
 
-    /// The batches 41 to 43 of a segment, damaged.
+    /// Returns a corrupt range for offsets 41 to 43, its original bytes, and the log's leader epochs.
     fn damaged() -> (CorruptRange, Vec<u8>, LeaderEpochs) {
         let bytes: Vec<u8> = (41..44).flat_map(|offset| batch(offset, 2)).collect();
         let range = CorruptRange {
@@ -132,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_range_is_put_back_whole_or_in_pieces() {
+    fn range_is_repaired_whole_or_in_pieces() {
         let (range, bytes, epochs) = damaged();
         let each = bytes.len() / 3;
         let whole =
@@ -150,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_there_is_refused() {
+    fn data_that_differs_from_the_original_batches_is_rejected() {
         let (range, bytes, epochs) = damaged();
         let each = bytes.len() / 3;
         let refused =

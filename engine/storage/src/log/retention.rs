@@ -1,21 +1,21 @@
-//! Which old segments go. A plan only: nothing is deleted here.
+//! Decides which old segments retention deletes. This module only plans the deletion.
 
 use base::{Offset, WallMs};
 use metadata::config::TopicSettings;
 
 use crate::log::segments::{Segment, Segments};
 
-/// How long and how much a topic keeps.
+/// A topic's time and size retention limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RetentionLimits {
-    /// `retention.ms`; `None` keeps for ever.
+    /// `retention.ms`. `None` means unlimited.
     pub ms: Option<u64>,
-    /// `retention.bytes`: a floor, whole segments go only while at least this much stays.
+    /// `retention.bytes`. A segment is deleted only if at least this many bytes remain afterwards.
     pub bytes: Option<u64>,
 }
 
 impl From<&TopicSettings> for RetentionLimits {
-    /// Where a topic is only compacted, nothing goes by age or size.
+    /// A topic that is only compacted has no time or size limit.
     fn from(settings: &TopicSettings) -> RetentionLimits {
         if !settings.cleanup.deletes() {
             return RetentionLimits::default();
@@ -24,21 +24,24 @@ impl From<&TopicSettings> for RetentionLimits {
     }
 }
 
-/// What retention wants.
+/// The segments that retention should delete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RetentionPlan {
-    /// The log start offset after it; never lower than before, never above the high watermark.
+    /// The new log start offset. It never decreases, and never exceeds the high watermark.
     pub log_start: Offset,
     /// Base offsets of the segments to drop, oldest first.
     pub drop: Vec<Offset>,
-    /// Whether the active segment is among them: roll first, so that an empty one takes its place.
+    /// Whether the active segment is deleted too, in which case the log must be rolled first.
     pub roll: bool,
 }
 
-/// Applies Kafka's three rules in Kafka's order: segments wholly below `log_start`, then the oldest
-/// while the log stays at `bytes` or above, then the oldest while their largest timestamp is more
-/// than `ms` ago. Each stops at the first segment that may stay, or that reaches above the high
-/// watermark. `None` if nothing goes.
+/// Plans retention with Kafka's three rules, in Kafka's order. Returns `None` if there is nothing to delete.
+///
+/// 1. Delete the segments that are entirely below `log_start`.
+/// 2. Delete the oldest segments while at least `limits.bytes` remain.
+/// 3. Delete the oldest segments while their maximum timestamp is more than `limits.ms` ago.
+///
+/// Each rule stops at the first segment that it does not match, or that extends beyond the high watermark.
 #[must_use]
 pub fn plan(
     segments: &Segments,
@@ -101,7 +104,7 @@ mod tests {
     use crate::log::fixture::Batch;
     use crate::log::segments::RollLimits;
 
-    /// Segments of 10 records and 100 bytes each, the i-th with largest timestamp 1000 × (i + 1).
+    /// Creates segments of 10 records and 100 bytes each. Segment `i` has the maximum timestamp 1000 × (i + 1).
     fn log(count: i64) -> Segments {
         let limits = RollLimits {
             segment_bytes: 100,
@@ -133,19 +136,19 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_without_a_limit() {
+    fn nothing_is_deleted_without_a_retention_limit() {
         check(&log(5), (0, 50, i64::MAX), NEVER, None);
     }
 
     #[test]
-    fn segments_below_the_log_start_go() {
+    fn segments_below_the_log_start_offset_are_deleted() {
         check(&log(5), (25, 50, 0), NEVER, Some((25, 2, false)));
         check(&log(5), (20, 50, 0), NEVER, Some((20, 2, false)));
         check(&log(5), (50, 50, 0), NEVER, Some((50, 4, false)));
     }
 
     #[test]
-    fn bytes_are_a_floor() {
+    fn size_retention_keeps_at_least_retention_bytes() {
         let bytes = |n| RetentionLimits { bytes: Some(n), ..NEVER };
         check(&log(5), (0, 50, 0), bytes(500), None);
         check(&log(5), (0, 50, 0), bytes(401), None);
@@ -156,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn expired_segments_go_the_active_one_too() {
+    fn time_retention_deletes_expired_segments_including_the_active_one() {
         let ms = |n| RetentionLimits { ms: Some(n), ..NEVER };
         check(&log(3), (0, 30, 2_500), ms(1_500), None);
         check(&log(3), (0, 30, 2_501), ms(1_500), Some((10, 1, false)));
@@ -166,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_above_the_high_watermark_goes() {
+    fn segments_above_the_high_watermark_are_never_deleted() {
         let all = RetentionLimits { ms: Some(0), bytes: Some(0) };
         check(&log(3), (0, 19, 100_000), all, Some((10, 1, false)));
         check(&log(3), (0, 20, 100_000), all, Some((20, 2, false)));
@@ -174,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn records_without_timestamps_age_by_their_last_append() {
+    fn segment_without_timestamps_expires_by_its_last_append_time() {
         let mut segments = Segments::new(Offset(0), Now::default(), 0);
         let header = Batch { max_timestamp: -1, ..Batch::default() }.header();
         let place = segments.end_place();

@@ -1,7 +1,7 @@
-//! Walking batch headers over bytes that lie in several slices, as reads bring them.
+//! Scans batch headers in segment data that is split across several slices, as disk reads return it.
 //!
-//! Batches, and even headers, may straddle slices. The headers are the disk's word: every length
-//! and offset is checked before it moves the walk, and one that cannot be true ends it.
+//! Batches and even headers may span slices. Headers from disk are untrusted, so every length and offset is validated
+//! before the scan uses it, and an invalid one ends the scan.
 
 use std::ops::Deref;
 
@@ -9,19 +9,19 @@ use base::Offset;
 use base::record::{BatchHeader, HEADER_BYTES, MAGIC};
 use metadata::config::BATCH_BYTES_MAX;
 
-/// No whole batch begins at this position of the segment.
+/// An error for a segment position at which no valid batch starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("no valid batch at position {position}")]
 pub struct CorruptBatch {
-    /// Where, in bytes from the segment's start.
+    /// The byte position in the segment.
     pub position: u64,
 }
 
-/// Why no batch begins with this header, if none can, where so many bytes of the segment are `left` and offsets below `least`
-/// are taken.
+/// Returns why `header` is invalid, or `None` if it is plausible. `left` is the number of bytes remaining in the
+/// segment, and `least` is the lowest valid base offset.
 #[must_use]
 pub fn flaw(header: &BatchHeader, left: u64, least: Offset) -> Option<&'static str> {
-    // A length that was never appended is not read: it could want more memory than readers have.
+    // Reject lengths that no append allows. Reading such a batch could need more memory than reads may use.
     let longest = left.min(u64::from(BATCH_BYTES_MAX));
     let base = header.base_offset();
     if header.magic() != MAGIC {
@@ -35,36 +35,36 @@ pub fn flaw(header: &BatchHeader, left: u64, least: Offset) -> Option<&'static s
     }
 }
 
-/// A batch as its header describes it.
+/// A batch found by a header scan.
 #[derive(Clone, Copy, Debug)]
 pub struct ScannedBatch {
-    /// Where it begins, in bytes from the segment's start.
+    /// The batch's byte position in the segment.
     pub position: u64,
-    /// Its whole length.
+    /// The batch's total size.
     pub bytes: usize,
-    /// A copy of its header.
+    /// A copy of the batch's header.
     pub header: BatchHeader,
 }
 
-/// What the walk met.
+/// The result of one step of a header scan.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
-    /// A header. The whole batch may reach beyond the slices, never beyond `end`.
+    /// The next batch. Its body may extend beyond the slices, but never beyond `end`.
     Batch(ScannedBatch),
-    /// The slices end before the header that begins here does: read on from here.
+    /// The slices end before the next header is complete. The caller must read more data.
     More {
         /// The next header's position.
         position: u64,
     },
-    /// The walk reached `end` exactly.
+    /// The scan reached exactly `end`.
     End,
 }
 
-/// A walk from one batch's start to the next.
+/// Iterates over the batch headers in a range of a segment.
 #[derive(Debug)]
 pub struct HeaderScanner<'a, S> {
     slices: &'a [S],
-    /// Position of `slices[0]`'s first byte not passed yet.
+    /// The segment position of the first byte of `slices[0]` that has not been skipped.
     from: u64,
     skip: usize,
     position: u64,
@@ -73,18 +73,17 @@ pub struct HeaderScanner<'a, S> {
 }
 
 impl<'a, S: Deref<Target = [u8]>> HeaderScanner<'a, S> {
-    /// A walk over the bytes of a segment from `position` on, where a batch begins. `end` is where
-    /// the segment's valid bytes end: no batch may reach beyond it. `base` is an offset that the
-    /// first batch may not lie below (the segment's base offset).
+    /// Creates a scanner for segment data that starts with a batch at `position`. No batch may extend beyond `end`,
+    /// the end of the segment's data, or start below the offset `base`.
     #[must_use]
     pub fn new(slices: &'a [S], position: u64, end: u64, base: Offset) -> HeaderScanner<'a, S> {
         HeaderScanner { slices, from: position, skip: 0, position, end, least: base }
     }
 
-    /// The next batch. After `More`, `End` or an error the walk stays where it is.
+    /// Returns the next batch. After `More`, `End` or an error, the scanner does not advance.
     ///
     /// # Errors
-    /// [`CorruptBatch`] if the header's magic, length or offsets cannot be true.
+    /// [`CorruptBatch`] if the header's magic, length or offsets are invalid.
     #[expect(clippy::should_implement_trait, reason = "it is an iterator of results with three outcomes")]
     pub fn next(&mut self) -> Result<Step, CorruptBatch> {
         if self.position >= self.end {
@@ -106,7 +105,7 @@ impl<'a, S: Deref<Target = [u8]>> HeaderScanner<'a, S> {
         Ok(Step::Batch(found))
     }
 
-    /// A copy of the header at the current position, or `None` if the slices end before it does.
+    /// Returns a copy of the header at the current position, or `None` if the slices end within it.
     fn header(&mut self) -> Option<BatchHeader> {
         while let Some(first) = self.slices.first() {
             let passed = self.position - self.from;
@@ -138,12 +137,12 @@ impl<'a, S: Deref<Target = [u8]>> HeaderScanner<'a, S> {
     }
 }
 
-/// What the log knows of a batch without reading it: nothing in its own first bytes is covered by its checksum.
+/// The offset that the next batch must have. It is checked because the CRC does not cover a batch's base offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExpectedBatch {
-    /// It begins with this offset; behind it where offsets may be missing.
+    /// The batch starts at this offset, or later if offset gaps are allowed.
     From(Offset),
-    /// It ends with this offset: an index entry says so.
+    /// The batch's last offset is this one, according to an index entry.
     To(Offset),
 }
 
@@ -156,27 +155,27 @@ impl ExpectedBatch {
     }
 }
 
-/// Where the first batch that holds `target`, or lies after it, begins.
+/// The result of searching for the first batch at or after a target offset.
 #[derive(Clone, Copy, Debug)]
 pub enum Located {
-    /// Here. It may reach beyond the slices.
+    /// The batch was found. Its body may extend beyond the slices.
     At(ScannedBatch),
-    /// Not in these slices: read on from this position, where a batch begins.
+    /// The batch is not in these slices. The caller must read more data and continue.
     More {
         /// The next header's position.
         position: u64,
-        /// What is known of the batch there.
+        /// The expected offset of the batch at `position`.
         due: ExpectedBatch,
     },
-    /// All batches before `end` lie below the target.
+    /// All batches before `end` are below the target.
     Above,
 }
 
-/// Finds the first batch whose last offset is at or after `target`. `due` is known of the first batch of the walk,
-/// and each that is passed tells where the next begins; with `gaps` offsets may be missing between them.
+/// Finds the first batch whose last offset is at or after `target`. The first batch scanned must match `due`, and
+/// each later one must continue from its predecessor. `gaps` allows missing offsets between batches.
 ///
 /// # Errors
-/// [`CorruptBatch`] at a header that cannot be true.
+/// [`CorruptBatch`] at an invalid header.
 pub fn locate<S: Deref<Target = [u8]>>(
     mut walk: HeaderScanner<'_, S>,
     mut due: ExpectedBatch,
@@ -196,37 +195,37 @@ pub fn locate<S: Deref<Target = [u8]>>(
     }
 }
 
-/// What a read may take.
+/// The size and offset limits of a read.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// Bytes of batches at most.
+    /// The maximum total size of the batches.
     pub max_bytes: usize,
-    /// The first batch comes whole even above `max_bytes`.
+    /// Whether to return the first batch even if it exceeds `max_bytes`.
     pub at_least_one: bool,
-    /// Only batches that end at or before this offset: the high watermark, or what bounds the reader.
+    /// The exclusive upper bound on offsets, such as the high watermark.
     pub below: Offset,
 }
 
-/// A run of whole batches at the walk's start.
+/// The consecutive whole batches that a read returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchRun {
-    /// Its length in bytes, all of it inside the slices.
+    /// The total size of the batches, which are all within the slices.
     pub bytes: usize,
-    /// The offset after its last batch; `None` if it is empty.
+    /// The offset after the last batch, or `None` if the run is empty.
     pub next_offset: Option<Offset>,
-    /// Set when the run is cut short by the slices, not by the budget, the bound or the end: the bytes
-    /// from the walk's start that it takes to hold one more batch (or just its header, if that much is
-    /// not there). With an empty run and `at_least_one` this must be read.
+    /// Set if the run ended only because the slices did. It is the number of bytes, from the start of the scan, that
+    /// covers the next batch, or just its header if that is incomplete. The caller must read that much if the run is
+    /// empty and `at_least_one` is set.
     pub wants: Option<usize>,
-    /// Another batch is there, and the budget has no room for it.
+    /// Whether another batch follows that does not fit in the byte budget.
     pub full: bool,
 }
 
-/// Measures the whole batches that a read takes from the walk's start.
+/// Measures the whole batches from the scanner's position that fit in `budget`.
 ///
 /// # Errors
-/// [`CorruptBatch`] at a header that cannot be true, if no whole batch lies before it: the batches before
-/// the damage are still served.
+/// [`CorruptBatch`] if the first header is invalid. A later invalid header only ends the run, so that the batches
+/// before the corruption are still served.
 pub fn whole_batches<S: Deref<Target = [u8]>>(
     mut walk: HeaderScanner<'_, S>,
     budget: Budget,
@@ -239,7 +238,7 @@ pub fn whole_batches<S: Deref<Target = [u8]>>(
             Ok(Step::Batch(found)) => found,
             Ok(Step::End) => return Ok(run),
             Ok(Step::More { position }) => {
-                // A header that the budget has no room for is not worth reading.
+                // Do not request a header that would already exceed the budget.
                 let wants = (position - start) as usize + HEADER_BYTES;
                 let first = run.bytes == 0 && budget.at_least_one;
                 run.full = !first && wants > budget.max_bytes;
@@ -270,7 +269,7 @@ mod tests {
     use super::*;
     use crate::log::fixture::Batch;
 
-    /// Ten batches of 3 records: 0–2 at 1000, 3–5 at 1100 …, 100 bytes each.
+    /// Builds ten batches of 3 records and 100 bytes each: offsets 0–2 at position 1000, 3–5 at 1100, and so on.
     fn segment() -> Vec<u8> {
         (0..10).flat_map(|i| Batch { base: 3 * i, records: 3, ..Batch::default() }.encode()).collect()
     }
@@ -286,7 +285,7 @@ mod tests {
         HeaderScanner::new(slices, START, END, Offset(0))
     }
 
-    /// Where `target` is in the segment, of which nothing is missing.
+    /// Locates `target` in a segment without offset gaps.
     fn locate(walk: HeaderScanner<'_, &[u8]>, target: Offset) -> Result<Located, CorruptBatch> {
         super::locate(walk, ExpectedBatch::From(Offset(0)), false, target)
     }
@@ -296,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_shows_the_same_batches() {
+    fn locate_is_independent_of_slice_boundaries() {
         let bytes = segment();
         for size in [1, 7, 60, 61, 62, 99, 100, 101, 350, 5_000] {
             let slices = cut(&bytes, size);
@@ -311,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_slices_are_passed_over() {
+    fn empty_slices_are_skipped() {
         let bytes = segment();
         let slices: Vec<&[u8]> = vec![&[], &bytes[..100], &[], &[], &bytes[100..130], &[], &bytes[130..]];
         assert!(matches!(locate(walk(&slices), Offset(29)), Ok(Located::At(_))));
@@ -319,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_no_batch_has_is_damage_and_not_asked_for() {
+    fn length_above_the_maximum_batch_size_is_corruption() {
         let mut bytes = segment();
         bytes[8..12].copy_from_slice(&(BATCH_BYTES_MAX as i32).to_be_bytes());
         let slices = [&bytes[..]];
@@ -328,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_asks_for_more_where_the_bytes_end() {
+    fn locate_requests_more_data_when_the_slices_end() {
         let bytes = segment();
         for there in [0, 1, 60, 150, 260] {
             let slices = cut(&bytes[..there], 64);
@@ -340,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_bounded_by_bytes_by_offset_and_by_what_is_there() {
+    fn run_is_limited_by_bytes_offset_and_available_data() {
         let bytes = segment();
         let check = |there: usize, budget: Budget, expected: (usize, Option<i64>, Option<usize>)| {
             let slices = cut(&bytes[..there], 33);
@@ -365,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_that_lie_end_the_walk_where_they_stand() {
+    fn invalid_header_ends_the_scan_at_its_position() {
         let sound = segment();
         let lies: [(&str, usize, &[u8]); 8] = [
             ("length −1", 8, &[0xFF; 4]),
@@ -393,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rest_too_short_for_a_header_is_damage() {
+    fn trailing_bytes_shorter_than_a_header_are_corruption() {
         let bytes = segment();
         let slices = [&bytes[..]];
         let walk = HeaderScanner::new(&slices[..], START, START + 150, Offset(0));
@@ -401,8 +400,8 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_found_only_where_the_one_before_it_ends() {
-        // The third batch, of offsets 6 to 8, claims a base that is off by one bit.
+    fn batch_that_does_not_continue_its_predecessor_is_corruption() {
+        // Corrupt one bit in the base offset of the third batch, which has offsets 6 to 8.
         for base in [7_i64, 4] {
             let mut bytes = segment();
             bytes[200..208].copy_from_slice(&base.to_be_bytes());
@@ -415,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_from_an_index_entry_begins_with_the_batch_that_it_names() {
+    fn first_batch_must_match_the_index_entry() {
         let bytes = segment();
         let slices = [&bytes[100..]];
         let from = |due| {
@@ -427,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_may_be_missing_only_where_records_are_taken_out() {
+    fn offset_gaps_are_accepted_only_in_compacted_logs() {
         let whole = segment();
         let bytes = [&whole[..100], &whole[200..]].concat();
         let slices = [&bytes[..]];

@@ -1,73 +1,73 @@
-//! How fast the background scrub may go, and where it stands.
+//! The progress and rate limit of the background scrubber.
 //!
-//! The place is kept in `cores/<core>/scrub`, replaced atomically, so that a pass goes on after a
-//! restart. It is text; what cannot be read begins a new pass, which costs time and loses nothing.
+//! Progress is stored in the text file `cores/<core>/scrub`, which is replaced atomically, so that a pass resumes
+//! after a restart. If the file is invalid, a new pass starts.
 //!
 //! ```text
 //! version: 0
-//! pass: 4                                     passes begun, this one included
-//! began: 1763870400000                        wall clock, ms
-//! ended: 0                                    wall clock of the last whole pass, ms; 0 none
-//! checked: 734003200                          bytes of this pass so far
-//! damaged: 1                                  ranges that it found
-//! at: 5f0c…-…/0 1048576 367001600 1100234     topic/partition, segment, position, offset due there; or `end`
+//! pass: 4                                     passes started, including this one
+//! began: 1763870400000                        start of this pass, wall clock ms
+//! ended: 0                                    end of the last complete pass, or 0
+//! checked: 734003200                          bytes verified in this pass
+//! damaged: 1                                  corrupt ranges found in this pass
+//! at: 5f0c…-…/0 1048576 367001600 1100234     topic/partition, segment, position, expected offset; or `end`
 //! ```
 
 use std::fmt::Write as _;
 
 use base::{Instant, Offset, PartitionKey, TopicId, WallMs};
 
-/// A file with more bytes is not ours.
+/// The maximum size of a valid `scrub` file.
 pub const SCRUB_FILE_BYTES_MAX: usize = 4096;
 
-/// Where the next look begins.
+/// The position at which the scrubber continues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ScrubPosition {
-    /// The partition, or the next one there is behind it.
+    /// The partition. If it no longer exists, the scrubber continues with the next one.
     pub key: PartitionKey,
-    /// The segment's base offset, or the next one there is.
+    /// The segment's base offset. If it no longer exists, the scrubber continues with the next segment.
     pub segment: Offset,
-    /// In bytes from the segment's start; 0 unless the segment is the very one named.
+    /// The byte position in the segment. It applies only if exactly that segment still exists.
     pub position: u64,
-    /// The offset due there.
+    /// The expected offset of the batch at that position.
     pub next: Offset,
 }
 
 impl ScrubPosition {
-    /// Before everything of a partition.
+    /// Returns the position at the start of a partition.
     #[must_use]
     pub fn start_of(key: PartitionKey) -> ScrubPosition {
         ScrubPosition { key, segment: Offset::ZERO, position: 0, next: Offset::ZERO }
     }
 }
 
-/// One core's scrub.
+/// The progress of one core's scrubber.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Scrub {
-    /// Passes begun.
+    /// The number of passes started.
     pub pass: u64,
-    /// When this one began.
+    /// When the current pass started.
     pub began: WallMs,
-    /// When the last whole one ended; 0 if none did.
+    /// When the last complete pass ended, or 0 if there was none.
     pub ended: WallMs,
-    /// Bytes of this pass that were checked.
+    /// Bytes verified in this pass.
     pub checked: u64,
-    /// Damaged ranges that it found.
+    /// The number of corrupt ranges found in this pass.
     pub damaged: u64,
-    /// Where it goes on; `None` between passes.
+    /// Where the pass continues, or `None` between passes.
     pub at: Option<ScrubPosition>,
 }
 
 impl Scrub {
-    /// Whether the next pass is due: passes begin at least `interval_ms` apart. A clock that went back
-    /// holds none up.
+    /// Returns whether the next pass should start. Passes start at least `interval_ms` apart, but a clock that was
+    /// set back does not delay them.
     #[must_use]
     pub fn is_due(&self, now: WallMs, interval_ms: u64) -> bool {
         let since = now.0.saturating_sub(self.began.0);
         self.at.is_none() && (self.pass == 0 || since < 0 || since.unsigned_abs() >= interval_ms)
     }
 
-    /// Begins a pass before everything.
+    /// Starts a new pass at the first partition.
     pub fn begin(&mut self, now: WallMs) {
         let first = PartitionKey { topic: TopicId::ZERO, index: i32::MIN };
         *self = Scrub {
@@ -80,7 +80,7 @@ impl Scrub {
         };
     }
 
-    /// The file's contents.
+    /// Returns the contents of the `scrub` file.
     #[must_use]
     pub fn encode(&self) -> String {
         let mut text = format!(
@@ -95,7 +95,7 @@ impl Scrub {
         text
     }
 
-    /// Reads what [`Scrub::encode`] wrote; `None` for anything else.
+    /// Parses the output of [`Scrub::encode`]. Returns `None` for any other input.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Scrub> {
         let mut lines = std::str::from_utf8(bytes).ok()?.lines();
@@ -131,16 +131,16 @@ fn place(text: &str) -> Option<ScrubPosition> {
     })
 }
 
-/// Bytes a second, with at most a second's worth at once.
+/// A token bucket that limits the scrubber's bytes per second, with bursts of at most one second.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ScrubThrottle {
     last: Instant,
-    /// Bytes that may be read now; negative after a look that was larger than that.
+    /// The bytes that may be read now. Negative after a read that exceeded the allowance.
     left: i64,
 }
 
 impl ScrubThrottle {
-    /// Whether a look may begin now at `rate` bytes a second.
+    /// Returns whether the scrubber may start a read now, given a limit of `rate` bytes per second.
     pub fn may_go(&mut self, now: Instant, rate: u64) -> bool {
         let rate = i64::try_from(rate).unwrap_or(i64::MAX);
         let passed = i64::try_from(now.since(self.last).as_millis()).unwrap_or(i64::MAX);
@@ -152,7 +152,7 @@ impl ScrubThrottle {
         self.left > 0
     }
 
-    /// A look read `bytes`.
+    /// Charges a read of `bytes`.
     pub fn spend(&mut self, bytes: u64) {
         self.left = self.left.saturating_sub(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_holds_the_place_and_nothing_else_is_believed() {
+    fn progress_file_round_trips_and_malformed_input_is_rejected() {
         let key = PartitionKey { topic: TopicId(uuid::Uuid::from_u128(9)), index: 3 };
         let at = ScrubPosition { key, segment: Offset(40), position: 8192, next: Offset(77) };
         let mut scrub =
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn passes_begin_an_interval_apart_and_never_overlap() {
+    fn passes_start_an_interval_apart_and_never_overlap() {
         let mut scrub = Scrub::default();
         assert!(scrub.is_due(WallMs(0), 1000), "the first is due at once");
         scrub.begin(WallMs(500));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pace_is_kept_over_time_and_bursts_are_a_second_at_most() {
+    fn throttle_holds_the_rate_and_limits_bursts_to_one_second() {
         let mut pace = ScrubThrottle::default();
         let (mut now, mut read) = (Instant(0), 0_u64);
         for _ in 0..200 {

@@ -1,8 +1,8 @@
-//! Offsets by time: what ListOffsets asks.
+//! Timestamp lookups for ListOffsets.
 //!
-//! A search goes from segments (their largest timestamps) through the time and offset indexes to
-//! batches (their largest timestamps) to records. Timestamps need not rise: the answer is the first
-//! record by offset, whatever lies behind it.
+//! A lookup picks a segment by its maximum timestamp, uses the time and offset indexes to find a position, and then
+//! scans batches and finally records. Timestamps need not be monotonic. The result is the matching record with the
+//! lowest offset.
 
 use std::collections::BTreeSet;
 
@@ -12,26 +12,27 @@ use base::{LeaderEpoch, Offset};
 use crate::log::index::NO_TIMESTAMP;
 use crate::log::segments::{Segment, Segments};
 
-/// A record's offset, with its time.
+/// A record's offset, timestamp and leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimedOffset {
-    /// The record.
+    /// The record's offset.
     pub offset: Offset,
-    /// Its timestamp, ms.
+    /// The record's timestamp in milliseconds.
     pub timestamp: i64,
-    /// The leader epoch of its batch.
+    /// The leader epoch of the record's batch.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// The first segment that holds a record with a timestamp of `target` or later: begin at what its
-/// indexes say for `target`, but not below `from` (the log start), and go on in the segments after it.
+/// Returns the first segment that ends above `from`, the log start offset, and has a timestamp at or after `target`.
+/// The caller starts scanning where that segment's indexes point, but not below `from`, and continues into later
+/// segments.
 #[must_use]
 pub fn segment_for(segments: &Segments, from: Offset, target: i64) -> Option<&Segment> {
     segments.iter().find(|s| s.bytes > 0 && s.max.timestamp >= target && segments.end_of(s.base) > from)
 }
 
-/// The segment with the largest timestamp of all records from `from` (the log start) on; the first such. Those that begin
-/// at an offset of `but` do not count.
+/// Returns the first segment with the highest maximum timestamp, among those that end above `from`, the log start
+/// offset. Segments whose base offset is in `but` are excluded.
 #[must_use]
 pub fn segment_of_max<'a>(
     segments: &'a Segments,
@@ -44,19 +45,18 @@ pub fn segment_of_max<'a>(
     held.reduce(|best, s| if s.max.timestamp > best.max.timestamp { s } else { best })
 }
 
-/// Whether a batch holds a record with a timestamp of `target` or later at or after `from`. Only
-/// then are its records worth inflating.
+/// Returns whether a batch may contain a record at or after offset `from` with a timestamp at or after `target`.
+/// Other batches need not be decompressed.
 #[must_use]
 pub fn may_hold(header: &BatchHeader, from: Offset, target: i64) -> bool {
     header.record_count() != 0 && header.max_timestamp() >= target && header.last_offset() >= from
 }
 
-/// The first record of a whole batch, at or after `from`, with a timestamp of `target` or later.
+/// Returns the batch's first record at or after offset `from` whose timestamp is at or after `target`.
 ///
-/// With the broker's timestamps every record has the batch's and nothing is inflated. Records that
-/// cannot be read (a producer's compressed bytes are stored unread, and may inflate to more than
-/// `inflate_bytes_max`) count as if each had the batch's largest timestamp: the answer is then early,
-/// so a consumer that begins there misses nothing.
+/// With `LogAppendTime`, all records have the batch's timestamp, so nothing is decompressed. If the records cannot be
+/// decoded, or decompress to more than `inflate_bytes_max`, each is assumed to have the batch's maximum timestamp.
+/// The result may then be too early, but a consumer that starts there misses nothing.
 #[must_use]
 pub fn first_at_or_after(
     batch: &[u8],
@@ -73,9 +73,11 @@ pub fn first_at_or_after(
         .unwrap_or(Some(whole))
 }
 
-/// The first record with the largest timestamp of a whole batch's records at or after `from`: the answer
-/// for −3 once the batch is found. Its last one if the records cannot be read, or none agrees with the
-/// header of a batch that is asked for as a whole. `None` if none of them has a timestamp.
+/// Returns the first record with the highest timestamp among the batch's records at or after `from`. This serves
+/// ListOffsets with `MAX_TIMESTAMP` (−3).
+///
+/// Falls back to the batch's last offset if the records cannot be decoded, or if the whole batch is searched and no
+/// record matches the header's maximum. Returns `None` if no record has a timestamp.
 #[must_use]
 pub fn first_of_max(batch: &[u8], from: Offset, inflate_bytes_max: usize) -> Option<TimedOffset> {
     let header = BatchHeader::peek(batch).filter(|header| may_hold(header, from, 0))?;
@@ -88,7 +90,7 @@ pub fn first_of_max(batch: &[u8], from: Offset, inflate_bytes_max: usize) -> Opt
         let exact = first(batch, header, inflate_bytes_max, |found| found.timestamp == max).ok().flatten();
         return Some(exact.unwrap_or(last));
     }
-    // The largest may lie below: each record that is left counts.
+    // The header's maximum may belong to a record below `from`, so compare all remaining records.
     let mut best: Option<TimedOffset> = None;
     let read = first(batch, header, inflate_bytes_max, |found| {
         let better = found.timestamp > best.map_or(NO_TIMESTAMP, |best| best.timestamp);
@@ -100,7 +102,7 @@ pub fn first_of_max(batch: &[u8], from: Offset, inflate_bytes_max: usize) -> Opt
     if read.is_ok() { best } else { Some(last) }
 }
 
-/// The batch's records cannot be read.
+/// The batch's records cannot be decoded.
 struct Unreadable;
 
 fn first(
@@ -132,7 +134,7 @@ mod tests {
     use super::*;
     use crate::log::fixture::Batch;
 
-    /// One segment of one batch of ten records for each largest timestamp.
+    /// Creates one segment per maximum timestamp, each with a single batch of ten records.
     fn log(timestamps: &[i64]) -> Segments {
         let mut segments = Segments::new(Offset(0), Now::default(), 0);
         for (i, &max_timestamp) in timestamps.iter().enumerate() {
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_segment_that_reaches_the_target_is_searched() {
+    fn lookup_starts_in_the_first_segment_that_reaches_the_target_time() {
         let segments = log(&[50, 20, 70, 70]);
         let base = |from, target| segment_for(&segments, Offset(from), target).map(|s| s.base.0);
         assert_eq!(base(0, 10), Some(0));
@@ -157,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_timestamp_is_in_the_first_segment_that_has_it() {
+    fn max_timestamp_lookup_picks_the_first_segment_with_that_timestamp() {
         let base =
             |log: &Segments, from| segment_of_max(log, Offset(from), &BTreeSet::new()).map(|s| s.base.0);
         assert_eq!(base(&log(&[50, 70, 20, 70]), 0), Some(10));
@@ -168,7 +170,7 @@ mod tests {
 
     const MAX: usize = 1 << 20;
 
-    /// A batch at offset 100 with records at 1000, 1300, 1100, 1300.
+    /// Builds a batch at offset 100 whose records have the timestamps 1000, 1300, 1100 and 1300.
     fn batch(codec: Codec) -> Vec<u8> {
         let mut builder = BatchBuilder::new(codec);
         for timestamp in [1_000, 1_300, 1_100, 1_300] {
@@ -184,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_exact_record_is_found() {
+    fn lookup_finds_the_exact_record_with_every_codec() {
         for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let batch = batch(codec);
             assert_eq!(find(&batch, 0, 0), Some((100, 1_000)));
@@ -202,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_records_give_an_early_answer() {
+    fn undecodable_batch_falls_back_to_its_header_offsets() {
         let mut batch = batch(Codec::Zstd);
         batch[61..].fill(0xEE);
         assert_eq!(find(&batch, 0, 1_001), Some((100, 1_300)));
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_brokers_time_is_that_of_every_record() {
+    fn log_append_time_applies_to_every_record_in_the_batch() {
         let mut batch = batch(Codec::None);
         stamp_append_time(&mut batch, WallMs(2_000));
         assert_eq!(find(&batch, 102, 1_500), Some((102, 2_000)));

@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "durable 9 <= log end 5")]
-    fn nothing_is_durable_before_it_is_appended() {
+    fn durable_offset_cannot_exceed_the_log_end() {
         LogOffsets::from_stored(Offset(0), Offset(5)).make_durable_to(Offset(9));
     }
 }

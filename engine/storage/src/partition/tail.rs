@@ -188,7 +188,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
         self.first_offset = self.batches.front().map(|batch| batch.base_offset);
     }
 
-    /// First offset in memory.
+    /// Returns the first offset that is in memory.
     pub(crate) fn first_offset(&self) -> Option<Offset> {
         self.first_offset
     }
@@ -240,7 +240,6 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
         bytes
     }
 
-    /// All batches in memory.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &TailBatch<C>> {
         self.batches.iter()
     }

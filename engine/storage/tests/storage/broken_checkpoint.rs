@@ -1,4 +1,4 @@
-//! A disk that fails under a checkpoint: its flush of segments, and the write of its own file.
+//! Tests disk failures during a checkpoint, both in the segment flush and in the write of the checkpoint file.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const KIB: usize = 1024;
 const POOL: usize = 8 << 20;
 const PARTITIONS: i32 = 2;
 
-/// A shard with its jobs, with a journal of three files of so many bytes.
+/// Opens a shard with three journal files of `journal_bytes` each, and starts its background tasks.
 async fn open(world: &World, segment_bytes: usize, journal_bytes: usize) -> Shard<SimDisk> {
     let settings = TopicSettings { segment_bytes: segment_bytes as u32, ..TopicSettings::default() };
     let journals = ShardSettings { journal_files: 3, ..journals(journal_bytes as u64) };
@@ -24,12 +24,12 @@ async fn open(world: &World, segment_bytes: usize, journal_bytes: usize) -> Shar
     shard
 }
 
-/// Appends until it is acknowledged.
+/// Appends a batch, retrying until it is acknowledged.
 async fn produce(world: &World, shard: &Shard<SimDisk>, index: i32, fill: u8, bytes: usize) {
     insist(world, shard, key(index), &batch(fill, bytes)).await;
 }
 
-/// The fills of each partition's batches, in order.
+/// Returns the fill byte of every batch, for each partition.
 async fn fills(shard: &Shard<SimDisk>) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     for index in 0..PARTITIONS {
@@ -38,7 +38,7 @@ async fn fills(shard: &Shard<SimDisk>) -> Vec<Vec<u8>> {
     all
 }
 
-/// Has a fault until it has shown once.
+/// Enables a fault, and disables it after it has fired once.
 fn once(world: &World, on: impl Fn(&mut sim_machine::Faults, bool) + 'static) {
     let before = world.counters().faults;
     world.faults(|f| on(f, true));
@@ -51,16 +51,16 @@ fn once(world: &World, on: impl Fn(&mut sim_machine::Faults, bool) + 'static) {
     });
 }
 
-/// What is left when the power was cut.
+/// Simulates a power loss, and returns the fill bytes of the recovered batches.
 fn after_crash(world: &World, segment_bytes: usize, journal_bytes: usize) -> Vec<Vec<u8>> {
     world.crash();
     world.run(|w| async move { fills(&open(&w, segment_bytes, journal_bytes).await).await })
 }
 
-/// A segment was left on the strength of its own flush while a checkpoint's flush of it was under way, and that one
-/// was told what failed: what it had dropped was looked for in the segment behind.
+/// Regression test: a segment rolled after its own flush succeeded, while a checkpoint's flush of the same file was
+/// in flight. Only the checkpoint's flush got the error, so the dropped data was looked for in the next segment.
 #[test]
-fn a_segment_is_not_left_while_a_flush_of_it_may_fail() {
+fn segment_does_not_roll_during_a_checkpoint_flush() {
     const SEGMENT: usize = 700 * KIB;
     const JOURNAL: usize = 2048 * KIB;
     const BATCH: usize = 220 * KIB;
@@ -83,7 +83,7 @@ fn a_segment_is_not_left_while_a_flush_of_it_may_fail() {
                 .collect();
             let mut taken = 0;
             while producers.iter().any(|producer| !producer.is_ready()) {
-                // Every second one fails.
+                // Make every second checkpoint fail.
                 if shard.stats().checkpoints > taken {
                     taken = shard.stats().checkpoints;
                     once(&w, |f, on| f.eio_flush_of_many = on);
@@ -91,7 +91,7 @@ fn a_segment_is_not_left_while_a_flush_of_it_may_fail() {
                 w.sleep(Duration::from_millis(1)).await;
             }
             w.faults(|f| f.eio_flush_of_many = false);
-            // Another checkpoint lets go of the journal.
+            // Wait for further checkpoints, which free the journal files.
             w.sleep(Duration::from_secs(5)).await;
             let taken = shard.stats().checkpoints;
             while shard.stats().checkpoints < taken + 2 {
@@ -106,9 +106,10 @@ fn a_segment_is_not_left_while_a_flush_of_it_may_fail() {
     assert!(failed > 20 && left > 2, "{failed} checkpoints failed, {left} times as a segment was left");
 }
 
-/// With the next file nothing asked for a checkpoint any more, and only one that was taken ended the trouble.
+/// Regression test: once a new journal file existed, nothing requested a checkpoint, but only a successful checkpoint
+/// brought the core back online.
 #[test]
-fn a_core_without_a_checkpoint_is_online_with_the_next_journal_file() {
+fn core_comes_online_with_a_new_journal_file_while_checkpoints_fail() {
     const SEGMENT: usize = 256 * KIB;
     const JOURNAL: usize = 128 * KIB;
     let world = World::new(1);
@@ -134,10 +135,10 @@ fn a_core_without_a_checkpoint_is_online_with_the_next_journal_file() {
     });
 }
 
-/// What had no answer landed with the power cut, over the checkpoint that came after it in the same slot, and the
-/// journal did not reach back to the other one any more.
+/// Regression test: a timed-out checkpoint write completed during a power loss and overwrote a later checkpoint in
+/// the same file. The journal no longer reached back to the other checkpoint.
 #[test]
-fn a_checkpoint_whose_write_has_no_answer_is_not_written_over() {
+fn checkpoint_file_is_not_reused_while_a_write_to_it_hangs() {
     const SEGMENT: usize = 256 * KIB;
     const JOURNAL: usize = 128 * KIB;
     const BATCH: usize = 4 * KIB;
@@ -158,7 +159,7 @@ fn a_checkpoint_whose_write_has_no_answer_is_not_written_over() {
                 fill += 1;
             }
             w.sleep(Duration::from_secs(35)).await;
-            // Files of the journal that the next checkpoint lets go of are used again.
+            // Write enough to reuse the journal files that the next checkpoint frees.
             for _ in 0..seed * 2 {
                 produce(&w, &shard, fill % 2, fill as u8, BATCH).await;
                 fill += 1;
@@ -171,10 +172,10 @@ fn a_checkpoint_whose_write_has_no_answer_is_not_written_over() {
     assert!(stalled >= 40, "{stalled} writes of a checkpoint had no answer");
 }
 
-/// For one failed flush the whole segment was read, and damage far below passed for what the flush had dropped: no
-/// checkpoint was taken any more, and with a full journal the core took no appends.
+/// Regression test: after a failed flush, the whole segment was read back, and old corruption was mistaken for data
+/// that the flush had dropped. Checkpoints then stopped, and the core rejected appends once its journal was full.
 #[test]
-fn a_failed_flush_is_not_blamed_for_damage_that_was_flushed_long_ago() {
+fn old_corruption_is_not_attributed_to_a_failed_flush() {
     const JOURNAL: usize = 2048 * KIB;
     const BATCH: usize = 50 * KIB;
     const BEFORE: u8 = 250;
@@ -203,10 +204,10 @@ fn a_failed_flush_is_not_blamed_for_damage_that_was_flushed_long_ago() {
     });
 }
 
-/// A checkpoint above the bound was written and never read, and every later one in its file was refused for that
-/// file's length.
+/// Regression test: an oversized checkpoint was written but could not be loaded. Every later checkpoint in that file
+/// was then rejected because of the file's length.
 #[test]
-fn what_a_longer_checkpoint_left_in_its_file_does_not_count() {
+fn checkpoint_is_loaded_from_an_oversized_file() {
     const TOO_LONG: u64 = (1 << 30) + 4096;
     const JOURNAL: usize = 512 * KIB;
     let world = World::new(5);
@@ -237,15 +238,16 @@ fn what_a_longer_checkpoint_left_in_its_file_does_not_count() {
     });
 }
 
-/// The flush of a checkpoint failed. The next start read it all the same and only flushed it, wrote over the other one, and
-/// lost its power: neither was left, and no start succeeded any more.
+/// Regression test: a checkpoint's flush failed. The next startup loaded that checkpoint, flushed it without
+/// rewriting it, and lost power while overwriting the other one. Both were lost, and the broker could not start
+/// again.
 #[test]
-fn a_checkpoint_whose_flush_failed_is_durable_before_the_other_one_is_written_over() {
-    // A checkpoint of so many has several sectors, and can be torn.
+fn checkpoint_whose_flush_failed_is_made_durable_before_overwriting_the_other() {
+    // With this many partitions, a checkpoint spans several sectors and can be torn.
     const MANY: i32 = 24;
     const ROUNDS: i32 = 5;
     let hosted = || hosted(MANY, &TopicSettings::default());
-    // The journal does not reach back to the checkpoint before the last.
+    // The journal is too small to reach back to the older checkpoint.
     let journals = || ShardSettings { journal_files: 3, ..journals(32 * KIB as u64) };
     let open = async move |world: &World| storage::open(world, POOL, &hosted(), journals()).await.0;
     let recovers = |world: &World| {

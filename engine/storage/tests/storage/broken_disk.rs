@@ -1,5 +1,5 @@
-//! A disk that fails: one operation anywhere, or all of them for a while. What was acknowledged is there
-//! afterwards, what can be served is, and service returns by itself.
+//! Tests I/O errors, both in a single operation and in all operations for a period. Acknowledged records must
+//! survive, reads must continue where possible, and the shard must recover automatically.
 
 use std::time::Duration;
 
@@ -33,18 +33,18 @@ async fn open(world: &World) -> (Shard<SimDisk>, RecoveryReport) {
     opened
 }
 
-/// Every fifth batch is large enough for an extent.
+/// Builds a batch. Every fifth one is large enough to be written as an extent.
 fn batch(number: i64) -> Vec<u8> {
     let bytes = if number % 5 == 4 { 30_000 } else { 500 + (number as usize * 731) % 3_000 };
     storage::batch(number as u8, bytes)
 }
 
-/// Appends until it is acknowledged. The offset, and the tries.
+/// Appends a batch, retrying until it is acknowledged. Returns its offset and the number of attempts.
 async fn produce(world: &World, shard: &Shard<SimDisk>, index: i32, number: i64) -> (Offset, u32) {
     insist(world, shard, key(index), &batch(number)).await
 }
 
-/// Cuts the power, recovers, and gives each partition's fills.
+/// Simulates a power loss, and returns the fill bytes of each partition's recovered batches.
 fn after_crash(world: &World) -> Vec<Vec<u8>> {
     world.crash();
     world.faults(|f| f.eio_at.clear());
@@ -63,8 +63,8 @@ fn after_crash(world: &World) -> Vec<Vec<u8>> {
     })
 }
 
-/// A load in which the `nth` operation after a while fails. What each partition acknowledged, in order, and
-/// what the shard counted.
+/// Runs a workload in which the `nth` disk operation after warm-up fails. Returns the fill bytes of each partition's
+/// batches, and the shard's statistics.
 fn fail_once(seed: u64, nth: u64) -> (World, Vec<Vec<u8>>, ShardStats) {
     let world = World::new(seed);
     let (acknowledged, stats) = world.run(|w| async move {
@@ -97,7 +97,7 @@ fn fail_once(seed: u64, nth: u64) -> (World, Vec<Vec<u8>>, ShardStats) {
                 assert_eq!(stored[offset.0 as usize], *fill, "seed {seed} operation {nth}");
             }
             acknowledged[index as usize].sort_unstable();
-            // From here on it must not change any more.
+            // Expect exactly the current log contents after recovery.
             acknowledged[index as usize] = stored.into_iter().map(|fill| (Offset(0), fill)).collect();
         }
         assert!(!shard.is_offline(), "seed {seed} operation {nth}");
@@ -108,7 +108,7 @@ fn fail_once(seed: u64, nth: u64) -> (World, Vec<Vec<u8>>, ShardStats) {
 }
 
 #[test]
-fn any_one_failing_operation_costs_nothing_that_was_acknowledged() {
+fn single_io_error_loses_no_acknowledged_records() {
     let (mut journals, mut segments, mut checkpoints) = (0, 0, 0);
     for nth in 1..400 {
         let (world, acknowledged, stats) = fail_once(nth % 7, nth);
@@ -120,7 +120,8 @@ fn any_one_failing_operation_costs_nothing_that_was_acknowledged() {
     assert!(journals > 20 && segments > 5 && checkpoints > 0, "{journals} {segments} {checkpoints}");
 }
 
-/// Appends until the partition, or with a full journal its core, takes no more; the fills that were acknowledged.
+/// Appends until the partition rejects appends, or its core does because the journal is full. Returns the fill bytes
+/// of the acknowledged batches.
 async fn produce_while_it_takes(world: &World, shard: &Shard<SimDisk>, index: i32) -> Vec<u8> {
     let mut acknowledged = Vec::new();
     let mut refused = 0;
@@ -141,9 +142,10 @@ async fn produce_while_it_takes(world: &World, shard: &Shard<SimDisk>, index: i3
     acknowledged
 }
 
-/// Written back as it was read, it would be in the segment for good, and the journal would be gone.
+/// If the segment were rewritten with the bytes read back from disk, the loss would become permanent once the journal
+/// was freed.
 #[test]
-fn what_a_failed_flush_dropped_comes_back_from_the_journal() {
+fn data_dropped_by_a_failed_flush_is_restored_from_the_journal() {
     let mut dropped = 0;
     for nth in 1..300 {
         let world = World::new(nth % 7);
@@ -177,7 +179,7 @@ fn what_a_failed_flush_dropped_comes_back_from_the_journal() {
 }
 
 #[test]
-fn a_core_whose_disk_takes_nothing_is_read_and_comes_back_by_itself() {
+fn core_serves_reads_while_all_writes_fail_and_then_recovers() {
     for (seed, ops) in [
         vec![DiskOp::Flush],
         vec![DiskOp::Write],
@@ -217,7 +219,7 @@ fn a_core_whose_disk_takes_nothing_is_read_and_comes_back_by_itself() {
 }
 
 #[test]
-fn a_core_whose_journal_is_kept_for_one_broken_file_says_so_and_comes_back() {
+fn core_goes_offline_while_an_unwritable_segment_pins_its_full_journal() {
     let world = World::new(3);
     let before = world.run(|w| async move {
         let (shard, _) = open(&w).await;
@@ -248,7 +250,7 @@ fn a_core_whose_journal_is_kept_for_one_broken_file_says_so_and_comes_back() {
     assert_eq!((&after[0], &after[1]), (&before.0, &before.1));
 }
 
-/// The names of the core's journal files.
+/// Returns the names of the core's journal files.
 async fn journals(world: &World) -> Vec<String> {
     let names = world.disk(POOL).list(&FileName::core_dir(CoreId(0))).await.expect("listed");
     let names = names.into_iter().map(|entry| entry.name.base().to_string());
@@ -256,7 +258,7 @@ async fn journals(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn a_disk_that_takes_no_writes_gets_no_fuller_by_what_is_tried() {
+fn retries_on_an_unwritable_disk_do_not_use_more_space() {
     let world = World::new(11);
     world.run(|w| async move {
         let (shard, _) = open(&w).await;
@@ -270,9 +272,9 @@ fn a_disk_that_takes_no_writes_gets_no_fuller_by_what_is_tried() {
     });
 }
 
-/// Had the file been used again, what it held at first would be lost with the power (seen at the eighth operation).
+/// If the file were reused, a power loss could lose its new contents. This happened when the eighth operation hung.
 #[test]
-fn a_fresh_journal_file_whose_write_has_no_answer_is_not_written_again() {
+fn new_journal_file_is_not_reused_while_a_write_to_it_hangs() {
     for later in 2..14 {
         let world = World::new(12);
         let before = world.run(|w| async move {
@@ -280,7 +282,7 @@ fn a_fresh_journal_file_whose_write_has_no_answer_is_not_written_again() {
             produce(&w, &shard, 0, 0).await;
             w.sleep(Duration::from_secs(2)).await;
             let ops = w.counters().ops;
-            // The frame, then something of the file that it is moved to.
+            // Stall the frame's write, and then one operation on the replacement journal file.
             w.faults(|f| f.stall_at = [ops + 1, ops + later].into());
             produce(&w, &shard, 0, 1).await;
             w.sleep(Duration::from_secs(5)).await;
@@ -291,7 +293,7 @@ fn a_fresh_journal_file_whose_write_has_no_answer_is_not_written_again() {
 }
 
 #[test]
-fn a_journal_file_that_failed_is_let_go_once_a_checkpoint_covers_it() {
+fn failed_journal_file_is_released_once_a_checkpoint_covers_it() {
     let world = World::new(5);
     world.run(|w| async move {
         let (shard, _) = open(&w).await;
@@ -307,8 +309,8 @@ fn a_journal_file_that_failed_is_let_go_once_a_checkpoint_covers_it() {
     });
 }
 
-/// The directory of a shard that was killed after so many batches, with the first block of files changed, and
-/// what recovery makes of it: its report, and the records that it has.
+/// Writes `batches` batches, kills the shard, and lets `change` modify the first block of its files. Returns the
+/// recovery report and the number of recovered records.
 fn recovered_after(
     seed: u64,
     batches: i64,
@@ -346,7 +348,7 @@ fn recovered_after(
 const BATCHES: i64 = 400;
 
 #[test]
-fn a_core_without_a_checkpoint_is_refused_and_with_one_of_two_it_loses_nothing_in_silence() {
+fn recovery_with_corrupt_checkpoints_either_fails_or_loses_nothing() {
     let both = recovered_after(21, BATCHES, |name, bytes| {
         bytes[60] ^= 1;
         name.starts_with("checkpoint-")
@@ -377,7 +379,7 @@ fn a_core_without_a_checkpoint_is_refused_and_with_one_of_two_it_loses_nothing_i
 }
 
 #[test]
-fn files_of_a_later_format_are_refused_by_name() {
+fn recovery_rejects_newer_formats_and_names_the_file() {
     for (file, at, version) in [("checkpoint-", 7, b'9'), ("journal-", 7, b'3')] {
         let refused = recovered_after(21, BATCHES, move |name, bytes| {
             let used = bytes[0] == b'R';
@@ -390,7 +392,7 @@ fn files_of_a_later_format_are_refused_by_name() {
 }
 
 #[test]
-fn the_first_frame_stands_in_for_the_header_of_its_journal_file() {
+fn first_frame_substitutes_for_a_corrupt_journal_header() {
     let (sound, records) = recovered_after(21, BATCHES, |_, _| false).expect("sound");
     assert_eq!(records, BATCHES);
     let damaged = recovered_after(21, BATCHES, |name, bytes| {

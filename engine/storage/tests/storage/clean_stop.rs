@@ -1,4 +1,4 @@
-//! A clean stop: what it costs, and what it leaves.
+//! Tests the cost of a clean shutdown and the files that it leaves.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -18,9 +18,10 @@ async fn open(world: &World) -> (Shard<SimDisk>, RecoveryReport) {
     storage::open(world, POOL, &hosted, ShardSettings::default()).await
 }
 
-/// A supervisor kills whoever takes minutes to stop: ten flushes for each partition did on a slow disk.
+/// Supervisors kill a process that takes minutes to stop, as the broker did on a slow disk when it needed ten flushes
+/// per partition.
 #[test]
-fn a_clean_stop_waits_for_the_device_a_few_times_whatever_the_partitions() {
+fn clean_shutdown_needs_few_syncs_regardless_of_partition_count() {
     let world = World::new(1);
     let bytes = world.run(|w| async move {
         let (shard, _) = open(&w).await;
@@ -54,10 +55,10 @@ fn a_clean_stop_waits_for_the_device_a_few_times_whatever_the_partitions() {
     });
 }
 
-/// What a checkpoint's flush had left in doubt was written again by nobody, for the writer had ended: the last
-/// checkpoint waited for it, and the stop for that.
+/// Regression test: after a checkpoint's flush failed, nothing rewrote the affected data because the segment writer
+/// had already stopped. The final checkpoint waited for that rewrite, so the shutdown hung.
 #[test]
-fn a_stop_ends_at_whatever_moment_a_flush_fails() {
+fn shutdown_completes_if_a_flush_fails_at_any_step() {
     const PARTITIONS: i32 = 4;
     for steps in 0..200 {
         let world = World::new(steps);

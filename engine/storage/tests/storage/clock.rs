@@ -1,4 +1,4 @@
-//! A wall clock that jumps: nothing is deleted for its age by it, whatever happens meanwhile.
+//! Tests that a wall-clock jump never causes records to be deleted early.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ fn retained() -> TopicSettings {
     TopicSettings { segment_bytes: 20_000, retention_ms: Some(7 * DAY as u64), ..TopicSettings::default() }
 }
 
-/// A shard with its jobs over what the disk holds, on a machine whose clock somebody keeps right or nobody does.
+/// Recovers a shard and starts its background tasks. `clock_synchronised` is whether the wall clock is synchronized
+/// with a time source.
 async fn open(world: &World, settings: TopicSettings, clock_synchronised: bool) -> Shard<SimDisk> {
     let journals = ShardSettings { clock_synchronised, ..journals(MIB as u64) };
     let (shard, _) = storage::open(world, 8 * MIB, &hosted(1, &settings), journals).await;
@@ -33,14 +34,15 @@ async fn produce(world: &World, shard: &Shard<SimDisk>, record: Option<&[u8]>, v
     storage::produce(world, shard, key(0), &builder.finish()).await;
 }
 
-/// Ten batches now, in several segments.
+/// Appends ten batches with the current time, which span several segments.
 async fn fill(world: &World, shard: &Shard<SimDisk>) {
     for _ in 0..10 {
         produce(world, shard, None, Some(&[5; 6_000])).await;
     }
 }
 
-/// Rounds of retention, far enough apart for what one asks the next for; the log's start after them.
+/// Runs retention several times, with pauses for the background work that each round triggers. Returns the resulting
+/// log start offset.
 async fn retain(world: &World, shard: &Shard<SimDisk>) -> Offset {
     for _ in 0..8 {
         shard.clock().save_time_if_due(world.now()).await.expect("a disk that works");
@@ -55,7 +57,7 @@ fn is_held(world: &World, shard: &Shard<SimDisk>) -> bool {
 }
 
 #[test]
-fn a_jump_deletes_nothing_until_it_is_accepted() {
+fn clock_jump_deletes_nothing_until_it_is_accepted() {
     let world = World::new(1);
     world.run(|inner| async move {
         let shard = open(&inner, retained(), true).await;
@@ -63,7 +65,7 @@ fn a_jump_deletes_nothing_until_it_is_accepted() {
         inner.jump(30 * DAY);
         assert_eq!(retain(&inner, &shard).await, Offset(0));
         assert!(is_held(&inner, &shard));
-        // Records that come meanwhile carry the clock's time, and are no older for it.
+        // Records written after the jump carry the new time, and must not expire either.
         fill(&inner, &shard).await;
         assert_eq!(retain(&inner, &shard).await, Offset(0));
         shard.clock().accept_clock(inner.now());
@@ -74,7 +76,7 @@ fn a_jump_deletes_nothing_until_it_is_accepted() {
 }
 
 #[test]
-fn time_goes_on_under_a_jump_and_after_a_steady_day_it_is_believed() {
+fn retention_continues_after_a_jump_and_accepts_it_after_a_day() {
     let world = World::new(2);
     world.run(|inner| async move {
         let settings = TopicSettings { retention_ms: Some(20 * HOUR as u64), ..retained() };
@@ -82,7 +84,7 @@ fn time_goes_on_under_a_jump_and_after_a_steady_day_it_is_believed() {
         fill(&inner, &shard).await;
         inner.jump(30 * DAY);
         assert_eq!(retain(&inner, &shard).await, Offset(0));
-        // What grew old in earnest goes, held or not.
+        // Records that have really expired are deleted, although the jump has not been accepted.
         inner.skip(Duration::from_secs(20 * 3_600 + 60));
         assert_eq!(retain(&inner, &shard).await, Offset(10));
         assert!(is_held(&inner, &shard));
@@ -95,7 +97,7 @@ fn time_goes_on_under_a_jump_and_after_a_steady_day_it_is_believed() {
 }
 
 #[test]
-fn a_clock_that_is_set_back_deletes_nothing_and_forward_again_nothing_early() {
+fn setting_the_clock_back_and_forward_deletes_nothing_early() {
     let world = World::new(3);
     world.run(|inner| async move {
         let shard = open(&inner, retained(), true).await;
@@ -105,13 +107,13 @@ fn a_clock_that_is_set_back_deletes_nothing_and_forward_again_nothing_early() {
         assert_eq!(retain(&inner, &shard).await, Offset(0));
         assert!(!is_held(&inner, &shard));
         inner.jump(30 * DAY);
-        // Those of the wrong month are a month old by their own account, and lie behind younger ones.
+        // The batches written with the wrong time look a month old, but they follow batches that have not expired.
         assert_eq!(retain(&inner, &shard).await, Offset(0));
         assert!(!is_held(&inner, &shard), "it is where it was");
     });
 }
 
-/// What a start makes of `down` ms in which the machine was off, after a life that ended in a power cut.
+/// Returns whether the shard distrusts the wall clock after a power loss and `down` ms of downtime.
 fn held_after(down: i64, synchronised: bool, jumped_before: bool) -> bool {
     let world = World::new(4);
     world.run(|inner| async move {
@@ -121,7 +123,7 @@ fn held_after(down: i64, synchronised: bool, jumped_before: bool) -> bool {
         retain(&inner, &shard).await;
     });
     world.crash();
-    // The monotonic clock begins anew with a process; here it stands still.
+    // The simulated monotonic clock stands still during downtime, so only the wall clock advances.
     world.jump(down);
     world.run(|inner| async move {
         let shard = open(&inner, retained(), synchronised).await;
@@ -133,20 +135,20 @@ fn held_after(down: i64, synchronised: bool, jumped_before: bool) -> bool {
 }
 
 #[test]
-fn a_start_after_a_downtime_is_no_jump_where_somebody_keeps_the_clock_right() {
+fn long_downtime_is_trusted_only_with_a_synchronized_clock() {
     assert!(!held_after(30 * DAY, true, false));
     assert!(held_after(30 * DAY, false, false));
     assert!(!held_after(HOUR / 2, false, false));
 }
 
 #[test]
-fn a_restart_accepts_no_jump() {
+fn restart_does_not_accept_a_clock_jump() {
     assert!(held_after(HOUR / 2, true, true));
     assert!(held_after(HOUR / 2, false, true));
 }
 
 #[test]
-fn a_time_that_cannot_be_read_back_is_none() {
+fn unparsable_clock_file_is_ignored() {
     let world = World::new(5);
     world.run(|inner| async move {
         inner.disk(MIB).replace(&FileName::new("clock"), b"version: 9\n".to_vec()).await.expect("written");
@@ -160,7 +162,7 @@ fn a_time_that_cannot_be_read_back_is_none() {
 }
 
 #[test]
-fn a_jump_takes_no_tombstone_and_compacts_nothing_early() {
+fn clock_jump_does_not_remove_tombstones_or_compact_early() {
     let world = World::new(6);
     world.run(|inner| async move {
         let settings = TopicSettings {

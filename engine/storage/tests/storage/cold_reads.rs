@@ -1,4 +1,4 @@
-//! Readers that are behind: how far the disk is ahead of them, and what the system's memory keeps for them.
+//! Tests read-ahead and the use of the page cache for lagging consumers.
 
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ const BATCH: usize = 60_000;
 const LOG: u64 = BATCHES as u64 * BATCH as u64;
 const ANSWER: u64 = 800_000;
 
-/// What a read of a slow disk takes.
+/// The read latency of a slow disk.
 const SLOW: Duration = Duration::from_millis(20);
 
-/// Has `script` read a partition of which nothing is in the pool.
+/// Runs `script` on a partition that has no data in the buffer pool.
 fn behind(caches_reads: bool, script: impl AsyncFnOnce(&World, &Shard<SimDisk>) + 'static) {
     behind_batches((BATCHES, BATCH), caches_reads, script);
 }
 
-/// The same with so many batches of so many bytes.
+/// Like `behind`, with the given number and size of batches.
 fn behind_batches(
     (batches, bytes): (u8, usize),
     caches_reads: bool,
@@ -45,7 +45,8 @@ fn behind_batches(
     world.run(|w| async move { script(&w, &start(&w).await).await });
 }
 
-/// Reads all of it. Tenths of the log that came from its file meanwhile, and those of them that came by way of the system's memory.
+/// Reads the whole log. Returns how much was read from the segment, and how much of that came through the page cache,
+/// both in tenths of the log.
 async fn pass(world: &World, shard: &Shard<SimDisk>) -> (u64, u64) {
     let before = world.counters();
     assert!(fills(shard, key(0)).await.into_iter().eq(0..BATCHES));
@@ -58,7 +59,7 @@ async fn pass(world: &World, shard: &Shard<SimDisk>) -> (u64, u64) {
 }
 
 #[test]
-fn the_first_reader_has_each_byte_read_once_and_directly_and_those_behind_it_use_the_systems_memory() {
+fn first_reader_uses_direct_io_and_later_readers_use_the_page_cache() {
     behind(true, async |w, shard| {
         w.faults(|f| f.reads_late = SLOW);
         assert_eq!(pass(w, shard).await, (10, 0));
@@ -70,7 +71,7 @@ fn the_first_reader_has_each_byte_read_once_and_directly_and_those_behind_it_use
 }
 
 #[test]
-fn nobody_uses_it_where_the_disk_is_fast_or_it_is_turned_off() {
+fn page_cache_is_not_used_on_a_fast_disk_or_when_disabled() {
     for (caches_reads, late) in [(true, Duration::ZERO), (false, SLOW)] {
         behind(caches_reads, async move |w, shard| {
             w.faults(|f| f.reads_late = late);
@@ -80,7 +81,7 @@ fn nobody_uses_it_where_the_disk_is_fast_or_it_is_turned_off() {
 }
 
 #[test]
-fn readers_go_back_to_the_disk_for_a_while_where_the_machine_has_no_time_for_the_systems_memory() {
+fn readers_fall_back_to_direct_io_while_page_cache_reads_are_slow() {
     behind(true, async |w, shard| {
         w.faults(|f| f.reads_late = SLOW);
         pass(w, shard).await;
@@ -96,7 +97,7 @@ fn readers_go_back_to_the_disk_for_a_while_where_the_machine_has_no_time_for_the
 }
 
 #[test]
-fn what_rots_in_the_systems_memory_is_read_from_the_disk_and_is_no_damage() {
+fn corruption_in_the_page_cache_is_reread_from_disk_and_not_quarantined() {
     behind(true, async |w, shard| {
         w.faults(|f| f.reads_late = SLOW);
         pass(w, shard).await;
@@ -107,9 +108,10 @@ fn what_rots_in_the_systems_memory_is_read_from_the_disk_and_is_no_damage() {
     });
 }
 
-/// A batch that was larger than one look was checked in the pages that a reader had left in memory.
+/// Regression test: the scrubber verified a batch larger than its read size from pages that a consumer had left in
+/// memory.
 #[test]
-fn the_scrub_finds_what_rots_on_the_disk_while_readers_have_it_in_memory() {
+fn scrubber_detects_on_disk_corruption_of_cached_data() {
     behind_batches((3, 600_000), true, async |w, shard| {
         assert_eq!(fills(shard, key(0)).await, [0, 1, 2]);
         let segment = w.files(|name| name.ends_with(".log")).remove(0).0;
@@ -123,7 +125,7 @@ fn the_scrub_finds_what_rots_on_the_disk_while_readers_have_it_in_memory() {
 }
 
 #[test]
-fn the_disk_is_further_ahead_of_a_fast_reader_than_of_a_far_one_and_not_ahead_of_a_slow_one() {
+fn read_ahead_grows_with_the_consumers_speed() {
     for (away_ms, answers) in [(1, 3..=5), (40, 1..=1), (5000, 0..=0)] {
         behind(true, async move |w, shard| {
             let (before, mut next, mut taken) = (w.counters().segment_bytes_read, Offset(0), 0);

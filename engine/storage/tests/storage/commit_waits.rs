@@ -1,4 +1,4 @@
-//! Waits for the high watermark hold only under the leadership that appended.
+//! A wait for the high watermark succeeds only while the broker still leads in the epoch of the append.
 
 use std::time::Duration;
 

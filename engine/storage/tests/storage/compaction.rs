@@ -1,7 +1,7 @@
-//! Compaction on a machine that loses its power, or whose process is killed, at any step of it.
+//! Tests compaction with a power loss or a kill at every step.
 //!
-//! After every recovery the log holds what it held before or what compaction leaves of it, whole; nothing
-//! that compaction wrote on the way is left behind; and another round ends in the fold by key.
+//! After each recovery, the log must hold either its complete previous contents or the complete compacted result. No
+//! temporary files may remain, and another compaction must leave the latest record of each key.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use sim_machine::{SimDisk, World, joined, script as storage};
 
 const MIB: usize = 1 << 20;
 const SEGMENT_BYTES: u32 = 24_000;
-/// After so many records others have their turn: not every key is in what is written last.
+/// The set of keys changes after this many records, so that some keys do not occur at the end of the log.
 const RECORDS_OF_KEYS: i64 = 75;
 const KEYS: i64 = 7;
 const DAY: u64 = 86_400_000;
@@ -38,7 +38,7 @@ fn hosted(settings: &TopicSettings) -> HostedPartition {
     on_core(0, key(0), settings)
 }
 
-/// A shard with its jobs, over what the disk holds. It compacts once it is told to.
+/// Recovers a shard and starts its background tasks, with compaction initially disabled.
 async fn open(world: &World, topic: &TopicSettings) -> Shard<SimDisk> {
     let (shard, report) = storage::open(world, 8 * MIB, &[hosted(topic)], journals(MIB as u64)).await;
     assert_eq!(report.partitions_quarantined, []);
@@ -58,17 +58,17 @@ fn cleaner(shard: &Shard<SimDisk>, enabled: bool) {
 
 type Value = Option<Vec<u8>>;
 
-/// What was acknowledged: by offset, the key and the value.
+/// The key and value of each acknowledged record, by offset.
 type Told = BTreeMap<i64, (i64, Value)>;
 
-/// Appends batches of three records with few keys at a time, in every codec, one in five of them a tombstone.
+/// Appends batches of three records, using a few keys at a time and every codec. One record in five is a tombstone.
 async fn produce(world: &World, shard: &Shard<SimDisk>, told: &mut Told, batches: i64) {
     const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
     for _ in 0..batches {
         let from = shard.bounds(key(0)).expect("hosted").high_watermark.0;
         let mut builder = BatchBuilder::new(CODECS[(from % 5) as usize]);
         if from % 2 == 0 {
-            // A producer of its own for each, so that every sequence is its first.
+            // Each batch has its own producer, so its sequence number is always 0.
             builder.set_producer(ProducerId(from), ProducerEpoch(0), 0);
         }
         for offset in from..from + 3 {
@@ -83,7 +83,7 @@ async fn produce(world: &World, shard: &Shard<SimDisk>, told: &mut Told, batches
     }
 }
 
-/// Reads all of the log and checks what it reads.
+/// Reads the whole log and verifies the records.
 async fn read(shard: &Shard<SimDisk>, told: &Told) -> Told {
     let bounds = shard.bounds(key(0)).expect("hosted");
     let (left, next) = read_some(shard, told, bounds.log_start.0, 50_000, u32::MAX).await;
@@ -91,8 +91,8 @@ async fn read(shard: &Shard<SimDisk>, told: &Told) -> Told {
     left
 }
 
-/// Reads on from `next` so often, each time at most so many bytes but one batch at least, and checks what it
-/// reads. Gives that, and where the next read begins.
+/// Makes up to `reads` reads starting at `next`, and verifies the records. Each read returns at least one batch, and
+/// otherwise at most `bytes`. Returns the records and the next offset to read.
 async fn read_some(
     shard: &Shard<SimDisk>,
     told: &Told,
@@ -131,14 +131,14 @@ fn fold(told: &Told) -> BTreeMap<i64, i64> {
     told.iter().map(|(offset, (key, _))| (*key, *offset)).collect()
 }
 
-/// The latest record of each key is there.
+/// Asserts that the log has the latest record of each key.
 fn check_latest(left: &Told, told: &Told) {
     for (key, offset) in fold(told) {
         assert!(left.contains_key(&offset), "the latest of key {key} is at {offset}");
     }
 }
 
-/// The log below the active segment is the fold of what was acknowledged.
+/// Asserts that the closed segments hold exactly the latest acknowledged record of each key.
 async fn check_compacted(disk: &SimDisk, left: &Told, told: &Told) {
     let dir = FileName::partition_dir(key(0));
     let logs = disk.list(&dir).await.expect("listed");
@@ -161,7 +161,7 @@ async fn temporary(disk: &SimDisk) -> Vec<String> {
     found
 }
 
-/// Waits until a round has ended and the next look finds nothing dirty.
+/// Waits until a compaction has completed and the cleaner finds no more dirty data.
 pub(crate) async fn until_compacted(world: &World, shard: &Shard<SimDisk>) {
     for _ in 0..10_000 {
         let stats = shard.stats();
@@ -173,7 +173,7 @@ pub(crate) async fn until_compacted(world: &World, shard: &Shard<SimDisk>) {
     panic!("no round ended: {:?}", shard.stats());
 }
 
-/// A log of some segments, all of it in its files, before it was ever compacted.
+/// Creates an uncompacted log of several segments, with all records written to the segment files.
 fn filled(seed: u64, topic: &TopicSettings) -> (World, Told) {
     let world = World::new(seed);
     let (inner, topic) = (world.clone(), topic.clone());
@@ -189,7 +189,7 @@ fn filled(seed: u64, topic: &TopicSettings) -> (World, Told) {
 }
 
 #[test]
-fn a_compacted_log_is_the_fold_of_what_was_written_and_reads_from_every_offset() {
+fn compacted_log_keeps_latest_values_and_is_readable_from_every_offset() {
     let (world, told) = filled(1, &settings());
     world.run(|inner| async move {
         let shard = open(&inner, &settings()).await;
@@ -208,7 +208,7 @@ fn a_compacted_log_is_the_fold_of_what_was_written_and_reads_from_every_offset()
             let bytes = joined(&fetched.slices);
             let header = BatchHeader::peek(&bytes).expect("a batch");
             assert!(header.last_offset().0 >= from, "from {from}");
-            // Every time is found, or the first after it that is left.
+            // A timestamp lookup returns that record, or the next one that survived compaction.
             let found = shard.reader().offset_for_time(key(0), 1_000 + from).await.expect("asked");
             let expected = left.range(from..).next().map(|(offset, _)| *offset);
             assert_eq!(found.map(|f| f.offset.0), expected, "the time of {from}");
@@ -221,7 +221,7 @@ fn a_compacted_log_is_the_fold_of_what_was_written_and_reads_from_every_offset()
     });
 }
 
-/// What the ends of runs left on the disk, to show that they came in the middle of things.
+/// Counts the temporary files that interrupted runs left, to prove that the interruptions happened mid-compaction.
 #[derive(Default, Debug)]
 struct Met {
     runs: u32,
@@ -230,8 +230,8 @@ struct Met {
     swap: u32,
 }
 
-/// Runs compaction for so many steps of the world, lets `end` end it, and looks at what is left. False if
-/// compaction was over by then.
+/// Runs compaction for `steps` simulation steps, interrupts it with `end`, and checks the result. Returns false if
+/// compaction had already finished.
 fn interrupted(seed: u64, steps: u64, met: &mut Met, end: impl Fn(&World)) -> bool {
     let (world, told) = filled(seed, &settings());
     let told = Rc::new(told);
@@ -257,7 +257,7 @@ fn interrupted(seed: u64, steps: u64, met: &mut Met, end: impl Fn(&World)) -> bo
     unfinished
 }
 
-/// The log is whole after the next start, and a round over it and what is written then ends in the fold.
+/// Asserts that the log is intact after a restart, and that it compacts correctly after further appends.
 fn compacts_after_all(world: &World, told: &Told) {
     let (inner, mut told) = (world.clone(), told.clone());
     let told = world.run_until(async move {
@@ -265,7 +265,7 @@ fn compacts_after_all(world: &World, told: &Told) {
         let disk = inner.disk(MIB);
         assert_eq!(temporary(&disk).await, Vec::<String>::new(), "recovery leaves nothing behind");
         check_latest(&read(&shard, &told).await, &told);
-        // More is written, so that there is something to compact in any case.
+        // Append more records, so that there is always something to compact.
         produce(&inner, &shard, &mut told, 25).await;
         shard.close(inner.now()).await.expect("closed");
         told
@@ -284,7 +284,7 @@ fn compacts_after_all(world: &World, told: &Told) {
 }
 
 #[test]
-fn a_power_cut_at_any_step_leads_to_the_old_log_or_to_the_new_one() {
+fn power_loss_during_compaction_leaves_the_old_or_the_new_log() {
     let mut met = Met::default();
     for seed in 0..2 {
         let over = (1..5_000).find(|steps| !interrupted(seed, *steps, &mut met, World::crash));
@@ -294,7 +294,7 @@ fn a_power_cut_at_any_step_leads_to_the_old_log_or_to_the_new_one() {
 }
 
 #[test]
-fn a_kill_at_any_step_leads_to_the_old_log_or_to_the_new_one() {
+fn kill_during_compaction_leaves_the_old_or_the_new_log() {
     let mut met = Met::default();
     let over = (1..5_000).find(|steps| !interrupted(7, *steps, &mut met, World::kill));
     assert!(over.is_some_and(|steps| steps > 50), "compaction was over after {over:?} steps");
@@ -302,7 +302,7 @@ fn a_kill_at_any_step_leads_to_the_old_log_or_to_the_new_one() {
 }
 
 #[test]
-fn a_clean_stop_in_the_middle_leaves_nothing_behind() {
+fn clean_shutdown_during_compaction_leaves_no_temporary_files() {
     for steps in (1..600).step_by(23) {
         let (world, told) = filled(steps, &settings());
         let shard = world.run(|inner| async move { open(&inner, &settings()).await });
@@ -321,7 +321,7 @@ fn a_clean_stop_in_the_middle_leaves_nothing_behind() {
 }
 
 #[test]
-fn readers_go_on_while_files_change_their_names() {
+fn reads_continue_while_compaction_renames_segments() {
     let (world, told) = filled(3, &settings());
     let told = Rc::new(told);
     world.run(|inner| async move {
@@ -350,8 +350,8 @@ fn readers_go_on_while_files_change_their_names() {
 }
 
 #[test]
-fn a_reader_in_the_middle_of_a_segment_goes_on_in_what_took_its_place() {
-    // One batch a read: so many of them before the swap.
+fn reader_in_the_middle_of_a_segment_continues_in_its_replacement() {
+    // Each read returns one batch, so `reads` batches are consumed before the swap.
     for reads in 1..40 {
         let (world, told) = filled(u64::from(reads), &settings());
         world.run(|inner| async move {
@@ -371,7 +371,7 @@ fn a_reader_in_the_middle_of_a_segment_goes_on_in_what_took_its_place() {
 }
 
 #[test]
-fn readers_whose_loads_began_before_a_swap_see_every_record_that_stays() {
+fn disk_reads_started_before_a_swap_return_every_retained_record() {
     for seed in 0..8 {
         let (world, told) = filled(seed, &settings());
         let (inner, told) = (world.clone(), Rc::new(told));
@@ -404,8 +404,8 @@ fn readers_whose_loads_began_before_a_swap_see_every_record_that_stays() {
 }
 
 #[test]
-fn a_checkpoint_taken_before_a_swap_counts_does_not_take_its_log_for_compacted() {
-    // All of the log is one group, so that its swap is the last of the round.
+fn checkpoint_before_a_swap_commits_does_not_mark_the_log_compacted() {
+    // The whole log forms one segment group, so its swap is the last of the compaction round.
     let topic = TopicSettings { segment_bytes: MIB as u32, ..settings() };
     let mut waited = 0;
     for steps in (20..300).step_by(5) {
@@ -414,7 +414,7 @@ fn a_checkpoint_taken_before_a_swap_counts_does_not_take_its_log_for_compacted()
         let shard = world.run_until(async move { open(&inner, &known).await });
         cleaner(&shard, true);
         world.run_steps(steps);
-        // The new files get whole, and then it cannot be said that they count.
+        // The `.cleaned` files can be completed, but the swap cannot be committed.
         world.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Replace]));
         waited += world.run(|inner| async move {
             inner.sleep(Duration::from_millis(100)).await;
@@ -431,7 +431,7 @@ fn a_checkpoint_taken_before_a_swap_counts_does_not_take_its_log_for_compacted()
 }
 
 #[test]
-fn a_disk_that_fails_or_is_full_costs_a_round_and_no_record() {
+fn io_errors_and_a_full_disk_abort_compaction_without_losing_records() {
     let mut failed = 0;
     for seed in 0..60 {
         let (world, told) = filled(seed, &settings());
@@ -458,7 +458,7 @@ fn a_disk_that_fails_or_is_full_costs_a_round_and_no_record() {
 }
 
 #[test]
-fn deleted_records_and_retention_go_on_beside_it() {
+fn delete_records_and_retention_work_during_compaction() {
     let topic = TopicSettings {
         cleanup: Cleanup::CompactAndDelete,
         retention_ms: None,
@@ -490,8 +490,9 @@ fn deleted_records_and_retention_go_on_beside_it() {
 }
 
 #[test]
-fn a_log_too_quiet_to_fill_a_block_is_compacted_as_far_as_it_is_closed() {
-    // All of it fits one segment, so only its age closes that: the last batch is so much younger than the first.
+fn closed_segments_smaller_than_a_block_are_compacted() {
+    // All records fit in one segment, so it can roll only by age. The last batch is written late enough to cause that
+    // roll.
     let topic = TopicSettings {
         segment_bytes: 1 << 20,
         max_compaction_lag_ms: 50,
@@ -513,9 +514,10 @@ fn a_log_too_quiet_to_fill_a_block_is_compacted_as_far_as_it_is_closed() {
     });
 }
 
-/// A coordinator had read a commit when one round took it and the next one its tombstone: an offset that had expired was back.
+/// Regression test: a loading coordinator read an offset commit, and two compactions then removed the commit and its
+/// tombstone. The expired offset reappeared.
 #[test]
-fn what_was_deleted_does_not_come_back_with_a_load_that_compaction_overtakes() {
+fn compaction_during_a_coordinator_load_does_not_resurrect_deleted_keys() {
     let topic = TopicSettings { delete_retention_ms: 0, ..settings() };
     World::new(1).run(async move |w| {
         let shard = open(&w, &topic).await;
@@ -524,7 +526,7 @@ fn what_was_deleted_does_not_come_back_with_a_load_that_compaction_overtakes() {
             builder.push(w.now().wall.0, Some(&id.to_be_bytes()), value, &[]);
             storage::produce(&w, &shard, key(0), &builder.finish()).await;
         };
-        // Each closes a segment, which is a reason for a round.
+        // Each append rolls a segment, which triggers a compaction.
         let roll = async |times| {
             for _ in 0..times {
                 append(1, Some(&[1; SEGMENT_BYTES as usize * 2 / 3])).await;

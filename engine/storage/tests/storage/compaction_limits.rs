@@ -1,6 +1,5 @@
-//! What bounds compaction, each set while the broker runs: `log.cleaner.io.max.bytes.per.second`,
-//! `log.cleaner.dedupe.buffer.size`, `log.cleaner.enable`, by counters and simulated time; and batches that
-//! are longer than what it reads at once.
+//! Tests dynamic changes to `log.cleaner.io.max.bytes.per.second`, `log.cleaner.dedupe.buffer.size` and
+//! `log.cleaner.enable`, using counters and virtual time. Also tests batches larger than the cleaner's read buffer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,15 +14,15 @@ use sim_machine::{SimDisk, World, joined, script as storage};
 use crate::compaction::until_compacted;
 
 const MIB: u64 = 1 << 20;
-/// Bytes that compaction reads at once.
+/// The size of the cleaner's reads.
 const WINDOW_BYTES: u64 = 512 * 1024;
 const KEYS: i64 = 3_000;
 const RECORDS: i64 = 8_000;
-/// Records of some 1,000 bytes each.
+/// Records per batch. Each record has about 1,000 bytes.
 const BATCH_RECORDS: i64 = 40;
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Runs a body over a shard that holds some 8 MB of records in segments of 1 MiB and has compacted nothing.
+/// Runs `body` on a shard with about 8 MB of uncompacted records in 1 MiB segments.
 fn on_filled<F: Future<Output = ()> + 'static>(body: impl FnOnce(World, Shard<SimDisk>) -> F + 'static) {
     on_batches_of(BATCH_RECORDS, body);
 }
@@ -69,18 +68,19 @@ async fn fill(world: &World, shard: &Shard<SimDisk>, batch_records: i64) {
     }
 }
 
-/// Bytes read and written so far.
+/// Returns the bytes that compaction has read and written so far.
 fn moved(shard: &Shard<SimDisk>) -> u64 {
     let stats = shard.stats();
     stats.compaction_bytes_read + stats.compaction_bytes_written
 }
 
-/// Runs for so long and checks at each look that no more was moved than the rate allows. Gives what was.
+/// Runs for `seconds`, and asserts at each poll that compaction I/O stays within `rate`. Returns the bytes read and
+/// written.
 async fn moved_within(world: &World, shard: &Shard<SimDisk>, rate: u64, seconds: u64, saved: u64) -> u64 {
     let before = moved(shard);
     for look in 1..=seconds * 10 {
         world.sleep(LOOK).await;
-        // What it takes at once it pays back afterwards.
+        // The cleaner can overshoot briefly, and compensates by waiting afterwards.
         let most = saved + rate * look / 10 + 2 * WINDOW_BYTES;
         let moved = moved(shard) - before;
         assert!(moved <= most, "{moved} bytes after {look} looks at {rate} bytes a second");
@@ -89,7 +89,7 @@ async fn moved_within(world: &World, shard: &Shard<SimDisk>, rate: u64, seconds:
 }
 
 #[test]
-fn compaction_reads_and_writes_no_faster_than_its_limit_and_no_slower() {
+fn compaction_io_matches_the_configured_rate() {
     on_filled(async |world, shard| {
         let rate = 500_000;
         shard.cleaner().set_cleaner(CleanerSettings { io_bytes_per_second: rate, ..limits(true) });
@@ -100,7 +100,7 @@ fn compaction_reads_and_writes_no_faster_than_its_limit_and_no_slower() {
 }
 
 #[test]
-fn another_limit_holds_from_the_moment_it_is_set() {
+fn new_cleaner_rate_limit_applies_immediately() {
     on_filled(async |world, shard| {
         let (slow, fast) = (200_000, 1_000_000);
         shard.cleaner().set_cleaner(CleanerSettings { io_bytes_per_second: slow, ..limits(true) });
@@ -114,7 +114,7 @@ fn another_limit_holds_from_the_moment_it_is_set() {
 }
 
 #[test]
-fn a_round_ends_when_compaction_is_turned_off_and_begins_anew_when_it_is_turned_on() {
+fn compaction_aborts_when_disabled_and_restarts_when_enabled() {
     on_filled(async |world, shard| {
         shard.cleaner().set_cleaner(CleanerSettings { io_bytes_per_second: 100_000, ..limits(true) });
         world.sleep(Duration::from_secs(20)).await;
@@ -131,14 +131,14 @@ fn a_round_ends_when_compaction_is_turned_off_and_begins_anew_when_it_is_turned_
 }
 
 #[test]
-fn memory_for_few_keys_takes_more_rounds_and_leaves_the_same_log() {
+fn small_dedupe_buffer_needs_more_rounds_for_the_same_result() {
     const SLOT_BYTES: u64 = 24;
     on_filled(async |world, shard| {
-        // Room for a third of the keys, nine tenths of it used.
+        // Size the buffer for a third of the keys, at a load factor of 0.9.
         let dedupe_bytes = KEYS as u64 / 3 * SLOT_BYTES * 10 / 9;
         shard.cleaner().set_cleaner(CleanerSettings { dedupe_bytes, ..limits(true) });
         until_compacted(&world, &shard).await;
-        // Each round notes a thousand keys; their records come one after the other.
+        // Each round indexes a thousand keys, whose records are consecutive.
         let closed = shard.stats().compactions as i64;
         assert!(closed >= RECORDS / (KEYS / 3) - 2, "{closed} rounds");
         let left = latest(&shard).await;
@@ -147,7 +147,7 @@ fn memory_for_few_keys_takes_more_rounds_and_leaves_the_same_log() {
 }
 
 #[test]
-fn batches_longer_than_what_is_read_at_once_are_compacted_like_others() {
+fn batches_larger_than_the_read_buffer_are_compacted() {
     for batch_records in [150, 300, 700, 1_000] {
         on_batches_of(batch_records, async |world, shard| {
             shard.cleaner().set_cleaner(limits(true));
@@ -158,7 +158,7 @@ fn batches_longer_than_what_is_read_at_once_are_compacted_like_others() {
     }
 }
 
-/// The latest offset of each key that the log has, none of them twice in what is compacted.
+/// Returns the latest offset of each key, and asserts that the compacted segments have no duplicate keys.
 async fn latest(shard: &Shard<SimDisk>) -> BTreeMap<Vec<u8>, i64> {
     let (mut found, mut records, mut next) = (BTreeMap::new(), 0, 0);
     let end = shard.bounds(key(0)).expect("hosted").high_watermark.0;
@@ -176,7 +176,7 @@ async fn latest(shard: &Shard<SimDisk>) -> BTreeMap<Vec<u8>, i64> {
             (next, rest) = (header.next_offset().0, after);
         }
     }
-    // The active segment is never compacted: up to 1 MiB of records are there twice.
+    // The active segment is never compacted, so up to 1 MiB of records can be duplicates.
     assert!(records - found.len() <= 1_100, "{records} records of {} keys", found.len());
     for (key, offset) in &found {
         let key = i64::from_be_bytes(key.as_slice().try_into().expect("eight bytes"));
@@ -186,9 +186,10 @@ async fn latest(shard: &Shard<SimDisk>) -> BTreeMap<Vec<u8>, i64> {
     found
 }
 
-/// A round gave way to whoever wanted its partition at rest, and the next one took it again before he could: for ever.
+/// Regression test: the cleaner released the partition for a truncation, but always acquired it again before the
+/// truncation could start.
 #[test]
-fn a_log_is_cut_while_it_is_compacted() {
+fn log_can_be_truncated_during_compaction() {
     on_filled(|world, shard| async move {
         shard.cleaner().set_cleaner(CleanerSettings { io_bytes_per_second: MIB, ..limits(true) });
         world.sleep(LOOK).await;

@@ -1,4 +1,4 @@
-//! Closed segments that a follower gets file to file, and adopts.
+//! Tests followers that copy closed segments directly into files and then add them to their log.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -16,11 +16,12 @@ use storage::shard::{AppendPurpose, SegmentCopyError, Shard};
 const POOL: usize = 8 << 20;
 const EPOCH: LeaderEpoch = LeaderEpoch(2);
 
-/// Batches that the follower has before, and those of each segment of the leader: a record each.
+/// The number of batches that the follower starts with, and the number per leader segment. Each batch has one record.
 const HAD: i64 = 5;
 const SEGMENT: i64 = 200;
 
-/// A leader's batch: transactions of ten offsets, every other one aborted, under two epochs.
+/// Builds the leader's batch at `offset`. The log spans two epochs and consists of transactions of ten offsets, of
+/// which every second is aborted.
 fn batch(offset: i64) -> Vec<u8> {
     let mut batch = if offset % 10 == 9 {
         EndMarker { committed: offset % 20 == 9, coordinator_epoch: 0 }.batch(9, 0, WallMs(offset))
@@ -62,7 +63,7 @@ async fn journal(world: &World, shard: &Shard<SimDisk>, to: i64) {
     }
 }
 
-/// From where the log ends up to `to`; `adopted` is where it ends meanwhile.
+/// Copies the leader's batches from the log end up to `to`, and keeps `adopted` at the current log end.
 async fn copy(shard: &Shard<SimDisk>, to: i64, adopted: &Cell<i64>) -> Result<(), SegmentCopyError> {
     for offset in end(shard)..to {
         let until = Offset((offset / SEGMENT + 1) * SEGMENT);
@@ -75,7 +76,8 @@ async fn copy(shard: &Shard<SimDisk>, to: i64, adopted: &Cell<i64>) -> Result<()
     Ok(())
 }
 
-/// It is the leader's log as far as it goes: bytes, times, epochs, what was aborted, and who may write next.
+/// Asserts that the log is a prefix of the leader's, with the same bytes, timestamps, epochs, aborted transactions
+/// and producer state.
 async fn check(world: &World, shard: &Shard<SimDisk>) {
     let end = end(shard);
     shard.replica_log().set_role(key(0), Role::SoleReplica, LeaderEpoch(3));
@@ -103,7 +105,7 @@ fn has_copied_files(world: &World) -> bool {
 }
 
 #[test]
-fn closed_segments_are_written_once_and_the_log_goes_on_behind_them() {
+fn copied_segments_are_written_once_and_appends_continue_after_them() {
     let world = World::new(1);
     world.run(|w| async move {
         let shard = follower(&w).await;
@@ -127,7 +129,7 @@ fn closed_segments_are_written_once_and_the_log_goes_on_behind_them() {
 }
 
 #[test]
-fn a_power_cut_at_any_step_leaves_whole_segments_and_the_rest_comes_again() {
+fn power_loss_during_a_copy_leaves_whole_segments_and_the_copy_resumes() {
     let mut ends = std::collections::BTreeSet::new();
     for (step, side) in (1..).flat_map(|step| [(step, StepSide::Before), (step, StepSide::After)]) {
         let (world, adopted) = (World::new(step), Rc::new(Cell::new(HAD)));
@@ -144,7 +146,7 @@ fn a_power_cut_at_any_step_leaves_whole_segments_and_the_rest_comes_again() {
             let shard = follower(&w).await;
             let found = end(&shard);
             assert!(found >= adopted.get(), "step {step}: {found}");
-            // Either way to go on finds what the other has left.
+            // Resume with either a segment copy or journaled appends. Both must handle leftover files.
             if step % 2 == 0 {
                 copy(&shard, SEGMENT, &adopted).await.expect("taken");
             }
@@ -165,7 +167,7 @@ fn a_power_cut_at_any_step_leaves_whole_segments_and_the_rest_comes_again() {
 }
 
 #[test]
-fn whichever_operation_fails_the_segment_comes_again() {
+fn segment_copy_is_retried_after_any_io_error() {
     let mut failed = 0;
     for nth in 0..70 {
         let world = World::new(nth);
@@ -194,7 +196,7 @@ fn whichever_operation_fails_the_segment_comes_again() {
 }
 
 #[test]
-fn another_leader_voids_what_was_not_adopted() {
+fn leader_change_discards_a_partial_segment_copy() {
     World::new(2).run(|w| async move {
         let shard = follower(&w).await;
         journal(&w, &shard, HAD).await;

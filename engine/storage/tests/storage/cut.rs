@@ -1,4 +1,4 @@
-//! Logs that end earlier, as a new leader asks of a follower.
+//! Tests log truncation, which a follower performs after a leader change.
 
 use std::time::Duration;
 
@@ -16,17 +16,17 @@ use storage::shard::{
 
 const POOL: usize = 8 << 20;
 
-/// Records of each batch.
+/// Records per batch.
 const RECORDS: i64 = 3;
 
-/// Batches before a cut: several segments, and several blocks of both indexes.
+/// The number of batches before truncation. They fill several segments, and several blocks of both indexes.
 const BATCHES: i64 = 300;
 
 fn settings() -> TopicSettings {
     TopicSettings { segment_bytes: 512 * 1024, index_interval_bytes: 100, ..TopicSettings::default() }
 }
 
-/// The time of a batch, which every tenth is behind: the largest so far is not always the last.
+/// Returns a batch's timestamp. Every tenth is out of order, so the last timestamp is not always the largest.
 fn time(number: i64) -> i64 {
     if number % 10 == 7 { 500 } else { 10_000 + number }
 }
@@ -46,7 +46,8 @@ async fn fill(world: &World, shard: &Shard<SimDisk>, numbers: std::ops::Range<i6
     }
 }
 
-/// Every record is what was written last at its offset, under its epoch, and found by its time.
+/// Asserts that every offset holds the batch last written there, with the right leader epoch, and that timestamp
+/// lookups work.
 async fn check(shard: &Shard<SimDisk>, cut: i64, end: i64) {
     assert_eq!(shard.bounds(key(0)).expect("hosted").high_watermark, Offset(end * RECORDS));
     let mut next = Offset(0);
@@ -82,7 +83,7 @@ async fn check(shard: &Shard<SimDisk>, cut: i64, end: i64) {
 }
 
 #[test]
-fn a_log_goes_on_from_where_it_was_cut() {
+fn appends_continue_from_the_truncation_offset() {
     for (seed, cut) in [1, 7, 50, 131, 200, 268, 298, 299].into_iter().enumerate() {
         for more in [0, 1, 90] {
             let world = World::new(seed as u64);
@@ -117,7 +118,7 @@ fn a_log_goes_on_from_where_it_was_cut() {
                 check(&shard, cut, end + 40).await;
                 shard.close(w.now()).await.expect("closed");
             });
-            // Nothing is left of what was cut.
+            // No files of the truncated segments remain.
             let last = Offset((end + 40) * RECORDS);
             let left = world.has_file(|name| {
                 let base = name.rsplit('/').next().and_then(|file| file.get(..20)?.parse().ok());
@@ -128,7 +129,7 @@ fn a_log_goes_on_from_where_it_was_cut() {
     }
 }
 
-/// What a producer is told whose batches before the `next` one are in the log, and no others.
+/// Asserts that the producer state expects batch `next`, by checking the results of retried and out-of-order batches.
 fn knows_the_producer_before(world: &World, shard: &Shard<SimDisk>, next: i64) {
     let offer = |number| shard.append(world.now(), key(0), &batch(number, 0)).map(|told| told.base_offset);
     let refused = |number| match offer(number) {
@@ -141,9 +142,9 @@ fn knows_the_producer_before(world: &World, shard: &Shard<SimDisk>, next: i64) {
     assert_eq!(offer(next), Ok(Offset(next * RECORDS)));
 }
 
-/// A cut of more batches than are remembered of a producer made the log forget it.
+/// Regression test: truncating more batches than the producer state remembers made the log forget the producer.
 #[test]
-fn a_producer_is_known_however_many_of_its_batches_are_cut() {
+fn producer_state_survives_a_truncation_of_any_depth() {
     // The first segment ends near batch 90.
     for cut in (86..96).chain([10, 200, 294, 295]) {
         World::new(cut as u64).run(|w| async move {
@@ -155,15 +156,15 @@ fn a_producer_is_known_however_many_of_its_batches_are_cut() {
     }
 }
 
-/// An index that could not be read was taken for an empty one: the segment's largest timestamp was forgotten.
+/// Regression test: an unreadable time index was treated as empty, so the segment's maximum timestamp was lost.
 #[test]
-fn a_cut_does_without_an_index_that_cannot_be_read() {
+fn truncation_keeps_the_max_timestamp_if_the_time_index_is_unreadable() {
     World::new(1).run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         fill(&w, &shard, 0..BATCHES, 0).await;
         let index = FileName::partition_dir(key(0)).join("00000000000000000000.timeindex");
         w.faults(|faults| drop(faults.bad_blocks.insert(index, [0].into())));
-        // The last batch that stays is one of those that are behind in time.
+        // The last remaining batch has an out-of-order timestamp.
         shard.truncate(key(0), Offset(48 * RECORDS), LeaderEpoch(1)).await.expect("it is cut");
         let found = shard.reader().max_timestamp(key(0)).await.expect("readable");
         assert_eq!(found.map(|found| found.timestamp), Some(time(46)));
@@ -202,7 +203,7 @@ fn a_fetch_overtaken_by_truncation_restarts_with_the_new_high_watermark() {
 }
 
 #[test]
-fn who_stands_behind_a_cut_is_told() {
+fn reader_beyond_the_truncation_offset_is_notified_of_the_divergence() {
     let world = World::new(1);
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
@@ -226,13 +227,13 @@ fn who_stands_behind_a_cut_is_told() {
 }
 
 #[test]
-fn a_new_leader_tells_nobody_that_records_are_gone_which_an_earlier_one_has_shown() {
+fn new_leader_reports_epoch_ends_from_its_log_end_not_its_high_watermark() {
     let world = World::new(1);
     let w = world.clone();
     world.run_until(async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         fill(&w, &shard, 0..20, 0).await;
-        // It starts, and no follower has said how far it is.
+        // Simulate a restarted leader that has not heard from any follower yet.
         shard.replica_log().reset_high_watermark(key(0));
         shard.replica_log().set_role(key(0), Role::Leader, LeaderEpoch(1));
         assert_eq!(shard.bounds(key(0)).expect("hosted").high_watermark, Offset(0));
@@ -251,7 +252,7 @@ fn a_new_leader_tells_nobody_that_records_are_gone_which_an_earlier_one_has_show
 }
 
 #[test]
-fn a_cut_that_cannot_be_made_changes_nothing() {
+fn invalid_truncation_changes_nothing() {
     let world = World::new(1);
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
@@ -271,10 +272,10 @@ fn a_cut_that_cannot_be_made_changes_nothing() {
     });
 }
 
-/// The damaged batch stayed in its segment although its offsets were free again, and what was written there next could not
-/// be read.
+/// Regression test: the corrupt batch stayed in its segment after truncation, so new records at the same offsets were
+/// unreadable.
 #[test]
-fn a_log_is_cut_where_damage_begins() {
+fn log_can_be_truncated_at_the_start_of_a_corrupt_range() {
     let world = World::new(1);
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
@@ -288,7 +289,7 @@ fn a_log_is_cut_where_damage_begins() {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         let mut next = 0;
         let first = loop {
-            // Readers find it.
+            // The corruption is detected by reading it.
             drop(shard.read(key(0), Offset(next), 60_000, true).await);
             if let [KnownCorruption::Range(_, range)] = shard.known_corruptions()[..] {
                 break range.first;
@@ -311,9 +312,9 @@ fn a_log_is_cut_where_damage_begins() {
     });
 }
 
-/// An earlier release passes over what it does not know: it would read the log as whole.
+/// An older release skips unknown journal entries, so it would ignore the truncation.
 #[test]
-fn only_a_directory_with_a_log_that_was_cut_is_refused_by_earlier_releases() {
+fn journal_uses_the_newer_format_only_after_a_truncation() {
     let magics = |world: &World| {
         let journals = world.files(|name| name.contains("/journal-"));
         journals.into_iter().map(|(_, bytes)| bytes[..8].to_vec()).collect::<Vec<_>>()
@@ -333,7 +334,7 @@ fn only_a_directory_with_a_log_that_was_cut_is_refused_by_earlier_releases() {
 }
 
 #[test]
-fn a_follower_takes_nothing_of_a_leader_once_it_knows_a_later_one() {
+fn follower_rejects_batches_from_a_stale_leader() {
     let world = World::new(1);
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
@@ -359,7 +360,7 @@ fn a_follower_takes_nothing_of_a_leader_once_it_knows_a_later_one() {
 }
 
 #[test]
-fn a_follower_takes_no_batch_that_lies_absurdly_far_ahead_or_ends_before_it_begins() {
+fn follower_rejects_batches_with_huge_gaps_or_negative_offset_ranges() {
     let world = World::new(1);
     let w = world.clone();
     world.run_until(async move {
@@ -382,15 +383,15 @@ fn a_follower_takes_no_batch_that_lies_absurdly_far_ahead_or_ends_before_it_begi
     });
 }
 
-/// A leader and a follower have each other's first records, and epochs that the other never saw (KIP-279).
+/// The leader and the follower share a log prefix, after which each has an epoch that the other never saw (KIP-279).
 #[test]
-fn logs_with_epochs_that_the_other_never_saw_meet_where_they_part() {
+fn divergence_point_is_found_when_logs_have_disjoint_epochs() {
     let world = World::new(1);
     let w = world.clone();
     world.run_until(async move {
         let (shard, _) = open(&w, POOL, &hosted(2, &settings()), journals(1 << 20)).await;
         let (leader, follower) = (key(0), key(1));
-        // Each batch has an epoch, and is three records.
+        // Each list gives the epochs of consecutive batches of three records.
         for (of, epochs) in [(leader, vec![0, 0, 0, 0, 2]), (follower, vec![0, 0, 1, 1])] {
             shard.replica_log().set_role(of, Role::Follower, LeaderEpoch(2));
             for (number, epoch) in (0..).zip(epochs) {
@@ -427,7 +428,7 @@ fn logs_with_epochs_that_the_other_never_saw_meet_where_they_part() {
 }
 
 #[test]
-fn what_a_leader_wants_cut_stays_once_a_later_one_counts_on_it() {
+fn stale_truncation_does_not_apply_after_a_new_leader_epoch() {
     for pause_us in (0..4_000).step_by(100) {
         let world = World::new(pause_us);
         let w = world.clone();

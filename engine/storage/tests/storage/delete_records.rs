@@ -1,4 +1,4 @@
-//! DeleteRecords: the log start that a client was told is there after anything that may happen.
+//! Tests DeleteRecords. An acknowledged log start offset must survive any failure.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ fn hosted(partitions: i32) -> Vec<HostedPartition> {
     storage::hosted(partitions, &settings())
 }
 
-/// A shard with its jobs, over what the disk holds.
+/// Recovers a shard and starts its background tasks.
 async fn open(world: &World, partitions: i32) -> Shard<SimDisk> {
     storage::open(world, 8 * MIB, &hosted(partitions), storage::journals(MIB as u64)).await.0
 }
@@ -49,7 +49,7 @@ fn log_start(shard: &Shard<SimDisk>, index: i32) -> Offset {
 }
 
 #[test]
-fn offsets_outside_the_visible_log_are_refused_and_one_below_its_start_changes_nothing() {
+fn delete_records_rejects_out_of_range_offsets_and_ignores_deleted_ones() {
     let world = World::new(1);
     world.run(|inner| async move {
         let shard = open(&inner, 1).await;
@@ -77,7 +77,7 @@ fn offsets_outside_the_visible_log_are_refused_and_one_below_its_start_changes_n
 }
 
 #[test]
-fn an_answered_log_start_survives_a_power_cut_at_once() {
+fn acknowledged_log_start_survives_an_immediate_power_loss() {
     for seed in 0..40 {
         let world = World::new(seed);
         let mut expected = 0;
@@ -97,15 +97,16 @@ fn an_answered_log_start_survives_a_power_cut_at_once() {
     }
 }
 
-/// The log start stands above everything that a segment holds when a checkpoint is taken, and recovery
-/// brings those records back below it.
+/// At the checkpoint, the log start offset is beyond the end of the segments. Recovery then replays records that are
+/// below the log start offset.
 #[test]
-fn a_checkpoint_taken_while_the_log_start_is_above_the_written_end_can_be_recovered() {
+fn recovery_handles_a_checkpoint_with_log_start_beyond_the_segments() {
     for seed in 0..20 {
         let world = World::new(seed);
         world.run(|inner| async move {
             let shard = open(&inner, 12).await;
-            // Enough traffic elsewhere for checkpoints while this partition's records wait in memory.
+            // Write enough to other partitions to trigger checkpoints while this partition's records are still
+            // buffered.
             for _ in 0..12 {
                 produce(&inner, &shard, key(0), 2).await;
                 assert!(delete(&shard, 0, None).await.is_ok());
@@ -126,7 +127,7 @@ fn a_checkpoint_taken_while_the_log_start_is_above_the_written_end_can_be_recove
 }
 
 #[test]
-fn many_log_starts_of_one_request_share_group_commits() {
+fn deletions_in_one_request_share_group_commits() {
     let world = World::new(3);
     world.run(|inner| async move {
         let shard = open(&inner, 50).await;
@@ -143,14 +144,15 @@ fn many_log_starts_of_one_request_share_group_commits() {
 }
 
 #[test]
-fn whole_segments_below_the_log_start_leave_the_disk_and_a_clean_stop_keeps_it() {
+fn segments_below_log_start_are_deleted_and_log_start_survives_a_restart() {
     let world = World::new(4);
     world.run(|inner| async move {
         let shard = open(&inner, 1).await;
         produce(&inner, &shard, key(0), 12).await;
         let before = shard.table().log_bytes(key(0)).expect("hosted");
         assert_eq!(delete(&shard, 0, Some(10)).await, Ok(Offset(10)));
-        // What is only in the journal is brought to its segments first, a step a round.
+        // Retention needs several rounds, because records that are only in the journal must first be written to their
+        // segments.
         for _ in 0..12 {
             shard.retention().apply_retention(inner.now()).await;
             inner.sleep(Duration::from_secs(1)).await;
@@ -167,7 +169,7 @@ fn whole_segments_below_the_log_start_leave_the_disk_and_a_clean_stop_keeps_it()
     });
 }
 
-/// Flips a bit of each place in the core's journals where these bytes stand. How many there are.
+/// Flips a bit in each journal block that contains `bytes`. Returns the number of blocks changed.
 async fn damage(disk: &SimDisk, bytes: &[u8]) -> usize {
     let mut found = 0;
     for entry in disk.list(&FileName::core_dir(CoreId(0))).await.expect("a list") {
@@ -190,7 +192,7 @@ async fn damage(disk: &SimDisk, bytes: &[u8]) -> usize {
 }
 
 #[test]
-fn a_log_start_above_records_that_were_damaged_fences_its_partition() {
+fn log_start_above_corrupt_records_quarantines_the_partition() {
     let world = World::new(5);
     world.run(|inner| async move {
         let shard = open(&inner, 2).await;
@@ -210,9 +212,9 @@ fn a_log_start_above_records_that_were_damaged_fences_its_partition() {
     });
 }
 
-/// Its entries in the journal were passed over with everything else of such a partition.
+/// Regression test: recovery skipped all journal entries of a quarantined partition, including its log start entries.
 #[test]
-fn the_log_start_of_a_fenced_partition_does_not_go_back() {
+fn log_start_of_a_quarantined_partition_does_not_decrease() {
     let world = World::new(6);
     world.run(|inner| async move {
         let shard = open(&inner, 2).await;
@@ -238,7 +240,7 @@ fn the_log_start_of_a_fenced_partition_does_not_go_back() {
     });
 }
 
-/// One batch of a record for each timestamp.
+/// Produces one batch that has a record for each timestamp.
 async fn produce_at(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, timestamps: &[i64]) {
     let mut builder = BatchBuilder::new(Codec::None);
     for timestamp in timestamps {
@@ -248,12 +250,12 @@ async fn produce_at(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, ti
 }
 
 #[test]
-fn the_largest_timestamp_is_looked_for_among_the_records_that_are_left() {
+fn max_timestamp_lookup_ignores_deleted_records() {
     for written in [true, false] {
         let world = World::new(6);
         world.run(|inner| async move {
             let shard = open(&inner, 1).await;
-            // Offsets 0 to 2, 3 and 4, 5, 6.
+            // The four batches have offsets 0 to 2, 3 to 4, 5 and 6.
             for timestamps in [&[900, 1000, 300][..], &[800, 500], &[100], &[500]] {
                 produce_at(&inner, &shard, key(0), timestamps).await;
             }

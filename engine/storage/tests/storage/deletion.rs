@@ -1,4 +1,5 @@
-//! Deleted files: their names go at once, their bytes slowly, whatever happens meanwhile.
+//! Tests file deletion. Segments leave their partition's directory immediately, and their space is freed gradually,
+//! even across crashes.
 
 use std::time::Duration;
 
@@ -12,10 +13,10 @@ use sim_machine::{SimDisk, World, script as storage};
 
 const MIB: u64 = 1 << 20;
 
-/// What a step gives back.
+/// The bytes freed by one deletion step.
 const STEP: u64 = 2 * MIB;
 
-/// Segments, and how many there are in the end: more than are kept for reuse.
+/// The segment size and the final number of segments, which is more than are kept for reuse.
 const SEGMENT: u64 = 24 * MIB;
 const SEGMENTS: usize = 8;
 const KEPT: usize = 4;
@@ -51,7 +52,7 @@ async fn fill(world: &World, shard: &Shard<SimDisk>) {
     }
 }
 
-/// Everything is written to segments and goes for its size.
+/// Runs size-based retention until all records have been written to segments and deleted.
 async fn delete_all(world: &World, shard: &Shard<SimDisk>) {
     shard.update(key(0), TopicSettings { retention_bytes: Some(0), ..settings() });
     for _ in 0..10 {
@@ -73,7 +74,7 @@ async fn of_core(world: &World, prefix: &str) -> (usize, u64) {
 }
 
 #[test]
-fn names_go_at_once_and_bytes_a_step_with_each_tick() {
+fn deleted_segments_are_renamed_at_once_and_freed_one_step_per_tick() {
     let world = World::new(1);
     world.run(|inner| async move {
         let shard = open(&inner, 0).await;
@@ -82,7 +83,7 @@ fn names_go_at_once_and_bytes_a_step_with_each_tick() {
         delete_all(&inner, &shard).await;
         assert_eq!(logs(&inner).await, 0);
         assert_eq!(of_core(&inner, "free-").await.0, KEPT);
-        // Without a tick only the first step was taken.
+        // Only the first deletion step runs without a tick.
         let (_, before) = of_core(&inner, "dead-").await;
         assert_eq!(before, shard.stats().deleted_bytes);
         assert!(before > 2 * STEP, "{before} bytes wait");
@@ -99,7 +100,7 @@ fn names_go_at_once_and_bytes_a_step_with_each_tick() {
 }
 
 #[test]
-fn while_nobody_writes_all_of_it_goes_without_a_pause() {
+fn idle_shard_frees_deleted_segments_without_pausing() {
     let world = World::new(2);
     world.run(|inner| async move {
         let shard = open(&inner, 0).await;
@@ -115,7 +116,7 @@ fn while_nobody_writes_all_of_it_goes_without_a_pause() {
 }
 
 #[test]
-fn the_next_start_goes_on_after_a_power_cut() {
+fn deletion_resumes_after_a_power_loss() {
     for seed in 0..6 {
         let world = World::new(seed);
         world.run(|inner| async move {
@@ -127,7 +128,7 @@ fn the_next_start_goes_on_after_a_power_cut() {
         world.run(|inner| async move {
             let shard = open(&inner, 0).await;
             assert_eq!(shard.bounds(key(0)).expect("hosted").log_start, Offset(192));
-            // Names that the cut brought back below the log's start are swept by retention.
+            // Retention removes any segments below the log start offset that reappeared after the power loss.
             for _ in 0..100 {
                 shard.tick(inner.now());
                 shard.retention().apply_retention(inner.now()).await;
@@ -139,7 +140,7 @@ fn the_next_start_goes_on_after_a_power_cut() {
 }
 
 #[test]
-fn a_disk_that_is_nearly_full_gets_all_of_it_at_once() {
+fn nearly_full_disk_frees_deleted_segments_immediately() {
     let world = World::new(3);
     world.run(|inner| async move {
         let shard = open(&inner, 8 * MIB).await;
@@ -153,7 +154,7 @@ fn a_disk_that_is_nearly_full_gets_all_of_it_at_once() {
     });
 }
 
-/// Writes a file as a broker would have that is not there any more.
+/// Creates a file as if an earlier broker process had left it behind.
 async fn leave(world: &World, name: &FileName, bytes: u64) {
     let disk = world.disk(1 << 20);
     disk.make_dir(&name.parent().expect("a directory")).await.expect("made");
@@ -163,7 +164,7 @@ async fn leave(world: &World, name: &FileName, bytes: u64) {
 }
 
 #[test]
-fn what_an_earlier_life_left_of_a_deleted_topic_goes_slowly_and_what_is_only_unknown_stays() {
+fn leftovers_of_deleted_topics_are_removed_gradually_and_unknown_topics_are_kept() {
     let world = World::new(5);
     world.run(|inner| async move {
         let shard = open(&inner, 0).await;
@@ -177,7 +178,7 @@ fn what_an_earlier_life_left_of_a_deleted_topic_goes_slowly_and_what_is_only_unk
         leave(&inner, &log(2, 0), 1000).await;
         leave(&inner, &log(3, 0), 1000).await;
         leave(&inner, &stranger, 1000).await;
-        // One of them left nothing.
+        // One of these topics has no files.
         shard
             .recycler()
             .remove_deleted_topics(&[topic(1), topic(3), topic(4)])
@@ -203,7 +204,7 @@ fn what_an_earlier_life_left_of_a_deleted_topic_goes_slowly_and_what_is_only_unk
 }
 
 #[test]
-fn the_last_partition_of_a_topic_takes_its_directory_along() {
+fn deleting_the_last_partition_removes_the_topic_directory() {
     let world = World::new(6);
     world.run(|inner| async move {
         let shard = open(&inner, 0).await;

@@ -1,5 +1,5 @@
-//! Extents: batches whose whole blocks go straight to their segment. What they promise through power
-//! cuts, and what recovery reads to know it.
+//! Tests extents, which are batches whose whole blocks are written directly to the segment. Covers their durability
+//! on power loss, and how much recovery reads to verify them.
 
 use ::storage::partition::HostedPartition;
 use ::storage::shard::{RecoveryReport, Shard, ShardSettings, Ticket};
@@ -13,7 +13,7 @@ use sim_machine::{Faults, PageCorruption, SilentFault, SimDisk, World, recover, 
 const POOL: usize = 8 * 1024 * 1024;
 const SEEDS: u64 = 60;
 
-/// Larger than any extent limit of these tests, smaller than a journal file.
+/// A value size above every extent threshold in these tests, but below the size of a journal file.
 const VALUE_BYTES: usize = 30_000;
 
 fn settings() -> ShardSettings {
@@ -24,7 +24,7 @@ async fn open(world: &World, hosted: &[HostedPartition]) -> (Shard<SimDisk>, Rec
     storage::open(world, POOL, hosted, settings()).await
 }
 
-/// A batch that no other seed below 256 gives.
+/// Builds a batch that is unique for each seed below 256.
 fn batch(seed: u64, value_bytes: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.push(1_000 + seed as i64, None, Some(&vec![seed as u8; value_bytes]), &[]);
@@ -39,7 +39,7 @@ async fn produce(world: &World, shard: &Shard<SimDisk>, index: i32, bytes: &[u8]
     storage::produce(world, shard, key(index), bytes).await;
 }
 
-/// Produces until the partition's segment takes extents; returns what it was given.
+/// Produces until the partition starts writing extents. Returns the produced batches.
 async fn warm(world: &World, shard: &Shard<SimDisk>, index: i32) -> Vec<Vec<u8>> {
     let mut given = Vec::new();
     let before = shard.stats().extents;
@@ -54,12 +54,12 @@ async fn warm(world: &World, shard: &Shard<SimDisk>, index: i32) -> Vec<Vec<u8>>
     given
 }
 
-/// The batches that a partition holds up to the first that cannot be read, without what append stamps.
+/// Returns a partition's batches up to the first unreadable one, without the header fields that an append assigns.
 async fn read_all(shard: &Shard<SimDisk>, index: i32) -> Vec<Vec<u8>> {
     read_from(shard, index, Offset(0)).await
 }
 
-/// The same from an offset on.
+/// Like `read_all`, starting at offset `from`.
 async fn read_from(shard: &Shard<SimDisk>, index: i32, mut from: Offset) -> Vec<Vec<u8>> {
     let mut out = Vec::new();
     loop {
@@ -77,7 +77,7 @@ fn bare(batches: &[Vec<u8>]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn an_extent_reads_back_from_memory_from_its_segment_and_after_a_clean_stop() {
+fn extent_is_readable_from_memory_from_disk_and_after_a_restart() {
     let world = World::new(1);
     let hosted = hosted(1, &TopicSettings { segment_bytes: 4 << 20, ..TopicSettings::default() });
     let (world2, hosted2) = (world.clone(), hosted.clone());
@@ -85,7 +85,7 @@ fn an_extent_reads_back_from_memory_from_its_segment_and_after_a_clean_stop() {
         let (shard, _) = open(&world2, &hosted2).await;
         let mut given = warm(&world2, &shard, 0).await;
         for seed in 0..200 {
-            // Small batches between large ones, so that heads and tails have many lengths.
+            // Mix small and large batches, so that the unaligned heads and tails vary in length.
             let bytes =
                 batch(seed, if seed % 3 == 0 { 17 * seed as usize } else { VALUE_BYTES + seed as usize });
             produce(&world2, &shard, 0, &bytes).await;
@@ -106,20 +106,20 @@ fn an_extent_reads_back_from_memory_from_its_segment_and_after_a_clean_stop() {
 }
 
 #[test]
-fn an_acknowledged_extent_survives_every_power_cut() {
+fn acknowledged_extent_survives_a_power_loss() {
     let (lost, extents) = cut_after_the_acknowledgement(None);
     assert_eq!(lost, 0);
     assert!(extents >= SEEDS, "{extents} of {SEEDS} runs replayed an extent");
 }
 
 #[test]
-fn a_missing_flush_of_the_segment_is_caught() {
+fn skipped_segment_flush_loses_extents() {
     let (lost, _) = cut_after_the_acknowledgement(Some(SilentFault::SegmentFlush));
     assert!(lost > SEEDS / 5, "only {lost} of {SEEDS} power cuts took an unflushed extent");
 }
 
-/// Cuts the power after extents were acknowledged, on a disk that lies from just before their
-/// append on. Returns in how many runs one was lost, and the extents replayed in all.
+/// Simulates a power loss after extents are acknowledged. The silent fault `lie` is enabled just before they are
+/// appended. Returns the number of runs that lost an extent, and the total number of replayed extents.
 fn cut_after_the_acknowledgement(lie: Option<SilentFault>) -> (u64, u64) {
     let (mut lost, mut extents) = (0, 0);
     for seed in 0..SEEDS {
@@ -151,9 +151,9 @@ fn cut_after_the_acknowledgement(lie: Option<SilentFault>) -> (u64, u64) {
     (lost, extents)
 }
 
-/// A segment whose file was one before takes batches from a lower size on, and they need no flush but that of their frame.
+/// A reused segment file has a lower extent threshold, and its extents need only the journal's flush.
 #[test]
-fn what_replaces_an_old_segments_blocks_is_durable_with_its_frame() {
+fn extent_in_a_reused_file_is_durable_with_the_journal_flush() {
     let mut replaced = 0;
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -169,7 +169,7 @@ fn what_replaces_an_old_segments_blocks_is_durable_with_its_frame() {
             };
             let (shard, _) = storage::open(&inner, POOL, &parts, settings).await;
             let mut given = Vec::new();
-            // Only a file that retention gave back takes any.
+            // With these settings, extents are written only to files that retention has recycled.
             while shard.stats().extents == 0 {
                 produce(&inner, &shard, 0, &batch(given.len() as u64, VALUE_BYTES)).await;
                 given.push(());
@@ -199,8 +199,8 @@ fn what_replaces_an_old_segments_blocks_is_durable_with_its_frame() {
     assert!(replaced >= SEEDS, "{replaced} extents in {SEEDS} runs");
 }
 
-/// Puts a valid batch of the same offset and length, with other records, where the blocks of the next
-/// extent go: what an earlier use of a recycled file leaves there at worst.
+/// Writes a stale batch where the next extent will go, with the same offset and length but different records. This is
+/// the worst case for the old contents of a reused file.
 fn litter(world: &World, given: &[Vec<u8>]) {
     let end: usize = given.iter().map(Vec::len).sum();
     let mut stale = batch(77, VALUE_BYTES);
@@ -222,7 +222,7 @@ fn litter(world: &World, given: &[Vec<u8>]) {
 }
 
 #[test]
-fn an_extent_cut_on_its_way_is_whole_or_ends_its_own_partition_only() {
+fn torn_extent_truncates_only_its_own_partition() {
     let (mut kept, mut torn) = (0, 0);
     for seed in 0..2 * SEEDS {
         let world = World::new(seed);
@@ -236,7 +236,7 @@ fn an_extent_cut_on_its_way_is_whole_or_ends_its_own_partition_only() {
             (shard, given, other)
         });
         litter(&world, &given);
-        // One frame: an extent, and a small batch of each partition behind it.
+        // One frame holds an extent, followed by a small batch for each partition.
         let late = [batch(1, VALUE_BYTES), batch(2, 50)];
         let late_other = batch(3, 60);
         let (world2, late2, late_other2) = (world.clone(), late.clone(), late_other.clone());
@@ -247,7 +247,7 @@ fn an_extent_cut_on_its_way_is_whole_or_ends_its_own_partition_only() {
         });
         world.run_steps(1 + seed % 14);
         world.crash();
-        // Recovery is cut twice before it may finish.
+        // Interrupt recovery twice before letting it finish.
         for steps in [9 + seed % 20, 30 + seed % 40] {
             let (disk, hosted, now) = (world.disk(POOL), hosted.clone(), world.now());
             world.spawn(async move { drop(recover(&disk, &hosted, 1, now).await) });
@@ -280,9 +280,9 @@ fn an_extent_cut_on_its_way_is_whole_or_ends_its_own_partition_only() {
     assert!(kept > 5 && torn > 5, "{kept} kept, {torn} torn");
 }
 
-/// Seed 30590 of rough weather: a block of a segment that could not be read kept the whole broker from starting.
+/// Regression test for `--rough` seed 30590: an unreadable segment block prevented the broker from starting.
 #[test]
-fn an_extent_that_the_disk_cannot_read_stands_and_everybody_is_served() {
+fn unreadable_extent_keeps_its_offsets_and_does_not_block_startup() {
     let world = World::new(30590);
     let hosted = hosted(2, &TopicSettings::default());
     let (inner, parts) = (world.clone(), hosted.clone());
@@ -310,10 +310,10 @@ fn an_extent_that_the_disk_cannot_read_stands_and_everybody_is_served() {
     });
 }
 
-/// A start that finds a killed broker's extent may have it from the disk's cache: what readers are shown then stays,
-/// whatever the power takes.
+/// After a kill, recovery may read an extent that is only in the disk's cache. Consumers can then see it, so it must
+/// survive a later power loss.
 #[test]
-fn an_extent_that_a_start_found_of_a_killed_broker_stays() {
+fn extent_recovered_after_a_kill_survives_a_power_loss() {
     let mut found = 0;
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -348,7 +348,7 @@ fn an_extent_that_a_start_found_of_a_killed_broker_stays() {
 }
 
 #[test]
-fn recovery_reads_of_segments_only_the_extents_above_the_mark() {
+fn recovery_reads_only_extents_above_the_flush_mark() {
     let world = World::new(5);
     let hosted = hosted(1, &TopicSettings { segment_bytes: 64 << 20, ..TopicSettings::default() });
     let (world2, hosted2) = (world.clone(), hosted.clone());
@@ -367,7 +367,7 @@ fn recovery_reads_of_segments_only_the_extents_above_the_mark() {
     let report =
         world.run_until(async move { recover(&disk, &hosted, 1, now).await.expect("recovery").report });
     let after = world.counters();
-    // Frames go one by one: the mark of the last covers all before it.
+    // The frames were written one at a time, so the last frame's flush mark covers all earlier ones.
     assert!(report.extents > 10, "{report:?}");
     assert_eq!((report.extents_read, report.extents_torn), (1, 0));
     let segment: u64 = after.segment_bytes_read - before.segment_bytes_read;
@@ -375,18 +375,17 @@ fn recovery_reads_of_segments_only_the_extents_above_the_mark() {
     assert!(segment <= middle && segment >= middle - BLOCK as u64, "{segment} of {middle}");
 }
 
-/// That the journal's file failed was told only when the extents of its frame had come to their end: a flush of
-/// the frame before that ended well in the meantime was believed, and the device had dropped what it should have
-/// made durable.
+/// Regression test: a journal file's failure was reported only after the frame's extents had been written. A
+/// successful flush of the previous frame was trusted in the meantime, although the device had dropped that frame.
 #[test]
-fn a_flush_that_ends_well_on_a_journal_file_that_failed_acknowledges_nothing() {
+fn successful_flush_of_a_failed_journal_file_acknowledges_nothing() {
     let (mut held, mut acknowledged) = (0, 0);
     for (seed, failing) in (0..SEEDS).flat_map(|seed| (1..8).map(move |nth| (seed, nth))) {
         let world = World::new(seed);
         let w = world.clone();
         let parts = hosted(2, &TopicSettings::default());
         let is_acknowledged = world.run_until(async move {
-            // Frames do not wait for each other.
+            // Allow a frame to start while another is in flight.
             let settings = ShardSettings { frame_bytes_early: 0, ..settings() };
             let (shard, _) = storage::open(&w, POOL, &parts, settings).await;
             warm(&w, &shard, 0).await;
@@ -399,7 +398,7 @@ fn a_flush_that_ends_well_on_a_journal_file_that_failed_acknowledges_nothing() {
             let small = append(&w, &shard, 1, &batch(1, 100)).await;
             w.sleep(std::time::Duration::from_nanos(1)).await;
             append(&w, &shard, 0, &batch(2, VALUE_BYTES)).await;
-            // The extent's write still hangs then.
+            // The extent's write is still stalled after this wait.
             w.sleep(std::time::Duration::from_secs(1)).await;
             shard.durable().covers(small)
         });

@@ -16,7 +16,7 @@ use sim_machine::{PageCorruption, Recovered, SimDisk, World, recover, script as 
 const MIB: usize = 1 << 20;
 const HOUR_MS: u64 = 3_600_000;
 
-/// A shard with its jobs over what the disk holds, in segments of `segment_bytes`.
+/// Recovers a shard with the given segment size, and starts its background tasks.
 async fn open(world: &World, segment_bytes: u32) -> Shard<SimDisk> {
     open_on(world, segment_bytes, CoreId(0)).await
 }
@@ -26,7 +26,7 @@ async fn append(world: &World, shard: &Shard<SimDisk>, bytes: usize) {
     storage::produce(world, shard, key(0), &batch).await;
 }
 
-/// What the disk holds, with the partition on the last of as many cores as that needs.
+/// Runs recovery with the partition assigned to `core`, which is the last core.
 async fn recovered_on(world: &World, segment_bytes: u32, core: CoreId) -> Result<Recovered, RecoveryError> {
     let settings = TopicSettings { segment_bytes, retention_ms: Some(HOUR_MS), ..TopicSettings::default() };
     let hosted = HostedPartition {
@@ -39,7 +39,7 @@ async fn recovered_on(world: &World, segment_bytes: u32, core: CoreId) -> Result
     recover(&world.disk(8 * MIB), &[hosted], core.0 + 1, world.now()).await
 }
 
-/// As `open`, with the partition on the last of as many cores as that needs.
+/// Like `open`, with the partition assigned to `core`, which is the last core.
 async fn open_on(world: &World, segment_bytes: u32, core: CoreId) -> Shard<SimDisk> {
     let mut recovered = recovered_on(world, segment_bytes, core).await.expect("recovery");
     assert_eq!(recovered.report.frames_corrupt, 0, "a failed write is no damage");
@@ -57,10 +57,10 @@ fn batch(time: i64, bytes: usize) -> Vec<u8> {
     builder.finish()
 }
 
-/// The clock went back between the first record and the rest, and the first was deleted: its segment
-/// promises a time that none of its records has any more, the next segment does.
+/// The clock went back after the first record, which is then deleted. The first segment's maximum timestamp belongs
+/// to the deleted record, so the lookup must continue in the next segment.
 #[test]
-fn a_time_that_only_deleted_records_of_the_first_segment_reach_is_looked_for_in_the_next() {
+fn timestamp_lookup_skips_a_segment_whose_only_match_was_deleted() {
     const TIMES: [i64; 6] = [9_000, 1_000, 1_000, 1_000, 5_000, 5_000];
     let world = World::new(4);
     let found = world.run(|inner| async move {
@@ -77,10 +77,10 @@ fn a_time_that_only_deleted_records_of_the_first_segment_reach_is_looked_for_in_
     assert_eq!(found.map(|found| found.offset), Some(Offset(4)));
 }
 
-/// One lane of the commit fails on its way to the next journal file; the other must not write its frame to
-/// a file that is not open, or whose header is that of an earlier use: that looked like damage.
+/// Regression test: one commit task failed to start the next journal file. The other then wrote its frame to a file
+/// that was not open or still had an old header, which recovery reported as corruption.
 #[test]
-fn a_lane_does_not_go_on_where_the_other_failed_to_begin_a_journal_file() {
+fn no_frame_is_written_to_a_journal_file_that_failed_to_start() {
     for op in [DiskOp::Open, DiskOp::Write] {
         let world = World::new(44);
         world.run(|inner| async move {
@@ -89,7 +89,7 @@ fn a_lane_does_not_go_on_where_the_other_failed_to_begin_a_journal_file() {
         });
         world.kill();
         world.run(|inner| async move {
-            // The file is there from before, so it has to be opened.
+            // The journal file already exists, so it must be opened rather than created.
             let shard = open(&inner, 20_000).await;
             inner.faults(|f| {
                 f.eio_ppm = 1_000_000;
@@ -103,15 +103,15 @@ fn a_lane_does_not_go_on_where_the_other_failed_to_begin_a_journal_file() {
         let end = world.run(|inner| async move {
             open(&inner, 20_000).await.bounds(key(0)).expect("hosted").high_watermark
         });
-        // A write that failed may have reached the disk all the same.
+        // A failed write may still have reached the disk.
         assert!((Offset(1)..=Offset(2)).contains(&end), "{op:?}: the log ends at {end}");
     }
 }
 
-/// The old core's checkpoint counts on the segments of a partition that leaves it; their names were made
-/// durable only with the new core's.
+/// Regression test: the old core's checkpoint relied on the segments of a moved partition, but their directory
+/// entries were synced only by the new core's checkpoint.
 #[test]
-fn a_partition_that_moves_is_there_wherever_its_recovery_stops() {
+fn partition_moved_by_recovery_survives_a_crash_at_any_step() {
     const STEPS: u64 = 60;
     let mut stopped = 0;
     for (step, side) in (1..STEPS).flat_map(|step| [(step, StepSide::Before), (step, StepSide::After)]) {
@@ -135,10 +135,10 @@ fn a_partition_that_moves_is_there_wherever_its_recovery_stops() {
     assert!(stopped > 20, "only {stopped} recoveries were cut");
 }
 
-/// It stood in one checkpoint of its new core and in none of the old one's any more when the start was cut, and that
-/// one could not be read.
+/// Regression test: after an interrupted recovery, the partition was listed in only one checkpoint of its new core
+/// and none of its old core. That checkpoint was then unreadable.
 #[test]
-fn a_partition_that_moves_is_there_without_any_one_checkpoint_of_its_new_core() {
+fn moved_partition_survives_losing_either_checkpoint_of_its_new_core() {
     let (mut stopped, mut harmed, mut refused) = ([0, 0], 0, 0);
     for (first, second) in (1..48).flat_map(|first| [0, 5, 9, 13, 17, 21].map(|second| (first, second))) {
         for slot in 0..2 {
@@ -161,7 +161,7 @@ fn a_partition_that_moves_is_there_without_any_one_checkpoint_of_its_new_core() 
                     let end = recovered.end_of(key(0));
                     assert_eq!(end, Some(Offset(1)), "cut at {first} and {second}, without {slot}");
                 }
-                // The power cut tore the other one.
+                // The power loss tore the other checkpoint.
                 Err(RecoveryError::NoCheckpoint(_)) => refused += 1,
                 Err(error) => panic!("cut at {first} and {second}, without {slot}: {error}"),
             }
@@ -171,14 +171,14 @@ fn a_partition_that_moves_is_there_without_any_one_checkpoint_of_its_new_core() 
     assert!(harmed > 200 && refused < harmed / 4, "{refused} of {harmed} were refused");
 }
 
-/// Retention left the active segment and removed its files; no checkpoint knew when the power went.
+/// Retention rolls and deletes the active segment, and power is lost before a checkpoint records that.
 #[test]
-fn records_behind_a_log_that_age_took_whole_are_found_after_a_restart() {
+fn records_appended_after_the_whole_log_expired_survive_a_restart() {
     let world = World::new(1764);
     world.run(|inner| async move {
         let shard = open(&inner, 20_000).await;
         append(&inner, &shard, 6_000).await;
-        // What is in its segment is known to a checkpoint.
+        // Shut down cleanly, so that a checkpoint lists the segment.
         shard.close(inner.now()).await.expect("closed");
         let shard = open(&inner, 20_000).await;
         inner.skip(Duration::from_millis(2 * HOUR_MS));
@@ -195,20 +195,20 @@ fn records_behind_a_log_that_age_took_whole_are_found_after_a_restart() {
     assert!(read.as_ref().is_ok_and(|bytes| *bytes > 100), "{read:?}");
 }
 
-/// The process is killed while it flushes a checkpoint, which the next start reads all the same; the power
-/// goes while that start writes its own checkpoint over the other one. Then neither was left.
+/// Regression test: the broker was killed while flushing a checkpoint, which the next startup loaded anyway. Power
+/// was lost while that startup overwrote the other checkpoint, so both were lost.
 #[test]
-fn a_checkpoint_that_a_killed_broker_did_not_flush_is_flushed_before_the_other_is_written_over() {
+fn recovery_flushes_the_loaded_checkpoint_before_overwriting_the_other() {
     const STEPS: u64 = 12;
     const TRIES: u64 = 24;
     let mut stopped = 0;
     for run in 0..TRIES * STEPS * STEPS {
-        // What a crash leaves of writes is chance: each pair of steps is tried often.
+        // Which writes survive a crash is random, so try each pair of steps many times.
         let (step, recovery) = (1 + run % STEPS, 1 + run / STEPS % STEPS);
         let world = World::new(run);
         world.run(|inner| async move { append(&inner, &open(&inner, 20_000).await, 6_000).await });
         world.kill();
-        // Each checkpoint is more than a sector, and differs from the one before in more than its first.
+        // Make each checkpoint span several sectors, and differ from its predecessor beyond the first sector.
         world.run(|inner| async move { append(&inner, &open(&inner, 20_000).await, 500).await });
         world.kill();
         for (cut, ends) in [(step, World::kill as fn(&World)), (recovery, World::crash)] {
@@ -231,10 +231,10 @@ fn a_checkpoint_that_a_killed_broker_did_not_flush_is_flushed_before_the_other_i
     assert!(stopped > 100, "only {stopped} starts were cut");
 }
 
-/// With `log.cleaner.backoff.ms=0` a cleaner that found nothing to do looked again and again and never let
-/// anything else on its core run.
+/// Regression test: with `log.cleaner.backoff.ms=0`, an idle cleaner spun without yielding and starved the other
+/// tasks on its core.
 #[test]
-fn a_cleaner_that_never_rests_leaves_the_core_to_others() {
+fn cleaner_with_zero_backoff_yields_to_other_tasks() {
     let world = World::new(0);
     world.run(|inner| async move {
         let shard = open(&inner, 20_000).await;
@@ -247,7 +247,8 @@ fn a_cleaner_that_never_rests_leaves_the_core_to_others() {
     });
 }
 
-/// A machine that lost its power once records were deleted and their segments' files gone. No checkpoint knows.
+/// Returns a machine that lost power after DeleteRecords removed some segments, but before a checkpoint recorded
+/// that.
 fn after_deleted_segments(seed: u64) -> World {
     let world = World::new(seed);
     world.run(|inner| async move {
@@ -255,7 +256,7 @@ fn after_deleted_segments(seed: u64) -> World {
         for _ in 0..10 {
             append(&inner, &shard, 6_000).await;
         }
-        // A checkpoint knows all segments.
+        // Shut down cleanly, so that a checkpoint lists all segments.
         shard.close(inner.now()).await.expect("closed");
         let shard = open(&inner, 20_000).await;
         let want = DeleteRecords { key: key(0), before: Some(Offset(4)) };
@@ -267,10 +268,10 @@ fn after_deleted_segments(seed: u64) -> World {
     world
 }
 
-/// The log start went past a segment and its files were gone when the power went; no checkpoint knew. After
-/// the start the cleaner came before retention, met a segment without a file, and left the log alone.
+/// Regression test: after a restart, the checkpoint still listed a deleted segment. The cleaner ran before retention,
+/// failed to open that segment, and gave up on the log.
 #[test]
-fn compaction_leaves_segments_below_the_log_start_to_retention() {
+fn compaction_ignores_segments_below_the_log_start() {
     let world = after_deleted_segments(27);
     let stats = world.run(|inner| async move {
         let shard = open(&inner, 20_000).await;
@@ -289,9 +290,10 @@ fn compaction_leaves_segments_below_the_log_start_to_retention() {
     assert_eq!((stats.compactions, stats.compaction_errors), (1, 0));
 }
 
-/// As above, but the scrub came before retention: it listed the segments as damage, though nobody reads them.
+/// Regression test: after a restart, the scrubber ran before retention and reported already deleted segments as
+/// corrupt.
 #[test]
-fn a_scrub_takes_no_segment_below_the_log_start_for_damage() {
+fn scrubber_ignores_segments_below_the_log_start() {
     let world = after_deleted_segments(1);
     let (report, damages) = world.run(|inner| async move {
         let shard = open(&inner, 20_000).await;
@@ -304,10 +306,10 @@ fn a_scrub_takes_no_segment_below_the_log_start_for_damage() {
     assert_eq!((report.corrupt_ranges, damages), (0, Vec::new()));
 }
 
-/// What a relaxed topic wrote is acknowledged before any flush. Then a flush fails and the journal moves: its new
-/// file vouched for all before it, and what the power cut took of that looked like damage.
+/// Regression test: after a failed flush, the header of the replacement journal file marked all earlier frames as
+/// flushed. Unflushed relaxed frames that a power loss removed were then reported as corruption.
 #[test]
-fn a_journal_that_moves_vouches_for_nothing_that_was_not_flushed() {
+fn replacement_journal_file_does_not_mark_unflushed_frames_as_durable() {
     let relaxed = PartitionKey { index: 1, ..key(0) };
     let hosted = [(key(0), 2), (relaxed, 1_000)].map(|(key, flush_messages)| HostedPartition {
         topic_name: "test".to_owned(),
@@ -355,10 +357,11 @@ fn a_journal_that_moves_vouches_for_nothing_that_was_not_flushed() {
     }
 }
 
-/// A broker is killed while its journal moves: the next start reads from the cache that a frame is void. The power
-/// took the header that said so, and the frame came back under offsets that were free again.
+/// Regression test: the broker was killed while replacing a failed journal file. Recovery discarded a frame based on
+/// the new file's unflushed header. A power loss then removed that header, and the frame reappeared at offsets that
+/// were free for reuse.
 #[test]
-fn what_a_start_found_void_does_not_come_back_with_the_next() {
+fn frame_discarded_by_recovery_does_not_reappear_after_a_power_loss() {
     const STEPS: u64 = 8;
     const TRIES: u64 = 40;
     let mut stopped = 0;
@@ -393,9 +396,10 @@ fn what_a_start_found_void_does_not_come_back_with_the_next() {
     assert!(stopped > 20, "only {stopped} moves were cut");
 }
 
-/// Records that were deleted are damaged, and share a segment with records that were not: readers of those come by.
+/// Corrupt deleted records share a segment with live ones, so a read of the live records may have to scan past the
+/// corruption.
 #[test]
-fn damage_below_the_log_start_keeps_no_reader_from_what_is_above_it() {
+fn corruption_below_the_log_start_does_not_block_reads() {
     for page in [0, 1] {
         let world = World::new(211);
         world.run(|inner| async move {
@@ -420,9 +424,9 @@ fn damage_below_the_log_start_keeps_no_reader_from_what_is_above_it() {
     }
 }
 
-/// The header of a journal file was lost, as if the file had never been used: its frames were passed over.
+/// Regression test: a journal file with a zeroed header looked unused, so recovery skipped its frames.
 #[test]
-fn a_journal_file_whose_header_was_lost_is_read_all_the_same() {
+fn journal_file_with_a_lost_header_is_replayed() {
     let world = World::new(7);
     world.run(|inner| async move { append(&inner, &open(&inner, 20_000).await, 600).await });
     world.crash();
@@ -431,10 +435,10 @@ fn a_journal_file_whose_header_was_lost_is_read_all_the_same() {
     assert_eq!(end.high_watermark, Offset(1));
 }
 
-/// Damage in a journal is told by the start that finds it, and that start may be cut short. And the file that it
-/// keeps aside went with the directory of a core that is no more.
+/// Regression test: only the startup that found journal corruption reported it, and that startup could be
+/// interrupted. The set-aside file was also deleted with the directory of a removed core.
 #[test]
-fn a_journal_that_is_kept_for_its_damage_stays_and_every_start_tells_of_it() {
+fn corrupt_journal_is_kept_and_reported_at_every_startup() {
     let world = World::new(218);
     world.run(|inner| async move {
         let shard = open_on(&inner, 20_000, CoreId(1)).await;
@@ -464,10 +468,10 @@ fn a_journal_that_is_kept_for_its_damage_stays_and_every_start_tells_of_it() {
     assert_eq!(world.files(|name| name.contains("damaged-journal-")).len(), 1);
 }
 
-/// An entry of an index was damaged and led behind the end of the segment. That passed for the place of records that
-/// compaction took, and the reader went on with the next segment: intact records were passed over, in silence.
+/// Regression test: a corrupt index entry pointed past the end of its segment. The reader mistook that for a
+/// compaction gap and continued in the next segment, silently skipping intact records.
 #[test]
-fn an_index_that_leads_behind_the_end_of_its_segment_is_not_followed() {
+fn index_entry_beyond_the_segment_end_is_ignored() {
     const BATCHES: i64 = 60;
     let index = format!("topics/{}/0/{:020}.index", key(0).topic, 0);
     for seed in 0..150 {
@@ -492,7 +496,7 @@ fn an_index_that_leads_behind_the_end_of_its_segment_is_not_followed() {
     }
 }
 
-/// A bit flips in a block of a file.
+/// Flips one bit of the byte at position `at` in a file.
 async fn flip(world: &World, name: &FileName, at: u64, bit: u8) {
     let disk = world.disk(8 * MIB);
     let file = disk.open(name, Open::Existing).await.expect("it is there");
@@ -504,10 +508,10 @@ async fn flip(world: &World, name: &FileName, at: u64, bit: u8) {
     disk.flush(&file).await.expect("it can be flushed");
 }
 
-/// A bit of a batch's base offset was damaged, which its checksum does not cover, and it still seemed to hold the
-/// offset that a reader had come to: it was given its records under wrong offsets, in silence.
+/// Regression test: a batch's base offset, which its CRC does not cover, was corrupt but the batch still appeared to
+/// contain the requested offset. Its records were silently served with wrong offsets.
 #[test]
-fn a_batch_whose_base_offset_is_damaged_is_given_to_nobody() {
+fn batch_with_a_corrupt_base_offset_is_never_served() {
     const RECORDS: i64 = 5;
     const BATCHES: i64 = 12;
     let log = FileName::partition_dir(key(0)).join(format_args!("{:020}.log", 0));
@@ -526,7 +530,7 @@ fn a_batch_whose_base_offset_is_damaged_is_given_to_nobody() {
             flip(&inner, &log, damaged as u64 * batch.len() as u64 + 7, bit).await;
         });
         world.crash();
-        // One after the other, and each as the first that a reader asks for.
+        // Read forward to test sequential reads, and backward to force a fresh lookup for each batch.
         let forth: Vec<i64> = (0..RECORDS * BATCHES).collect();
         let back: Vec<i64> = forth.iter().rev().copied().collect();
         for order in [forth, back] {
@@ -546,7 +550,7 @@ fn a_batch_whose_base_offset_is_damaged_is_given_to_nobody() {
                 assert_eq!(*base, from - from % RECORDS, "batch {damaged}, bit {bit}, read at {from}");
             }
             assert!(given.iter().all(|(from, _)| from / RECORDS != damaged), "batch {damaged}, bit {bit}");
-            // It, and its neighbours up to the next that the index names.
+            // Only the corrupt batch and its neighbours up to the next index entry may be unreadable.
             assert!(given.len() as i64 >= RECORDS * (BATCHES - 6), "batch {damaged}, bit {bit}: {given:?}");
         }
     }

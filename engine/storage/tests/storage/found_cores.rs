@@ -11,27 +11,27 @@ use storage::shard::{RecoveryError, Shard, ShardSettings};
 
 const MIB: usize = 1 << 20;
 
-/// Journal files of this size are full after a few frames.
+/// A journal file size that fills after a few frames.
 const JOURNAL_BYTES: u64 = 64 * 1024;
 
 const CORES: u16 = 2;
 
-/// A partition of each core has its number.
+/// Returns the partition hosted on `core`, whose index is the core number.
 fn partition(core: u16) -> PartitionKey {
     key(i32::from(core))
 }
 
-/// One partition for each core.
+/// Returns one partition for each core.
 fn hosted() -> Vec<HostedPartition> {
     (0..CORES).map(|core| on_core(core, partition(core), &TopicSettings::default())).collect()
 }
 
-/// A start on so many cores.
+/// Runs recovery with the given number of cores.
 fn recovered(world: &World, cores: u16) -> Result<Recovered, RecoveryError> {
     world.run(|inner| async move { recover(&inner.disk(8 * MIB), &hosted(), cores, inner.now()).await })
 }
 
-/// A machine whose cores took so many frames each, and which lost its power.
+/// Returns a machine that lost power after each core wrote `frames` frames.
 fn after_frames(seed: u64, frames: usize) -> World {
     let world = World::new(seed);
     let mut recovered = recovered(&world, CORES).expect("recovery");
@@ -53,7 +53,8 @@ fn after_frames(seed: u64, frames: usize) -> World {
     world
 }
 
-/// A page of one core's first journal file lands in the same place of another's.
+/// Simulates a misdirected write by copying a page of one core's first journal file to the same position in another
+/// core's.
 fn stray(world: &World, from: u16, to: u16, page: usize) {
     world.run(|inner| async move {
         let disk = inner.disk(8 * MIB);
@@ -68,13 +69,13 @@ fn stray(world: &World, from: u16, to: u16, page: usize) {
     world.crash();
 }
 
-/// All cores began a life with the same numbers: a frame of one core's journal passed for that of another where it
-/// lay over it, and the records there were gone in silence.
+/// Regression test: all cores started with the same incarnation and sequence numbers. A misdirected frame from
+/// another core's journal therefore passed validation, and the overwritten records were silently lost.
 #[test]
-fn a_frame_of_another_cores_journal_does_not_pass_for_one_of_this() {
+fn frame_from_another_cores_journal_is_detected_as_corrupt() {
     const FRAMES: usize = 5;
     for (from, to) in [(0, 1), (1, 0)] {
-        // No flush mark covers the last one.
+        // Skip the last frame, because no flush mark covers it.
         for page in 1..FRAMES {
             let world = after_frames(page as u64, FRAMES);
             stray(&world, from, to, page);
@@ -90,9 +91,9 @@ fn a_frame_of_another_cores_journal_does_not_pass_for_one_of_this() {
     }
 }
 
-/// The same for the header of a file: the first frame stands in for it.
+/// If another core's header overwrites a journal file's header, recovery uses the file's first frame instead.
 #[test]
-fn a_header_of_another_cores_journal_costs_nothing() {
+fn header_from_another_cores_journal_loses_no_records() {
     const FRAMES: usize = 5;
     for (from, to) in [(0, 1), (1, 0)] {
         let world = after_frames(7, FRAMES);
@@ -105,10 +106,10 @@ fn a_header_of_another_cores_journal_costs_nothing() {
     }
 }
 
-/// A core was no more, and a block of its journal could not be read: the file was kept aside, and its checkpoint, which
-/// counted on it, stayed as it was. No start went on any more.
+/// Regression test: a removed core's journal file had an unreadable block and was set aside, but the core's
+/// checkpoint still depended on it. Every later startup failed.
 #[test]
-fn a_core_that_is_no_more_and_keeps_a_journal_aside_stops_no_start() {
+fn set_aside_journal_of_a_removed_core_does_not_block_startup() {
     const FILE: &str = "cores/1/journal-00000000";
     let (mut kept, mut behind) = (0, 0);
     for frames in 8..40 {
@@ -134,10 +135,10 @@ fn a_core_that_is_no_more_and_keeps_a_journal_aside_stops_no_start() {
     assert!(kept > 0 && behind > 0, "{kept} files were kept aside, {behind} with another behind");
 }
 
-/// A start removes the directory of a core that is no more, and is cut half way: whatever is left of it, the next one
-/// goes on.
+/// Recovery is interrupted while it deletes the directory of a removed core. The next recovery must succeed with
+/// whichever files remain.
 #[test]
-fn a_start_that_is_cut_while_it_removes_a_core_leaves_no_gap() {
+fn crash_while_deleting_a_removed_core_leaves_no_journal_gap() {
     let mut cut = 0;
     for frames in [12, 20, 28] {
         for step in 1..50 {

@@ -12,7 +12,7 @@ use sim_machine::faults::{CrashPoint, StepSide};
 use sim_machine::script::{hosted, journals, key, produce};
 use sim_machine::{PageCorruption, SimDisk, World, script as storage};
 
-/// Batches of a segment, each of two blocks.
+/// Batches per segment. Each batch takes two blocks.
 const SEGMENT_BATCHES: i64 = 8;
 const VALUE_BYTES: usize = 2 * BLOCK - 100;
 
@@ -26,7 +26,7 @@ async fn open(world: &World) -> Shard<SimDisk> {
     start(world).await.expect("recovery")
 }
 
-/// A shard that has nothing of the log in memory.
+/// Restarts the shard, so that none of the log is cached in memory.
 async fn reopen(world: &World, shard: Shard<SimDisk>) -> Shard<SimDisk> {
     shard.close(world.now()).await.expect("closed");
     open(world).await
@@ -37,14 +37,14 @@ fn make_unreadable(world: &World, base: i64, extension: &str, block: u64) {
     world.faults(|f| f.bad_blocks.entry(file).or_default().extend([block]));
 }
 
-/// Every block can be read, and the disk is asked again.
+/// Clears all bad blocks, and waits until the shard retries unreadable ranges.
 async fn heal(world: &World, shard: &Shard<SimDisk>) {
     world.faults(|f| f.bad_blocks.clear());
     world.sleep(Duration::from_secs(11)).await;
     shard.tick(world.now());
 }
 
-/// A batch of one record; with a sequence it is of producer 1's transaction.
+/// Builds a batch of one record. If `sequence` is set, the batch belongs to a transaction of producer 1.
 fn batch(time: i64, sequence: Option<i32>) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     if let Some(sequence) = sequence {
@@ -55,10 +55,12 @@ fn batch(time: i64, sequence: Option<i32>) -> Vec<u8> {
     builder.finish()
 }
 
-/// A cut counted the times of the batches that it could read. The others were never found by theirs again.
+/// Regression test: truncation recomputed the maximum timestamp from the readable batches only, so timestamp lookups
+/// never found the others again.
 #[test]
-fn batches_that_a_cut_could_not_read_are_found_by_their_times() {
-    // Two segments are left. The youngest record lies in the second or in the first, and what is cut is younger still.
+fn timestamp_lookup_finds_batches_that_were_unreadable_during_truncation() {
+    // Two segments remain after truncation, and either may hold the newest remaining record. The truncated records
+    // are newer still.
     const LEFT: i64 = 2 * SEGMENT_BATCHES - 1;
     let mut cuts = 0;
     for (youngest, block) in (3..LEFT).flat_map(|youngest| (0..14).map(move |block| (youngest, block))) {
@@ -74,7 +76,7 @@ fn batches_that_a_cut_could_not_read_are_found_by_their_times() {
             }
             let shard = reopen(&w, shard).await;
             make_unreadable(&w, SEGMENT_BATCHES, "log", block);
-            // Without it the whole segment is counted.
+            // Without the time index, truncation must scan the whole segment.
             make_unreadable(&w, SEGMENT_BATCHES, "timeindex", 0);
             if shard.truncate(key(0), Offset(LEFT), LeaderEpoch(0)).await.is_err() {
                 return 0;
@@ -97,7 +99,7 @@ fn batches_that_a_cut_could_not_read_are_found_by_their_times() {
     assert!(cuts > 100, "only {cuts} logs were cut");
 }
 
-/// Ends producer 1's transaction.
+/// Commits or aborts the transaction of producer 1.
 async fn end(world: &World, shard: &Shard<SimDisk>, committed: bool) {
     let marker =
         Marker { producer_id: 1, producer_epoch: 0, coordinator_epoch: 0, committed, transaction_version: 0 };
@@ -105,7 +107,7 @@ async fn end(world: &World, shard: &Shard<SimDisk>, committed: bool) {
     shard.until_durable(appended.ticket).await.expect("online");
 }
 
-/// Commits more transactions than memory holds the ends of, from this sequence on.
+/// Commits more transactions than the partition keeps in memory, starting at sequence number `first`.
 async fn commit_many(world: &World, shard: &Shard<SimDisk>, first: i32) {
     for sequence in first..first + 600 {
         produce(world, shard, key(0), &batch(world.now().wall.0, Some(sequence))).await;
@@ -113,7 +115,8 @@ async fn commit_many(world: &World, shard: &Shard<SimDisk>, first: i32) {
     }
 }
 
-/// Offsets 0 and 1 are of a transaction, and 2 aborts it, in block 3; 3 to 7 are of nobody's. More ends follow than memory holds.
+/// Creates a log with an aborted transaction at offsets 0 and 1, its marker at offset 2 in block 3, and
+/// non-transactional records at 3 to 7. Enough transactions follow to evict the aborted one from memory.
 async fn with_an_old_abort(world: &World) -> Shard<SimDisk> {
     let shard = open(world).await;
     for sequence in 0..2 {
@@ -127,9 +130,10 @@ async fn with_an_old_abort(world: &World) -> Shard<SimDisk> {
     reopen(world, shard).await
 }
 
-/// The segment stood in for its index of aborted transactions, without the block that held the marker.
+/// Regression test: an unreadable `.txnindex` was rebuilt from the segment, skipping the unreadable block that held
+/// the abort marker.
 #[test]
-fn aborted_records_are_not_shown_while_neither_their_marker_nor_its_index_can_be_read() {
+fn aborted_records_stay_hidden_if_marker_and_txnindex_are_unreadable() {
     World::new(1).run(async |w| {
         let shard = with_an_old_abort(&w).await;
         let aborted = async || {
@@ -147,9 +151,10 @@ fn aborted_records_are_not_shown_while_neither_their_marker_nor_its_index_can_be
     });
 }
 
-/// The transaction was open for ever afterwards, and nothing behind its first record was shown.
+/// Regression test: truncation missed an unreadable marker, so the transaction stayed open and the last stable offset
+/// never advanced.
 #[test]
-fn a_cut_waits_for_the_marker_that_it_cannot_read() {
+fn truncation_fails_while_a_transaction_marker_is_unreadable() {
     World::new(1).run(async |w| {
         let shard = with_an_old_abort(&w).await;
         make_unreadable(&w, 0, "log", 3);
@@ -165,10 +170,11 @@ fn a_cut_waits_for_the_marker_that_it_cannot_read() {
     });
 }
 
-/// The entry for the reader's offset was damaged, so it began at the segment's start, where a block could not be read. A closer
-/// look began at the entry before and found nothing to list: an intact record was refused for ever.
+/// Regression test: with a corrupt index entry, a read started at the beginning of the segment and hit an unreadable
+/// block. The verifier started at the previous index entry and found nothing to quarantine, so reads of an intact
+/// record always failed.
 #[test]
-fn a_reader_whose_index_entry_is_damaged_comes_past_what_cannot_be_read_below() {
+fn read_with_a_corrupt_index_entry_skips_earlier_unreadable_blocks() {
     for seed in 0..40 {
         let world = World::new(seed);
         world.run(async |w| {
@@ -188,11 +194,11 @@ fn a_reader_whose_index_entry_is_damaged_comes_past_what_cannot_be_read_below() 
     }
 }
 
-/// The flush of a cut's frame failed. A start read it all the same, removed the segments behind the cut, and lost its power.
-/// The next one went on with the whole log: the disk had let go of the frame, or the header of another file, which the first
-/// start could not read, called it void.
+/// Regression test: the flush of a truncation's frame failed. Recovery applied the frame anyway, deleted the later
+/// segments and lost power. The next recovery expected the full log, because the disk had dropped the frame, or
+/// because a previously unreadable journal header invalidated it.
 #[test]
-fn a_cut_that_one_start_carried_out_is_not_void_for_the_next() {
+fn truncation_applied_by_one_recovery_is_not_undone_by_the_next() {
     const END: i64 = 3 * SEGMENT_BATCHES;
     let mut ends = std::collections::BTreeSet::new();
     let steps = (1..5).flat_map(|killed| (1..24).map(move |stopped| (killed, stopped)));
@@ -204,7 +210,7 @@ fn a_cut_that_one_start_carried_out_is_not_void_for_the_next() {
             for _ in 0..=END {
                 produce(&inner, &shard, key(0), &batch(1_000, None)).await;
             }
-            // The journal's file takes states from then on.
+            // This first truncation switches the journal to a file that can hold state entries.
             shard.truncate(key(0), Offset(END), LeaderEpoch(0)).await.expect("cut");
             inner.sleep(Duration::from_secs(1)).await;
             inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
@@ -222,7 +228,7 @@ fn a_cut_that_one_start_carried_out_is_not_void_for_the_next() {
         world.faults(|f| f.bad_blocks.entry(journal).or_default().extend([0]));
         world.cut_at(Some(CrashPoint { step: world.persist_steps() + stopped, side: StepSide::After }));
         let inner = world.clone();
-        // It is refused where no first frame tells what the header said.
+        // This recovery fails if the file has no first frame to substitute for its unreadable header.
         world.run_until_cut(async move { drop(start(&inner).await) });
         world.cut_at(None);
         world.crash();
@@ -241,7 +247,7 @@ fn a_cut_that_one_start_carried_out_is_not_void_for_the_next() {
     assert_eq!(ends, [2, END].into(), "it is cut in some runs, and whole in the others");
 }
 
-/// Changes a bit of a byte of a file of the first segment.
+/// Flips one bit in the first segment's file with the given extension.
 async fn flip(world: &World, extension: &str, at: usize, bit: u8) {
     let (disk, name) = (world.disk(8 << 20), format!("{:020}.{extension}", 0));
     let file = disk.open(&FileName::partition_dir(key(0)).join(name), Open::Existing).await.expect("there");
@@ -255,9 +261,10 @@ async fn flip(world: &World, extension: &str, at: usize, bit: u8) {
     disk.truncate(&file, len).await.expect("cut");
 }
 
-/// The index has no checksum of its own: it named another producer, or a later first record, and a cut took that over.
+/// Regression test: the `.txnindex` format has no checksum. A bit flip changed a producer ID or raised a first
+/// offset, and truncation then kept the wrong entry.
 #[test]
-fn aborted_records_are_not_shown_for_a_wrong_bit_in_their_index() {
+fn aborted_records_stay_hidden_after_a_bit_flip_in_the_txnindex() {
     World::new(1).run(async |w| {
         let shard = with_an_old_abort(&w).await;
         let aborted = async || shard.read_committed(key(0), Offset(0), 1, true).await.expect("read").aborted;
@@ -278,10 +285,10 @@ fn aborted_records_are_not_shown_for_a_wrong_bit_in_their_index() {
     });
 }
 
-/// A walk over a segment took a read that failed once for damage, and a closer look found none. That was told as CORRUPT_MESSAGE,
-/// which ends a consumer.
+/// Regression test: a segment scan treated a transient read error as corruption, although the verifier found none.
+/// The fetch returned `CORRUPT_MESSAGE`, which is fatal for a consumer.
 #[test]
-fn a_read_that_fails_once_is_not_told_as_damage() {
+fn transient_read_error_is_not_reported_as_corruption() {
     World::new(1).run(async |w| {
         let mut shard = with_an_old_abort(&w).await;
         make_unreadable(&w, 0, "txnindex", 0);
@@ -300,9 +307,10 @@ fn a_read_that_fails_once_is_not_told_as_damage() {
     });
 }
 
-/// The disk is asked again for a range by who reads in it. A reader in the gap that compaction left before it was refused for ever.
+/// Regression test: an unreadable range was retried only by reads inside it. A read from the compaction gap just
+/// before the range therefore failed permanently.
 #[test]
-fn a_reader_in_a_gap_before_what_could_not_be_read_goes_on_when_it_can() {
+fn read_in_a_gap_before_an_unreadable_range_succeeds_once_the_disk_recovers() {
     let mut refused = 0;
     for seed in 0..200 {
         refused += World::new(seed).run(async move |w| {
@@ -315,7 +323,7 @@ fn a_reader_in_a_gap_before_what_could_not_be_read_goes_on_when_it_can() {
             };
             let open = async || storage::open(&w, 8 << 20, &hosted(1, &settings), journals(1 << 20)).await.0;
             let shard = open().await;
-            // Offset 1 goes for the sake of 2; 3 begins another segment.
+            // Compaction removes offset 1, because offset 2 has the same key. Offset 3 starts a new segment.
             for (id, bytes) in [(0, BLOCK), (1, 10), (1, 4 * BLOCK), (2, 7 * BLOCK)] {
                 let mut builder = BatchBuilder::new(Codec::None);
                 builder.push(w.now().wall.0, Some(&[id]), Some(&vec![7; bytes]), &[]);
@@ -328,7 +336,8 @@ fn a_reader_in_a_gap_before_what_could_not_be_read_goes_on_when_it_can() {
             }
             shard.close(w.now()).await.expect("closed");
             let shard = open().await;
-            // The range begins behind the gap where the batch that the index names holds once, and then cannot be read.
+            // The quarantined range starts after the gap only if the indexed batch is read successfully once and then
+            // fails.
             w.faults(|f| (f.eio_ppm, f.eio_ops) = (400_000, vec![DiskOp::Read]));
             let read = shard.read(key(0), Offset(2), 1, true).await;
             let was_refused = matches!(read, Err(FetchError::Quarantined(range)) if range.first == Offset(2));
@@ -342,10 +351,10 @@ fn a_reader_in_a_gap_before_what_could_not_be_read_goes_on_when_it_can() {
     assert!(refused > 0, "no range began behind the gap");
 }
 
-/// The segment stood in for its index by the headers of its batches, and nothing vouched for those.
+/// Regression test: an unreadable `.txnindex` was rebuilt from batch headers that had not been verified.
 #[test]
-fn aborted_records_are_not_shown_for_a_wrong_bit_in_the_marker_that_stands_in_for_their_index() {
-    // The marker gets a negative producer, or is no control batch any more.
+fn aborted_records_stay_hidden_with_a_corrupt_marker_and_no_txnindex() {
+    // Make the marker's producer ID negative, or clear its control flag.
     const PRODUCER_AT: usize = 43;
     const ATTRIBUTES_AT: usize = 21;
     for (at, bit) in [(PRODUCER_AT, 0x80), (ATTRIBUTES_AT + 1, 0x20)] {
@@ -359,10 +368,11 @@ fn aborted_records_are_not_shown_for_a_wrong_bit_in_the_marker_that_stands_in_fo
     }
 }
 
-/// The offset of the marker of [`with_a_long_abort`].
+/// The offset of the abort marker in [`with_a_long_abort`].
 const MARKER: i64 = 6 * SEGMENT_BATCHES + 1;
 
-/// One transaction over seven segments was aborted long ago. Its index cannot be read, nor can the last five snapshots.
+/// Creates a log with an old aborted transaction that spans seven segments. Its `.txnindex` and the last five
+/// producer snapshots are unreadable.
 async fn with_a_long_abort(world: &World) -> Shard<SimDisk> {
     let shard = open(world).await;
     for sequence in 0..MARKER as i32 {
@@ -376,9 +386,9 @@ async fn with_a_long_abort(world: &World) -> Shard<SimDisk> {
     shard
 }
 
-/// A snapshot that did not verify was passed over, and one that the disk could not read was not.
+/// Regression test: the `.txnindex` rebuild skipped corrupt producer snapshots, but failed on unreadable ones.
 #[test]
-fn an_earlier_snapshot_stands_in_for_those_that_cannot_be_read() {
+fn txnindex_rebuild_falls_back_to_an_earlier_readable_snapshot() {
     World::new(1).run(async |w| {
         let shard = with_a_long_abort(&w).await;
         let told = shard.read_committed(key(0), Offset(0), 1, true).await.expect("read").aborted;
@@ -386,9 +396,10 @@ fn an_earlier_snapshot_stands_in_for_those_that_cannot_be_read() {
     });
 }
 
-/// A reader was told that its offset was out of range, for a segment far below it had gone: a consumer jumps then.
+/// Regression test: retention deleted an old segment during a `.txnindex` rebuild. A fetch at a much later offset got
+/// `OFFSET_OUT_OF_RANGE`, which makes a consumer reset its position.
 #[test]
-fn retention_of_what_stands_in_for_an_index_does_not_put_a_reader_out_of_range() {
+fn retention_during_a_txnindex_rebuild_does_not_cause_out_of_range() {
     const FROM: i64 = 3 * SEGMENT_BATCHES;
     World::new(1).run(async |w| {
         let shard = with_a_long_abort(&w).await;
@@ -411,21 +422,23 @@ fn retention_of_what_stands_in_for_an_index_does_not_put_a_reader_out_of_range()
     });
 }
 
-/// A cut took the last batch of a producer that it could read for the last one. The next was refused for ever.
+/// Regression test: truncation took a producer's last readable batch for its last batch, so the producer's next batch
+/// was always rejected.
 #[test]
-fn a_producer_whose_last_batch_a_cut_cannot_read_goes_on() {
+fn producer_continues_if_its_last_batch_is_unreadable_during_truncation() {
     let idempotent = |sequence| {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.set_producer(ProducerId(1), ProducerEpoch(0), sequence);
         builder.push(1_000, None, Some(&[7; VALUE_BYTES]), &[]);
         builder.finish()
     };
-    // Whether a batch is taken behind the cut. The producer's last one before it has sequence 1, and lies in block 3.
+    // Returns whether a batch with `sequence` is accepted after truncation. The producer's last remaining batch has
+    // sequence number 1 and is in block 3.
     let is_taken = |is_hidden: bool, sequence| {
         World::new(1).run(async move |w| {
             let shard = open(&w).await;
             let others = (2..7).map(|_| batch(1_000, None));
-            // More are cut off than a partition remembers of a producer.
+            // Truncate more batches than the partition remembers per producer.
             for batch in (0..2).map(idempotent).chain(others).chain((2..10).map(idempotent)) {
                 produce(&w, &shard, key(0), &batch).await;
             }
@@ -445,17 +458,17 @@ fn a_producer_whose_last_batch_a_cut_cannot_read_goes_on() {
     );
 }
 
-/// Before an entry that named the segment's first offset, the last one of the index was found. The closer look began behind the
-/// damage then, so that it was never listed.
+/// Regression test: a lookup for the entry before one with the segment's base offset returned the index's last entry.
+/// The verifier then started after the corruption and never quarantined it.
 #[test]
-fn damage_is_listed_behind_an_index_entry_that_names_the_first_offset() {
+fn corruption_is_quarantined_after_an_index_entry_with_the_base_offset() {
     World::new(1).run(async |w| {
         let shard = open(&w).await;
         for _ in 0..=SEGMENT_BATCHES {
             produce(&w, &shard, key(0), &batch(1_000, None)).await;
         }
         let shard = reopen(&w, shard).await;
-        // The entries are of offsets 3 and 6.
+        // The index has entries for offsets 3 and 6. Change the first to 0.
         flip(&w, "index", 3, 3).await;
         flip(&w, "log", 9 * BLOCK, 1).await;
         let read = shard.read(key(0), Offset(4), 1, true).await.map(|fetched| fetched.next);

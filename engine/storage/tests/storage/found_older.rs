@@ -13,20 +13,20 @@ use sim_machine::{PageCorruption, SimDisk, World, script as storage};
 
 const MIB: usize = 1 << 20;
 
-/// Journal files of this size are full after a few large batches.
+/// A journal file size that fills after a few large batches.
 const JOURNAL_BYTES: u64 = 64 * 1024;
 
-/// A value that makes its batch an extent.
+/// A value size that is large enough for an extent.
 const LARGE_BYTES: usize = 30_000;
 
-/// Two partitions of one core.
+/// Returns two partitions on one core.
 fn hosted(cleanup: Cleanup, segment_bytes: u32) -> Vec<HostedPartition> {
     let settings =
         TopicSettings { cleanup, segment_bytes, min_cleanable_dirty_ppm: 0, ..TopicSettings::default() };
     storage::hosted(2, &settings)
 }
 
-/// A shard with its jobs over what the disk holds.
+/// Recovers a shard and starts its background tasks.
 async fn open(
     world: &World,
     hosted: &[HostedPartition],
@@ -39,11 +39,11 @@ async fn append(world: &World, shard: &Shard<SimDisk>, index: i32, bytes: usize)
     produce(world, shard, key(index), &batch(bytes)).await;
 }
 
-/// A frame stood in the journal, and blocks of its extent were not in their segment: it was void, and a start said so
-/// in one checkpoint. The next start could not read that one, met the frame again, and took the journal file that had
-/// been begun since for the word that it had been flushed: a batch that was void came back, without its bytes.
+/// Regression test: recovery discarded a frame with a torn extent, and recorded that in only one checkpoint. The next
+/// recovery could not read that checkpoint, and took a newer journal file as proof that the frame had been flushed.
+/// The discarded batch reappeared without its data.
 #[test]
-fn an_extent_that_a_start_found_torn_does_not_come_back() {
+fn torn_extent_does_not_reappear_with_the_older_checkpoint() {
     let (mut torn, mut went_on) = (0, 0);
     let hosted = hosted(Cleanup::Delete, 4 << 20);
     for (seed, slot) in (0..600).flat_map(|seed| [(seed, 0), (seed, 1)]) {
@@ -51,13 +51,13 @@ fn an_extent_that_a_start_found_torn_does_not_come_back() {
         let (inner, partitions) = (world.clone(), hosted.clone());
         world.run_until(async move {
             let (shard, _) = open(&inner, &partitions).await.expect("a new machine");
-            // Its segment is made ready for extents after the first large batch.
+            // The segment is prepared for extents after the first large batch.
             for _ in 0..3 {
                 append(&inner, &shard, 0, LARGE_BYTES).await;
                 inner.sleep(Duration::from_millis(30)).await;
                 shard.tick(inner.now());
             }
-            // The next frames lie anywhere in the two files of the journal.
+            // Vary where the next frames fall in the two journal files.
             for _ in 0..seed % 24 {
                 append(&inner, &shard, 1, 5_000).await;
             }
@@ -86,7 +86,7 @@ fn an_extent_that_a_start_found_torn_does_not_come_back() {
                 went_on += 1;
                 assert_eq!(found, end, "seed {seed}, without checkpoint {slot}");
             }
-            // The journal has come round.
+            // The journal has wrapped around, so it no longer reaches back to the older checkpoint.
             Err(RecoveryError::JournalGap { .. }) => {}
             Err(error) => panic!("seed {seed}, without checkpoint {slot}: {error}"),
         }
@@ -97,7 +97,7 @@ fn an_extent_that_a_start_found_torn_does_not_come_back() {
     );
 }
 
-/// Reads all that is left, to the end.
+/// Reads from every offset, and returns the high watermark.
 async fn read_all(shard: &Shard<SimDisk>) -> Result<Offset, String> {
     let end = shard.bounds(key(0)).map_err(|e| e.to_string())?.high_watermark;
     for from in 0..end.0 {
@@ -107,11 +107,10 @@ async fn read_all(shard: &Shard<SimDisk>) -> Result<Offset, String> {
     Ok(end)
 }
 
-/// A start closed a segment, and the older checkpoint had it open still. Compaction put another in its place; the next
-/// start could not read the newer checkpoint, went by the older one, and wrote what the journal had of the old segment
-/// over the new one.
+/// Regression test: compaction replaced a segment that the older checkpoint still listed as active. The next recovery
+/// fell back to that checkpoint, and replayed the old segment's journal entries over the compacted one.
 #[test]
-fn a_segment_is_compacted_when_neither_checkpoint_has_it_open() {
+fn segment_is_compacted_only_after_both_checkpoints_list_it_as_closed() {
     let (mut stopped, mut went_on) = (0, 0);
     let hosted = hosted(Cleanup::Compact, 20_000);
     for (step, slot) in (1..80).flat_map(|step| [(step, 0), (step, 1)]) {
@@ -154,7 +153,7 @@ fn a_segment_is_compacted_when_neither_checkpoint_has_it_open() {
                 went_on += 1;
                 assert_eq!(read, Ok(Offset(10)), "cut before step {step}, without checkpoint {slot}");
             }
-            // The power cut tore the other one.
+            // The power loss tore the other checkpoint.
             Err(RecoveryError::NoCheckpoint(_)) => {}
             Err(error) => panic!("cut before step {step}, without checkpoint {slot}: {error}"),
         }
@@ -162,10 +161,10 @@ fn a_segment_is_compacted_when_neither_checkpoint_has_it_open() {
     assert!(stopped > 20 && went_on > stopped / 2, "{stopped} rounds were cut, {went_on} starts went on");
 }
 
-/// The last that a partition got lay in a journal frame that was damaged. No other frame was of that partition, so
-/// nothing showed the gap, and it gave the same offsets again.
+/// Regression test: a corrupt journal frame held a partition's last batch. No later frame revealed the gap, so the
+/// partition assigned the same offsets again.
 #[test]
-fn a_damaged_frame_with_the_last_of_a_partition_gives_no_offset_again() {
+fn offsets_are_not_reused_if_a_partitions_last_frame_is_corrupt() {
     let world = World::new(136);
     let hosted = hosted(Cleanup::Delete, 100_000);
     let (inner, all) = (world.clone(), hosted.clone());
@@ -177,7 +176,7 @@ fn a_damaged_frame_with_the_last_of_a_partition_gives_no_offset_again() {
     });
     world.crash();
     assert!(world.harm("cores/0/journal-00000000", 2, PageCorruption::Bit));
-    // It is told by the next start, and by those that find the journal covered.
+    // The loss must be reported by the first recovery, and by later ones whose checkpoint already covers the journal.
     for _ in 0..2 {
         let (inner, all) = (world.clone(), hosted.clone());
         world.run_until(async move {

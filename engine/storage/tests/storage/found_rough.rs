@@ -15,7 +15,7 @@ use sim_machine::{PageCorruption, Recovered, SimDisk, World, recover, script as 
 
 const MIB: usize = 1 << 20;
 
-/// Journal files of this size are full after a few frames.
+/// A journal file size that fills after a few frames.
 const JOURNAL_BYTES: u64 = 64 * 1024;
 
 fn durable() -> PartitionKey {
@@ -26,7 +26,7 @@ fn relaxed() -> PartitionKey {
     key(1)
 }
 
-/// A durable partition, whose records may be compacted, and a relaxed one.
+/// Returns one durable and one relaxed partition, with the given cleanup policy.
 fn hosted(cleanup: Cleanup) -> [HostedPartition; 2] {
     [(durable(), 1), (relaxed(), 1_000)].map(|(key, flush_messages)| {
         let settings = TopicSettings {
@@ -48,7 +48,7 @@ fn recovered(world: &World) -> Result<Recovered, RecoveryError> {
     world.run(|inner| async move { start(&inner, Cleanup::Delete).await })
 }
 
-/// A shard with its jobs over what the disk holds.
+/// Recovers a shard and starts its background tasks.
 async fn open(world: &World, cleanup: Cleanup) -> Shard<SimDisk> {
     let settings = ShardSettings { journal_files: 2, ..journals(JOURNAL_BYTES) };
     storage::open(world, 8 * MIB, &hosted(cleanup), settings).await.0
@@ -58,7 +58,7 @@ async fn append(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, bytes:
     produce(world, shard, key, &batch(bytes)).await;
 }
 
-/// A machine that took so many frames of the durable partition, and lost its power.
+/// Returns a machine that lost power after writing `frames` frames for the durable partition.
 fn after_frames(seed: u64, frames: usize) -> World {
     let world = World::new(seed);
     world.run(|inner| async move {
@@ -71,7 +71,7 @@ fn after_frames(seed: u64, frames: usize) -> World {
     world
 }
 
-/// The name of the checkpoint that counts.
+/// Returns the file name of the valid checkpoint with the highest generation.
 fn newest_checkpoint(world: &World) -> String {
     let all = world.files(|name| name.starts_with("cores/0/checkpoint-"));
     let whole =
@@ -79,10 +79,10 @@ fn newest_checkpoint(world: &World) -> String {
     whole.max().expect("a start takes one").1
 }
 
-/// Damage in a journal was forgotten when the start that found it was cut between the checkpoints that cover it and
-/// the new name of the file.
+/// Regression test: journal corruption went unreported if recovery crashed after writing its checkpoints but before
+/// renaming the corrupt file.
 #[test]
-fn a_start_that_is_cut_behind_its_checkpoint_leaves_word_of_the_damage() {
+fn journal_corruption_is_reported_after_an_interrupted_recovery() {
     let mut cut = 0;
     for step in 1..40 {
         let world = after_frames(step, 3);
@@ -98,11 +98,11 @@ fn a_start_that_is_cut_behind_its_checkpoint_leaves_word_of_the_damage() {
     assert!(cut > 5, "only {cut} starts were cut");
 }
 
-/// The newer checkpoint could not be read, the older one counts on a journal file that is in use again, and another
-/// old file still stood before it: frames between them passed for damaged ones, and the start wrote over the newer
+/// Regression test: recovery fell back to the older checkpoint, which needed a journal file that had been reused. An
+/// even older file still existed, so the missing frames were treated as corrupt, and recovery overwrote the newer
 /// checkpoint.
 #[test]
-fn a_start_without_its_newer_checkpoint_ends_where_the_journal_does_not_reach_back() {
+fn recovery_fails_if_the_journal_does_not_reach_the_older_checkpoint() {
     let (mut refused, mut went_on) = (0, 0);
     // The first journal file is reused after about 80 frames.
     for frames in (10..170).step_by(2) {
@@ -128,10 +128,10 @@ fn a_start_without_its_newer_checkpoint_ends_where_the_journal_does_not_reach_ba
     assert!(refused > 0 && went_on > 0, "{refused} starts were refused, {went_on} went on");
 }
 
-/// A frame was damaged by a later one that was put over it. That one verified where it lay, and what came between the
-/// two was passed over.
+/// Regression test: a misdirected later frame overwrote an earlier one and passed verification there, so recovery
+/// skipped all frames between the two.
 #[test]
-fn a_frame_in_the_place_of_an_earlier_one_costs_only_that_one() {
+fn misdirected_frame_loses_only_the_frame_it_overwrites() {
     const FRAMES: usize = 5;
     for seed in 0..60 {
         let world = after_frames(seed, FRAMES);
@@ -141,10 +141,10 @@ fn a_frame_in_the_place_of_an_earlier_one_costs_only_that_one() {
     }
 }
 
-/// Behind a damaged frame one that was never flushed was gone, and one behind that was still there. It was taken, and
-/// its partition fenced for the gap.
+/// Regression test: after a corrupt frame, a power loss removed one unflushed frame but kept the next. Recovery
+/// replayed the surviving frame, and quarantined its partition because of the gap.
 #[test]
-fn behind_a_damaged_frame_the_log_ends_where_it_would_without_the_damage() {
+fn lost_unflushed_frame_after_a_corrupt_one_ends_the_log_normally() {
     for seed in 0..200 {
         let world = World::new(seed);
         world.run(|inner| async move {
@@ -162,8 +162,8 @@ fn behind_a_damaged_frame_the_log_ends_where_it_would_without_the_damage() {
     }
 }
 
-/// Three records of a relaxed topic are deleted up to each of these offsets, at once, after the journal has moved. The power goes before a
-/// checkpoint covers what the journal left behind.
+/// Writes three relaxed records and forces a journal file replacement. Then deletes up to each offset of `before` in
+/// one request, and loses power before a checkpoint covers the failed file.
 fn after_deletes(seed: u64, before: &[i64]) -> Recovered {
     let world = World::new(seed);
     let shard = world.run(|inner| async move {
@@ -194,10 +194,11 @@ fn after_deletes(seed: u64, before: &[i64]) -> Recovered {
     recovered(&world).expect("recovery")
 }
 
-/// What was deleted was lost with the journal's file before: the log start lay behind the end, and the partition was fenced for damage.
-/// Where a lower offset was asked for at the same time, the log went on there.
+/// Regression test: the deleted records were lost with the failed journal file, so the log start offset exceeded the
+/// log end and the partition was quarantined. If the same request also had a lower offset, the log resumed at that
+/// one.
 #[test]
-fn a_relaxed_log_that_ends_below_its_log_start_goes_on_at_the_highest_there_was() {
+fn relaxed_log_that_ends_below_its_log_start_resumes_at_the_highest_log_start() {
     for before in [&[3][..], &[3, 1]] {
         let mut lost = 0;
         for seed in 0..160 {
@@ -212,9 +213,10 @@ fn a_relaxed_log_that_ends_below_its_log_start_goes_on_at_the_highest_there_was(
     }
 }
 
-/// Records were deleted up to an offset that a damaged frame kept the log from reaching: those before the damage were back.
+/// Regression test: a corrupt frame ended the log below its log start offset, and the deleted records before that
+/// frame reappeared.
 #[test]
-fn what_was_deleted_from_a_log_that_damage_ends_stays_deleted() {
+fn deleted_records_stay_deleted_when_a_corrupt_frame_shortens_the_log() {
     let world = World::new(1);
     world.run(|inner| async move {
         let shard = open(&inner, Cleanup::Delete).await;
@@ -235,10 +237,10 @@ fn what_was_deleted_from_a_log_that_damage_ends_stays_deleted() {
     assert_eq!((bounds.log_start, bounds.high_watermark), (Offset(2), Offset(2)));
 }
 
-/// A frame of the journal's file in use lay over the first one of another file. That one passed for the later file,
-/// and what came last in the right one was void.
+/// Regression test: a misdirected frame from the active journal file overwrote the first frame of another file.
+/// Recovery took that file for the newest, and discarded the last frames of the active one.
 #[test]
-fn a_frame_astray_in_another_journal_file_does_not_take_its_place() {
+fn misdirected_frame_does_not_make_another_journal_file_look_newer() {
     let (mut tried, frames) = (0, 40);
     for seed in 0..60 {
         let world = after_frames(seed, frames);
@@ -259,7 +261,7 @@ fn a_frame_astray_in_another_journal_file_does_not_take_its_place() {
     assert!(tried > 60, "only {tried} runs had two files");
 }
 
-/// The disk holds these records of one key in closed segments, compacted or about to be.
+/// Writes several segments of records with one key, and starts the cleaner.
 async fn compacting(world: &World) -> Shard<SimDisk> {
     let shard = open(world, Cleanup::Compact).await;
     for _ in 0..12 {
@@ -269,7 +271,7 @@ async fn compacting(world: &World) -> Shard<SimDisk> {
     shard
 }
 
-/// Reads all that is left, to the end.
+/// Reads from every offset up to the high watermark.
 async fn read_all(shard: &Shard<SimDisk>) -> Result<(), String> {
     let end = shard.bounds(durable()).map_err(|e| e.to_string())?.high_watermark;
     for from in 0..end.0 {
@@ -279,16 +281,16 @@ async fn read_all(shard: &Shard<SimDisk>) -> Result<(), String> {
     Ok(())
 }
 
-/// A compacted segment was in place, and the checkpoint that said so was damaged: the older one counted on the files
-/// that were replaced.
+/// Regression test: the only checkpoint that listed a compacted segment was corrupt, and the older one referred to
+/// the replaced files.
 #[test]
-fn a_compacted_log_is_read_by_either_checkpoint() {
+fn compacted_log_is_recoverable_from_either_checkpoint() {
     for slot in 0..2 {
         let world = World::new(35);
         world.run(|inner| async move {
             let shard = compacting(&inner).await;
             while shard.stats().compactions == 0 {
-                // The cleaner may have looked before the first segment was closed.
+                // The cleaner may have checked the log before the first segment was closed.
                 shard.tick(inner.now());
                 inner.sleep(Duration::from_millis(10)).await;
             }
@@ -303,10 +305,10 @@ fn a_compacted_log_is_read_by_either_checkpoint() {
     }
 }
 
-/// A clean stop took its time while a compacted segment was taking its place. Retention came by, took the new files
-/// for left-overs, and removed them.
+/// Regression test: a slow shutdown interrupted a compaction swap. Retention then mistook the new files for leftovers
+/// and deleted them.
 #[test]
-fn retention_leaves_the_files_of_a_swap_that_was_stopped_half_way() {
+fn retention_keeps_the_files_of_an_interrupted_swap() {
     let mut half_way = 0;
     for seed in 0..20 {
         let world = World::new(seed);
@@ -315,7 +317,7 @@ fn retention_leaves_the_files_of_a_swap_that_was_stopped_half_way() {
             inner.faults(|f| (f.eio_ppm, f.eio_ops) = (300_000, vec![DiskOp::Rename]));
             inner.sleep(Duration::from_secs(1)).await;
             inner.faults(|f| f.eio_ppm = 0);
-            // The stop waits for this one.
+            // The shutdown has to wait for this append.
             shard.append(inner.now(), durable(), &batch(600)).expect("room");
             let (closing, time) = (shard.clone(), inner.clone());
             inner.spawn(async move { drop(closing.close(time.now()).await) });
@@ -333,12 +335,12 @@ fn retention_leaves_the_files_of_a_swap_that_was_stopped_half_way() {
     assert!(half_way > 0);
 }
 
-/// A read that could not ask the index began at its segment's start and ran into damage far below the offset, which
-/// lay where nobody reads any more. The closer look asked the index, began behind the damage and found none: what
-/// the reader wanted is intact, and it was refused.
+/// Regression test: a read without the index started at the beginning of its segment, and hit corruption far below
+/// the requested offset. The verifier used the index, started after the corruption and found none, so the read of an
+/// intact record failed.
 #[cfg(debug_assertions)]
 #[test]
-fn a_reader_without_the_index_comes_past_damage_that_lies_below() {
+fn read_without_the_index_skips_corruption_at_lower_offsets() {
     let world = World::new(437);
     world.run(|inner| async move {
         let shard = open(&inner, Cleanup::Delete).await;
@@ -361,10 +363,10 @@ fn a_reader_without_the_index_comes_past_damage_that_lies_below() {
     assert_eq!(read, Ok(true));
 }
 
-/// The journal moved to another file, and not all frames of the failed one came along: its header calls them void. A
-/// start could not read a block behind its frames and kept it aside, and at the next one they came back.
+/// Regression test: the header of a replacement journal file invalidated frames in the failed file. Recovery set the
+/// replacement aside because of an unreadable block, and the next recovery replayed the invalidated frames.
 #[test]
-fn frames_that_a_kept_journal_calls_void_stay_void() {
+fn frames_invalidated_by_a_set_aside_journal_file_stay_invalid() {
     let mut kept = 0;
     for seed in 0..600 {
         let world = World::new(seed);
@@ -401,12 +403,12 @@ fn frames_that_a_kept_journal_calls_void_stay_void() {
     assert!(kept > 0, "no start kept a file aside");
 }
 
-/// How segments can be left: nothing of them is written any more.
+/// A fault that prevents all further segment writes.
 #[derive(Clone, Copy, Debug)]
 enum Ends {
-    /// There is no space.
+    /// The disk is full.
     Full,
-    /// An operation fails with EIO.
+    /// The given operation fails with EIO.
     Fails(DiskOp),
 }
 
@@ -420,7 +422,7 @@ impl Ends {
     }
 }
 
-/// How a clean stop ends within so long; `None` if it does not.
+/// Shuts the shard down and returns the result, or `None` if that takes longer than `time`.
 fn close_within(world: &World, shard: &Shard<SimDisk>, time: Duration) -> Option<DiskResult<()>> {
     let (closing, now, done) = (shard.clone(), world.now(), Rc::new(Cell::new(None)));
     let closed = done.clone();
@@ -429,10 +431,10 @@ fn close_within(world: &World, shard: &Shard<SimDisk>, time: Duration) -> Option
     done.take()
 }
 
-/// A checkpoint was due and could not be taken, for a partition could not be written. In a stop that try ended at
-/// once and woke itself, for ever: nothing else ran on the core.
+/// Regression test: a checkpoint was due but failed because a partition was unwritable. During shutdown, it was
+/// retried in a busy loop that starved the other tasks on the core.
 #[test]
-fn a_clean_stop_with_a_partition_that_cannot_be_written_ends() {
+fn shutdown_terminates_if_a_partition_is_unwritable() {
     for ends in [Ends::Fails(DiskOp::Open), Ends::Fails(DiskOp::MakeDir)] {
         let world = World::new(778);
         let shard = world.run(|inner| async move { open(&inner, Cleanup::Delete).await });
@@ -444,7 +446,7 @@ fn a_clean_stop_with_a_partition_that_cannot_be_written_ends() {
             assert!(shard.durable().covers(appended.ticket), "{ends:?}: there is room in the journal");
             acknowledged += 1;
         }
-        // The stop waits for this one.
+        // The shutdown has to wait for this append.
         shard.append(world.now(), relaxed(), &batch(600)).expect("room");
         let closed = close_within(&world, &shard, Duration::from_secs(15));
         assert!(matches!(closed, Some(Err(_))), "{ends:?}: {closed:?}");
@@ -456,16 +458,17 @@ fn a_clean_stop_with_a_partition_that_cannot_be_written_ends() {
     }
 }
 
-/// The journal was full and the segments could not be written, so no checkpoint freed a file of it. A clean stop
-/// waited for its last frame for ever.
+/// Regression test: the journal was full, and no checkpoint could free it because segments were unwritable. The
+/// shutdown waited indefinitely for its last frame.
 #[test]
-fn a_clean_stop_ends_where_the_journal_is_full_and_no_segment_can_be_written() {
+fn shutdown_terminates_with_a_full_journal_and_unwritable_segments() {
     for ends in [Ends::Full, Ends::Fails(DiskOp::Open), Ends::Fails(DiskOp::MakeDir)] {
         let world = World::new(1634);
         let shard = world.run(|inner| async move { open(&inner, Cleanup::Delete).await });
         world.run_clock(&shard, Duration::from_millis(50));
         ends.begin(&world);
-        // One that could not be written refuses more, so each append has its own; and producers are refused sooner.
+        // A partition rejects appends after a failed segment write, so use a new partition for each append. Use
+        // `AppendPurpose::Commit`, because producers are rejected earlier.
         let [some, _] = hosted(Cleanup::Delete);
         let numbered = |index| HostedPartition { key: PartitionKey { index, ..durable() }, ..some.clone() };
         let mut acknowledged = Vec::new();
@@ -498,9 +501,9 @@ fn a_clean_stop_ends_where_the_journal_is_full_and_no_segment_can_be_written() {
     }
 }
 
-/// The same with a frame that fits no journal file that is there, and no larger one to be had.
+/// The last frame is too large for the existing journal files, and a larger file cannot be allocated.
 #[test]
-fn a_clean_stop_ends_where_no_journal_file_can_be_made_for_its_last_frame() {
+fn shutdown_terminates_if_no_journal_file_can_hold_the_last_frame() {
     for ends in [Ends::Full, Ends::Fails(DiskOp::Allocate)] {
         let world = World::new(1634);
         let shard = world.run(|inner| async move {
@@ -522,9 +525,9 @@ fn a_clean_stop_ends_where_no_journal_file_can_be_made_for_its_last_frame() {
     }
 }
 
-/// Nothing could be written at all: the stop ended, and passed for a clean one.
+/// Regression test: with all writes failing, the shutdown still reported success.
 #[test]
-fn a_stop_that_gives_up_the_last_frame_is_not_a_clean_one() {
+fn shutdown_that_abandons_the_last_frame_returns_an_error() {
     let world = World::new(1634);
     let shard = world.run(|inner| async move { open(&inner, Cleanup::Delete).await });
     world.run_clock(&shard, Duration::from_millis(50));
@@ -534,10 +537,10 @@ fn a_stop_that_gives_up_the_last_frame_is_not_a_clean_one() {
     assert!(matches!(closed, Some(Err(_))), "{closed:?}");
 }
 
-/// A broker was killed before its last frame was flushed. The next start read the frame from the cache and readers
-/// were shown it; the power took it from the journal, damage took the new checkpoint, and it was gone in silence.
+/// Regression test: after a kill, recovery replayed an unflushed frame from the cache and served its records. A power
+/// loss then removed the frame and the new checkpoint was corrupted, so the records were silently lost.
 #[test]
-fn what_a_start_reads_of_a_killed_broker_stands_in_the_journal_too() {
+fn recovery_makes_replayed_frames_durable_in_the_journal() {
     let (mut slow, mut held) = (0, 0);
     for seed in 0..40 {
         let world = after_frames(seed, 3);
@@ -565,10 +568,10 @@ fn what_a_start_reads_of_a_killed_broker_stands_in_the_journal_too() {
     assert!(slow > 0 && held > 0, "{slow} last frames were read, {held} starts went on");
 }
 
-/// A journal file was kept aside, and then the newest checkpoint could not be read: the older one counted on that
-/// file, and what it had held was gone in silence.
+/// Regression test: a journal file was set aside, and the newer checkpoint then became unreadable. The older
+/// checkpoint depended on that file, so its records were silently lost.
 #[test]
-fn a_journal_that_is_kept_aside_is_in_both_checkpoints() {
+fn setting_a_journal_file_aside_updates_both_checkpoints() {
     for seed in 0..20 {
         let world = after_frames(seed, 4);
         assert!(world.harm("cores/0/journal-00000000", 3, PageCorruption::Bit));

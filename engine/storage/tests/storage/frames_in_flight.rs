@@ -1,5 +1,5 @@
-//! Several journal frames on their way to the disk at once, and what a power cut, a failure, a change
-//! of the journal file and a relaxed topic do between them.
+//! Tests concurrent journal frames in combination with power loss, I/O errors, journal file changes and relaxed
+//! topics.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ const SEEDS: u64 = 120;
 const POOL: usize = 8 << 20;
 const JOURNAL: u64 = 128 * 1024;
 
-/// The partition of a durable topic, and that of a relaxed one.
+/// The indexes of the durable and the relaxed partition.
 const DURABLE: i32 = 0;
 const RELAXED: i32 = 1;
 /// A relaxed partition whose batches each reach `flush.messages`.
@@ -29,13 +29,13 @@ fn hosted() -> Vec<HostedPartition> {
     vec![part(DURABLE, 1), part(RELAXED, u64::MAX), part(FLUSHED, 2)]
 }
 
-/// A shard whose frames never wait for each other.
+/// Opens a shard that starts a new frame even while another is in flight.
 async fn open(world: &World) -> (Shard<SimDisk>, RecoveryReport) {
     let settings = ShardSettings { frame_bytes_early: 0, ..journals(JOURNAL) };
     storage::open(world, POOL, &hosted(), settings).await
 }
 
-/// Appends and lets the commit take it: what comes next goes into another frame.
+/// Appends a batch and yields to the committer, so that the next append goes into a new frame.
 async fn put(world: &World, shard: &Shard<SimDisk>, index: i32, fill: u8) -> Ticket {
     let batch = if index == FLUSHED { pair(fill) } else { batch(fill, 5000) };
     let appended = shard.append(world.now(), key(index), &batch).expect("room");
@@ -59,7 +59,7 @@ fn after_crash(world: &World) -> (Vec<u8>, Vec<u8>, RecoveryReport) {
     (durable, relaxed, report)
 }
 
-/// Recovers, and is gone again.
+/// Runs recovery without opening the shard, and returns the report.
 fn report_of_start(world: &World) -> RecoveryReport {
     world.run(|w| async move {
         let recovered = recover(&w.disk(POOL), &hosted(), 1, w.now()).await;
@@ -84,7 +84,7 @@ fn a_second_frame_starts_once_it_is_large_enough() {
 }
 
 #[test]
-fn a_frame_behind_one_that_hangs_is_not_acknowledged_and_void_after_a_power_cut() {
+fn frame_after_a_hung_frame_is_not_acknowledged_or_recovered_alone() {
     let (mut void, mut all) = (0, 0);
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -110,8 +110,8 @@ fn a_frame_behind_one_that_hangs_is_not_acknowledged_and_void_after_a_power_cut(
 }
 
 #[test]
-fn a_failed_write_or_flush_moves_what_is_in_flight_to_another_file() {
-    // Both frames' writes come first, then both flushes, in either order.
+fn failed_write_or_flush_moves_in_flight_frames_to_another_file() {
+    // The next four operations are the writes of both frames, followed by their flushes, in either order.
     for (seed, failing) in (0..SEEDS).flat_map(|seed| (1..5).map(move |nth| (seed, nth))) {
         let world = World::new(seed);
         world.run(|w| async move {
@@ -156,7 +156,7 @@ fn a_flushed_frame_makes_the_relaxed_frames_before_it_durable() {
 }
 
 #[test]
-fn a_failed_flush_over_relaxed_frames_acknowledges_nothing_behind_it() {
+fn failed_flush_in_the_relaxed_lane_blocks_later_acknowledgements() {
     for seed in 0..SEEDS {
         let world = World::new(seed);
         world.run(|w| async move {
@@ -177,10 +177,10 @@ fn a_failed_flush_over_relaxed_frames_acknowledges_nothing_behind_it() {
     }
 }
 
-/// The header of the next file said that everything before it was flushed: what relaxed topics had only written
-/// was fenced as damage when the power took it.
+/// Regression test: the replacement file's header marked all earlier frames as flushed. When a power loss removed
+/// unflushed relaxed frames, their partitions were quarantined.
 #[test]
-fn relaxed_frames_that_a_failed_file_held_end_their_log_and_are_no_damage() {
+fn losing_relaxed_frames_in_a_failed_file_is_not_corruption() {
     let (mut lost, mut cut_short) = (0, 0);
     for (seed, failing) in (0..SEEDS).flat_map(|seed| (1..3).map(move |nth| (seed, nth))) {
         let world = World::new(seed);
@@ -198,7 +198,7 @@ fn relaxed_frames_that_a_failed_file_held_end_their_log_and_are_no_damage() {
             let moved = put(&w, &shard, FLUSHED, 5).await;
             shard.until_durable(moved).await.expect("another file took it");
             assert_eq!(shard.stats().journals_failed, 1);
-            // In the other file, and there to stay, but behind what may be gone.
+            // This batch becomes durable in the replacement file, but it follows batches that may be lost.
             put(&w, &shard, RELAXED, 6).await;
             let last = put(&w, &shard, FLUSHED, 7).await;
             shard.until_durable(last).await.expect("online");
@@ -209,7 +209,7 @@ fn relaxed_frames_that_a_failed_file_held_end_their_log_and_are_no_damage() {
         assert!(prefix, "seed {seed} operation {failing}: {relaxed:?}");
         lost += usize::from(report.frames_unflushed > 0);
         cut_short += usize::from(relaxed.len() < 3);
-        // It takes appends where it ends.
+        // The partition accepts appends at its new log end.
         let more = world.run(|w| async move {
             let (shard, _) = open(&w).await;
             let ticket = put(&w, &shard, RELAXED, 8).await;
@@ -222,7 +222,7 @@ fn relaxed_frames_that_a_failed_file_held_end_their_log_and_are_no_damage() {
 }
 
 #[test]
-fn files_change_under_frames_in_flight_and_a_power_cut_finds_what_was_acknowledged() {
+fn acknowledged_frames_survive_journal_file_changes_and_power_loss() {
     let (mut overlapped, mut files) = (0, 0);
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -256,11 +256,11 @@ fn files_change_under_frames_in_flight_and_a_power_cut_finds_what_was_acknowledg
     assert!(overlapped > SEEDS && files > SEEDS, "{overlapped} frames overlapped, {files} files were filled");
 }
 
-/// A flush failed, so a frame went to the next journal file, whose header says that it is void where it lay. That header's
-/// flush failed too, and the broker was killed. The next start read the header from a cache that the disk had let go of; the
-/// power went, and the void frame came back, behind a log that had gone on without it: this passed for damage.
+/// Regression test: a flush failed, so its frame was rewritten to a replacement file, whose header invalidates the
+/// original. That header's flush also failed, and the broker was killed. Recovery read the header from the cache, but
+/// it never reached the disk. After a power loss, the invalidated frame reappeared and was reported as corruption.
 #[test]
-fn a_frame_stays_void_where_the_disk_forgot_the_header_that_says_so() {
+fn frame_stays_invalid_if_the_flush_of_the_replacement_header_failed() {
     let mut moved = 0;
     for seed in 0..400 {
         let world = World::new(seed);
@@ -284,12 +284,13 @@ fn a_frame_stays_void_where_the_disk_forgot_the_header_that_says_so() {
     assert!(moved > 10, "a frame went to another file {moved} times");
 }
 
-/// A start numbers its frames above all that were begun, and said so in one checkpoint. The next start could not read
-/// that one, and took the journal file that had been begun since for the word that the frames between had been flushed:
-/// it fenced partitions that had lost nothing.
+/// Regression test: recovery skipped the sequence numbers of unfinished frames, and recorded that in only one
+/// checkpoint. The next recovery could not read that checkpoint, and took a newer journal file as proof that those
+/// frames had been flushed. It quarantined partitions that had lost nothing.
 #[test]
-fn frames_that_a_start_found_void_are_no_damage_without_the_newer_checkpoint() {
-    // The numbers are known from a frame that lies behind the end, or only from a checkpoint that was taken meanwhile.
+fn skipped_frames_are_not_reported_as_corrupt_with_the_older_checkpoint() {
+    // Recovery learns of the unfinished frame either from a later frame, or only from a checkpoint taken while it was
+    // in flight.
     for by_checkpoint in [false, true] {
         let mut void = 0;
         for (seed, slot) in (0..SEEDS).flat_map(|seed| [(seed, 0), (seed, 1)]) {
@@ -297,7 +298,8 @@ fn frames_that_a_start_found_void_are_no_damage_without_the_newer_checkpoint() {
             let world = World::new(seed);
             world.run(|w| async move {
                 let (shard, _) = open(&w).await;
-                // Into the second journal file: the next start uses the first one again, and leaves this one.
+                // Write into the second journal file. The next startup reuses the first file and leaves this one
+                // intact.
                 for _ in 0..20 {
                     let ticket = put(&w, &shard, DURABLE, 1).await;
                     shard.until_durable(ticket).await.expect("online");

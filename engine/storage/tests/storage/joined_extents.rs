@@ -8,7 +8,7 @@ use metadata::config::TopicSettings;
 use sim_machine::script::{append, batch, fills, hosted, journals, key, produce};
 use sim_machine::{SimDisk, World, script as storage};
 
-/// Batches in a commit, each of about 16 KiB.
+/// Batches per commit. Each has about 16 KiB.
 const BATCHES: usize = 12;
 
 async fn open(world: &World) -> Shard<SimDisk> {
@@ -19,7 +19,7 @@ async fn open(world: &World) -> Shard<SimDisk> {
     shard
 }
 
-/// Appends so many batches to one frame, each filled with its offset.
+/// Appends `batches` batches in one frame. Each batch's fill byte is its offset.
 async fn send(world: &World, shard: &Shard<SimDisk>, batches: usize) -> Ticket {
     for _ in 0..batches {
         let offset = shard.stats().batches as usize;
@@ -43,7 +43,7 @@ async fn warm(world: &World) -> Shard<SimDisk> {
     shard
 }
 
-/// How many batches there are, all of them whole and in order.
+/// Asserts that all batches are intact and in order, and returns their number.
 async fn count(shard: &Shard<SimDisk>) -> u64 {
     let fills = fills(shard, key(0)).await;
     assert!(fills.iter().enumerate().all(|(offset, fill)| *fill == offset as u8), "{fills:?}");
@@ -108,7 +108,7 @@ fn an_extent_whose_write_fails_is_journaled_in_full() {
 }
 
 #[test]
-fn many_extents_bring_a_checkpoint_in_a_journal_that_is_far_from_full() {
+fn many_extents_trigger_a_checkpoint_before_the_journal_fills() {
     World::new(1).run(async |w| {
         let settings = ShardSettings { extent_bytes_min: BLOCK, ..journals(256 << 20) };
         let (shard, _) = storage::open(&w, 8 << 20, &hosted(1, &TopicSettings::default()), settings).await;

@@ -1,4 +1,4 @@
-//! Journal frames as they are built, written and read back.
+//! Tests for building, writing and reading journal frames.
 
 use base::io::BLOCK;
 use base::record::{BatchBuilder, BatchHeader, Codec};
@@ -34,7 +34,7 @@ fn memory(bytes: usize) -> Option<Vec<u8>> {
     Some(vec![0xEE; bytes])
 }
 
-/// A frame with one batch of each size, as it lies on disk.
+/// Returns the on-disk bytes of a frame with one batch of each size.
 fn frame(sizes: &[usize], incarnation: u64, sequence: u64, mark: u64) -> Vec<u8> {
     let mut builder = FrameBuilder::new();
     for (i, size) in sizes.iter().enumerate() {
@@ -51,7 +51,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_frame_reads_back_as_it_was_built(sizes in prop::collection::vec(0usize..40_000, 1..40)) {
+    fn frame_round_trips(sizes in prop::collection::vec(0usize..40_000, 1..40)) {
         let bytes = frame(&sizes, 9, 17, 16);
         prop_assert!(bytes.len().is_multiple_of(BLOCK));
         let view = FrameView::verify(&bytes, 9, 17).expect("verifies");
@@ -70,7 +70,7 @@ proptest! {
     }
 
     #[test]
-    fn no_changed_bit_of_a_frame_passes(at in 0usize..12_000, bit in 0u8..8) {
+    fn any_flipped_bit_in_a_frame_is_detected(at in 0usize..12_000, bit in 0u8..8) {
         let good = frame(&[3_000, 5_000, 10], 9, 17, 16);
         let view = FrameView::verify(&good, 9, 17).expect("verifies");
         let used = 64 + view.header.payload_bytes();
@@ -81,7 +81,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_the_reader_panic(mut bytes in prop::collection::vec(any::<u8>(), 0..9_000), magic in any::<bool>()) {
+    fn frame_verification_never_panics_on_arbitrary_bytes(mut bytes in prop::collection::vec(any::<u8>(), 0..9_000), magic in any::<bool>()) {
         if magic && bytes.len() >= 8 {
             bytes[..8].copy_from_slice(b"RLFRAME1");
         }
@@ -89,9 +89,10 @@ proptest! {
     }
 }
 
-/// Found by the property above, once in some forty runs: a batch's magic lies in front of its checksum.
+/// A batch's CRC does not cover its magic byte. The property test above hits that byte in only about one of forty
+/// runs.
 #[test]
-fn no_changed_bit_of_a_small_frame_passes() {
+fn every_flipped_bit_in_a_small_frame_is_detected() {
     let good = frame(&[10], 9, 17, 16);
     let view = FrameView::verify(&good, 9, 17).expect("verifies");
     for bit in 0..8 * (64 + view.header.payload_bytes()) {
@@ -102,7 +103,7 @@ fn no_changed_bit_of_a_small_frame_passes() {
 }
 
 #[test]
-fn frames_of_another_use_or_number_are_refused() {
+fn frame_with_the_wrong_incarnation_or_sequence_is_rejected() {
     let bytes = frame(&[100], 9, 17, 16);
     assert_eq!(FrameView::verify(&bytes, 8, 17).err(), Some(FrameError::Absent { incarnation: 8 }));
     assert_eq!(FrameView::verify(&bytes, 9, 18).err(), Some(FrameError::Sequence { got: 17, expected: 18 }));
@@ -110,7 +111,7 @@ fn frames_of_another_use_or_number_are_refused() {
 }
 
 #[test]
-fn a_push_without_memory_changes_nothing() {
+fn push_batch_without_memory_leaves_the_frame_unchanged() {
     let mut builder: FrameBuilder<Vec<u8>> = FrameBuilder::new();
     builder.push_batch(0, &place(0), &batch(100), true, memory).expect("memory");
     let before = builder.bytes();
@@ -121,7 +122,7 @@ fn a_push_without_memory_changes_nothing() {
 }
 
 #[test]
-fn a_lone_small_batch_holds_one_block_and_a_large_one_few_buffers() {
+fn small_batch_uses_one_block_and_large_batch_uses_few_buffers() {
     let mut builder = FrameBuilder::new();
     builder.push_batch(0, &place(0), &batch(100), true, memory).expect("memory");
     let sealed = builder.seal(1, 1, 0, Vec::new());
@@ -131,7 +132,7 @@ fn a_lone_small_batch_holds_one_block_and_a_large_one_few_buffers() {
 }
 
 #[test]
-fn a_frame_has_a_bound_and_an_empty_one_takes_any_batch() {
+fn frame_size_is_limited_but_an_empty_frame_accepts_a_large_batch() {
     let mut builder: FrameBuilder<Vec<u8>> = FrameBuilder::new();
     assert!(builder.fits(8 << 20, 1 << 20));
     assert!(!builder.fits(FRAME_BYTES_MAX, 1 << 20));
@@ -141,7 +142,7 @@ fn a_frame_has_a_bound_and_an_empty_one_takes_any_batch() {
 }
 
 #[test]
-fn only_relaxed_batches_need_no_flush() {
+fn frame_needs_a_flush_unless_all_its_batches_are_relaxed() {
     let mut builder = FrameBuilder::new();
     builder.push_batch(0, &place(0), &batch(1), false, memory).expect("memory");
     assert!(!builder.seal(1, 1, 0, Vec::new()).needs_flush);
@@ -151,14 +152,14 @@ fn only_relaxed_batches_need_no_flush() {
 }
 
 #[test]
-fn what_lies_at_or_below_a_flush_mark_is_damage_and_above_it_torn() {
+fn missing_frame_is_corrupt_up_to_the_flush_mark_and_torn_above_it() {
     assert_eq!(classify_scan_end(ScanEnd { missing: 8, flush_mark: 7 }), ScanVerdict::Torn);
     assert_eq!(classify_scan_end(ScanEnd { missing: 8, flush_mark: 8 }), ScanVerdict::Corrupt);
     assert_eq!(classify_scan_end(ScanEnd { missing: 8, flush_mark: 11 }), ScanVerdict::Corrupt);
 }
 
 #[test]
-fn a_file_header_holds_or_is_none() {
+fn file_header_round_trips_and_corruption_is_detected() {
     let header = FileHeader::new(3, 12, 400, 397);
     let mut block = vec![0; BLOCK];
     block[..header.as_bytes().len()].copy_from_slice(header.as_bytes());
@@ -181,7 +182,7 @@ fn a_file_header_holds_or_is_none() {
 }
 
 #[test]
-fn a_file_is_used_again_only_when_a_checkpoint_covers_its_last_frame() {
+fn file_is_reused_only_after_a_checkpoint_covers_its_last_frame() {
     let bytes = FILE_HEADER_BYTES + 2 * BLOCK as u64;
     let mut ring = JournalRing::new();
     ring.add(JournalFile { number: 0, bytes });
@@ -201,7 +202,7 @@ fn a_file_is_used_again_only_when_a_checkpoint_covers_its_last_frame() {
 }
 
 #[test]
-fn the_file_before_a_late_header_is_kept_until_a_start_needs_its_own_no_more() {
+fn previous_file_is_pinned_until_the_new_header_is_flushed_or_checkpointed() {
     let with_a_late_header = || {
         let mut ring = JournalRing::new();
         (0..2).for_each(|number| ring.add(JournalFile { number, bytes: 2 * BLOCK as u64 }));
@@ -225,7 +226,8 @@ fn the_file_before_a_late_header_is_kept_until_a_start_needs_its_own_no_more() {
     assert_eq!(failed.advance(3, BLOCK).map(|file| file.number), Some(0));
 }
 
-/// A frame with one extent at `position`; the batch as it must lie in the segment; its middle.
+/// Returns a frame with one extent at `position`, the batch as stored in the segment, and the batch's block-aligned
+/// middle.
 fn extent_frame(position: u64, value_bytes: usize) -> (Vec<u8>, Vec<u8>, Vec<u8>) {
     let place = BatchPlacement { position, ..place(3) };
     let mut whole = batch(value_bytes);
@@ -242,7 +244,7 @@ fn extent_frame(position: u64, value_bytes: usize) -> (Vec<u8>, Vec<u8>, Vec<u8>
 }
 
 #[test]
-fn the_shape_of_the_worked_example() {
+fn block_split_computes_head_middle_and_tail() {
     let shape = BlockSplit::of(10_000, 300_000);
     assert_eq!((shape.head, shape.middle, shape.tail), (2_288, 294_912, 2_800));
     assert_eq!(shape.payload_bytes(), 5_149);
@@ -254,7 +256,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn an_extent_and_its_entry_are_the_batch(position in 0u64..20_000, value in 8_200usize..600_000) {
+    fn extent_and_its_journal_entry_reassemble_the_batch(position in 0u64..20_000, value in 8_200usize..600_000) {
         let (frame, whole, middle) = extent_frame(position, value);
         let view = FrameView::verify(&frame, 9, 17).expect("verifies");
         let entry = view.entries().next().expect("an entry");
@@ -267,7 +269,7 @@ proptest! {
     }
 
     #[test]
-    fn batches_that_follow_each_other_are_one_extent_with_their_seams(
+    fn adjacent_batches_merge_into_one_extent_including_shared_blocks(
         start in prop_oneof![Just(0), 0usize..20_000],
         values in prop::collection::vec(8_200usize..90_000, 2..9),
     ) {
@@ -291,7 +293,7 @@ proptest! {
     }
 
     #[test]
-    fn no_changed_bit_of_an_extent_passes(at in 0usize..100_000, bit in 0u8..8) {
+    fn any_flipped_bit_in_an_extent_is_detected(at in 0usize..100_000, bit in 0u8..8) {
         let (frame, _, middle) = extent_frame(100, 50_000);
         let view = FrameView::verify(&frame, 9, 17).expect("verifies");
         let used = 64 + view.header.payload_bytes();
@@ -305,7 +307,7 @@ proptest! {
     }
 
     #[test]
-    fn no_payload_makes_the_extent_reader_panic(
+    fn extent_reader_never_panics_on_arbitrary_payloads(
         payload in prop::collection::vec(any::<u8>(), 0..9_000),
         position in any::<u64>(),
     ) {
@@ -315,7 +317,7 @@ proptest! {
 }
 
 #[test]
-fn an_extent_without_memory_changes_nothing() {
+fn push_extent_without_memory_leaves_the_frame_unchanged() {
     let mut builder: FrameBuilder<Vec<u8>> = FrameBuilder::new();
     builder.push_batch(0, &place(0), &batch(100), true, memory).expect("memory");
     let before = builder.bytes();
@@ -330,7 +332,7 @@ fn an_extent_without_memory_changes_nothing() {
 }
 
 #[test]
-fn an_incarnation_names_its_core_and_rises() {
+fn incarnations_increase_and_encode_their_core() {
     let before_cores_were_named = 12;
     assert!((0..3).all(|core| may_belong_to_core(before_cores_were_named, core)));
     let mut highest = before_cores_were_named;

@@ -1,5 +1,5 @@
-//! Batches larger than the pool: what was acknowledged of them survives, in their segment or whole in the journal, and
-//! neither the small ones beside them nor readers wait for ever.
+//! Tests batches larger than the buffer pool. Once acknowledged, they must survive as extents or in the journal, and
+//! they must not starve small batches or readers.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -13,18 +13,18 @@ use metadata::config::TopicSettings;
 use sim_machine::script::{batch, fill, journals, key, on_core, produce, read_all};
 use sim_machine::{SimDisk, World, script as storage};
 
-/// The smallest pool there is.
+/// The minimum size of a buffer pool.
 const POOL: usize = 8 * IO_BYTES_MAX;
 
-/// What one batch has, in turn: the second and the fourth do not fit the pool.
+/// The batch sizes, used in rotation. The second and fourth do not fit in the pool.
 const SIZES: [usize; 4] = [1_000, POOL + 77_777, 300_000, 2 * POOL];
 
 const SEEDS: u64 = 4;
 
-/// The first is durable, the second relaxed: its batches go through the journal whole.
+/// The first partition is durable. The second is relaxed, so its batches are written to the journal in full.
 const PARTITIONS: i32 = 2;
 
-/// Partition, offset, length and fill of a batch that was acknowledged.
+/// The partition, offset, length and fill byte of an acknowledged batch.
 type Acked = (i32, Offset, usize, u8);
 
 fn hosted() -> Vec<HostedPartition> {
@@ -43,14 +43,14 @@ async fn open(world: &World) -> (Shard<SimDisk>, RecoveryReport) {
     opened
 }
 
-/// Offset, length and fill of each batch.
+/// Returns the offset, length and fill byte of each batch.
 async fn read(shard: &Shard<SimDisk>, index: i32) -> Vec<(Offset, usize, u8)> {
     let all = read_all(shard, key(index)).await;
     all.iter().map(|(offset, batch)| (*offset, batch.len(), fill(batch))).collect()
 }
 
 #[test]
-fn acknowledged_batches_larger_than_the_pool_survive_power_cuts() {
+fn acknowledged_batches_larger_than_the_pool_survive_power_loss() {
     let (mut extents, mut whole, mut acknowledged) = (0, 0, 0);
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -62,7 +62,7 @@ fn acknowledged_batches_larger_than_the_pool_survive_power_cuts() {
                 for index in 0..PARTITIONS {
                     let found = read(&shard, index).await;
                     let promised = before.borrow();
-                    // A relaxed topic's records may go with the power.
+                    // Check only the durable partition, because a relaxed one may lose records on power loss.
                     let promised = promised.iter().filter(|a| a.0 == index && index == 0);
                     for (_, offset, bytes, fill) in promised {
                         assert!(
@@ -98,7 +98,7 @@ fn acknowledged_batches_larger_than_the_pool_survive_power_cuts() {
 }
 
 #[test]
-fn large_batches_pass_beside_small_ones_and_their_readers() {
+fn large_batches_make_progress_alongside_small_appends_and_reads() {
     let world = World::new(5);
     world.run(|inner| async move {
         let (shard, _) = open(&inner).await;
@@ -114,7 +114,7 @@ fn large_batches_pass_beside_small_ones_and_their_readers() {
             produce(&inner, &shard, key(0), &batch(n, 2 * POOL)).await;
         }
         small.join().await;
-        // From memory, and from the disk once nothing is left of them there.
+        // Read twice: first from memory, then from disk after eviction.
         for _ in 0..2 {
             let found = read(&shard, 0).await;
             assert!(found.len() == 12 && found.iter().all(|(_, bytes, _)| *bytes > 2 * POOL));

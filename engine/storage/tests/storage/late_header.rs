@@ -1,4 +1,5 @@
-//! Relaxed topics do not wait for the header of the next journal file, and what a power cut does to that.
+//! Tests that relaxed appends do not wait for the header flush of a new journal file, and that this is safe on power
+//! loss.
 
 use std::time::Duration;
 
@@ -10,15 +11,15 @@ use sim_machine::script::{append, batch, fills, journals, key, on_core, pair, pr
 use sim_machine::{Faults, PageCorruption, SimDisk, World, script as storage};
 
 const RELAXED: i32 = 0;
-/// Each of its batches reaches `flush.messages`.
+/// A partition in which every batch reaches `flush.messages`.
 const FLUSHED: i32 = 1;
 
-/// Frames of one block that fill a journal file.
+/// The number of one-block frames that fill a journal file.
 const FRAMES: u8 = 63;
 
 const SLOW: Duration = Duration::from_secs(10);
 
-/// A start that finds no damage.
+/// Recovers a shard, and asserts that recovery found no corruption.
 async fn start(world: &World) -> Result<Shard<SimDisk>, RecoveryError> {
     let flushed = TopicSettings { flush_messages: 2, retention_ms: None, ..TopicSettings::default() };
     let relaxed = TopicSettings { flush_messages: u64::MAX, ..flushed.clone() };
@@ -39,7 +40,7 @@ async fn send(world: &World, shard: &Shard<SimDisk>, fills: std::ops::Range<u8>)
     }
 }
 
-/// A shard whose next frame begins another journal file, and whose disk is at rest.
+/// Returns a shard with no I/O in flight, whose next frame starts a new journal file.
 async fn at_the_end_of_a_file(world: &World) -> Shard<SimDisk> {
     let shard = open(world).await;
     send(world, &shard, 0..FRAMES).await;
@@ -47,7 +48,7 @@ async fn at_the_end_of_a_file(world: &World) -> Shard<SimDisk> {
     shard
 }
 
-/// Ten frames further, with the flush of the header under way.
+/// Returns a shard that has written ten frames to a new journal file, whose header flush is still in flight.
 async fn behind_a_late_header(world: &World) -> Shard<SimDisk> {
     let shard = at_the_end_of_a_file(world).await;
     world.faults(|f| f.flushes_late = SLOW);
@@ -58,7 +59,7 @@ async fn behind_a_late_header(world: &World) -> Shard<SimDisk> {
     shard
 }
 
-/// The incarnation that each journal file's header names, and those of all frames.
+/// Returns the incarnations in the journal file headers, and the incarnations in all frames.
 fn incarnations(world: &World) -> (Vec<u64>, Vec<u64>) {
     let files = world.files(|name| name.contains("/journal-"));
     let headers = files.iter().filter_map(|(_, bytes)| FileHeader::read(bytes));
@@ -67,7 +68,7 @@ fn incarnations(world: &World) -> (Vec<u64>, Vec<u64>) {
 }
 
 #[test]
-fn relaxed_frames_go_on_beside_its_flush_and_outlive_the_process() {
+fn relaxed_frames_written_during_a_header_flush_survive_a_kill() {
     let world = World::new(1);
     world.run(async |w| drop(behind_a_late_header(&w).await));
     assert_eq!(incarnations(&world).0.len(), 1, "the second header is not on the disk yet");
@@ -77,7 +78,7 @@ fn relaxed_frames_go_on_beside_its_flush_and_outlive_the_process() {
 }
 
 #[test]
-fn a_flushed_batch_waits_for_it() {
+fn a_flushed_batch_waits_for_the_flush_of_the_journal_file_header() {
     World::new(1).run(async |w| {
         let shard = behind_a_late_header(&w).await;
         let ticket = append(&w, &shard, key(FLUSHED), &pair(1)).await;
@@ -89,7 +90,7 @@ fn a_flushed_batch_waits_for_it() {
 }
 
 #[test]
-fn frames_whose_header_a_power_cut_took_never_pass_for_later_ones() {
+fn frames_whose_header_was_lost_are_never_mistaken_for_later_frames() {
     let mut lost = 0;
     for seed in 0..60 {
         let world = World::new(seed);
@@ -109,7 +110,7 @@ fn frames_whose_header_a_power_cut_took_never_pass_for_later_ones() {
 }
 
 #[test]
-fn where_its_flush_fails_the_journal_goes_on_in_another_file() {
+fn journal_switches_files_if_the_header_flush_fails() {
     for seed in 0..30 {
         let world = World::new(seed);
         world.run(async |w| {
@@ -128,9 +129,10 @@ fn where_its_flush_fails_the_journal_goes_on_in_another_file() {
     }
 }
 
-/// Its first frame is all that says what such a file is, and a power cut may tear the one that takes its place.
+/// With a corrupt header, only the first frame identifies the file. A power loss could tear the frame that overwrites
+/// it, so the new header must be flushed first.
 #[test]
-fn it_is_not_late_over_one_that_is_damaged() {
+fn relaxed_frames_wait_for_the_header_flush_if_the_old_header_is_corrupt() {
     for seed in 0..30 {
         let world = World::new(seed);
         world.run(async |w| drop(behind_a_late_header(&w).await));
@@ -151,9 +153,10 @@ fn it_is_not_late_over_one_that_is_damaged() {
     }
 }
 
-/// The file passes for that of its earlier use, with holes: those are no damage, and the newer checkpoint has what they held.
+/// A reused file that lost its new header looks like its previous incarnation with missing frames. That is not
+/// corruption, because the newer checkpoint covers those frames.
 #[test]
-fn the_older_checkpoint_does_not_build_on_a_file_that_was_used_again_behind_a_lost_header() {
+fn older_checkpoint_is_not_used_with_a_reused_file_that_lost_its_header() {
     let mut refused = 0;
     for seed in 0..120 {
         let (world, files) = (World::new(seed), 3 + seed % 3);

@@ -1,5 +1,4 @@
-//! A write that the disk never answered is carried out after all, long after its file was deleted: it must land
-//! nowhere that counts.
+//! Tests a timed-out write that completes long after its file was deleted. It must not overwrite live data.
 
 use std::time::Duration;
 
@@ -15,10 +14,10 @@ const MIB: u64 = 1 << 20;
 const SEGMENT: u64 = 2 * MIB;
 const BATCH: usize = 60_000;
 
-/// A partition fills so many segments: more than are kept for reuse.
+/// The number of segments that each partition fills, which is more than are kept for reuse.
 const SEGMENTS: u64 = 8;
 
-/// Segment files that are kept for reuse.
+/// The number of segment files that are kept for reuse.
 const KEPT: usize = 4;
 
 fn key(topic: u128) -> PartitionKey {
@@ -44,7 +43,7 @@ fn batch(topic: u128, number: u64) -> Vec<u8> {
     builder.finish()
 }
 
-/// Appends the next batches until they are acknowledged, however long that takes.
+/// Appends the batches in `numbers`, retrying each until it is acknowledged.
 async fn fill(world: &World, shard: &Shard<SimDisk>, topic: u128, numbers: std::ops::Range<u64>) {
     for number in numbers {
         loop {
@@ -59,7 +58,7 @@ async fn fill(world: &World, shard: &Shard<SimDisk>, topic: u128, numbers: std::
     }
 }
 
-/// Every batch of a partition, as it was appended.
+/// Asserts that the partition's first `count` batches match what was appended.
 async fn check(shard: &Shard<SimDisk>, topic: u128, count: u64) {
     let mut next = 0;
     while next < count {
@@ -82,7 +81,7 @@ async fn free_files(world: &World) -> usize {
 }
 
 #[test]
-fn a_write_without_an_answer_lands_in_no_other_partition() {
+fn timed_out_write_cannot_corrupt_another_partition() {
     for seed in 0..4 {
         let world = World::new(seed);
         let w = world.clone();
@@ -101,7 +100,7 @@ fn a_write_without_an_answer_lands_in_no_other_partition() {
             w.faults(|f| f.stall_writes_of = None);
             filled.join().await;
             assert_ne!(shard.stats().segment_errors, 0, "its deadline passed");
-            // All of it is deleted, and what is kept of its files is used by the other partition.
+            // Delete all records, so that the other partition reuses the segment files.
             shard.update(key(1), TopicSettings { retention_bytes: Some(0), ..settings() });
             for _ in 0..10 {
                 shard.retention().apply_retention(w.now()).await;
@@ -113,7 +112,7 @@ fn a_write_without_an_answer_lands_in_no_other_partition() {
             assert_eq!(free_files(&w).await, 0);
             check(&shard, 2, count).await;
         });
-        // Now the disk carries it out.
+        // Killing the process lets the stalled write complete.
         world.kill();
         world.run(|w| async move {
             let shard = open(&w).await;

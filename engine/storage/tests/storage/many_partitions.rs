@@ -1,4 +1,5 @@
-//! Very many partitions: what they cost in files, and what holds when hardly any may be open.
+//! Tests shards with many partitions: their use of files, and their behaviour when few file descriptors are
+//! available.
 
 use ::storage::partition::HostedPartition;
 use ::storage::shard::{AppendError, Shard};
@@ -9,11 +10,12 @@ use sim_machine::{SimDisk, World, joined, script as storage};
 
 const POOL: usize = 8 * 1024 * 1024;
 
-/// A record of this size fills a block, and one of the other does not.
+/// A record of `LARGE` bytes fills a block, and one of `SMALL` bytes does not.
 const LARGE: usize = 6000;
 const SMALL: usize = 100;
 
-/// Files that lanes, a checkpoint and a reader hold at a time, whatever the bound of the idle ones.
+/// The maximum number of files that segment writers, a checkpoint and a reader use at once, regardless of the limit
+/// on idle files.
 const IN_USE_MAX: usize = 32;
 
 fn hosted(partitions: i32) -> Vec<HostedPartition> {
@@ -28,7 +30,7 @@ fn batch(index: i32, round: i32, bytes: usize) -> Vec<u8> {
     storage::batch((index * 7 + round) as u8, bytes)
 }
 
-/// Appends to every partition once, and waits until all of it is durable.
+/// Appends one batch to every partition, and waits until all are durable.
 async fn write_each(world: &World, shard: &Shard<SimDisk>, partitions: i32, round: i32, bytes: usize) {
     let mut last = shard.durable();
     for index in 0..partitions {
@@ -37,7 +39,7 @@ async fn write_each(world: &World, shard: &Shard<SimDisk>, partitions: i32, roun
     shard.until_durable(last).await.expect("online");
 }
 
-/// Every partition holds what `rounds` rounds wrote, and nothing else.
+/// Asserts that every partition holds exactly the batches of `rounds` rounds.
 async fn check_each(shard: &Shard<SimDisk>, partitions: i32, rounds: i32, bytes: usize) {
     for index in 0..partitions {
         let mut next = shard.bounds(key(index)).expect("hosted").log_start;
@@ -55,11 +57,11 @@ async fn check_each(shard: &Shard<SimDisk>, partitions: i32, rounds: i32, bytes:
 }
 
 #[test]
-fn partitions_with_less_than_a_block_have_no_file_and_survive_a_crash() {
+fn partitions_smaller_than_a_block_have_no_files_and_survive_a_crash() {
     let world = World::new(1);
     world.run(|inner| async move {
         let shard = open(&inner, 1000).await;
-        // More than the journal holds: checkpoints are taken.
+        // Write more than the journal holds, to force checkpoints.
         for round in 0..5 {
             write_each(&inner, &shard, 1000, round, SMALL).await;
         }
@@ -75,7 +77,7 @@ fn partitions_with_less_than_a_block_have_no_file_and_survive_a_crash() {
 }
 
 #[test]
-fn a_start_opens_no_segment_and_reads_what_a_checkpoint_and_a_journal_hold() {
+fn startup_reads_only_checkpoints_and_the_journal() {
     let world = World::new(2);
     world.run(|inner| async move {
         let shard = open(&inner, 1000).await;
@@ -95,13 +97,14 @@ fn a_start_opens_no_segment_and_reads_what_a_checkpoint_and_a_journal_hold() {
     let now = world.counters();
     assert_eq!(now.segments_opened, before.segments_opened);
     let read = now.bytes_read - before.bytes_read;
-    // Two checkpoints with an open block of 2 KB for each partition, and the journal's first file.
+    // Allow for two checkpoints with a 2 KB open block per partition, and the first journal file.
     assert!(read < 2 * 1000 * 2600 + (2 << 20), "{read} bytes read");
 }
 
-/// In the order of the partitions no memory came back until nearly all were written, and appends waited for 30 ms.
+/// Regression test: writing in partition order freed no buffers until nearly all partitions were written, which
+/// stalled appends for 30 ms.
 #[test]
-fn a_checkpoint_writes_first_what_has_waited_longest() {
+fn checkpoint_writes_the_oldest_batches_first() {
     World::new(6).run(|inner| async move {
         let shard = open(&inner, 40).await;
         for index in (0..40).rev() {
@@ -122,7 +125,7 @@ fn a_checkpoint_writes_first_what_has_waited_longest() {
 }
 
 #[test]
-fn three_hundred_written_partitions_work_with_four_open_files() {
+fn three_hundred_active_partitions_work_with_four_open_files() {
     let world = World::new(3);
     world.faults(|f| f.files_max = Some(4));
     world.run(|inner| async move {
@@ -148,9 +151,9 @@ fn three_hundred_written_partitions_work_with_four_open_files() {
 }
 
 #[test]
-fn idle_files_are_closed_when_the_process_has_no_descriptor_left() {
+fn idle_files_are_closed_when_file_descriptors_run_out() {
     let world = World::new(4);
-    // The shard believes that it may have more.
+    // The process runs out of descriptors before the shard reaches its own limit.
     world.faults(|f| f.descriptors = Some(IN_USE_MAX));
     world.run(|inner| async move {
         let shard = open(&inner, 200).await;
@@ -172,7 +175,7 @@ fn idle_files_are_closed_when_the_process_has_no_descriptor_left() {
 }
 
 #[test]
-fn a_file_that_cannot_be_opened_refuses_appends_to_its_partition_until_it_can() {
+fn partition_rejects_appends_while_its_segment_cannot_be_opened() {
     let world = World::new(5);
     world.run(|inner| async move {
         let shard = open(&inner, 3).await;

@@ -1,4 +1,4 @@
-//! Relaxed topics under load: their journal stays in the system's memory, and only their segments reach the disk.
+//! Tests relaxed topics under load. Their journal stays in the page cache, and only their segments reach the disk.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn start(world: &World, partitions: i32) -> Shard<SimDisk> {
     shard
 }
 
-/// So many batches to each partition, in turns. What the disk did for them.
+/// Produces `batches` batches to each partition, round-robin. Returns the disk counters before and after.
 async fn load(world: &World, shard: &Shard<SimDisk>, partitions: i32, batches: u8) -> (Counters, Counters) {
     let before = world.counters();
     for fill in 0..batches {
@@ -39,7 +39,8 @@ async fn load(world: &World, shard: &Shard<SimDisk>, partitions: i32, batches: u
     (before, world.counters())
 }
 
-/// How many batches each partition has after a start: they are the first that it was sent.
+/// Recovers the shard and returns each partition's number of batches. Asserts that they are a prefix of those
+/// produced.
 fn kept(world: &World, partitions: i32) -> Vec<u8> {
     world.run(|w| async move {
         let (shard, mut kept) = (start(&w, partitions).await, Vec::new());
@@ -73,7 +74,7 @@ fn written_once(seed: u64) -> World {
 }
 
 #[test]
-fn checkpoints_leave_the_journal_in_memory_and_a_killed_broker_has_lost_nothing() {
+fn checkpoints_do_not_flush_the_relaxed_journal_and_a_kill_loses_nothing() {
     for seed in 0..5 {
         let world = written_once(seed);
         world.kill();
@@ -82,7 +83,7 @@ fn checkpoints_leave_the_journal_in_memory_and_a_killed_broker_has_lost_nothing(
 }
 
 #[test]
-fn a_power_cut_takes_no_more_than_the_journal_holds() {
+fn power_loss_loses_at_most_the_contents_of_the_journal() {
     let journal_holds = (4 * JOURNAL as usize / BATCH / 2) as u8;
     let mut lost = 0;
     for seed in 0..10 {
@@ -96,7 +97,7 @@ fn a_power_cut_takes_no_more_than_the_journal_holds() {
 }
 
 #[test]
-fn hundreds_of_files_are_flushed_together_however_much_the_journal_holds() {
+fn checkpoint_syncs_the_file_system_only_for_hundreds_of_files() {
     let syncs_of_all = |partitions: i32| {
         World::new(1).run(|w| async move {
             let settings = journals(32 * JOURNAL);
@@ -108,12 +109,12 @@ fn hundreds_of_files_are_flushed_together_however_much_the_journal_holds() {
             w.counters().syncs_of_all - before
         })
     };
-    // Each has a new file and a new directory.
+    // Each partition needs two flushes, for its new file and its new directory.
     assert_eq!((syncs_of_all(125), syncs_of_all(131)), (0, 1));
 }
 
 #[test]
-fn producers_wait_while_the_disk_is_behind_and_go_on_with_it() {
+fn producers_get_backpressure_until_a_slow_disk_catches_up() {
     let world = World::new(3);
     let taken = world.run(|w| async move {
         let shard = start(&w, 1).await;

@@ -1,4 +1,5 @@
-//! A start with less memory than the broker had that wrote the journal: with more cores, or a smaller pool.
+//! Tests recovery with less memory per core than the journal was written with, as happens with more cores or a
+//! smaller buffer pool.
 
 use ::storage::partition::HostedPartition;
 use ::storage::shard::{RecoveryError, RecoveryReport, ShardSettings};
@@ -7,17 +8,17 @@ use metadata::config::TopicSettings;
 use sim_machine::script::{batch, fills, key};
 use sim_machine::{World, recover, script as storage};
 
-/// What the journal is written with …
+/// The buffer pool size when the journal is written.
 const POOL_BEFORE: usize = 64 * IO_BYTES_MAX;
-/// … and the smallest there is, which it is read with.
+/// The buffer pool size during recovery, which is the minimum.
 const POOL_AFTER: usize = 8 * IO_BYTES_MAX;
 
 fn hosted() -> Vec<HostedPartition> {
     storage::hosted(1, &TopicSettings { segment_bytes: 64 << 20, ..TopicSettings::default() })
 }
 
-/// Appends batches of so many bytes in one frame, kills the broker once they are acknowledged, and starts it with
-/// the small pool. The fills that it has then.
+/// Appends batches of the given sizes in one frame, kills the broker after the acknowledgement, and recovers with the
+/// small pool. Returns the recovery report and the fill bytes of the batches.
 fn started_with_less(
     extent_bytes_min: usize,
     sizes: Vec<usize>,
@@ -27,7 +28,7 @@ fn started_with_less(
         let settings = ShardSettings { extent_bytes_min, ..ShardSettings::default() };
         let (shard, _) = storage::open(&w, POOL_BEFORE, &hosted(), settings).await;
         if extent_bytes_min < usize::MAX {
-            // Until its segment has the blocks for a large extent.
+            // Write until the segment has enough preallocated blocks for a large extent.
             for _ in 0..24 {
                 storage::produce(&w, &shard, key(0), &batch(0, 500_000)).await;
                 w.sleep(std::time::Duration::from_millis(30)).await;
@@ -44,7 +45,7 @@ fn started_with_less(
     world.run(|w| async move {
         let disk = w.disk(POOL_AFTER);
         let recovered = recover(&disk, &hosted(), 1, w.now()).await?;
-        // What it left is read with more.
+        // Read the recovered log back with the large pool.
         let core = recover(&w.disk(POOL_BEFORE), &hosted(), 1, w.now()).await?.cores.remove(0);
         let shard = core.open(ShardSettings::default(), w.now()).await.expect("open");
         let fills = fills(&shard, key(0)).await;
@@ -53,7 +54,7 @@ fn started_with_less(
 }
 
 #[test]
-fn a_batch_larger_than_what_readers_may_have_is_replayed() {
+fn batch_larger_than_the_read_budget_is_replayed() {
     let (report, fills) =
         started_with_less(usize::MAX, vec![POOL_AFTER - 3 * IO_BYTES_MAX]).expect("it starts");
     assert_eq!((report.frames, report.batches), (1, 1));
@@ -61,14 +62,14 @@ fn a_batch_larger_than_what_readers_may_have_is_replayed() {
 }
 
 #[test]
-fn an_extent_larger_than_all_the_memory_there_is_now_is_read_and_stands() {
+fn extent_larger_than_the_pool_is_verified_and_kept() {
     let (report, fills) = started_with_less(IO_BYTES_MAX, vec![2 * POOL_AFTER]).expect("it starts");
     assert_eq!((report.extents_read, report.extents_torn), (1, 0));
     assert_eq!(fills, [1]);
 }
 
 #[test]
-fn a_batch_larger_than_all_the_memory_there_is_now_is_replayed_beside_it() {
+fn batch_larger_than_the_pool_is_replayed() {
     let (report, fills) = started_with_less(usize::MAX, vec![2 * POOL_AFTER]).expect("it starts");
     assert_eq!((report.frames, report.batches), (1, 1));
     assert_eq!(fills, [1]);

@@ -1,4 +1,5 @@
-//! What compaction and deleted topics give back serves partitions that gain by it, and nobody waits long for its space.
+//! Tests the reuse of segment files from compaction and deleted topics. They are kept only briefly, and only for
+//! partitions that benefit.
 
 use std::time::Duration;
 
@@ -9,10 +10,10 @@ use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
 use sim_machine::script::{append, batch, fills, journals, key, keyed, on_core, produce};
 use sim_machine::{SimDisk, World, script as storage};
 
-/// The partition whose files are given back; `key(0)` may take them.
+/// The partition whose files are recycled. `key(0)` can reuse them.
 const OLD: PartitionKey = PartitionKey { topic: TopicId(uuid::Uuid::from_u128(8)), index: 0 };
 
-/// Such a batch goes straight to a file that was used before, and to no other. A segment holds 23.
+/// A batch of this size is written as an extent only in a reused file. A segment holds 23 of them.
 const BATCH: usize = 64_000;
 
 const REST: Duration = Duration::from_millis(100);
@@ -34,7 +35,7 @@ async fn send(world: &World, shard: &Shard<SimDisk>, fills: std::ops::Range<u8>)
     }
 }
 
-/// Makes [`OLD`] with a closed segment, and half of another.
+/// Creates [`OLD`] and fills one and a half segments.
 async fn fill_old(world: &World, shard: &Shard<SimDisk>, settings: &TopicSettings) {
     shard.create(on_core(0, OLD, settings));
     for _ in 0..30 {
@@ -43,7 +44,7 @@ async fn fill_old(world: &World, shard: &Shard<SimDisk>, settings: &TopicSetting
     }
 }
 
-/// A shard that has deleted [`OLD`] behind so many batches of the other partition.
+/// Returns a shard that wrote `batches` batches to the other partition and then deleted [`OLD`].
 async fn after_a_deletion(world: &World, batches: u8) -> Shard<SimDisk> {
     let shard = open(world, journals(4 << 20)).await;
     fill_old(world, &shard, &topic()).await;
@@ -57,7 +58,7 @@ fn has_dead_file(world: &World) -> bool {
 }
 
 #[test]
-fn what_is_written_over_a_deleted_topic_is_written_once_and_survives_a_power_cut() {
+fn extents_in_files_of_a_deleted_topic_survive_a_power_loss() {
     for seed in 0..10 {
         let world = World::new(seed);
         world.run(async |w| {
@@ -78,7 +79,7 @@ fn what_is_written_over_a_deleted_topic_is_written_once_and_survives_a_power_cut
 }
 
 #[test]
-fn a_deleted_topic_gives_its_space_back_within_a_minute_and_at_once_where_nobody_would_gain() {
+fn deleted_topic_is_freed_within_a_minute_or_at_once_if_reuse_has_no_benefit() {
     for (batches, is_kept) in [(10, true), (0, false)] {
         World::new(1).run(async move |w| {
             let shard = after_a_deletion(&w, batches).await;
@@ -91,7 +92,7 @@ fn a_deleted_topic_gives_its_space_back_within_a_minute_and_at_once_where_nobody
 }
 
 #[test]
-fn a_file_that_an_extent_is_on_its_way_to_goes_to_nobody() {
+fn file_with_an_extent_write_in_flight_is_not_reused() {
     World::new(1).run(async |w| {
         let shard = open(&w, ShardSettings { extent_bytes_min: BATCH / 2, ..journals(4 << 20) }).await;
         fill_old(&w, &shard, &TopicSettings { segment_bytes: 8 << 20, ..topic() }).await;
@@ -109,7 +110,7 @@ fn a_file_that_an_extent_is_on_its_way_to_goes_to_nobody() {
 }
 
 #[test]
-fn what_compaction_has_replaced_serves_others_unless_its_topic_has_a_time_limit() {
+fn files_replaced_by_compaction_are_reused_unless_max_compaction_lag_is_set() {
     for (max_compaction_lag_ms, is_kept) in [(u64::MAX, true), (u64::MAX / 4, false)] {
         World::new(1).run(async move |w| {
             let shard = open(&w, journals(4 << 20)).await;
@@ -130,7 +131,7 @@ fn what_compaction_has_replaced_serves_others_unless_its_topic_has_a_time_limit(
 }
 
 #[test]
-fn a_deleted_topic_is_kept_no_longer_than_its_own_settings_allow() {
+fn files_of_a_deleted_topic_are_kept_no_longer_than_its_settings_allow() {
     let delayed = |file_delete_delay_ms| TopicSettings { file_delete_delay_ms, ..topic() };
     let limited = TopicSettings { max_compaction_lag_ms: u64::MAX / 4, ..topic() };
     for (settings, seconds) in
@@ -150,7 +151,7 @@ fn a_deleted_topic_is_kept_no_longer_than_its_own_settings_allow() {
 }
 
 #[test]
-fn a_kept_file_that_cannot_be_renamed_gives_its_space_back() {
+fn reusable_file_is_freed_if_its_rename_fails() {
     World::new(1).run(async |w| {
         let shard = after_a_deletion(&w, 10).await;
         send(&w, &shard, 10..23).await;

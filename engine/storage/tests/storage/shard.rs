@@ -1,5 +1,5 @@
-//! One shard on the simulated disk: what is acknowledged is there, read back byte for byte, after
-//! a clean stop and after a crash.
+//! Tests one shard on the simulated disk. Acknowledged records must be read back byte for byte, after both a clean
+//! shutdown and a crash.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ fn batch(value: &[u8], records: usize, timestamp: i64) -> Vec<u8> {
     builder.finish()
 }
 
-/// Produces `count` batches of growing sizes over `partitions` partitions; returns what each holds.
+/// Produces `count` batches of increasing size across `partitions` partitions. Returns each partition's batches.
 async fn fill(
     world: &World,
     shard: &Shard<SimDisk>,
@@ -51,7 +51,7 @@ async fn fill(
     expected
 }
 
-/// Each partition holds these batches, but for what append stamps into their first 16 bytes.
+/// Asserts that each partition holds the expected batches. Ignores their first 16 bytes, which an append modifies.
 async fn check(shard: &Shard<SimDisk>, expected: &[Vec<(Offset, Vec<u8>)>]) {
     for (index, expected) in expected.iter().enumerate() {
         let found = read_all(shard, key(index as i32)).await;
@@ -66,9 +66,10 @@ async fn check(shard: &Shard<SimDisk>, expected: &[Vec<(Offset, Vec<u8>)>]) {
     }
 }
 
-/// The shard asserts it: each write of a busy partition once left it in the line of those that wait longest once more.
+/// Regression test: every write of a busy partition added it to the segment writer's queue again. An invariant check
+/// in the shard detects such duplicates.
 #[test]
-fn a_partition_that_is_written_again_and_again_stands_in_line_once() {
+fn busy_partition_is_queued_for_writing_only_once() {
     let world = World::new(1);
     world.run(|w| async move {
         let (shard, _) = open(&w, &hosted(1, &TopicSettings::default())).await;
@@ -81,7 +82,7 @@ fn a_partition_that_is_written_again_and_again_stands_in_line_once() {
 }
 
 #[test]
-fn what_was_produced_is_read_back() {
+fn produced_batches_are_read_back() {
     let world = World::new(1);
     world.run(|inner| async move {
         let (shard, _) = open(&inner, &hosted(3, &TopicSettings::default())).await;
@@ -91,7 +92,7 @@ fn what_was_produced_is_read_back() {
 }
 
 #[test]
-fn a_clean_stop_and_a_crash_lose_nothing_acknowledged() {
+fn acknowledged_records_survive_clean_shutdowns_and_crashes() {
     let world = World::new(2);
     let settings = TopicSettings { segment_bytes: 1 << 20, ..TopicSettings::default() };
     let mut expected = Vec::new();
@@ -122,11 +123,11 @@ fn a_clean_stop_and_a_crash_lose_nothing_acknowledged() {
 }
 
 #[test]
-fn journals_are_used_again_and_the_cost_of_recovery_stays_bounded() {
+fn journal_files_are_reused_and_recovery_work_is_bounded() {
     let world = World::new(3);
     world.run(|inner| async move {
         let (shard, _) = open(&inner, &hosted(2, &TopicSettings::default())).await;
-        // Below the size of an extent: all of them go through the journal.
+        // These batches are below the extent threshold, so all of them go through the journal.
         for i in 0..200 {
             let value = vec![i as u8; 120_000];
             produce(&inner, &shard, key(i % 2), &batch(&value, 1, 5)).await;
@@ -148,7 +149,7 @@ fn journals_are_used_again_and_the_cost_of_recovery_stays_bounded() {
 }
 
 #[test]
-fn retention_drops_whole_segments_and_the_start_survives() {
+fn retention_deletes_whole_segments_and_log_start_survives_a_restart() {
     let world = World::new(4);
     let settings = TopicSettings {
         segment_bytes: 1 << 20,
@@ -180,7 +181,7 @@ fn retention_drops_whole_segments_and_the_start_survives() {
 }
 
 #[test]
-fn a_batch_larger_than_every_journal_file_gets_a_file_of_its_own() {
+fn batch_larger_than_every_journal_file_gets_its_own_file() {
     let world = World::new(5);
     world.run(|inner| async move {
         let (shard, _) = open(&inner, &hosted(1, &TopicSettings::default())).await;
@@ -191,17 +192,17 @@ fn a_batch_larger_than_every_journal_file_gets_a_file_of_its_own() {
 }
 
 #[test]
-fn a_full_pool_of_small_unwritten_batches_empties_itself() {
+fn pool_full_of_small_unwritten_batches_is_drained() {
     let world = World::new(6);
     world.run(|inner| async move {
         let partitions = 300;
-        // An odd size, so that what is left is more than a batch needs and less than a whole buffer.
+        // With this odd size, the leftover memory is enough for a batch but not for a whole buffer.
         let pool = POOL + 128 * 1024;
         let (shard, _) = open_with(&inner, &hosted(partitions, &TopicSettings::default()), pool).await;
-        // It shows that appends find room again. It also passed on code whose appends stood still under a
-        // real load, so it does not show what stood still there.
-        // Each partition stays below what makes it ripe. Frames of eight batches fill half of the
-        // buffer that they pin, so the pool is used up before half of it is unwritten.
+        // This checks that appends resume after the pool fills. It does not cover every stall: it also passed on code
+        // whose appends stalled under real load.
+        // Each partition stays below the size that triggers a segment write. A frame of eight batches fills half of
+        // the buffer that it pins, so the pool runs out before unwritten data reaches half of its size.
         let mut last = None;
         for i in 0..8 * partitions {
             let bytes = batch(&vec![i as u8; 16_000], 1, 5);
@@ -222,7 +223,7 @@ fn a_full_pool_of_small_unwritten_batches_empties_itself() {
 }
 
 #[test]
-fn a_pool_full_of_cached_batches_makes_room_for_readers() {
+fn cached_batches_are_evicted_for_disk_reads() {
     let world = World::new(7);
     world.run(|inner| async move {
         let (shard, _) = open(&inner, &hosted(1, &TopicSettings::default())).await;

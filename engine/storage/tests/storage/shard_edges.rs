@@ -1,5 +1,5 @@
-//! A shard where its jobs meet: rolls and checkpoints, lanes short of memory, stops and deletions
-//! while something is being written, cores that change, files that end up too small.
+//! Tests interactions between a shard's background tasks: rolls during checkpoints, segment writers that are short of
+//! memory, shutdowns and deletions during writes, core changes, and undersized files.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ async fn open(world: &World, hosted: &[HostedPartition]) -> Shard<SimDisk> {
     storage::open(world, POOL, hosted, journals(MIB as u64)).await.0
 }
 
-/// Where each batch begins, and what fills it.
+/// Returns the offset and fill byte of each batch.
 async fn read_all(shard: &Shard<SimDisk>, key: PartitionKey) -> Vec<(Offset, u8)> {
     storage::read_all(shard, key).await.iter().map(|(offset, batch)| (*offset, fill(batch))).collect()
 }
@@ -42,7 +42,7 @@ fn small_segments() -> TopicSettings {
 }
 
 #[test]
-fn a_roll_right_after_a_crash_keeps_the_open_block() {
+fn roll_right_after_a_crash_keeps_the_open_block() {
     let world = World::new(1);
     for life in 0..4 {
         world.run(|inner| async move {
@@ -61,7 +61,7 @@ fn a_roll_right_after_a_crash_keeps_the_open_block() {
 }
 
 #[test]
-fn checkpoints_and_stops_amid_rolls_lose_nothing() {
+fn checkpoints_and_shutdowns_during_rolls_lose_nothing() {
     for seed in 0..24 {
         let world = World::new(seed);
         let mut count = [0i64; 4];
@@ -102,7 +102,7 @@ fn checkpoints_and_stops_amid_rolls_lose_nothing() {
 }
 
 #[test]
-fn lanes_that_are_short_of_memory_do_not_wait_for_each_other() {
+fn segment_writers_do_not_deadlock_when_memory_is_short() {
     for seed in 0..8 {
         let world = World::new(seed);
         world.run(|inner| async move {
@@ -127,7 +127,7 @@ fn lanes_that_are_short_of_memory_do_not_wait_for_each_other() {
 }
 
 #[test]
-fn one_journal_file_follows_itself_once_a_checkpoint_covers_it() {
+fn single_journal_file_is_reused_once_a_checkpoint_covers_it() {
     let world = World::new(4);
     world.run(|inner| async move {
         let settings = ShardSettings { journal_files: 1, ..journals(MIB as u64) };
@@ -146,7 +146,7 @@ fn one_journal_file_follows_itself_once_a_checkpoint_covers_it() {
 }
 
 #[test]
-fn recovery_killed_at_any_step_while_partitions_change_cores_loses_nothing() {
+fn interrupted_recovery_that_moves_partitions_between_cores_loses_nothing() {
     let settings = small_segments();
     let two_cores =
         |swap: u16| (0..4).map(|i| hosted_on((i as u16 + swap) % 2, i, &settings)).collect::<Vec<_>>();
@@ -196,7 +196,7 @@ fn recovery_killed_at_any_step_while_partitions_change_cores_loses_nothing() {
 }
 
 #[test]
-fn recovery_needs_little_memory_when_most_of_the_journal_is_of_a_deleted_topic() {
+fn recovery_needs_little_memory_if_the_journal_is_mostly_a_deleted_topic() {
     let world = World::new(5);
     world.run(|inner| async move {
         let settings = journals(16 * MIB as u64);
@@ -216,7 +216,7 @@ fn recovery_needs_little_memory_when_most_of_the_journal_is_of_a_deleted_topic()
 }
 
 #[test]
-fn a_stop_ends_though_a_segment_cannot_be_written() {
+fn shutdown_terminates_if_a_segment_is_unwritable() {
     let world = World::new(6);
     world.run(|inner| async move {
         let shard = open(&inner, &hosted(2, &TopicSettings::default())).await;
@@ -233,12 +233,12 @@ fn a_stop_ends_though_a_segment_cannot_be_written() {
 }
 
 #[test]
-fn an_index_that_failed_once_does_not_close_its_partition_for_good() {
+fn partition_recovers_from_a_transient_index_error() {
     let world = World::new(7);
     world.run(|inner| async move {
         let settings = TopicSettings { index_interval_bytes: 1, ..TopicSettings::default() };
         let (shard, _) = storage::open(&inner, POOL, &hosted(1, &settings), journals(16 * MIB as u64)).await;
-        // Opens the segment's file, then fills a block of its index whose file is not open yet.
+        // Open the segment file first. Then fill an index block, so that opening the index file fails.
         produce(&inner, &shard, key(0), &batch(0, 300_000)).await;
         inner.sleep(Duration::from_secs(1)).await;
         inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Open]));
@@ -257,7 +257,7 @@ fn an_index_that_failed_once_does_not_close_its_partition_for_good() {
     });
 }
 
-/// Appends until the partition says that it is offline.
+/// Appends until the partition returns `AppendError::Offline`.
 async fn produce_or_offline(world: &World, shard: &Shard<SimDisk>) {
     for i in 0..2_000 {
         match shard.append(world.now(), key(0), &batch(i as u8, 20_000)) {
@@ -270,7 +270,7 @@ async fn produce_or_offline(world: &World, shard: &Shard<SimDisk>) {
 }
 
 #[test]
-fn a_partition_deleted_while_it_is_written_leaves_no_files() {
+fn partition_deleted_during_a_segment_write_leaves_no_files() {
     for seed in 0..40 {
         let world = World::new(seed);
         world.run(|inner| async move {
@@ -286,7 +286,7 @@ fn a_partition_deleted_while_it_is_written_leaves_no_files() {
 }
 
 #[test]
-fn a_reader_overtaken_by_retention_never_sees_another_partitions_records() {
+fn read_racing_with_retention_never_returns_another_partitions_records() {
     let settings = TopicSettings {
         segment_bytes: MIB as u32,
         retention_bytes: Some(1),
@@ -334,12 +334,13 @@ fn a_reader_overtaken_by_retention_never_sees_another_partitions_records() {
 }
 
 #[test]
-fn records_that_get_old_before_they_reach_a_segment_expire_too() {
+fn records_expire_even_if_they_are_only_in_the_journal() {
     let world = World::new(10);
     let settings = TopicSettings { retention_ms: Some(1_000), ..TopicSettings::default() };
     world.run(|inner| async move {
         let shard = open(&inner, &hosted(1, &settings)).await;
-        // Part of the log is in its segment, part only in the journal, and nothing else asks for a write.
+        // Part of the log is in the segment and part is only in the journal. Nothing but retention triggers a segment
+        // write.
         for records in [1, 2] {
             for _ in 0..records {
                 produce(&inner, &shard, key(0), &batch(0, 100)).await;
@@ -355,7 +356,7 @@ fn records_that_get_old_before_they_reach_a_segment_expire_too() {
 }
 
 #[test]
-fn files_left_below_the_first_segment_are_swept_once() {
+fn leftover_files_below_the_first_segment_are_removed_once() {
     let world = World::new(8);
     let settings = TopicSettings { retention_bytes: Some(1), retention_ms: None, ..small_segments() };
     let (inner, s) = (world.clone(), settings.clone());
@@ -372,7 +373,7 @@ fn files_left_below_the_first_segment_are_swept_once() {
         shard.retention().apply_retention(inner.now()).await;
         assert!(shard.bounds(key(0)).expect("hosted").log_start > Offset(5));
         shard.close(inner.now()).await.expect("closed");
-        // What a crash right after the durable log start would have left.
+        // Create the file that a crash would leave right after the new log start offset became durable.
         let left = FileName::partition_dir(key(0)).join("00000000000000000002.log");
         inner.disk(POOL).open(&left, Open::OrCreate).await.expect("created");
     });
@@ -387,7 +388,7 @@ fn files_left_below_the_first_segment_are_swept_once() {
 }
 
 #[test]
-fn any_timestamp_may_be_asked_for() {
+fn timestamp_lookup_accepts_extreme_values() {
     let world = World::new(9);
     world.run(|inner| async move {
         let shard = open(&inner, &hosted(1, &TopicSettings::default())).await;
@@ -401,7 +402,7 @@ fn any_timestamp_may_be_asked_for() {
 }
 
 #[test]
-fn a_checkpoint_goes_on_when_the_partition_that_it_waits_for_is_deleted() {
+fn checkpoint_continues_when_the_partition_it_waits_for_is_deleted() {
     let world = World::new(12);
     world.run(|inner| async move {
         let settings = ShardSettings { journal_files: 1, ..journals(MIB as u64) };
@@ -410,7 +411,7 @@ fn a_checkpoint_goes_on_when_the_partition_that_it_waits_for_is_deleted() {
             produce(&inner, &shard, key(1), &batch(i, 100_000)).await;
         }
         inner.sleep(Duration::from_secs(1)).await;
-        // Its segment is open; that of the other one cannot be.
+        // Partition 1's segment is already open, but partition 0's cannot be opened.
         inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Open]));
         produce(&inner, &shard, key(0), &batch(0, 10_000)).await;
         let (world, appends) = (inner.clone(), shard.clone());
@@ -429,12 +430,12 @@ fn a_checkpoint_goes_on_when_the_partition_that_it_waits_for_is_deleted() {
 }
 
 #[test]
-fn retention_that_waits_for_memory_ends_when_the_journal_fails() {
+fn retention_waiting_for_memory_returns_when_the_journal_fails() {
     let world = World::new(13);
     world.run(|inner| async move {
         let settings =
             TopicSettings { segment_bytes: 400_000, retention_ms: None, ..TopicSettings::default() };
-        // Its own handle: each has a pool of its own.
+        // Keep the shard's disk handle, because each handle has its own buffer pool.
         let disk = inner.disk(POOL);
         let mut recovered = recover(&disk, &hosted(1, &settings), 1, inner.now()).await.expect("recovery");
         let (state, journals) = (recovered.cores.remove(0), journals(8 * MIB as u64));
@@ -446,7 +447,7 @@ fn retention_that_waits_for_memory_ends_when_the_journal_fails() {
         inner.sleep(Duration::from_secs(1)).await;
         shard.retention().apply_retention(inner.now()).await;
         shard.update(key(0), TopicSettings { retention_bytes: Some(1), ..settings });
-        // A write that never returns keeps its memory, and the rest is taken.
+        // A stalled write keeps its buffer, and the test then takes all remaining buffers.
         let next = inner.counters().ops;
         inner.faults(|f| f.stall_at.extend(next..next + 20));
         shard.append(inner.now(), key(0), &batch(4, 100)).expect("room");

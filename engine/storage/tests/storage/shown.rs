@@ -1,4 +1,4 @@
-//! What readers were shown of a partition with replicas, and what they are shown after a start of its leader.
+//! Tests that a replicated partition's high watermark is restored when its leader restarts.
 
 use std::time::Duration;
 
@@ -10,13 +10,14 @@ use storage::partition::Role;
 
 const POOL: usize = 8 << 20;
 
-/// So many batches end up in the journal alone, or behind several checkpoints.
+/// With the first count, all batches are only in the journal. The second causes several checkpoints.
 const BATCHES: [i64; 2] = [3, 900];
 
-/// How a machine ends.
+/// A way to stop a machine, such as a kill or a power loss.
 type End = fn(&World);
 
-/// A leader whose followers have all but the last batch ends in this way, and leads again.
+/// Writes `batches` batches as the leader, advances the high watermark past all but the last, and stops the machine
+/// with `end`.
 fn lead_again(world: &World, batches: i64, end: End, is_clean: bool) {
     world.run(|w| async move {
         let hosted = hosted(1, &TopicSettings::default());
@@ -37,13 +38,13 @@ fn lead_again(world: &World, batches: i64, end: End, is_clean: bool) {
 }
 
 #[test]
-fn a_leader_shows_after_a_start_what_it_has_shown_before() {
+fn leader_restores_its_high_watermark_after_a_restart() {
     let ends = [(World::kill as End, false), (World::crash, false), (World::kill, true)];
     for (seed, (end, is_clean)) in ends.into_iter().enumerate() {
         for batches in BATCHES {
             let world = World::new(seed as u64);
             lead_again(&world, batches, end, is_clean);
-            // The second start finds what the first one has written down.
+            // The second restart reads the high watermark that the first one stored.
             for epoch in 1..3 {
                 world.run(|w| async move {
                     let hosted = hosted(1, &TopicSettings::default());
@@ -61,7 +62,7 @@ fn a_leader_shows_after_a_start_what_it_has_shown_before() {
 }
 
 #[test]
-fn nothing_that_was_shown_before_an_unclean_election_counts_behind_it() {
+fn stored_high_watermark_is_ignored_after_an_unclean_election() {
     let world = World::new(1);
     lead_again(&world, 3, World::kill, false);
     world.run(|w| async move {

@@ -1,5 +1,5 @@
-//! Blocks that the disk cannot read when a broker starts: it refuses where one may hold what was
-//! acknowledged, and starts where none does.
+//! Tests unreadable blocks at startup. Recovery must fail if such a block may hold acknowledged records, and succeed
+//! otherwise.
 
 use std::time::Duration;
 
@@ -32,8 +32,8 @@ async fn produce(world: &World, shard: &Shard<SimDisk>, fill: u8) {
     storage::produce(world, shard, key(0), &batch).await;
 }
 
-/// A broker that was killed while its journal lay in two files: the first failed in the flush of its last
-/// frame, which the second holds too. What it acknowledged.
+/// Returns a machine that was killed after a failed flush, and the fill bytes of its acknowledged batches. The
+/// journal spans two files, and the failed frame is in both.
 fn killed_after_a_move() -> (World, Vec<u8>) {
     let world = World::new(SEED);
     let acknowledged = world.run(|w| async move {
@@ -58,7 +58,7 @@ fn killed_after_a_move() -> (World, Vec<u8>) {
     (world, acknowledged)
 }
 
-/// The files of the core, by name.
+/// Returns the name and contents of each file in the core's directory.
 async fn files(disk: &SimDisk) -> Vec<(FileName, Vec<u8>)> {
     let mut files = Vec::new();
     for entry in disk.list(&FileName::core_dir(CoreId(0))).await.expect("listed") {
@@ -72,8 +72,8 @@ async fn files(disk: &SimDisk) -> Vec<(FileName, Vec<u8>)> {
     files
 }
 
-/// The blocks of journal files without which nobody can say what was acknowledged: those of frames above the
-/// checkpoint and below the file that follows, and the one where the next frame of the last file would be.
+/// Returns the journal blocks that recovery needs: those of frames that are neither checkpointed nor superseded by
+/// the next file, and the block after the last frame of the last file.
 fn needed(files: &[(FileName, Vec<u8>)]) -> Vec<(FileName, u64)> {
     let checkpoints = files.iter().filter_map(|(_, bytes)| Checkpoint::decode(bytes));
     let included = checkpoints.max_by_key(|c| c.generation).expect("a checkpoint").included;
@@ -102,7 +102,8 @@ fn needed(files: &[(FileName, Vec<u8>)]) -> Vec<(FileName, u64)> {
     needed
 }
 
-/// What a start makes of it when these bytes cannot be read: its report, and the records.
+/// Runs recovery with the given file positions unreadable. Returns the report and the fill bytes of the recovered
+/// batches.
 fn started_without(bad: &[(FileName, u64)]) -> Result<(RecoveryReport, Vec<u8>), RecoveryError> {
     let (world, _) = killed_after_a_move();
     world.faults(|f| {
@@ -118,7 +119,7 @@ fn started_without(bad: &[(FileName, u64)]) -> Result<(RecoveryReport, Vec<u8>),
         let read = fills(&shard, key(0)).await;
         Ok::<_, RecoveryError>((report, read))
     })?;
-    // And it starts again from what that start has left.
+    // A second recovery must also succeed on the files that the first one left.
     world.crash();
     world.faults(|f| f.bad_blocks.clear());
     let again = world.run(|w| async move {
@@ -131,7 +132,7 @@ fn started_without(bad: &[(FileName, u64)]) -> Result<(RecoveryReport, Vec<u8>),
 }
 
 #[test]
-fn a_block_of_the_journal_that_cannot_be_read_stops_the_start_only_if_it_may_hold_a_record() {
+fn unreadable_journal_block_fails_recovery_only_if_it_may_hold_a_record() {
     let (world, mut all) = killed_after_a_move();
     let files = world.run(|w| async move { files(&w.disk(POOL)).await });
     let needed = needed(&files);
@@ -166,9 +167,9 @@ fn a_block_of_the_journal_that_cannot_be_read_stops_the_start_only_if_it_may_hol
     assert!(refused >= 5 && in_used > 10 && headers >= 3, "{refused} {in_used} {headers}");
 }
 
-/// The frame that failed with its file lies there still, and around it nothing can be read any more.
+/// The failed frame is still in the old file, but all blocks from that frame onward are unreadable.
 #[test]
-fn a_journal_file_that_failed_may_be_unreadable_from_where_it_failed_on() {
+fn failed_journal_file_may_be_unreadable_from_the_failed_frame_on() {
     let (world, mut all) = killed_after_a_move();
     let files = world.run(|w| async move { files(&w.disk(POOL)).await });
     let needed = needed(&files);
@@ -192,7 +193,7 @@ fn a_journal_file_that_failed_may_be_unreadable_from_where_it_failed_on() {
 }
 
 #[test]
-fn a_checkpoint_that_cannot_be_read_is_passed_over_if_the_journal_reaches_back_to_the_other() {
+fn unreadable_checkpoint_is_skipped_if_the_journal_reaches_the_other() {
     let (world, mut all) = killed_after_a_move();
     let files = world.run(|w| async move { files(&w.disk(POOL)).await });
     all.extend(66..70);

@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn (25): a producer is about to commit offsets of a group in its transaction.
+//! AddOffsetsToTxn (25): adds a consumer group's offsets to a producer's transaction.
 
 use crate::{ApiKey, ErrorCode, Message};
 
@@ -7,11 +7,11 @@ message! {
     pub struct Request<'a> {
         /// The transactional id.
         0.. => transactional_id: &'a str;
-        /// Id of its producer.
+        /// The producer ID.
         0.. => producer_id: i64;
-        /// Epoch of its producer.
+        /// The producer epoch.
         0.. => producer_epoch: i16;
-        /// The group.
+        /// The group ID.
         0.. => group_id: &'a str;
     }
 }
@@ -21,11 +21,11 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
     }
 }

@@ -1,5 +1,5 @@
-//! AddPartitionsToTxn (24): a producer is about to write to partitions in its transaction. From version 4 on brokers ask, for
-//! several producers at once (KIP-890).
+//! AddPartitionsToTxn (24): adds partitions to a producer's transaction. From version 4, brokers send it for several
+//! transactions at once (KIP-890).
 
 use std::borrow::Cow;
 
@@ -12,9 +12,9 @@ message! {
         4.. => transactions: Vec<Transaction<'a>>;
         /// The transactional id.
         0..=3 => v3_and_below_transactional_id: &'a str;
-        /// Id of its producer.
+        /// The producer ID.
         0..=3 => v3_and_below_producer_id: i64;
-        /// Epoch of its producer.
+        /// The producer epoch.
         0..=3 => v3_and_below_producer_epoch: i16;
         /// The partitions.
         0..=3 => v3_and_below_topics: Vec<Topic<'a>>;
@@ -28,13 +28,13 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A transaction.
     pub struct Transaction<'a> {
-        /// Its id.
+        /// The transactional ID.
         4.. => transactional_id: &'a str;
-        /// Id of its producer.
+        /// The producer ID.
         4.. => producer_id: i64;
-        /// Epoch of its producer.
+        /// The producer epoch.
         4.. => producer_epoch: i16;
-        /// Whether nothing is added: only whether the partitions are in it is asked.
+        /// Whether to only verify that the partitions are in the transaction, without adding them.
         4.. => verify_only: bool;
         /// The partitions.
         4.. => topics: Vec<Topic<'a>>;
@@ -44,7 +44,7 @@ message! {
 message! {
     /// Partitions of a topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
         /// The partitions.
         0.. => partitions: Vec<i32>;
@@ -52,15 +52,15 @@ message! {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or why none of the transactions was looked at.
+        /// The top-level error code, or 0 if there was no error.
         4.. => error_code: ErrorCode;
-        /// One for each transaction.
+        /// The result for each transaction.
         4.. => results_by_transaction: Vec<TransactionResult<'a>>;
-        /// Those of the only one.
+        /// The result for each topic of the single transaction.
         0..=3 => results_by_topic_v3_and_below: Vec<TopicResult<'a>>;
     }
 }
@@ -70,9 +70,9 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of the partitions of a transaction.
+    /// The results for one transaction.
     pub struct TransactionResult<'a> {
-        /// Its id.
+        /// The transactional ID.
         4.. => transactional_id: Cow<'a, str>;
         /// The topics.
         4.. => topic_results: Vec<TopicResult<'a>>;
@@ -80,9 +80,9 @@ message! {
 }
 
 message! {
-    /// What became of those of a topic.
+    /// The results for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
         /// The partitions.
         0.. => results_by_partition: Vec<PartitionResult>;
@@ -90,11 +90,11 @@ message! {
 }
 
 message! {
-    /// What became of one.
+    /// The result for one partition.
     pub struct PartitionResult {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => partition_error_code: ErrorCode;
     }
 }

@@ -1,4 +1,4 @@
-//! AddRaftVoter (80): one more voter for the metadata quorum (KIP-853).
+//! AddRaftVoter (80): adds a voter to the metadata quorum (KIP-853).
 
 use std::borrow::Cow;
 
@@ -9,17 +9,17 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The cluster; any if there is none.
+        /// The expected cluster ID, or null to skip the check.
         0.. => cluster_id: Option<&'a str>;
-        /// How long it may take, in ms.
+        /// The request timeout, in ms.
         0.. => timeout_ms: i32;
-        /// The new voter's broker.
+        /// The broker ID of the new voter.
         0.. => voter_id: i32;
-        /// The id of its data directory.
+        /// The voter's directory ID.
         0.. => voter_directory_id: Uuid;
-        /// Where other voters reach it.
+        /// The endpoints at which other voters can reach the new voter.
         0.. => listeners: Vec<Listener<'a>>;
-        /// Whether it is answered when the change is committed, and not before.
+        /// Whether to delay the response until the change is committed.
         1.. => ack_when_committed: bool = true;
     }
 }
@@ -31,23 +31,23 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// An endpoint of a voter.
     pub struct Listener<'a> {
-        /// Its name.
+        /// The listener name.
         0.. => name: &'a str;
-        /// Its host.
+        /// The listener's host.
         0.. => host: &'a str;
-        /// Its port.
+        /// The listener's port.
         0.. => port: u16;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }

@@ -1,4 +1,4 @@
-//! AlterClientQuotas (49): sets and removes limits of users, client ids and addresses (KIP-546).
+//! AlterClientQuotas (49): sets and removes quotas of users, client IDs and IP addresses (KIP-546).
 
 use std::borrow::Cow;
 
@@ -8,9 +8,9 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The entities.
+        /// The quota changes for each entity.
         0.. => entries: Vec<Entry<'a>>;
-        /// Change nothing, say only what would happen.
+        /// Whether to only validate the request, without applying it.
         0.. => validate_only: bool;
     }
 }
@@ -20,33 +20,33 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// An entity and the changes of its limits.
+    /// The quota changes for one entity.
     pub struct Entry<'a> {
-        /// What it is, part by part.
+        /// The components that identify the quota entity.
         0.. => entity: Vec<Entity<'a>>;
-        /// The changes.
+        /// The quota changes for the entity.
         0.. => ops: Vec<Op<'a>>;
     }
 }
 
 message! {
-    /// A change.
+    /// A change to one quota.
     pub struct Op<'a> {
-        /// Name of the limit, for example `producer_byte_rate`.
+        /// The quota key, for example `producer_byte_rate`.
         0.. => key: &'a str;
-        /// How much, in the unit of the name.
+        /// The quota value, in the unit of its key.
         0.. => value: f64;
-        /// Whether the limit goes; then the value does not count.
+        /// Whether to remove the quota, in which case the value is ignored.
         0.. => remove: bool;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// The entities.
+        /// The result for each entity.
         0.. => entries: Vec<EntryResult<'a>>;
     }
 }
@@ -56,13 +56,13 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of an entity.
+    /// The result for one entity.
     pub struct EntryResult<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// What it is, part by part.
+        /// The components that identify the quota entity.
         0.. => entity: Vec<Entity<'a>>;
     }
 }

@@ -1,4 +1,4 @@
-//! AlterConfigs (33): replaces all settings of a resource.
+//! AlterConfigs (33): replaces all configs of a resource.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ message! {
     pub struct Request<'a> {
         /// The resources.
         0.. => resources: Vec<Resource<'a>>;
-        /// Check only, change nothing.
+        /// Whether to only validate the request, without applying it.
         0.. => validate_only: bool;
     }
 }
@@ -21,11 +21,11 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A resource.
     pub struct Resource<'a> {
-        /// What kind of resource, as in DescribeConfigs.
+        /// The resource type, as in DescribeConfigs.
         0.. => resource_type: i8;
-        /// Its name.
+        /// The resource name.
         0.. => resource_name: &'a str;
-        /// All its settings.
+        /// The complete set of configs for the resource.
         0.. => configs: Vec<Config<'a>>;
     }
 }
@@ -33,19 +33,19 @@ message! {
 message! {
     /// A setting.
     pub struct Config<'a> {
-        /// Its name.
+        /// The setting name.
         0.. => name: &'a str;
-        /// Its value, null for the default.
+        /// The config value, or null for the default.
         0.. => value: Option<&'a str> = Some("");
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// One result for each that was asked for.
+        /// The result for each item in the request.
         0.. => responses: Vec<ResourceResult<'a>>;
     }
 }
@@ -55,15 +55,15 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a resource.
+    /// The result for one resource.
     pub struct ResourceResult<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// What kind of resource, as in DescribeConfigs.
+        /// The resource type, as in DescribeConfigs.
         0.. => resource_type: i8;
-        /// Its name.
+        /// The resource name.
         0.. => resource_name: Cow<'a, str>;
     }
 }

@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// How long the client waits, in ms.
+        /// The request timeout, in ms.
         0.. => timeout_ms: i32 = 60_000;
         /// Whether the number of replicas may change (KIP-860).
         1.. => allow_replication_factor_change: bool = true;
@@ -23,7 +23,7 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
         /// The partitions.
         0.. => partitions: Vec<Partition>;
@@ -31,27 +31,27 @@ message! {
 }
 
 message! {
-    /// A partition and where it shall be; null ends a move.
+    /// The target replicas of a partition. Null cancels its reassignment.
     pub struct Partition {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// The replicas, the preferred leader first.
+        /// The replicas, starting with the preferred leader.
         0.. => replicas: Option<Vec<i32>>;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
         /// Whether the number of replicas may change (KIP-860).
         1.. => allow_replication_factor_change: bool = true;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// One result for each that was asked for.
+        /// The result for each item in the request.
         0.. => responses: Vec<TopicResult<'a>>;
     }
 }
@@ -61,9 +61,9 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic.
+    /// The result for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
         /// The partitions.
         0.. => partitions: Vec<PartitionResult<'a>>;
@@ -71,13 +71,13 @@ message! {
 }
 
 message! {
-    /// What became of a partition.
+    /// The result for one partition.
     pub struct PartitionResult<'a> {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }

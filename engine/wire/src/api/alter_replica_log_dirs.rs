@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs (34): moves replicas between directories (KIP-113).
+//! AlterReplicaLogDirs (34): moves replicas between log directories (KIP-113).
 
 use std::borrow::Cow;
 
@@ -17,9 +17,9 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// A directory and what shall lie there.
+    /// A log directory and the partitions to move there.
     pub struct Dir<'a> {
-        /// Its path.
+        /// The path of the log directory.
         1.. => path: &'a str;
         /// The topics.
         1.. => topics: Vec<Topic<'a>>;
@@ -29,7 +29,7 @@ message! {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         1.. => name: &'a str;
         /// The partitions.
         1.. => partitions: Vec<i32>;
@@ -37,11 +37,11 @@ message! {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// One result for each that was asked for.
+        /// The result for each item in the request.
         1.. => results: Vec<TopicResult<'a>>;
     }
 }
@@ -51,9 +51,9 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic.
+    /// The result for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         1.. => topic_name: Cow<'a, str>;
         /// The partitions.
         1.. => partitions: Vec<PartitionResult>;
@@ -61,11 +61,11 @@ message! {
 }
 
 message! {
-    /// What became of a partition.
+    /// The result for one partition.
     pub struct PartitionResult {
-        /// Its number.
+        /// The partition index.
         1.. => partition_index: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
     }
 }

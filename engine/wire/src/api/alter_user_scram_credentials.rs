@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials (51): sets and removes passwords of users (KIP-554).
+//! AlterUserScramCredentials (51): sets and deletes SCRAM credentials (KIP-554).
 
 use std::borrow::Cow;
 
@@ -7,9 +7,9 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// Passwords that go.
+        /// The credentials to delete.
         0.. => deletions: Vec<Deletion<'a>>;
-        /// Passwords that are set.
+        /// The credentials to create or update.
         0.. => upsertions: Vec<Upsertion<'a>>;
     }
 }
@@ -19,37 +19,37 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// A password that goes.
+    /// A credential to delete.
     pub struct Deletion<'a> {
-        /// The user.
+        /// The user name.
         0.. => name: &'a str;
-        /// 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
+        /// The mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
         0.. => mechanism: i8;
     }
 }
 
 message! {
-    /// A password that is set.
+    /// A credential to create or update.
     pub struct Upsertion<'a> {
-        /// The user.
+        /// The user name.
         0.. => name: &'a str;
-        /// 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
+        /// The mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
         0.. => mechanism: i8;
-        /// Rounds of the hash.
+        /// The PBKDF2 iteration count.
         0.. => iterations: i32;
-        /// What the hash began with.
+        /// The random salt.
         0.. => salt: &'a [u8];
-        /// The hash.
+        /// The salted password hash.
         0.. => salted_password: &'a [u8];
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// The users, each once.
+        /// The result for each distinct user.
         0.. => results: Vec<UserResult<'a>>;
     }
 }
@@ -59,13 +59,13 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a user's passwords.
+    /// The result for one user.
     pub struct UserResult<'a> {
-        /// Its name.
+        /// The user name.
         0.. => user: Cow<'a, str>;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }

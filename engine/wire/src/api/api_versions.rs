@@ -1,22 +1,22 @@
-//! ApiVersions (18): what the broker speaks.
+//! ApiVersions (18): lists the APIs and versions that the broker supports.
 
 use std::borrow::Cow;
 
 use crate::{ApiKey, ErrorCode, Message};
 
-/// The node id of a client that knows no broker yet.
+/// The node ID sent by a client that does not know any broker yet.
 pub const ANY_NODE: i32 = -1;
 
 message! {
-    /// Asks for the served keys and versions.
+    /// A request for the supported API keys and versions.
     pub struct Request<'a> {
         /// Name of the client library.
         3.. => client_software_name: Cow<'a, str>;
-        /// Its version.
+        /// The version of the client library.
         3.. => client_software_version: Cow<'a, str>;
-        /// The cluster that the client believes to speak to, null before it knows one (KIP-1242).
+        /// The cluster ID that the client expects, or null if unknown (KIP-1242).
         5.. => cluster_id: Option<&'a str>;
-        /// The broker that it believes to speak to, -1 before it knows one.
+        /// The broker ID that the client expects, or -1 if unknown.
         5.. => node_id: i32 = ANY_NODE;
     }
 }
@@ -26,8 +26,8 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 impl Request<'_> {
-    /// Whether name and version have the form that Kafka demands from version 3 on
-    /// (`[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`); otherwise the answer is INVALID_REQUEST.
+    /// Returns whether the client software name and version match the pattern that Kafka requires from version 3
+    /// (`[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`). Otherwise the broker responds with INVALID_REQUEST.
     pub fn is_valid(&self, version: i16) -> bool {
         version < 3
             || (is_software_word(&self.client_software_name)
@@ -44,23 +44,24 @@ fn is_software_word(word: &str) -> bool {
 }
 
 message! {
-    /// The served keys and versions. Its header is v0 in every version.
+    /// The supported API keys and versions. This response always uses header version 0.
     pub struct Response<'a> {
-        /// UNSUPPORTED_VERSION if the request's version is not served; the body is then version 0.
+        /// The error code. For an unsupported request version, it is UNSUPPORTED_VERSION and the body has version 0.
         0.. => error_code: ErrorCode;
-        /// Keys and versions.
+        /// The supported APIs and their version ranges.
         0.. => api_keys: Vec<ApiVersion>;
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
     }
     tags {
-        /// Features that the broker knows.
+        /// The features that the broker supports.
         0, 3.. => supported_features: Vec<SupportedFeatureKey<'a>>;
         /// Epoch of the finalized features, -1 if unknown.
         1, 3.. => finalized_features_epoch: i64 = -1;
-        /// Features in force in the cluster. They change what clients do: name none by accident.
+        /// The cluster's finalized features. They change client behaviour, so list only features that are really
+        /// enabled.
         2, 3.. => finalized_features: Vec<FinalizedFeatureKey<'a>>;
-        /// Always false: there is no ZooKeeper.
+        /// Always false, because Ringlog does not use ZooKeeper.
         3, 3.. => zk_migration_ready: bool;
     }
 }
@@ -70,7 +71,7 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 impl Response<'_> {
-    /// Advertises `keys` with their versions.
+    /// Creates a response that advertises `keys` with their versions.
     pub fn advertised(error_code: ErrorCode, keys: &[ApiKey]) -> Self {
         Self {
             error_code,
@@ -79,7 +80,7 @@ impl Response<'_> {
         }
     }
 
-    /// The highest version of `key` that both sides speak.
+    /// Returns the highest version of `key` that both sides support.
     pub fn highest_common(&self, key: ApiKey) -> Option<i16> {
         let theirs = self.api_keys.iter().find(|api| api.api_key == key.code())?;
         let version = theirs.max_version.min(key.served().max);
@@ -88,19 +89,19 @@ impl Response<'_> {
 }
 
 message! {
-    /// One key and its versions.
+    /// The supported version range of one API.
     pub struct ApiVersion {
-        /// The key.
+        /// The API key.
         0.. => api_key: i16;
-        /// Lowest version.
+        /// The lowest supported version.
         0.. => min_version: i16;
-        /// Highest version.
+        /// The highest supported version.
         0.. => max_version: i16;
     }
 }
 
 impl ApiVersion {
-    /// What this build advertises for `key`.
+    /// Returns the version range that this build advertises for `key`.
     pub const fn of(key: ApiKey) -> Self {
         let range = key.advertised();
         Self { api_key: key.code(), min_version: range.min, max_version: range.max }
@@ -108,25 +109,25 @@ impl ApiVersion {
 }
 
 message! {
-    /// A feature that the broker knows.
+    /// A feature that the broker supports.
     pub struct SupportedFeatureKey<'a> {
-        /// Its name.
+        /// The feature name.
         3.. => name: Cow<'a, str>;
-        /// Lowest level.
+        /// The lowest supported level.
         3.. => min_version: i16;
-        /// Highest level.
+        /// The highest supported level.
         3.. => max_version: i16;
     }
 }
 
 message! {
-    /// A feature in force in the cluster.
+    /// A feature that is finalized in the cluster.
     pub struct FinalizedFeatureKey<'a> {
-        /// Its name.
+        /// The feature name.
         3.. => name: Cow<'a, str>;
-        /// Highest level in force.
+        /// The highest finalized level.
         3.. => max_version_level: i16;
-        /// Lowest level in force.
+        /// The lowest finalized level.
         3.. => min_version_level: i16;
     }
 }

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe (69): groups of the new protocol (KIP-848).
+//! ConsumerGroupDescribe (69): describes groups that use the consumer protocol of KIP-848.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ message! {
     pub struct Request<'a> {
         /// The groups.
         0.. => group_ids: Vec<&'a str>;
-        /// Say what the client may do.
+        /// Whether to include the client's authorized operations.
         0.. => include_authorized_operations: bool;
     }
 }
@@ -21,7 +21,7 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
@@ -37,23 +37,23 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A group.
     pub struct DescribedGroup<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// The group.
+        /// The group ID.
         0.. => group_id: Cow<'a, str>;
-        /// State of the group, in Kafka's words.
+        /// The group state, such as `Stable`.
         0.. => group_state: Cow<'a, str>;
-        /// Rises with each change of members or subscriptions.
+        /// The group epoch, which increases with each change of members or subscriptions.
         0.. => group_epoch: i32;
-        /// The group epoch that the target assignment was made for.
+        /// The group epoch for which the target assignment was computed.
         0.. => assignment_epoch: i32;
         /// The assignor in use.
         0.. => assignor_name: Cow<'a, str>;
         /// The members.
         0.. => members: Vec<Member<'a>>;
-        /// Bits of what the client may do, `i32::MIN` if not asked.
+        /// A bit field of the client's authorized operations, or `i32::MIN` if not requested.
         0.. => authorized_operations: i32 = i32::MIN;
     }
 }
@@ -61,33 +61,33 @@ message! {
 message! {
     /// A member.
     pub struct Member<'a> {
-        /// The member; empty if it has no id yet.
+        /// The member ID.
         0.. => member_id: Cow<'a, str>;
-        /// The static member that it is, null for a dynamic one or if unchanged.
+        /// The instance ID of a static member, or null for a dynamic member.
         0.. => instance_id: Option<Cow<'a, str>>;
-        /// Its rack, null if unknown or unchanged.
+        /// The member's rack, or null if unknown.
         0.. => rack_id: Option<Cow<'a, str>>;
-        /// The member epoch: 0 joins, -1 leaves, -2 leaves for a while (static).
+        /// The member's current epoch.
         0.. => member_epoch: i32;
         /// Client id of the member.
         0.. => client_id: Cow<'a, str>;
         /// Address of the member.
         0.. => client_host: Cow<'a, str>;
-        /// Topics that it wants.
+        /// The subscribed topic names.
         0.. => subscribed_topic_names: Vec<Cow<'a, str>>;
-        /// Pattern of topics that it wants (RE2), null if unchanged.
+        /// The subscribed topic regex (RE2), if any.
         0.. => subscribed_topic_regex: Option<Cow<'a, str>>;
-        /// What the member is assigned.
+        /// The member's current assignment.
         0.. => assignment: Assignment<'a>;
-        /// What it shall have in the end.
+        /// The member's target assignment.
         0.. => target_assignment: Assignment<'a>;
-        /// 0 a classic member, 1 one of the new protocol, -1 unknown.
+        /// The member's protocol: 0 for classic, 1 for consumer (KIP-848), or -1 if unknown.
         1.. => member_type: i8 = -1;
     }
 }
 
 message! {
-    /// What a member is assigned.
+    /// A member's assignment.
     pub struct Assignment<'a> {
         /// Partitions by topic.
         0.. => topic_partitions: Vec<TopicPartitions<'a>>;
@@ -97,9 +97,9 @@ message! {
 message! {
     /// Partitions of a topic.
     pub struct TopicPartitions<'a> {
-        /// Its id.
+        /// The topic ID.
         0.. => topic_id: Uuid;
-        /// Its name.
+        /// The topic name.
         0.. => topic_name: Cow<'a, str>;
         /// The partitions.
         0.. => partitions: Vec<i32>;

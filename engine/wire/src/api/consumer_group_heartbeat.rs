@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat (68): the new group protocol, all in one call (KIP-848).
+//! ConsumerGroupHeartbeat (68): handles joining, leaving and assignment in the consumer protocol of KIP-848.
 
 use std::borrow::Cow;
 
@@ -9,25 +9,25 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group_id: &'a str;
-        /// The member; empty if it has no id yet.
+        /// The member ID, or empty if none is assigned yet.
         0.. => member_id: &'a str;
-        /// The member epoch: 0 joins, -1 leaves, -2 leaves for a while (static).
+        /// The member epoch: 0 to join, -1 to leave, or -2 for a static member that leaves temporarily.
         0.. => member_epoch: i32;
-        /// The static member that it is, null for a dynamic one or if unchanged.
+        /// The instance ID of a static member, or null if the member is dynamic or the ID is unchanged.
         0.. => instance_id: Option<&'a str>;
-        /// Its rack, null if unknown or unchanged.
+        /// The member's rack, or null if unknown or unchanged.
         0.. => rack_id: Option<&'a str>;
-        /// How long the member may take to rejoin or to revoke, in ms; -1: not said.
+        /// The time that the member may take to rejoin or revoke partitions in ms, or -1 if unspecified.
         0.. => rebalance_timeout_ms: i32 = -1;
-        /// Topics that it wants.
+        /// The subscribed topic names.
         0.. => subscribed_topic_names: Option<Vec<&'a str>>;
-        /// Pattern of topics that it wants (RE2), null if unchanged.
+        /// The subscribed topic regex (RE2), or null if unchanged.
         1.. => subscribed_topic_regex: Option<&'a str>;
-        /// The assignor that it wants, null for the group's.
+        /// The preferred server-side assignor, or null to use the group's.
         0.. => server_assignor: Option<&'a str>;
-        /// Partitions by topic.
+        /// The partitions that the member owns, by topic.
         0.. => topic_partitions: Option<Vec<TopicPartitions>>;
     }
 }
@@ -39,7 +39,7 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// Partitions of a topic.
     pub struct TopicPartitions {
-        /// Its id.
+        /// The topic ID.
         0.. => topic_id: Uuid;
         /// The partitions.
         0.. => partitions: Vec<i32>;
@@ -47,21 +47,21 @@ message! {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// The member; empty if it has no id yet.
+        /// The member ID.
         0.. => member_id: Option<Cow<'a, str>>;
-        /// The member epoch: 0 joins, -1 leaves, -2 leaves for a while (static).
+        /// The member's new epoch.
         0.. => member_epoch: i32;
-        /// When to call again, in ms.
+        /// The heartbeat interval, in ms.
         0.. => heartbeat_interval_ms: i32;
-        /// What the member is assigned.
+        /// The member's assignment.
         0.. => assignment: Option<Assignment>;
     }
 }
@@ -71,7 +71,7 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What a member is assigned.
+    /// A member's assignment.
     pub struct Assignment {
         /// Partitions by topic.
         0.. => topic_partitions: Vec<TopicPartitions>;

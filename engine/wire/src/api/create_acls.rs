@@ -1,4 +1,4 @@
-//! CreateAcls (30): allows or denies (KIP-140, KIP-290).
+//! CreateAcls (30): creates ACLs (KIP-140, KIP-290).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The new entries.
+        /// The ACLs to create.
         1.. => creations: Vec<Creation<'a>>;
     }
 }
@@ -17,31 +17,31 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// A new entry.
+    /// An ACL to create.
     pub struct Creation<'a> {
-        /// Kind of the resource.
+        /// The resource type.
         1.. => resource_type: i8;
-        /// Its name.
+        /// The resource name.
         1.. => resource_name: &'a str;
-        /// How the name is meant: 3 literal, 4 a prefix.
+        /// The pattern type: 3 for literal, 4 for prefixed.
         1.. => resource_pattern_type: i8 = 3;
-        /// Who, as `User:name`.
+        /// The principal, as `User:name`.
         1.. => principal: &'a str;
-        /// From where.
+        /// The client host that the ACL applies to.
         1.. => host: &'a str;
-        /// What is done.
+        /// The ACL operation.
         1.. => operation: i8;
-        /// 2 denied, 3 allowed.
+        /// The permission type: 2 for deny, 3 for allow.
         1.. => permission_type: i8;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// One for each entry, in the request's order.
+        /// The result for each ACL, in request order.
         1.. => results: Vec<CreationResult<'a>>;
     }
 }
@@ -51,11 +51,11 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of an entry.
+    /// The result for one ACL.
     pub struct CreationResult<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         1.. => error_message: Option<Cow<'a, str>>;
     }
 }

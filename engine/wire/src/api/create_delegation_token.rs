@@ -1,4 +1,5 @@
-//! CreateDelegationToken (38): a token that stands for a user (KIP-48), who may be another than the one that asks (KIP-373).
+//! CreateDelegationToken (38): creates a delegation token (KIP-48), optionally for an owner other than the requester
+//! (KIP-373).
 
 use std::borrow::Cow;
 
@@ -8,13 +9,13 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// Kind of the owner.
+        /// The owner's principal type.
         3.. => owner_principal_type: Option<&'a str> = Some("");
-        /// Name of the owner; null or empty is who asks.
+        /// The owner's principal name. If null or empty, the requester is the owner.
         3.. => owner_principal_name: Option<&'a str> = Some("");
-        /// Who else may renew it.
+        /// The other principals that may renew the token.
         1.. => renewers: Vec<Renewer<'a>>;
-        /// How long it may be renewed, in ms; −1 is the broker's default.
+        /// The token's maximum lifetime in ms, or −1 for the broker's default.
         1.. => max_lifetime_ms: i64;
     }
 }
@@ -24,27 +25,27 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
-        /// Kind of the owner.
+        /// The owner's principal type.
         1.. => principal_type: Cow<'a, str>;
-        /// Name of the owner.
+        /// The owner's principal name.
         1.. => principal_name: Cow<'a, str>;
-        /// Kind of who asked.
+        /// The requester's principal type.
         3.. => token_requester_principal_type: Cow<'a, str>;
-        /// Name of who asked.
+        /// The requester's principal name.
         3.. => token_requester_principal_name: Cow<'a, str>;
-        /// When it was given, in ms since 1970.
+        /// The time at which the token was issued, in Unix milliseconds.
         1.. => issue_timestamp_ms: i64;
-        /// When it ends unless it is renewed.
+        /// The time at which the token expires unless it is renewed.
         1.. => expiry_timestamp_ms: i64;
-        /// When it ends for good.
+        /// The time beyond which the token cannot be renewed.
         1.. => max_timestamp_ms: i64;
-        /// Its id.
+        /// The token ID.
         1.. => token_id: Cow<'a, str>;
-        /// Its secret.
+        /// The token's HMAC, which serves as its password.
         1.. => hmac: Cow<'a, [u8]>;
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;

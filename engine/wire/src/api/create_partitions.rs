@@ -9,9 +9,9 @@ message! {
     pub struct Request<'a> {
         /// The topics.
         0.. => topics: Vec<Topic<'a>>;
-        /// How long the client waits, in ms.
+        /// The request timeout, in ms.
         0.. => timeout_ms: i32;
-        /// Check only, change nothing.
+        /// Whether to only validate the request, without applying it.
         0.. => validate_only: bool;
     }
 }
@@ -21,31 +21,31 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// A topic to grow.
+    /// A topic to add partitions to.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
-        /// Partitions in all, not how many more.
+        /// The new total number of partitions.
         0.. => count: i32;
-        /// The assignments.
+        /// The replica assignments of the new partitions.
         0.. => assignments: Option<Vec<Assignment>> = Some(Vec::new());
     }
 }
 
 message! {
-    /// Replicas of a new partition, placed by hand.
+    /// The manual replica assignment of a new partition.
     pub struct Assignment {
-        /// Node ids, the preferred leader first.
+        /// The broker IDs, starting with the preferred leader.
         0.. => broker_ids: Vec<i32>;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// One result for each that was asked for.
+        /// The result for each item in the request.
         0.. => results: Vec<TopicResult<'a>>;
     }
 }
@@ -55,13 +55,13 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic.
+    /// The result for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }

@@ -11,9 +11,9 @@ message! {
     pub struct Request<'a> {
         /// The topics.
         0.. => topics: Vec<Topic<'a>>;
-        /// How long the client waits, in ms.
+        /// The request timeout, in ms.
         0.. => timeout_ms: i32 = 60_000;
-        /// Check only, create nothing.
+        /// Whether to only validate the request, without applying it.
         1.. => validate_only: bool;
     }
 }
@@ -25,41 +25,43 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic to create.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
-        /// Partitions, -1 for the broker's default (version 4 on) or with `assignments`.
+        /// The number of partitions, or -1 if `assignments` is given. From version 4, -1 also selects the broker's
+        /// default.
         0.. => num_partitions: i32;
-        /// Replicas of a partition, -1 for the broker's default (version 4 on) or with `assignments`.
+        /// The replication factor, or -1 if `assignments` is given. From version 4, -1 also selects the broker's
+        /// default.
         0.. => replication_factor: i16;
-        /// Replicas placed by hand, or empty.
+        /// The manual replica assignments, or empty for automatic placement.
         0.. => assignments: Vec<ReplicaAssignment>;
-        /// Settings.
+        /// The topic's settings.
         0.. => configs: Vec<TopicConfig<'a>>;
     }
 }
 
 message! {
-    /// Replicas of a partition, placed by hand.
+    /// The manual replica assignment of a partition.
     pub struct ReplicaAssignment {
         /// The partition.
         0.. => partition_index: i32;
-        /// Node ids, the preferred leader first.
+        /// The broker IDs, starting with the preferred leader.
         0.. => broker_ids: Vec<i32>;
     }
 }
 
 message! {
-    /// A setting of the new topic.
+    /// A config override of the new topic.
     pub struct TopicConfig<'a> {
-        /// Its name.
+        /// The setting name.
         0.. => name: &'a str;
-        /// Its value.
+        /// The setting's value.
         0.. => value: Option<&'a str>;
     }
 }
 
 message! {
-    /// What became of the topics.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         2.. => throttle_time_ms: i32;
@@ -73,41 +75,41 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic.
+    /// The result for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
-        /// Its id.
+        /// The topic ID.
         7.. => topic_id: Uuid;
-        /// Whether it was created.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         1.. => error_message: Option<Cow<'a, str>>;
-        /// Partitions, -1 on error.
+        /// The number of partitions, or -1 on error.
         5.. => num_partitions: i32 = -1;
-        /// Replicas of a partition, -1 on error.
+        /// The replication factor, or -1 on error.
         5.. => replication_factor: i16 = -1;
-        /// Its effective settings; null if the client may not see them.
+        /// The topic's effective configs, or null if the client may not describe them.
         5.. => configs: Option<Vec<TopicConfigResult<'a>>> = Some(Vec::new());
     }
     tags {
-        /// Why `configs` is null.
+        /// The error that explains why `configs` is null.
         0, 5.. => topic_config_error_code: ErrorCode;
     }
 }
 
 message! {
-    /// An effective setting of the new topic.
+    /// An effective config of the new topic.
     pub struct TopicConfigResult<'a> {
-        /// Its name.
+        /// The setting name.
         5.. => name: Cow<'a, str>;
-        /// Its value.
+        /// The setting's value.
         5.. => value: Option<Cow<'a, str>>;
-        /// Whether it cannot be changed.
+        /// Whether the config is read-only.
         5.. => read_only: bool;
-        /// Where it comes from, as in DescribeConfigs.
+        /// The config source, as in DescribeConfigs.
         5.. => config_source: i8 = -1;
-        /// Whether its value is withheld.
+        /// Whether the value is sensitive and therefore withheld.
         5.. => is_sensitive: bool;
     }
 }

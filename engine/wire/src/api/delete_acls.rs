@@ -1,4 +1,4 @@
-//! DeleteAcls (31): removes entries by filters (KIP-140, KIP-290).
+//! DeleteAcls (31): deletes the ACLs that match filters (KIP-140, KIP-290).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// What fits one of them goes.
+        /// The filters. An ACL is deleted if it matches any of them.
         1.. => filters: Vec<Filter<'a>>;
     }
 }
@@ -17,31 +17,32 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// A filter: the entries that fit all of it are meant.
+    /// A filter that selects the ACLs that match all of its fields.
     pub struct Filter<'a> {
-        /// Kind of resource, 1 any.
+        /// The resource type to match, or 1 for any.
         1.. => resource_type_filter: i8;
-        /// Name of the resource, null any.
+        /// The resource name to match, or null for any.
         1.. => resource_name_filter: Option<&'a str>;
-        /// How the entry's name is meant: 1 any, 2 whatever matches the name, 3 literal, 4 a prefix.
+        /// The pattern type to match: 1 for any, 2 for all patterns that apply to the name, 3 for literal, 4 for
+        /// prefixed.
         1.. => pattern_type_filter: i8 = 3;
-        /// Who, as `User:name`; null any.
+        /// The principal to match, as `User:name`, or null for any.
         1.. => principal_filter: Option<&'a str>;
-        /// From where, null any.
+        /// The host to match, or null for any.
         1.. => host_filter: Option<&'a str>;
-        /// What is done, 1 any.
+        /// The operation to match, or 1 for any.
         1.. => operation: i8;
-        /// 1 any, 2 denied, 3 allowed.
+        /// The permission type to match: 1 for any, 2 for deny, 3 for allow.
         1.. => permission_type: i8;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// One for each filter, in the request's order.
+        /// The result for each filter, in request order.
         1.. => filter_results: Vec<FilterResult<'a>>;
     }
 }
@@ -51,37 +52,37 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What a filter removed.
+    /// The result for one filter.
     pub struct FilterResult<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         1.. => error_message: Option<Cow<'a, str>>;
-        /// The entries.
+        /// The ACLs that matched the filter.
         1.. => matching_acls: Vec<MatchingAcl<'a>>;
     }
 }
 
 message! {
-    /// An entry that was to go.
+    /// An ACL that matched the filter.
     pub struct MatchingAcl<'a> {
-        /// Zero, or why it is still there.
+        /// The error code, or 0 if the ACL was deleted.
         1.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         1.. => error_message: Option<Cow<'a, str>>;
-        /// Kind of the resource.
+        /// The resource type.
         1.. => resource_type: i8;
-        /// Its name.
+        /// The resource name.
         1.. => resource_name: Cow<'a, str>;
-        /// How the name is meant: 3 literal, 4 a prefix.
+        /// The pattern type: 3 for literal, 4 for prefixed.
         1.. => pattern_type: i8 = 3;
-        /// Who, as `User:name`.
+        /// The principal, as `User:name`.
         1.. => principal: Cow<'a, str>;
-        /// From where.
+        /// The client host that the ACL applies to.
         1.. => host: Cow<'a, str>;
-        /// What is done.
+        /// The ACL operation.
         1.. => operation: i8;
-        /// 2 denied, 3 allowed.
+        /// The permission type: 2 for deny, 3 for allow.
         1.. => permission_type: i8;
     }
 }

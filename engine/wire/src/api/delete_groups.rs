@@ -17,11 +17,11 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// One result for each that was asked for.
+        /// The result for each item in the request.
         0.. => results: Vec<GroupResult<'a>>;
     }
 }
@@ -31,13 +31,13 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a group.
+    /// The result for one group.
     pub struct GroupResult<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group_id: Cow<'a, str>;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// What went wrong in words (KIP-1331).
+        /// The error message, if any (KIP-1331).
         3.. => error_message: Option<Cow<'a, str>>;
     }
 }

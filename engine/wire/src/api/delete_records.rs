@@ -9,7 +9,7 @@ message! {
     pub struct Request<'a> {
         /// The topics.
         0.. => topics: Vec<Topic<'a>>;
-        /// How long the client waits, in ms.
+        /// The request timeout, in ms.
         0.. => timeout_ms: i32;
     }
 }
@@ -21,7 +21,7 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
         /// The partitions.
         0.. => partitions: Vec<Partition>;
@@ -29,17 +29,17 @@ message! {
 }
 
 message! {
-    /// A partition and its new start.
+    /// A partition and its new log start offset.
     pub struct Partition {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// Records below it go; -1: all below the high watermark.
+        /// Records below this offset are deleted. -1 means the high watermark.
         0.. => offset: i64;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
@@ -53,9 +53,9 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic.
+    /// The result for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
         /// The partitions.
         0.. => partitions: Vec<PartitionResult>;
@@ -63,13 +63,13 @@ message! {
 }
 
 message! {
-    /// What became of a partition.
+    /// The result for one partition.
     pub struct PartitionResult {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
         /// The new log start offset, -1 on error.
         0.. => low_watermark: i64;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
     }
 }

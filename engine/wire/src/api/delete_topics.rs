@@ -13,7 +13,7 @@ message! {
         6.. => topics: Vec<Topic<'a>>;
         /// The names of the topics.
         0..=5 => topic_names: Vec<&'a str>;
-        /// How long the client waits, in ms.
+        /// The request timeout, in ms.
         0.. => timeout_ms: i32;
     }
 }
@@ -25,15 +25,15 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic to delete.
     pub struct Topic<'a> {
-        /// Its name, null if asked by id.
+        /// The topic name, or null if the topic is identified by ID.
         6.. => name: Option<&'a str>;
-        /// Its id, zero if asked by name.
+        /// The topic ID, or zero if the topic is identified by name.
         6.. => topic_id: Uuid;
     }
 }
 
 message! {
-    /// What became of the topics.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
@@ -47,15 +47,15 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic.
+    /// The result for one topic.
     pub struct TopicResult<'a> {
-        /// Its name, null if an unknown id was asked for.
+        /// The topic name, or null if the requested topic ID is unknown.
         0.., null 6.. => name: Option<Cow<'a, str>> = Some(Cow::Borrowed(""));
-        /// Its id.
+        /// The topic ID.
         6.. => topic_id: Uuid;
-        /// Whether it was deleted.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         5.. => error_message: Option<Cow<'a, str>>;
     }
 }

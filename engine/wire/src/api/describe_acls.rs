@@ -1,25 +1,26 @@
-//! DescribeAcls (29): who may do what (KIP-140, KIP-290).
+//! DescribeAcls (29): lists the ACLs that match a filter (KIP-140, KIP-290).
 
 use std::borrow::Cow;
 
 use crate::{ApiKey, ErrorCode, Message};
 
 message! {
-    /// A filter: the entries that fit all of it are wanted.
+    /// A filter that selects the ACLs that match all of its fields.
     pub struct Request<'a> {
-        /// Kind of resource, 1 any.
+        /// The resource type to match, or 1 for any.
         1.. => resource_type_filter: i8;
-        /// Name of the resource, null any.
+        /// The resource name to match, or null for any.
         1.. => resource_name_filter: Option<&'a str>;
-        /// How the entry's name is meant: 1 any, 2 whatever matches the name, 3 literal, 4 a prefix.
+        /// The pattern type to match: 1 for any, 2 for all patterns that apply to the name, 3 for literal, 4 for
+        /// prefixed.
         1.. => pattern_type_filter: i8 = 3;
-        /// Who, as `User:name`; null any.
+        /// The principal to match, as `User:name`, or null for any.
         1.. => principal_filter: Option<&'a str>;
-        /// From where, null any.
+        /// The host to match, or null for any.
         1.. => host_filter: Option<&'a str>;
-        /// What is done, 1 any.
+        /// The operation to match, or 1 for any.
         1.. => operation: i8;
-        /// 1 any, 2 denied, 3 allowed.
+        /// The permission type to match: 1 for any, 2 for deny, 3 for allow.
         1.. => permission_type: i8;
     }
 }
@@ -29,15 +30,15 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         1.. => error_message: Option<Cow<'a, str>>;
-        /// The resources that have entries.
+        /// The resources that have matching ACLs.
         1.. => resources: Vec<Resource<'a>>;
     }
 }
@@ -47,29 +48,29 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// The entries of a resource.
+    /// A resource and its ACLs.
     pub struct Resource<'a> {
-        /// Its kind.
+        /// The resource type.
         1.. => resource_type: i8;
-        /// Its name.
+        /// The resource name.
         1.. => resource_name: Cow<'a, str>;
-        /// How the name is meant: 3 literal, 4 a prefix.
+        /// The pattern type: 3 for literal, 4 for prefixed.
         1.. => pattern_type: i8 = 3;
-        /// The entries.
+        /// The resource's ACLs.
         1.. => acls: Vec<Acl<'a>>;
     }
 }
 
 message! {
-    /// An entry.
+    /// One ACL of a resource.
     pub struct Acl<'a> {
-        /// Who, as `User:name`.
+        /// The principal, as `User:name`.
         1.. => principal: Cow<'a, str>;
-        /// From where.
+        /// The client host that the ACL applies to.
         1.. => host: Cow<'a, str>;
-        /// What is done.
+        /// The ACL operation.
         1.. => operation: i8;
-        /// 2 denied, 3 allowed.
+        /// The permission type: 2 for deny, 3 for allow.
         1.. => permission_type: i8;
     }
 }

@@ -1,22 +1,22 @@
-//! DescribeClientQuotas (48): limits of users, client ids and addresses (KIP-546).
+//! DescribeClientQuotas (48): lists the quotas of users, client IDs and IP addresses (KIP-546).
 
 use std::borrow::Cow;
 
 use crate::{ApiKey, ErrorCode, Message};
 
-/// The entity of exactly that name.
+/// Matches the entity with exactly the given name.
 pub const MATCH_EXACT: i8 = 0;
-/// What holds for entities without limits of their own.
+/// Matches the default entity, which applies to entities without their own quota.
 pub const MATCH_DEFAULT: i8 = 1;
-/// Every entity of the type.
+/// Matches every entity of the type.
 pub const MATCH_ANY: i8 = 2;
 
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// What the entities must be; none for all.
+        /// The filter components. An empty list matches all entities.
         0.. => components: Vec<Component<'a>>;
-        /// Leave out entities that are more than the components say.
+        /// Whether to exclude entities that have components not named in the filter.
         0.. => strict: bool;
     }
 }
@@ -26,27 +26,27 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// A part of an entity.
+    /// A filter on one component of a quota entity.
     pub struct Component<'a> {
-        /// `user`, `client-id` or `ip`.
+        /// The entity type: `user`, `client-id` or `ip`.
         0.. => entity_type: &'a str;
         /// [`MATCH_EXACT`], [`MATCH_DEFAULT`] or [`MATCH_ANY`].
         0.. => match_type: i8;
-        /// The name, if it must be exactly that; else null.
+        /// The name to match exactly, or null for the other match types.
         0.. => r#match: Option<&'a str>;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// The entities; null beside an error.
+        /// The matching entities, or null on error.
         0.. => entries: Option<Vec<Entry<'a>>> = Some(Vec::new());
     }
 }
@@ -56,31 +56,31 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// An entity and its limits.
+    /// An entity and its quotas.
     pub struct Entry<'a> {
-        /// What it is, part by part.
+        /// The components that identify the quota entity.
         0.. => entity: Vec<Entity<'a>>;
-        /// Its limits.
+        /// The entity's quotas.
         0.. => values: Vec<Value<'a>>;
     }
 }
 
 message! {
-    /// A part of an entity.
+    /// One component of a quota entity.
     pub struct Entity<'a> {
-        /// `user`, `client-id` or `ip`.
+        /// The entity type: `user`, `client-id` or `ip`.
         0.. => entity_type: Cow<'a, str>;
-        /// Its name, null for the default.
+        /// The entity name, or null for the default entity.
         0.. => entity_name: Option<Cow<'a, str>>;
     }
 }
 
 message! {
-    /// A limit.
+    /// One quota and its value.
     pub struct Value<'a> {
-        /// Its name, for example `producer_byte_rate`.
+        /// The quota key, for example `producer_byte_rate`.
         0.. => key: Cow<'a, str>;
-        /// How much, in the unit of the name.
+        /// The quota value, in the unit of its key.
         0.. => value: f64;
     }
 }

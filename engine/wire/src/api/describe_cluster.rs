@@ -1,4 +1,4 @@
-//! DescribeCluster (60): the brokers, or the controllers.
+//! DescribeCluster (60): lists the cluster's brokers or controllers.
 
 use std::borrow::Cow;
 
@@ -11,13 +11,13 @@ pub const ENDPOINT_BROKER: i8 = 1;
 pub const ENDPOINT_CONTROLLER: i8 = 2;
 
 message! {
-    /// Asks for the cluster.
+    /// The request.
     pub struct Request {
-        /// Whether the operations allowed on the cluster are wanted.
+        /// Whether to include the client's authorized operations on the cluster.
         0.. => include_cluster_authorized_operations: bool;
         /// One of the `ENDPOINT_` constants.
         1.. => endpoint_type: i8 = ENDPOINT_BROKER;
-        /// Whether brokers that are fenced are wanted too (KIP-1073).
+        /// Whether to include fenced brokers (KIP-1073).
         2.. => include_fenced_brokers: bool;
     }
     tags {
@@ -32,23 +32,23 @@ impl<'a> Message<'a> for Request {
 }
 
 message! {
-    /// The cluster.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Whether it could be described.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// As in the request.
+        /// The endpoint type from the request.
         1.. => endpoint_type: i8 = ENDPOINT_BROKER;
-        /// Cluster id.
+        /// The cluster ID.
         0.. => cluster_id: Cow<'a, str>;
         /// Node id of the controller, -1 if unknown.
         0.. => controller_id: i32 = -1;
         /// The brokers.
         0.. => brokers: Vec<Broker<'a>>;
-        /// Bits of the operations allowed on the cluster.
+        /// A bit field of the client's authorized operations on the cluster.
         0.. => cluster_authorized_operations: i32 = OPERATIONS_NOT_ASKED;
     }
 }
@@ -60,19 +60,19 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A broker.
     pub struct Broker<'a> {
-        /// Node id.
+        /// The broker's node ID.
         0.. => broker_id: i32;
-        /// Its host.
+        /// The broker's host.
         0.. => host: Cow<'a, str>;
-        /// Its port.
+        /// The broker's port.
         0.. => port: i32;
-        /// Rack, if it has one.
+        /// The broker's rack, if any.
         0.. => rack: Option<Cow<'a, str>>;
-        /// Whether it may not serve (KIP-1073).
+        /// Whether the broker is fenced (KIP-1073).
         2.. => is_fenced: bool;
     }
     tags {
-        /// Ours, if it was asked for: the partitions that each of its cores leads.
+        /// A Ringlog extension: the number of partitions that each of the broker's cores leads, if requested.
         10_000, 0.. => ringlog_leads_by_core: Vec<i32>;
     }
 }

@@ -1,4 +1,4 @@
-//! DescribeConfigs (32): settings and where they come from.
+//! DescribeConfigs (32): returns configs and their sources.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ pub const RESOURCE_TOPIC: i8 = 2;
 pub const RESOURCE_BROKER: i8 = 4;
 /// Resource type of a broker's loggers; the name is its node id.
 pub const RESOURCE_BROKER_LOGGER: i8 = 8;
-/// Resource type of a subscription to clients' metrics (KIP-714).
+/// Resource type of a client metrics subscription (KIP-714).
 pub const RESOURCE_CLIENT_METRICS: i8 = 16;
 /// Resource type of a group (KIP-848).
 pub const RESOURCE_GROUP: i8 = 32;
@@ -21,47 +21,47 @@ pub const SOURCE_TOPIC: i8 = 1;
 pub const SOURCE_DYNAMIC_BROKER: i8 = 2;
 /// Config source: set at run time for all brokers.
 pub const SOURCE_DYNAMIC_DEFAULT_BROKER: i8 = 3;
-/// Config source: given to the broker at its start.
+/// Config source: the broker's static configuration.
 pub const SOURCE_STATIC_BROKER: i8 = 4;
-/// Config source: nobody set it.
+/// Config source: the built-in default.
 pub const SOURCE_DEFAULT: i8 = 5;
 /// Config source: set on the group.
 pub const SOURCE_GROUP: i8 = 8;
 
-/// Type of a value, from version 3 on.
+/// The data type of a config value, from version 3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigType {
-    /// Not told.
+    /// The type is not specified.
     Unknown = 0,
     /// `true` or `false`.
     Boolean = 1,
-    /// Text.
+    /// A string.
     String = 2,
-    /// 32 bits.
+    /// A 32-bit integer.
     Int = 3,
-    /// 16 bits.
+    /// A 16-bit integer.
     Short = 4,
-    /// 64 bits.
+    /// A 64-bit integer.
     Long = 5,
     /// A floating-point number.
     Double = 6,
-    /// Comma-separated words.
+    /// A comma-separated list.
     List = 7,
     /// A class name.
     Class = 8,
-    /// A secret.
+    /// A password or other secret.
     Password = 9,
 }
 
 message! {
-    /// Asks for settings.
+    /// The request.
     pub struct Request<'a> {
-        /// Of these resources.
+        /// The resources to describe.
         0.. => resources: Vec<Resource<'a>>;
-        /// Whether the values behind the effective one are wanted.
+        /// Whether to include synonyms: the values of each config from all sources.
         1.. => include_synonyms: bool;
-        /// Whether texts are wanted.
+        /// Whether to include each config's documentation.
         3.. => include_documentation: bool;
     }
 }
@@ -71,19 +71,19 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// What to describe.
+    /// A resource to describe.
     pub struct Resource<'a> {
         /// One of the `RESOURCE_` constants.
         0.. => resource_type: i8;
-        /// Its name.
+        /// The resource name.
         0.. => resource_name: &'a str;
-        /// The wanted settings; null for all.
+        /// The config names to describe, or null for all.
         0.. => configuration_keys: Option<Vec<&'a str>>;
     }
 }
 
 message! {
-    /// Settings.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
@@ -97,17 +97,17 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// Settings of a resource.
+    /// The configs of one resource.
     pub struct ResourceResult<'a> {
-        /// Whether it could be described.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
         /// One of the `RESOURCE_` constants.
         0.. => resource_type: i8;
-        /// Its name.
+        /// The resource name.
         0.. => resource_name: Cow<'a, str>;
-        /// Its settings.
+        /// The resource's configs.
         0.. => configs: Vec<Config<'a>>;
     }
 }
@@ -115,31 +115,31 @@ message! {
 message! {
     /// A setting.
     pub struct Config<'a> {
-        /// Its name.
+        /// The setting name.
         0.. => name: Cow<'a, str>;
-        /// Its effective value; null if withheld.
+        /// The effective value, or null if it is sensitive.
         0.. => value: Option<Cow<'a, str>>;
-        /// Whether it cannot be changed at run time.
+        /// Whether the config cannot be changed at run time.
         0.. => read_only: bool;
         /// One of the `SOURCE_` constants.
         1.. => config_source: i8 = -1;
-        /// Whether its value is withheld.
+        /// Whether the value is sensitive and therefore withheld.
         0.. => is_sensitive: bool;
-        /// The effective value and those behind it.
+        /// The effective value and the values that it overrides.
         1.. => synonyms: Vec<Synonym<'a>>;
         /// A [`ConfigType`].
         3.. => config_type: i8;
-        /// What it does.
+        /// The config's documentation.
         3.. => documentation: Option<Cow<'a, str>>;
     }
 }
 
 message! {
-    /// A value behind the effective one.
+    /// The value of a config from one source.
     pub struct Synonym<'a> {
-        /// Name of the setting there.
+        /// The config's name in that source.
         1.. => name: Cow<'a, str>;
-        /// Its value; null if withheld.
+        /// The value, or null if it is sensitive.
         1.. => value: Option<Cow<'a, str>>;
         /// One of the `SOURCE_` constants.
         1.. => source: i8;

@@ -1,4 +1,4 @@
-//! DescribeDelegationToken (41): tokens that stand for a user (KIP-48, KIP-373).
+//! DescribeDelegationToken (41): lists delegation tokens (KIP-48, KIP-373).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// Whose tokens; null for all.
+        /// The owners whose tokens to describe, or null for all.
         1.. => owners: Option<Vec<Owner<'a>>> = Some(Vec::new());
     }
 }
@@ -17,19 +17,19 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// An owner.
+    /// A token owner.
     pub struct Owner<'a> {
-        /// Kind of principal, `User`.
+        /// The principal type, such as `User`.
         1.. => principal_type: &'a str;
-        /// Its name.
+        /// The owner's principal name.
         1.. => principal_name: &'a str;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
         /// The tokens.
         1.. => tokens: Vec<Token<'a>>;
@@ -45,35 +45,35 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A token.
     pub struct Token<'a> {
-        /// Kind of the owner.
+        /// The owner's principal type.
         1.. => principal_type: Cow<'a, str>;
-        /// Name of the owner.
+        /// The owner's principal name.
         1.. => principal_name: Cow<'a, str>;
-        /// Kind of who asked for the token.
+        /// The requester's principal type.
         3.. => token_requester_principal_type: Cow<'a, str>;
-        /// Name of who asked for the token.
+        /// The requester's principal name.
         3.. => token_requester_principal_name: Cow<'a, str>;
-        /// When it was given, in ms.
+        /// The time at which the token was issued, in Unix milliseconds.
         1.. => issue_timestamp: i64;
-        /// When it ends unless it is renewed, in ms.
+        /// The time at which the token expires unless it is renewed, in Unix milliseconds.
         1.. => expiry_timestamp: i64;
-        /// When it ends for good, in ms.
+        /// The time beyond which the token cannot be renewed, in Unix milliseconds.
         1.. => max_timestamp: i64;
-        /// Its id.
+        /// The token ID.
         1.. => token_id: Cow<'a, str>;
-        /// Its secret.
+        /// The token's HMAC, which serves as its password.
         1.. => hmac: Cow<'a, [u8]>;
-        /// Who else may renew it.
+        /// The other principals that may renew the token.
         1.. => renewers: Vec<Renewer<'a>>;
     }
 }
 
 message! {
-    /// Who may renew a token.
+    /// A principal that may renew a token.
     pub struct Renewer<'a> {
-        /// Kind of principal.
+        /// The principal type.
         1.. => principal_type: Cow<'a, str>;
-        /// Its name.
+        /// The renewer's principal name.
         1.. => principal_name: Cow<'a, str>;
     }
 }

@@ -1,4 +1,4 @@
-//! DescribeGroups (15): state and members of groups.
+//! DescribeGroups (15): returns the state and members of groups.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ message! {
     pub struct Request<'a> {
         /// The groups.
         0.. => groups: Vec<&'a str>;
-        /// Say what the client may do.
+        /// Whether to include the client's authorized operations.
         3.. => include_authorized_operations: bool;
     }
 }
@@ -19,7 +19,7 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
@@ -35,21 +35,21 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A group.
     pub struct DescribedGroup<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         6.. => error_message: Option<Cow<'a, str>>;
-        /// The group.
+        /// The group ID.
         0.. => group_id: Cow<'a, str>;
-        /// State of the group, in Kafka's words.
+        /// The group state, such as `Stable`.
         0.. => group_state: Cow<'a, str>;
-        /// What kind of group it is, `consumer` for consumers.
+        /// The protocol type, which is `consumer` for consumers.
         0.. => protocol_type: Cow<'a, str>;
-        /// The assignor that the group agreed on.
+        /// The protocol that the group selected, which for consumers is the assignor.
         0.. => protocol_data: Cow<'a, str>;
         /// The members.
         0.. => members: Vec<DescribedMember<'a>>;
-        /// Bits of what the client may do, `i32::MIN` if not asked.
+        /// A bit field of the client's authorized operations, or `i32::MIN` if not requested.
         3.. => authorized_operations: i32 = i32::MIN;
     }
 }
@@ -57,17 +57,17 @@ message! {
 message! {
     /// A member of a group.
     pub struct DescribedMember<'a> {
-        /// The member; empty if it has no id yet.
+        /// The member ID.
         0.. => member_id: Cow<'a, str>;
-        /// The static member that it is (KIP-345), null for a dynamic one.
+        /// The instance ID of a static member (KIP-345), or null for a dynamic member.
         4.. => group_instance_id: Option<Cow<'a, str>>;
         /// Client id of the member.
         0.. => client_id: Cow<'a, str>;
         /// Address of the member.
         0.. => client_host: Cow<'a, str>;
-        /// Its subscription, opaque.
+        /// The member's subscription, as opaque bytes.
         0.. => member_metadata: Cow<'a, [u8]>;
-        /// Its assignment, opaque.
+        /// The member's assignment, as opaque bytes.
         0.. => member_assignment: Cow<'a, [u8]>;
     }
 }

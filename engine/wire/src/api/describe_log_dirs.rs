@@ -1,4 +1,4 @@
-//! DescribeLogDirs (35): what lies in the data directories (KIP-113, 827, 1066).
+//! DescribeLogDirs (35): lists the log directories and their replicas (KIP-113, KIP-827, KIP-1066).
 
 use std::borrow::Cow;
 
@@ -19,7 +19,7 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         1.. => topic: &'a str;
         /// The partitions.
         1.. => partitions: Vec<i32>;
@@ -27,13 +27,13 @@ message! {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         3.. => error_code: ErrorCode;
-        /// One result for each that was asked for.
+        /// The result for each log directory.
         1.. => results: Vec<LogDir<'a>>;
     }
 }
@@ -43,19 +43,19 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// A directory.
+    /// A log directory.
     pub struct LogDir<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
         /// Path of the directory.
         1.. => log_dir: Cow<'a, str>;
         /// The topics.
         1.. => topics: Vec<DirTopic<'a>>;
-        /// Bytes of its volume, -1 unknown.
+        /// The size of the directory's volume in bytes, or -1 if unknown.
         4.. => total_bytes: i64 = -1;
-        /// Free bytes of its volume, -1 unknown.
+        /// The free space of the directory's volume in bytes, or -1 if unknown.
         4.. => usable_bytes: i64 = -1;
-        /// No new partitions are put there (KIP-1066).
+        /// Whether the directory is cordoned, so that it receives no new partitions (KIP-1066).
         5.. => is_cordoned: bool;
     }
 }
@@ -63,7 +63,7 @@ message! {
 message! {
     /// A topic in a directory.
     pub struct DirTopic<'a> {
-        /// Its name.
+        /// The topic name.
         1.. => name: Cow<'a, str>;
         /// The partitions.
         1.. => partitions: Vec<DirPartition>;
@@ -73,13 +73,13 @@ message! {
 message! {
     /// A partition in a directory.
     pub struct DirPartition {
-        /// Its number.
+        /// The partition index.
         1.. => partition_index: i32;
-        /// Bytes of its segments.
+        /// The total size of the replica's segments, in bytes.
         1.. => partition_size: i64;
-        /// How far it is behind the partition's end.
+        /// The number of offsets by which this log lags behind the end of the partition.
         1.. => offset_lag: i64;
-        /// A copy that will take over from another directory.
+        /// Whether this is a future replica, which will replace the one in another directory.
         1.. => is_future_key: bool;
     }
 }

@@ -1,4 +1,4 @@
-//! DescribeProducers (61): producers that a partition remembers (KIP-664).
+//! DescribeProducers (61): lists the active producers of partitions (KIP-664).
 
 use std::borrow::Cow;
 
@@ -19,15 +19,15 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
-        /// Numbers of the partitions.
+        /// The partition indexes.
         0.. => partition_indexes: Vec<i32>;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
@@ -43,7 +43,7 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// Producers of a topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
         /// The partitions.
         0.. => partitions: Vec<PartitionResult<'a>>;
@@ -53,11 +53,11 @@ message! {
 message! {
     /// Producers of a partition.
     pub struct PartitionResult<'a> {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
         /// The producers.
         0.. => active_producers: Vec<ProducerState>;
@@ -65,19 +65,19 @@ message! {
 }
 
 message! {
-    /// What a partition remembers of a producer.
+    /// The state of one producer in a partition.
     pub struct ProducerState {
-        /// Its id.
+        /// The producer ID.
         0.. => producer_id: i64;
-        /// Its epoch.
+        /// The producer epoch.
         0.. => producer_epoch: i32;
-        /// Its last sequence number, -1 none.
+        /// The producer's last sequence number, or -1 if there is none.
         0.. => last_sequence: i32 = -1;
-        /// When it last wrote, in ms; -1 unknown.
+        /// The timestamp of the producer's last write in ms, or -1 if unknown.
         0.. => last_timestamp: i64 = -1;
-        /// Epoch of its transaction coordinator, -1 unknown.
+        /// The epoch of the producer's transaction coordinator, or -1 if unknown.
         0.. => coordinator_epoch: i32;
-        /// First offset of its open transaction, -1 none.
+        /// The first offset of the producer's open transaction, or -1 if there is none.
         0.. => current_txn_start_offset: i64 = -1;
     }
 }

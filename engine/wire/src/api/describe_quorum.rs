@@ -1,4 +1,4 @@
-//! DescribeQuorum (55): the metadata quorum (KIP-836).
+//! DescribeQuorum (55): returns the state of the metadata quorum (KIP-836).
 
 use std::borrow::Cow;
 
@@ -23,9 +23,9 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// A topic; only the metadata topic has an answer.
+    /// A topic to describe. Only the metadata topic is valid.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => topic_name: &'a str;
         /// The partitions.
         0.. => partitions: Vec<Partition>;
@@ -35,17 +35,17 @@ message! {
 message! {
     /// A partition.
     pub struct Partition {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         2.. => error_message: Option<Cow<'a, str>>;
         /// The topics.
         0.. => topics: Vec<TopicResult<'a>>;
@@ -67,7 +67,7 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => topic_name: Cow<'a, str>;
         /// The partitions.
         0.. => partitions: Vec<PartitionResult<'a>>;
@@ -77,9 +77,9 @@ message! {
 message! {
     /// A node of the quorum.
     pub struct Node<'a> {
-        /// Its node id.
+        /// The node ID.
         2.. => node_id: i32;
-        /// Its listeners.
+        /// The node's listeners.
         2.. => listeners: Vec<Listener<'a>>;
     }
 }
@@ -87,11 +87,11 @@ message! {
 message! {
     /// The quorum of a partition.
     pub struct PartitionResult<'a> {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         2.. => error_message: Option<Cow<'a, str>>;
         /// The leader's node id.
         0.. => leader_id: i32;
@@ -109,27 +109,27 @@ message! {
 message! {
     /// An endpoint of a node.
     pub struct Listener<'a> {
-        /// Its name.
+        /// The listener name.
         2.. => name: Cow<'a, str>;
-        /// Its host.
+        /// The listener's host.
         2.. => host: Cow<'a, str>;
-        /// Its port.
+        /// The listener's port.
         2.. => port: u16;
     }
 }
 
 message! {
-    /// How far a replica is.
+    /// The replication progress of a voter or observer.
     pub struct ReplicaState {
-        /// The broker; for a client -1 or -2.
+        /// The replica's node ID.
         0.. => replica_id: i32;
-        /// Its directory id.
+        /// The replica's directory ID.
         2.. => replica_directory_id: Uuid;
-        /// Its log end offset.
+        /// The replica's log end offset.
         0.. => log_end_offset: i64;
-        /// When it last fetched, in ms; -1 for the leader itself.
+        /// The time of the replica's last fetch in ms, or -1 for the leader.
         1.. => last_fetch_timestamp: i64 = -1;
-        /// When it was last level with the leader, in ms; -1 unknown.
+        /// The time at which the replica was last caught up with the leader in ms, or -1 if unknown.
         1.. => last_caught_up_timestamp: i64 = -1;
     }
 }

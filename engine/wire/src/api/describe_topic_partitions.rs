@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (75): Metadata in pages, with the eligible leaders (KIP-966).
+//! DescribeTopicPartitions (75): returns paginated topic metadata, including eligible leader replicas (KIP-966).
 
 use std::borrow::Cow;
 
@@ -9,13 +9,13 @@ use super::metadata::OPERATIONS_NOT_ASKED;
 use crate::{ApiKey, ErrorCode, Message};
 
 message! {
-    /// Asks for topics.
+    /// The request.
     pub struct Request<'a> {
-        /// The topics; empty for all.
+        /// The topics to describe, or empty for all.
         0.. => topics: Vec<TopicRequest<'a>>;
-        /// Most partitions in the response.
+        /// The maximum number of partitions in the response.
         0.. => response_partition_limit: i32 = 2000;
-        /// Where to go on, null to start.
+        /// The partition to continue from, or null for the first page.
         0.. => cursor: Option<Cursor<'a>>;
     }
 }
@@ -27,7 +27,7 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic.
     pub struct TopicRequest<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
     }
 }
@@ -35,9 +35,9 @@ message! {
 message! {
     /// The first partition of the next page.
     pub struct Cursor<'a> {
-        /// Its topic.
+        /// The topic name.
         0.. => topic_name: Cow<'a, str>;
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
     }
 }
@@ -51,7 +51,7 @@ message! {
         0.. => throttle_time_ms: i32;
         /// The topics.
         0.. => topics: Vec<Topic<'a>>;
-        /// Where to go on, null at the end.
+        /// The start of the next page, or null on the last page.
         0.. => next_cursor: Option<Cursor<'a>>;
     }
 }
@@ -63,17 +63,17 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Whether it could be described.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Its name.
+        /// The topic name.
         0.. => name: Option<Cow<'a, str>> = Some(Cow::Borrowed(""));
-        /// Its id.
+        /// The topic ID.
         0.. => topic_id: Uuid;
-        /// Whether it is one of the broker's own.
+        /// Whether the topic is internal.
         0.. => is_internal: bool;
-        /// Its partitions.
+        /// The topic's partitions.
         0.. => partitions: Vec<Partition>;
-        /// Bits of the operations allowed on the topic.
+        /// A bit field of the client's authorized operations on the topic.
         0.. => topic_authorized_operations: i32 = OPERATIONS_NOT_ASKED;
     }
 }
@@ -81,9 +81,9 @@ message! {
 message! {
     /// A partition.
     pub struct Partition {
-        /// Whether it has a leader.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
         /// Node id of the leader, -1 if there is none.
         0.. => leader_id: i32;
@@ -93,9 +93,9 @@ message! {
         0.. => replica_nodes: Vec<i32>;
         /// Node ids of the in-sync replicas.
         0.. => isr_nodes: Vec<i32>;
-        /// Node ids of further replicas that may lead; null if not kept.
+        /// The node IDs of the eligible leader replicas (ELR), or null if they are not tracked.
         0.. => eligible_leader_replicas: Option<Vec<i32>>;
-        /// Node ids of the last known eligible ones; null if not kept.
+        /// The node IDs of the last known ELR, or null if it is not tracked.
         0.. => last_known_elr: Option<Vec<i32>>;
         /// Node ids of the offline replicas.
         0.. => offline_replicas: Vec<i32>;

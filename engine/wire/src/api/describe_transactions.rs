@@ -1,4 +1,4 @@
-//! DescribeTransactions (65): transactions in full (KIP-664).
+//! DescribeTransactions (65): returns the details of transactions (KIP-664).
 
 use std::borrow::Cow;
 
@@ -17,11 +17,11 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// One for each id, in the request's order.
+        /// The state of each transactional ID, in request order.
         0.. => transaction_states: Vec<TransactionState<'a>>;
     }
 }
@@ -33,21 +33,21 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A transaction.
     pub struct TransactionState<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Its id.
+        /// The transactional ID.
         0.. => transactional_id: Cow<'a, str>;
-        /// Where it stands, in Kafka's words.
+        /// The transaction state, such as `Ongoing`.
         0.. => transaction_state: Cow<'a, str>;
-        /// How long it may take, in ms.
+        /// The transaction timeout, in ms.
         0.. => transaction_timeout_ms: i32;
-        /// When it began, in ms.
+        /// The transaction's start time, in Unix milliseconds.
         0.. => transaction_start_time_ms: i64;
-        /// Id of its producer.
+        /// The producer ID.
         0.. => producer_id: i64;
-        /// Epoch of its producer.
+        /// The producer epoch.
         0.. => producer_epoch: i16;
-        /// What it wrote to.
+        /// The topics and partitions in the transaction.
         0.. => topics: Vec<Topic<'a>>;
     }
 }
@@ -55,7 +55,7 @@ message! {
 message! {
     /// A topic that a transaction wrote to.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => topic: Cow<'a, str>;
         /// The partitions.
         0.. => partitions: Vec<i32>;

@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials (50): which users have a password, and how it is kept (KIP-554).
+//! DescribeUserScramCredentials (50): lists users and the parameters of their SCRAM credentials (KIP-554).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The users; null or none for all.
+        /// The users to describe. Null or empty selects all.
         0.. => users: Option<Vec<User<'a>>> = Some(Vec::new());
     }
 }
@@ -19,19 +19,19 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A user.
     pub struct User<'a> {
-        /// Its name.
+        /// The user name.
         0.. => name: &'a str;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong with the whole request.
+        /// The top-level error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
         /// The users.
         0.. => results: Vec<UserResult<'a>>;
@@ -43,25 +43,25 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What is known of a user.
+    /// The result for one user.
     pub struct UserResult<'a> {
-        /// Its name.
+        /// The user name.
         0.. => user: Cow<'a, str>;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// Its passwords, one a mechanism.
+        /// The user's credentials, one per mechanism.
         0.. => credential_infos: Vec<CredentialInfo>;
     }
 }
 
 message! {
-    /// How a password is kept.
+    /// The parameters of a SCRAM credential.
     pub struct CredentialInfo {
-        /// 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
+        /// The mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
         0.. => mechanism: i8;
-        /// Rounds of the hash.
+        /// The PBKDF2 iteration count.
         0.. => iterations: i32;
     }
 }

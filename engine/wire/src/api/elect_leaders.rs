@@ -7,11 +7,11 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// 0 preferred, 1 unclean.
+        /// The election type: 0 for preferred, 1 for unclean.
         1.. => election_type: i8;
         /// Partitions by topic.
         0.. => topic_partitions: Option<Vec<Topic<'a>>> = Some(Vec::new());
-        /// How long the client waits, in ms.
+        /// The request timeout, in ms.
         0.. => timeout_ms: i32 = 60_000;
     }
 }
@@ -23,7 +23,7 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => topic: &'a str;
         /// The partitions.
         0.. => partitions: Vec<i32>;
@@ -31,13 +31,13 @@ message! {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
-        /// One result for each partition.
+        /// The results for each topic.
         0.. => replica_election_results: Vec<TopicResult<'a>>;
     }
 }
@@ -47,9 +47,9 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic.
+    /// The result for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => topic: Cow<'a, str>;
         /// One result for each partition.
         0.. => partition_result: Vec<PartitionResult<'a>>;
@@ -57,13 +57,13 @@ message! {
 }
 
 message! {
-    /// What became of a partition.
+    /// The result for one partition.
     pub struct PartitionResult<'a> {
-        /// Its number.
+        /// The partition index.
         0.. => partition_id: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }

@@ -1,4 +1,4 @@
-//! EndTxn (26): a producer commits or aborts its transaction. From version 5 on each end gives it another epoch (KIP-890).
+//! EndTxn (26): commits or aborts a transaction. From version 5, this also bumps the producer epoch (KIP-890).
 
 use crate::{ApiKey, ErrorCode, Message};
 
@@ -7,11 +7,11 @@ message! {
     pub struct Request<'a> {
         /// The transactional id.
         0.. => transactional_id: &'a str;
-        /// Id of its producer.
+        /// The producer ID.
         0.. => producer_id: i64;
-        /// Epoch of its producer.
+        /// The producer epoch.
         0.. => producer_epoch: i16;
-        /// Whether it is committed, else aborted.
+        /// True to commit the transaction, false to abort it.
         0.. => committed: bool;
     }
 }
@@ -21,15 +21,15 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// The producer's id from now on, -1 on error.
+        /// The producer ID for the next transaction, or -1 on error.
         5.. => producer_id: i64 = -1;
-        /// Its epoch from now on, -1 on error.
+        /// The producer epoch for the next transaction, or -1 on error.
         5.. => producer_epoch: i16 = -1;
     }
 }

@@ -1,13 +1,13 @@
-//! ExpireDelegationToken (40): a token ends sooner (KIP-48).
+//! ExpireDelegationToken (40): changes the expiry time of a delegation token, or expires it immediately (KIP-48).
 
 use crate::{ApiKey, ErrorCode, Message};
 
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The token's secret.
+        /// The token's HMAC.
         1.. => hmac: &'a [u8];
-        /// For how long it still holds, in ms; negative ends it at once.
+        /// The token's remaining lifetime, in ms. A negative value expires it immediately.
         1.. => expiry_time_period_ms: i64;
     }
 }
@@ -17,11 +17,11 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
-        /// When the token ends now, in ms since 1970.
+        /// The token's new expiry time, in Unix milliseconds.
         1.. => expiry_timestamp_ms: i64;
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;

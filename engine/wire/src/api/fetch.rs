@@ -1,5 +1,5 @@
-//! Fetch (1): the hot path out. A decoded request or response is a view on its frame; a response is
-//! streamed through [`ResponseWriter`], which leaves a splice where the records of a partition go.
+//! Fetch (1): the hot path for consumers. A decoded request or response is a view of its frame. Responses are
+//! streamed through [`ResponseWriter`], which leaves a splice (a gap) for each partition's records.
 
 use std::borrow::Cow;
 
@@ -11,21 +11,21 @@ use crate::codec::{Field, List, Records, Shape, Writer};
 use crate::{ApiKey, ErrorCode, Message};
 
 message! {
-    /// Asks for records.
+    /// The request.
     pub struct Request<'a> {
-        /// Node id of a follower that fetches, -1 for a consumer.
+        /// The node ID of the fetching follower, or -1 for a consumer.
         0..=14 => replica_id: i32 = -1;
         /// How long to wait for `min_bytes`, in ms.
         0.. => max_wait_ms: i32;
-        /// Fewest bytes worth answering.
+        /// The minimum number of bytes to wait for.
         0.. => min_bytes: i32;
-        /// Most bytes of the whole response; the first batch comes whole all the same.
+        /// The maximum response size in bytes. The first batch is returned in full even if it is larger.
         3.. => max_bytes: i32 = i32::MAX;
-        /// 0: read uncommitted, 1: read committed.
+        /// The isolation level: 0 for `read_uncommitted`, 1 for `read_committed`.
         4.. => isolation_level: i8;
-        /// The fetch session, 0 for none.
+        /// The fetch session ID, or 0 for none.
         7.. => session_id: i32;
-        /// Its epoch: 0 opens a session, -1 is sessionless or closes.
+        /// The session epoch: 0 opens a session, and -1 closes it or fetches without one.
         7.. => session_epoch: i32 = -1;
         /// The topics, in the order in which they are to be served.
         0.. => topics: List<'a, Topic<'a>>;
@@ -35,9 +35,9 @@ message! {
         11.. => rack_id: &'a str;
     }
     tags {
-        /// The cluster that a follower believes to be in.
+        /// The cluster ID that a follower expects.
         0, 12.. => cluster_id: Option<&'a str>;
-        /// The follower that fetches.
+        /// The identity of the fetching follower.
         1, 15.. => replica_state: ReplicaState;
     }
 }
@@ -47,7 +47,7 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// A follower that fetches.
+    /// The identity of a fetching follower.
     pub struct ReplicaState {
         /// Node id, -1 for a consumer.
         15.. => replica_id: i32 = -1;
@@ -59,9 +59,9 @@ message! {
 message! {
     /// A topic to fetch.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0..=12 => topic: &'a str;
-        /// Its id.
+        /// The topic ID.
         13.. => topic_id: Uuid;
         /// The partitions.
         0.. => partitions: List<'a, Partition>;
@@ -71,23 +71,23 @@ message! {
 message! {
     /// A partition to fetch.
     pub struct Partition {
-        /// Its number.
+        /// The partition index.
         0.. => partition: i32;
-        /// The leader epoch that the client knows, -1 to skip the check.
+        /// The client's current leader epoch, or -1 to skip the check.
         9.. => current_leader_epoch: i32 = -1;
         /// The offset to start from.
         0.. => fetch_offset: i64;
         /// Epoch of the last record that was fetched, -1 for none.
         12.. => last_fetched_epoch: i32 = -1;
-        /// A follower's log start, -1 from a consumer.
+        /// The follower's log start offset, or -1 for a consumer.
         5.. => log_start_offset: i64 = -1;
-        /// Most bytes of this partition.
+        /// The maximum number of bytes to return for this partition.
         0.. => partition_max_bytes: i32;
     }
     tags {
-        /// The directory of a follower.
+        /// The follower's directory ID.
         0, 17.. => replica_directory_id: Uuid;
-        /// The high watermark that a follower knows, -1 if it knows none (KIP-1166). A consumer has none.
+        /// The follower's high watermark, or -1 if unknown (KIP-1166). Consumers do not set it.
         1, 18.. => high_watermark: i64 = i64::MAX;
     }
 }
@@ -95,9 +95,9 @@ message! {
 message! {
     /// A topic to drop from the session.
     pub struct ForgottenTopic<'a> {
-        /// Its name.
+        /// The topic name.
         7..=12 => topic: &'a str;
-        /// Its id.
+        /// The topic ID.
         13.. => topic_id: Uuid;
         /// The partitions.
         7.. => partitions: List<'a, i32>;
@@ -105,19 +105,19 @@ message! {
 }
 
 message! {
-    /// Records. Decoded, it is a view on the frame.
+    /// The response. When decoded, it is a view of the frame.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// An error of the whole request: of the session, or of topic ids.
+        /// The top-level error code, for fetch session and topic ID errors.
         7.. => error_code: ErrorCode;
-        /// The fetch session, 0 for none.
+        /// The fetch session ID, or 0 for none.
         7.. => session_id: i32;
         /// The topics.
         0.. => responses: List<'a, TopicResponse<'a>>;
     }
     tags {
-        /// Where the current leaders named above can be reached.
+        /// The addresses of the leaders named in the partitions' `current_leader` fields.
         0, 16.. => node_endpoints: Vec<NodeEndpoint<'a>>;
     }
 }
@@ -129,9 +129,9 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// Records of a topic.
     pub struct TopicResponse<'a> {
-        /// Its name.
+        /// The topic name.
         0..=12 => topic: Cow<'a, str>;
-        /// Its id.
+        /// The topic ID.
         13.. => topic_id: Uuid;
         /// The partitions.
         0.. => partitions: List<'a, PartitionData<'a>>;
@@ -141,29 +141,29 @@ message! {
 message! {
     /// Records of a partition.
     pub struct PartitionData<'a> {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// Whether it could be read.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
         /// The high watermark, -1 on error.
         0.. => high_watermark: i64;
         /// The last stable offset, -1 on error.
         4.. => last_stable_offset: i64 = -1;
-        /// First offset of the log, -1 on error.
+        /// The log start offset, or -1 on error.
         5.. => log_start_offset: i64 = -1;
         /// Aborted transactions in the range, ascending; null for read uncommitted.
         4.. => aborted_transactions: Option<Vec<AbortedTransaction>> = Some(Vec::new());
-        /// Node id of a nearer replica, -1 for none.
+        /// The node ID of a closer replica to read from, or -1 for none.
         11.. => preferred_read_replica: i32 = -1;
-        /// Whole record batches, the last one perhaps cut.
+        /// The record batches. The last one may be truncated.
         0.. => records: Records<'a>;
     }
     tags {
-        /// Where the client's log leaves the leader's.
+        /// The epoch and offset at which the client's log diverges from the leader's.
         0, 12.. => diverging_epoch: EpochEndOffset;
-        /// Who leads now, with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH.
+        /// The current leader, set with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH.
         1, 12.. => current_leader: LeaderIdAndEpoch;
-        /// A snapshot to fetch instead. Between members of the quorum only.
+        /// The snapshot to fetch instead of records. Used only within a KRaft quorum.
         2, 12.. => snapshot_id: SnapshotId;
     }
 }
@@ -171,9 +171,9 @@ message! {
 message! {
     /// A transaction that was aborted.
     pub struct AbortedTransaction {
-        /// The producer.
+        /// The producer ID.
         4.. => producer_id: i64;
-        /// Its first offset.
+        /// The first offset of the transaction.
         4.. => first_offset: i64;
     }
 }
@@ -181,9 +181,9 @@ message! {
 message! {
     /// The end of an epoch in the leader's log. The default, -1 and -1, means none.
     pub struct EpochEndOffset {
-        /// The epoch.
+        /// The leader epoch.
         12.. => epoch: i32 = -1;
-        /// Offset behind its last record.
+        /// The offset after the epoch's last record.
         12.. => end_offset: i64 = -1;
     }
 }
@@ -191,31 +191,31 @@ message! {
 message! {
     /// A snapshot. The default, -1 and -1, means none.
     pub struct SnapshotId {
-        /// Offset behind its last record.
+        /// The offset after the snapshot's last record.
         0.. => end_offset: i64 = -1;
-        /// Its epoch.
+        /// The snapshot's epoch.
         0.. => epoch: i32 = -1;
     }
 }
 
 message! {
-    /// What stands in front of the topics of a response.
+    /// The response fields that precede the topics.
     pub struct ResponseStart {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// An error of the whole request.
+        /// The top-level error code.
         7.. => error_code: ErrorCode;
-        /// The fetch session, 0 for none.
+        /// The fetch session ID, or 0 for none.
         7.. => session_id: i32;
     }
 }
 
-/// Streams a response body: topics, each with its partitions, then [`finish`](Self::finish).
+/// Streams a response body. Write each topic followed by its partitions, then call [`finish`](Self::finish).
 ///
-/// The splices of the [`Writer`] are the partitions with records, in order.
+/// The [`Writer`] gets one splice for each partition that has records, in order.
 ///
 /// # Panics
-/// Any method panics when topics or partitions differ in number from what was announced.
+/// Any method panics if the number of topics or partitions differs from the declared count.
 #[derive(Debug)]
 #[must_use = "the response ends with `finish`"]
 pub struct ResponseWriter<'w> {
@@ -225,16 +225,16 @@ pub struct ResponseWriter<'w> {
 }
 
 impl<'w> ResponseWriter<'w> {
-    /// Starts a body of `version` (one that is served) with that many topics.
+    /// Starts a response body with `topics` topics. `version` must be supported.
     pub fn new(version: i16, start: &ResponseStart, topics: usize, w: &'w mut Writer) -> Self {
         let shape = ApiKey::Fetch.shape(version).expect("a served version");
-        // Not a struct of its own on the wire: its fields stand in the body, without tags.
+        // On the wire these fields belong directly to the body, so they have no tagged fields of their own.
         start.write(w, Shape { flexible: false, ..shape });
         let nesting = Topics::begin(topics, shape, w);
         Self { w, shape, nesting }
     }
 
-    /// Starts a topic: by name below version 13, by id from there.
+    /// Starts a topic. It is identified by name below version 13, and by ID from version 13.
     pub fn topic(&mut self, name: &str, topic_id: Uuid, partitions: usize) {
         if self.shape.version >= 13 {
             self.w.uuid(topic_id);
@@ -244,7 +244,7 @@ impl<'w> ResponseWriter<'w> {
         self.nesting.topic(partitions, self.w);
     }
 
-    /// Writes a partition. Its records are [`Records::Splice`] (or null, or empty).
+    /// Writes a partition. Its records must be [`Records::Splice`], null or empty.
     pub fn partition(&mut self, partition: &PartitionData<'_>) {
         partition.write(self.w, self.shape);
         self.nesting.partition(self.w);
@@ -258,11 +258,11 @@ impl<'w> ResponseWriter<'w> {
 }
 
 message! {
-    /// What follows the topics of a response.
+    /// The response fields that follow the topics.
     pub struct ResponseEnd<'a> {
     }
     tags {
-        /// Where the current leaders that the partitions named can be reached.
+        /// The addresses of the leaders named in the partitions' `current_leader` fields.
         0, 16.. => node_endpoints: Vec<NodeEndpoint<'a>>;
     }
 }

@@ -1,4 +1,4 @@
-//! FindCoordinator (10): who coordinates a group or a transactional id.
+//! FindCoordinator (10): locates the coordinator of a group or transactional ID.
 
 use std::borrow::Cow;
 
@@ -12,13 +12,13 @@ pub const KEY_TRANSACTION: i8 = 1;
 pub const KEY_SHARE: i8 = 2;
 
 message! {
-    /// Asks for coordinators.
+    /// The request.
     pub struct Request<'a> {
-        /// The key.
+        /// The coordinator key, such as a group ID or transactional ID.
         0..=3 => key: &'a str;
-        /// One of the `KEY_` constants; a group in version 0.
+        /// One of the `KEY_` constants. Version 0 supports only groups.
         1.. => key_type: i8;
-        /// The keys.
+        /// The coordinator keys, such as group IDs or transactional IDs.
         4.. => coordinator_keys: Vec<&'a str>;
     }
 }
@@ -28,19 +28,19 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The coordinators: one in its own fields up to version 3, a list from version 4.
+    /// The response. Up to version 3 it describes one coordinator, and from version 4 a list.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// Whether the coordinator is known.
+        /// The error code, or 0 if there was no error.
         0..=3 => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         1..=3 => error_message: Option<Cow<'a, str>>;
-        /// Its node id, -1 on error.
+        /// The coordinator's node ID, or -1 on error.
         0..=3 => node_id: i32;
-        /// Its host.
+        /// The coordinator's host.
         0..=3 => host: Cow<'a, str>;
-        /// Its port, -1 on error.
+        /// The coordinator's port, or -1 on error.
         0..=3 => port: i32;
         /// One result for each key of the request.
         4.. => coordinators: Vec<Coordinator<'a>>;
@@ -54,17 +54,17 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// The coordinator of a key.
     pub struct Coordinator<'a> {
-        /// The key.
+        /// The requested coordinator key.
         4.. => key: Cow<'a, str>;
-        /// Its node id, -1 on error.
+        /// The coordinator's node ID, or -1 on error.
         4.. => node_id: i32;
-        /// Its host.
+        /// The coordinator's host.
         4.. => host: Cow<'a, str>;
-        /// Its port, -1 on error.
+        /// The coordinator's port, or -1 on error.
         4.. => port: i32;
-        /// Whether the coordinator is known.
+        /// The error code, or 0 if there was no error.
         4.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         4.. => error_message: Option<Cow<'a, str>>;
     }
 }

@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs (44): settings changed one by one.
+//! IncrementalAlterConfigs (44): changes individual configs.
 
 use std::borrow::Cow;
 
@@ -6,19 +6,19 @@ use crate::{ApiKey, ErrorCode, Message};
 
 /// Config operation: set the value.
 pub const OPERATION_SET: i8 = 0;
-/// Config operation: back to the default.
+/// Config operation: reset to the default.
 pub const OPERATION_DELETE: i8 = 1;
-/// Config operation: add words to a list.
+/// Config operation: add items to a list.
 pub const OPERATION_APPEND: i8 = 2;
-/// Config operation: take words from a list.
+/// Config operation: remove items from a list.
 pub const OPERATION_SUBTRACT: i8 = 3;
 
 message! {
-    /// Changes.
+    /// The request.
     pub struct Request<'a> {
-        /// By resource.
+        /// The changes for each resource.
         0.. => resources: Vec<Resource<'a>>;
-        /// Check only, change nothing.
+        /// Whether to only validate the request, without applying it.
         0.. => validate_only: bool;
     }
 }
@@ -30,19 +30,19 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// Changes to a resource.
     pub struct Resource<'a> {
-        /// As in DescribeConfigs.
+        /// The resource type, as in DescribeConfigs.
         0.. => resource_type: i8;
-        /// Its name.
+        /// The resource name.
         0.. => resource_name: &'a str;
-        /// The changes.
+        /// The settings to change.
         0.. => configs: Vec<AlterableConfig<'a>>;
     }
 }
 
 message! {
-    /// A change.
+    /// A change to one setting.
     pub struct AlterableConfig<'a> {
-        /// Name of the setting.
+        /// The config name.
         0.. => name: &'a str;
         /// One of the `OPERATION_` constants.
         0.. => config_operation: i8;
@@ -52,7 +52,7 @@ message! {
 }
 
 message! {
-    /// What became of the changes.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
@@ -66,15 +66,15 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of the changes to a resource: all or none.
+    /// The result for one resource. Its changes are applied atomically.
     pub struct ResourceResult<'a> {
-        /// Whether they were made.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// As in the request.
+        /// The resource type from the request.
         0.. => resource_type: i8;
-        /// As in the request.
+        /// The resource name from the request.
         0.. => resource_name: Cow<'a, str>;
     }
 }

@@ -1,4 +1,4 @@
-//! The served keys and versions.
+//! The supported API keys and versions.
 
 use crate::codec::{DecodeError, Shape};
 
@@ -12,12 +12,12 @@ pub struct VersionRange {
 }
 
 impl VersionRange {
-    /// Whether `version` is in the range.
+    /// Returns whether `version` is in the range.
     pub const fn contains(self, version: i16) -> bool {
         self.min <= version && version <= self.max
     }
 
-    /// Every version of the range, ascending.
+    /// Iterates over the versions in ascending order.
     pub fn versions(self) -> impl Iterator<Item = i16> {
         self.min..=self.max
     }
@@ -25,7 +25,7 @@ impl VersionRange {
 
 macro_rules! served {
     ($( $name:ident = $code:literal, $min:literal..=$max:literal, flexible $flexible:literal; )*) => {
-        /// The APIs that this build speaks.
+        /// The APIs that this build supports.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(i16)]
         #[non_exhaustive]
@@ -37,10 +37,10 @@ macro_rules! served {
         }
 
         impl ApiKey {
-            /// Every API, by key.
+            /// All APIs, ordered by key.
             pub const ALL: &'static [ApiKey] = &[$( ApiKey::$name, )*];
 
-            /// The API of that key, if it is served.
+            /// Returns the API with this key, if it is supported.
             pub const fn from_code(code: i16) -> Option<ApiKey> {
                 match code {
                     $( $code => Some(ApiKey::$name), )*
@@ -48,14 +48,14 @@ macro_rules! served {
                 }
             }
 
-            /// The versions that decode and encode.
+            /// Returns the versions that this build can decode and encode.
             pub const fn served(self) -> VersionRange {
                 match self {
                     $( ApiKey::$name => VersionRange { min: $min, max: $max }, )*
                 }
             }
 
-            /// The first flexible version.
+            /// Returns the first flexible version.
             pub const fn flexible_from(self) -> i16 {
                 match self {
                     $( ApiKey::$name => $flexible, )*
@@ -142,13 +142,13 @@ served! {
 }
 
 impl ApiKey {
-    /// The number on the wire.
+    /// Returns the numeric API key.
     pub const fn code(self) -> i16 {
         self as i16
     }
 
-    /// The versions to name in an ApiVersions response. Produce is advertised from 0, because older
-    /// librdkafka takes that for the sign that compression is understood; such requests are refused.
+    /// Returns the versions to list in an ApiVersions response. Produce is advertised from version 0, because older
+    /// librdkafka releases infer compression support from that. Requests with those old versions are still rejected.
     pub const fn advertised(self) -> VersionRange {
         match self {
             ApiKey::Produce => VersionRange { min: 0, max: self.served().max },
@@ -156,7 +156,7 @@ impl ApiKey {
         }
     }
 
-    /// How `version` lies on the wire.
+    /// Returns the encoding of `version`, or an error if that version is unsupported.
     pub const fn shape(self, version: i16) -> Result<Shape, DecodeError> {
         if !self.served().contains(version) {
             return Err(DecodeError::Version { key: self, version });

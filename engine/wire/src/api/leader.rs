@@ -4,25 +4,25 @@
 use std::borrow::Cow;
 
 message! {
-    /// Who leads a partition now. The default, -1 and -1, means "no hint".
+    /// The current leader of a partition. The default, -1 and -1, means that it is unknown.
     pub struct LeaderIdAndEpoch {
         /// Node id of the leader, -1 if unknown.
         0.. => leader_id: i32 = -1;
-        /// Its epoch, -1 if unknown.
+        /// The leader epoch, or -1 if unknown.
         0.. => leader_epoch: i32 = -1;
     }
 }
 
 message! {
-    /// Where a node named as a leader can be reached.
+    /// The address of a leader that the response refers to.
     pub struct NodeEndpoint<'a> {
-        /// Node id.
+        /// The broker's node ID.
         0.. => node_id: i32;
         /// Host name or address.
         0.. => host: Cow<'a, str>;
-        /// Port.
+        /// The broker's port.
         0.. => port: i32;
-        /// Rack, if it has one.
+        /// The broker's rack, if any.
         0.. => rack: Option<Cow<'a, str>>;
     }
 }

@@ -1,4 +1,4 @@
-//! LeaveGroup (13): members leave a consumer group.
+//! LeaveGroup (13): removes members from a classic group.
 
 use std::borrow::Cow;
 
@@ -7,9 +7,9 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group_id: &'a str;
-        /// The member; empty if it has no id yet.
+        /// The member ID.
         0..=2 => member_id: &'a str;
         /// The members.
         3.. => members: Vec<Member<'a>>;
@@ -23,21 +23,21 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A member that leaves.
     pub struct Member<'a> {
-        /// The member; empty if it has no id yet.
+        /// The member ID, or empty if none is assigned yet.
         3.. => member_id: &'a str;
-        /// The static member that it is (KIP-345), null for a dynamic one.
+        /// The instance ID of a static member (KIP-345), or null for a dynamic member.
         3.. => group_instance_id: Option<&'a str>;
-        /// Why, in words (KIP-800).
+        /// The reason for leaving (KIP-800).
         5.. => reason: Option<Cow<'a, str>>;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
         /// The members.
         3.. => members: Vec<MemberResult<'a>>;
@@ -49,13 +49,13 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a member.
+    /// The result for one member.
     pub struct MemberResult<'a> {
-        /// The member; empty if it has no id yet.
+        /// The member ID, or empty if none is assigned yet.
         3.. => member_id: Cow<'a, str>;
-        /// The static member that it is (KIP-345), null for a dynamic one.
+        /// The instance ID of a static member (KIP-345), or null for a dynamic member.
         3.. => group_instance_id: Option<Cow<'a, str>> = Some(Cow::Borrowed(""));
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         3.. => error_code: ErrorCode;
     }
 }

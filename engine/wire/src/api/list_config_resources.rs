@@ -1,4 +1,4 @@
-//! ListConfigResources (74): resources that have settings (KIP-1000, 1142).
+//! ListConfigResources (74): lists the resources that have configs (KIP-1000, KIP-1142).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request {
-        /// Kinds to list; empty: all.
+        /// The resource types to list, or empty for all.
         1.. => resource_types: Vec<i8>;
     }
 }
@@ -17,11 +17,11 @@ impl<'a> Message<'a> for Request {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
         /// The resources.
         0.. => config_resources: Vec<ConfigResource<'a>>;
@@ -33,11 +33,11 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// A resource that has settings.
+    /// A resource that has configs.
     pub struct ConfigResource<'a> {
-        /// Its name.
+        /// The resource name.
         0.. => resource_name: Cow<'a, str>;
-        /// What kind of resource, as in DescribeConfigs.
+        /// The resource type, as in DescribeConfigs.
         1.. => resource_type: i8 = 16;
     }
 }

@@ -1,4 +1,4 @@
-//! ListGroups (16): the groups that this broker coordinates.
+//! ListGroups (16): lists the groups that this broker coordinates.
 
 use std::borrow::Cow;
 
@@ -7,9 +7,9 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// Only groups in these states; empty: all.
+        /// The group states to list, or empty for all.
         4.. => states_filter: Vec<&'a str>;
-        /// Only groups of these types; empty: all.
+        /// The group types to list, or empty for all.
         5.. => types_filter: Vec<&'a str>;
     }
 }
@@ -19,11 +19,11 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
         /// The groups.
         0.. => groups: Vec<ListedGroup<'a>>;
@@ -37,13 +37,13 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A group.
     pub struct ListedGroup<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group_id: Cow<'a, str>;
-        /// What kind of group it is, `consumer` for consumers.
+        /// The protocol type, which is `consumer` for consumers.
         0.. => protocol_type: Cow<'a, str>;
-        /// State of the group, in Kafka's words.
+        /// The group state, such as `Stable`.
         4.. => group_state: Cow<'a, str>;
-        /// `classic` or `consumer`.
+        /// The group type, such as `classic` or `consumer`.
         5.. => group_type: Cow<'a, str>;
     }
 }

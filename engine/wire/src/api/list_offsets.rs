@@ -1,30 +1,29 @@
-//! ListOffsets (2): offsets by time.
+//! ListOffsets (2): looks up offsets by timestamp.
 
 use std::borrow::Cow;
 
 use crate::{ApiKey, ErrorCode, Message};
 
-/// A timestamp of a request that asks for the end: the high watermark, or the last stable offset for
-/// read committed.
+/// The special timestamp that requests the high watermark, or the last stable offset for `read_committed`.
 pub const LATEST: i64 = -1;
-/// A timestamp of a request that asks for the log start.
+/// The special timestamp that requests the log start offset.
 pub const EARLIEST: i64 = -2;
-/// A timestamp of a request that asks for the record with the largest timestamp (version 7 on).
+/// The special timestamp that requests the record with the largest timestamp (from version 7).
 pub const MAX_TIMESTAMP: i64 = -3;
-/// A timestamp of a request that asks for the first offset on local disk (version 8 on).
+/// The special timestamp that requests the first offset on local disk (from version 8).
 pub const EARLIEST_LOCAL: i64 = -4;
-/// A timestamp of a request that asks for the last offset in remote storage (version 9 on).
+/// The special timestamp that requests the last offset in remote storage (from version 9).
 pub const LATEST_TIERED: i64 = -5;
-/// A timestamp of a request that asks for the first offset that remote storage still lacks (version 11
-/// on, KIP-1023).
+/// The special timestamp that requests the first offset not yet uploaded to remote storage (from version 11,
+/// KIP-1023).
 pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 message! {
-    /// Asks for offsets.
+    /// The request.
     pub struct Request<'a> {
         /// Node id of a follower, -1 for a consumer.
         0.. => replica_id: i32;
-        /// 0: read uncommitted, 1: read committed.
+        /// The isolation level: 0 for `read_uncommitted`, 1 for `read_committed`.
         2.. => isolation_level: i8;
         /// The topics.
         0.. => topics: Vec<Topic<'a>>;
@@ -40,7 +39,7 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
         /// The partitions.
         0.. => partitions: Vec<Partition>;
@@ -50,17 +49,17 @@ message! {
 message! {
     /// A partition.
     pub struct Partition {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// The leader epoch that the client knows, -1 to skip the check.
+        /// The client's current leader epoch, or -1 to skip the check.
         4.. => current_leader_epoch: i32 = -1;
-        /// The time in ms, or one of the constants of this module.
+        /// The timestamp to look up in ms, or one of this module's special timestamps.
         0.. => timestamp: i64;
     }
 }
 
 message! {
-    /// The offsets found.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         2.. => throttle_time_ms: i32;
@@ -76,7 +75,7 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// Offsets of a topic.
     pub struct TopicResponse<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
         /// The partitions.
         0.. => partitions: Vec<PartitionResponse>;
@@ -84,17 +83,18 @@ message! {
 }
 
 message! {
-    /// The offset found in a partition. -1 everywhere, without an error, if no record is that late.
+    /// The result for one partition. If no record is at or after the timestamp, the values are -1 and there is no
+    /// error.
     pub struct PartitionResponse {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// Whether the search worked.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Time of the record found, in ms.
+        /// The timestamp of the matching record, in ms.
         1.. => timestamp: i64 = -1;
-        /// Its offset.
+        /// The offset that was found.
         1.. => offset: i64 = -1;
-        /// Its leader epoch.
+        /// The leader epoch of the matching record.
         4.. => leader_epoch: i32 = -1;
     }
 }

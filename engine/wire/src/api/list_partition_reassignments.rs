@@ -1,4 +1,4 @@
-//! ListPartitionReassignments (46): moves under way (KIP-455).
+//! ListPartitionReassignments (46): lists the ongoing reassignments (KIP-455).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// How long the client waits, in ms.
+        /// The request timeout, in ms.
         0.. => timeout_ms: i32 = 60_000;
         /// The topics.
         0.. => topics: Option<Vec<Topic<'a>>>;
@@ -21,21 +21,21 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
-        /// Numbers of the partitions.
+        /// The partition indexes.
         0.. => partition_indexes: Vec<i32>;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
         /// The topics.
         0.. => topics: Vec<OngoingTopic<'a>>;
@@ -47,9 +47,9 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// Moves of a topic.
+    /// The ongoing reassignments of one topic.
     pub struct OngoingTopic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
         /// The partitions.
         0.. => partitions: Vec<OngoingPartition>;
@@ -57,11 +57,11 @@ message! {
 }
 
 message! {
-    /// A move.
+    /// An ongoing reassignment of one partition.
     pub struct OngoingPartition {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// The replicas, the preferred leader first.
+        /// The replicas, starting with the preferred leader.
         0.. => replicas: Vec<i32>;
         /// Replicas being added.
         0.. => adding_replicas: Vec<i32>;

@@ -1,4 +1,4 @@
-//! ListTransactions (66): the transactions that a broker coordinates (KIP-664, KIP-994, KIP-1152).
+//! ListTransactions (66): lists the transactions that a broker coordinates (KIP-664, KIP-994, KIP-1152).
 
 use std::borrow::Cow;
 
@@ -7,13 +7,13 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// Those in one of these states; none for all.
+        /// The transaction states to list, or empty for all.
         0.. => state_filters: Vec<&'a str>;
-        /// Those of one of these producers; none for all.
+        /// The producer IDs to list, or empty for all.
         0.. => producer_id_filters: Vec<i64>;
-        /// Those that run for longer than this, in ms; -1 for all.
+        /// Lists only transactions that have been running for longer than this many ms. -1 disables the filter.
         1.. => duration_filter: i64 = -1;
-        /// Those whose id matches this pattern (RE2); null or empty for all.
+        /// Lists only transactional IDs that match this regex (RE2). Null or empty disables the filter.
         2.. => transactional_id_pattern: Option<&'a str>;
     }
 }
@@ -23,13 +23,13 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// States of the request that do not exist.
+        /// The requested state filters that the broker does not recognize.
         0.. => unknown_state_filters: Vec<Cow<'a, str>>;
         /// The transactions.
         0.. => transaction_states: Vec<TransactionState<'a>>;
@@ -43,11 +43,11 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A transaction.
     pub struct TransactionState<'a> {
-        /// Its id.
+        /// The transactional ID.
         0.. => transactional_id: Cow<'a, str>;
-        /// Id of its producer.
+        /// The producer ID.
         0.. => producer_id: i64;
-        /// Where it stands, in Kafka's words.
+        /// The transaction state, such as `Ongoing`.
         0.. => transaction_state: Cow<'a, str>;
     }
 }

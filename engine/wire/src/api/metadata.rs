@@ -1,4 +1,4 @@
-//! Metadata (3): brokers, topics, partitions and their leaders.
+//! Metadata (3): returns the brokers, topics, partitions and their leaders.
 
 use std::borrow::Cow;
 
@@ -6,19 +6,20 @@ use uuid::Uuid;
 
 use crate::{ApiKey, ErrorCode, Message};
 
-/// The value of an authorized-operations field that was not asked for.
+/// The value of an authorized operations field that the client did not request.
 pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
 message! {
-    /// Asks for topics.
+    /// The request.
     pub struct Request<'a> {
-        /// The topics; null asks for all, an empty list for none (in version 0 for all).
+        /// The topics to describe. Null selects all topics. An empty list selects none, except in version 0, where it
+        /// selects all.
         0.., null 1.. => topics: Option<Vec<RequestTopic<'a>>> = Some(Vec::new());
-        /// Whether a missing topic may be created. Below version 4 it may.
+        /// Whether missing topics may be created automatically. Always true below version 4.
         4.. => allow_auto_topic_creation: bool = true;
-        /// Whether the operations allowed on the cluster are wanted.
+        /// Whether to include the client's authorized operations on the cluster.
         8..=10 => include_cluster_authorized_operations: bool;
-        /// Whether the operations allowed on each topic are wanted.
+        /// Whether to include the client's authorized operations on each topic.
         8.. => include_topic_authorized_operations: bool;
     }
 }
@@ -28,31 +29,31 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// A topic by name or by id.
+    /// A topic, identified by name or ID.
     pub struct RequestTopic<'a> {
-        /// Its id, zero if asked by name. Not to be used below version 12.
+        /// The topic ID, or zero if the topic is identified by name. Must not be used below version 12.
         10.. => topic_id: Uuid;
-        /// Its name, null if asked by id.
+        /// The topic name, or null if the topic is identified by ID.
         0.., null 10.. => name: Option<&'a str> = Some("");
     }
 }
 
 message! {
-    /// The cluster as the broker sees it.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         3.. => throttle_time_ms: i32;
-        /// Every broker that is named below, and the others.
+        /// The brokers of the cluster, including all that the partitions refer to.
         0.. => brokers: Vec<Broker<'a>>;
-        /// Cluster id.
+        /// The cluster ID.
         2.. => cluster_id: Option<Cow<'a, str>>;
         /// Node id of the controller, -1 if unknown.
         1.. => controller_id: i32 = -1;
         /// The topics.
         0.. => topics: Vec<Topic<'a>>;
-        /// Bits of the operations allowed on the cluster.
+        /// A bit field of the client's authorized operations on the cluster.
         8..=10 => cluster_authorized_operations: i32 = OPERATIONS_NOT_ASKED;
-        /// An error of the whole request, as that the client must bootstrap anew (KIP-1102).
+        /// The top-level error code, which can for example make the client bootstrap again (KIP-1102).
         13.. => error_code: ErrorCode;
     }
 }
@@ -64,13 +65,13 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A broker.
     pub struct Broker<'a> {
-        /// Node id.
+        /// The broker's node ID.
         0.. => node_id: i32;
-        /// Host of the listener that the request came through.
+        /// The broker's host on the listener that received the request.
         0.. => host: Cow<'a, str>;
-        /// Its port.
+        /// The broker's port.
         0.. => port: i32;
-        /// Rack, if it has one.
+        /// The broker's rack, if any.
         1.. => rack: Option<Cow<'a, str>>;
     }
 }
@@ -78,17 +79,17 @@ message! {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Whether the topic could be described.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Its name, null if an unknown id was asked for.
+        /// The topic name, or null if the requested topic ID is unknown.
         0.., null 12.. => name: Option<Cow<'a, str>> = Some(Cow::Borrowed(""));
-        /// Its id.
+        /// The topic ID.
         10.. => topic_id: Uuid;
-        /// Whether it is one of the broker's own.
+        /// Whether the topic is internal.
         1.. => is_internal: bool;
-        /// Its partitions.
+        /// The topic's partitions.
         0.. => partitions: Vec<Partition>;
-        /// Bits of the operations allowed on the topic.
+        /// A bit field of the client's authorized operations on the topic.
         8.. => topic_authorized_operations: i32 = OPERATIONS_NOT_ASKED;
     }
 }
@@ -96,9 +97,9 @@ message! {
 message! {
     /// A partition.
     pub struct Partition {
-        /// Whether it has a leader.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
         /// Node id of the leader, -1 if there is none.
         0.. => leader_id: i32;

@@ -1,4 +1,4 @@
-//! OffsetCommit (8): how far a group has read.
+//! OffsetCommit (8): commits a group's offsets.
 
 use std::borrow::Cow;
 
@@ -6,21 +6,21 @@ use uuid::Uuid;
 
 use crate::{ApiKey, ErrorCode, Message};
 
-/// The newest version that names topics; later ones want ids.
+/// The last version that identifies topics by name. Later versions use topic IDs.
 pub const NEWEST_BY_NAME: i16 = 9;
 
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The group.
+        /// The group ID.
         2.. => group_id: &'a str;
-        /// Generation of the classic protocol, member epoch of the new one, -1 from outside a group.
+        /// The generation (classic protocol) or member epoch (KIP-848), or -1 if the client is not a group member.
         2.. => generation_id_or_member_epoch: i32 = -1;
-        /// The member; empty if it has no id yet.
+        /// The member ID, or empty if none is assigned yet.
         2.. => member_id: &'a str;
-        /// The static member that it is (KIP-345), null for a dynamic one.
+        /// The instance ID of a static member (KIP-345), or null for a dynamic member.
         7.. => group_instance_id: Option<&'a str>;
-        /// How long to keep the offsets, in ms; -1: as the broker says.
+        /// How long to retain the offsets in ms, or -1 for the broker's default.
         2..=4 => retention_time_ms: i64 = -1;
         /// The topics.
         2.. => topics: Vec<Topic<'a>>;
@@ -34,9 +34,9 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// Offsets of a topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         2..=9 => name: &'a str;
-        /// Its id.
+        /// The topic ID.
         10.. => topic_id: Uuid;
         /// The partitions.
         2.. => partitions: Vec<Partition<'a>>;
@@ -46,19 +46,19 @@ message! {
 message! {
     /// The offset of a partition.
     pub struct Partition<'a> {
-        /// Its number.
+        /// The partition index.
         2.. => partition_index: i32;
-        /// The offset of the next record to read; -1: none.
+        /// The committed offset, which is the next one to consume, or -1 for none.
         2.. => committed_offset: i64;
-        /// Leader epoch of the last record read; -1: unknown.
+        /// The leader epoch of the last consumed record, or -1 if unknown.
         6.. => committed_leader_epoch: i32 = -1;
-        /// Text of the client beside the offset.
+        /// The client's metadata string to store with the offset.
         2.. => committed_metadata: Option<Cow<'a, str>> = Some(Cow::Borrowed(""));
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         3.. => throttle_time_ms: i32;
@@ -72,11 +72,11 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic's offsets.
+    /// The results for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         2..=9 => name: Cow<'a, str>;
-        /// Its id.
+        /// The topic ID.
         10.. => topic_id: Uuid;
         /// The partitions.
         2.. => partitions: Vec<PartitionResult>;
@@ -84,11 +84,11 @@ message! {
 }
 
 message! {
-    /// What became of a partition's offset.
+    /// The result for one partition.
     pub struct PartitionResult {
-        /// Its number.
+        /// The partition index.
         2.. => partition_index: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         2.. => error_code: ErrorCode;
     }
 }

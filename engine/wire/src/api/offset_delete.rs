@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group_id: &'a str;
         /// The topics.
         0.. => topics: Vec<Topic<'a>>;
@@ -21,7 +21,7 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// Offsets of a topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: &'a str;
         /// The partitions.
         0.. => partitions: Vec<Partition>;
@@ -31,15 +31,15 @@ message! {
 message! {
     /// A partition.
     pub struct Partition {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
@@ -53,9 +53,9 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic's offsets.
+    /// The results for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
         /// The partitions.
         0.. => partitions: Vec<PartitionResult>;
@@ -63,11 +63,11 @@ message! {
 }
 
 message! {
-    /// What became of a partition's offset.
+    /// The result for one partition.
     pub struct PartitionResult {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
     }
 }

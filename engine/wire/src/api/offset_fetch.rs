@@ -1,4 +1,4 @@
-//! OffsetFetch (9): what a group has committed.
+//! OffsetFetch (9): returns a group's committed offsets.
 
 use std::borrow::Cow;
 
@@ -9,13 +9,13 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The group.
+        /// The group ID.
         1..=7 => group_id: &'a str;
         /// The topics.
         1..=7, null 2.. => topics: Option<Vec<Topic<'a>>> = Some(Vec::new());
         /// The groups.
         8.. => groups: Vec<Group<'a>>;
-        /// Wait for open transactions to decide (KIP-447).
+        /// Whether to withhold offsets that have pending transactional commits (KIP-447).
         7.. => require_stable: bool;
     }
 }
@@ -27,21 +27,21 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic, up to version 7.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         1..=7 => name: &'a str;
-        /// Numbers of the partitions.
+        /// The partition indexes.
         1..=7 => partition_indexes: Vec<i32>;
     }
 }
 
 message! {
-    /// A group and what is asked of it.
+    /// A group and the offsets to fetch for it.
     pub struct Group<'a> {
-        /// The group.
+        /// The group ID.
         8.. => group_id: &'a str;
-        /// The member; empty if it has no id yet.
+        /// The member ID, if the client is a group member.
         9.. => member_id: Option<&'a str>;
-        /// The member epoch: 0 joins, -1 leaves, -2 leaves for a while (static).
+        /// The member epoch, or -1 if the client sends none.
         9.. => member_epoch: i32 = -1;
         /// The topics.
         8.. => topics: Option<Vec<GroupTopic<'a>>> = Some(Vec::new());
@@ -51,23 +51,23 @@ message! {
 message! {
     /// A topic of a group, from version 8.
     pub struct GroupTopic<'a> {
-        /// Its name.
+        /// The topic name.
         8..=9 => name: &'a str;
-        /// Its id.
+        /// The topic ID.
         10.. => topic_id: Uuid;
-        /// Numbers of the partitions.
+        /// The partition indexes.
         8.. => partition_indexes: Vec<i32>;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         3.. => throttle_time_ms: i32;
         /// The topics.
         1..=7 => topics: Vec<TopicOffsets<'a>>;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         2..=7 => error_code: ErrorCode;
         /// The groups.
         8.. => groups: Vec<GroupResult<'a>>;
@@ -81,7 +81,7 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// Offsets of a topic, up to version 7.
     pub struct TopicOffsets<'a> {
-        /// Its name.
+        /// The topic name.
         1..=7 => name: Cow<'a, str>;
         /// The partitions.
         1..=7 => partitions: Vec<PartitionOffset<'a>>;
@@ -91,11 +91,11 @@ message! {
 message! {
     /// The offsets of a group.
     pub struct GroupResult<'a> {
-        /// The group.
+        /// The group ID.
         8.. => group_id: Cow<'a, str>;
         /// The topics.
         8.. => topics: Vec<GroupTopicOffsets<'a>>;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         8.. => error_code: ErrorCode;
     }
 }
@@ -103,15 +103,15 @@ message! {
 message! {
     /// The offset of a partition, up to version 7.
     pub struct PartitionOffset<'a> {
-        /// Its number.
+        /// The partition index.
         1..=7 => partition_index: i32;
-        /// The offset of the next record to read; -1: none.
+        /// The committed offset, which is the next one to consume, or -1 for none.
         1..=7 => committed_offset: i64;
-        /// Leader epoch of the last record read; -1: unknown.
+        /// The leader epoch of the last consumed record, or -1 if unknown.
         5..=7 => committed_leader_epoch: i32 = -1;
-        /// Opaque bytes or text of the member.
+        /// The metadata string that was committed with the offset.
         1..=7 => metadata: Option<Cow<'a, str>> = Some(Cow::Borrowed(""));
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1..=7 => error_code: ErrorCode;
     }
 }
@@ -119,9 +119,9 @@ message! {
 message! {
     /// Offsets of a topic, from version 8.
     pub struct GroupTopicOffsets<'a> {
-        /// Its name.
+        /// The topic name.
         8..=9 => name: Cow<'a, str>;
-        /// Its id.
+        /// The topic ID.
         10.. => topic_id: Uuid;
         /// The partitions.
         8.. => partitions: Vec<GroupPartitionOffset<'a>>;
@@ -131,15 +131,15 @@ message! {
 message! {
     /// The offset of a partition, from version 8.
     pub struct GroupPartitionOffset<'a> {
-        /// Its number.
+        /// The partition index.
         8.. => partition_index: i32;
-        /// The offset of the next record to read; -1: none.
+        /// The committed offset, which is the next one to consume, or -1 for none.
         8.. => committed_offset: i64;
-        /// Leader epoch of the last record read; -1: unknown.
+        /// The leader epoch of the last consumed record, or -1 if unknown.
         8.. => committed_leader_epoch: i32 = -1;
-        /// Opaque bytes or text of the member.
+        /// The metadata string that was committed with the offset.
         8.. => metadata: Option<Cow<'a, str>> = Some(Cow::Borrowed(""));
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         8.. => error_code: ErrorCode;
     }
 }

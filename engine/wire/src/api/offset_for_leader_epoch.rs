@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch (23): where a leader epoch ended (KIP-101, 320).
+//! OffsetForLeaderEpoch (23): returns the end offset of a leader epoch (KIP-101, KIP-320).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The broker; for a client -1 or -2.
+        /// The follower's node ID, or -1 or -2 for a client.
         3.. => replica_id: i32 = -2;
         /// The topics.
         2.. => topics: Vec<Topic<'a>>;
@@ -21,7 +21,7 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         2.. => topic: &'a str;
         /// The partitions.
         2.. => partitions: Vec<Partition>;
@@ -29,19 +29,19 @@ message! {
 }
 
 message! {
-    /// A partition and the epoch asked for.
+    /// A partition and the leader epoch to look up.
     pub struct Partition {
-        /// Its number.
+        /// The partition index.
         2.. => partition: i32;
-        /// The epoch that the client believes current, -1 to skip the check.
+        /// The client's current leader epoch, or -1 to skip the check.
         2.. => current_leader_epoch: i32 = -1;
-        /// The leader epoch.
+        /// The leader epoch to look up.
         2.. => leader_epoch: i32;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         2.. => throttle_time_ms: i32;
@@ -55,9 +55,9 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// Answers for a topic.
+    /// The results for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         2.. => topic: Cow<'a, str>;
         /// The partitions.
         2.. => partitions: Vec<EpochEndOffset>;
@@ -65,15 +65,15 @@ message! {
 }
 
 message! {
-    /// Where the largest epoch not above the one asked for ended.
+    /// The end offset of the largest leader epoch that does not exceed the requested one.
     pub struct EpochEndOffset {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         2.. => error_code: ErrorCode;
-        /// Its number.
+        /// The partition index.
         2.. => partition: i32;
         /// The leader epoch.
         2.. => leader_epoch: i32 = -1;
-        /// Where that epoch ended, -1 unknown.
+        /// The end offset of the epoch, or -1 if unknown.
         2.. => end_offset: i64 = -1;
     }
 }

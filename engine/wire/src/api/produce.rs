@@ -1,10 +1,10 @@
-//! Produce (0): the hot path in. Both directions allocate nothing: a decoded request is a view on
-//! its frame, a response is streamed through [`ResponseWriter`].
+//! Produce (0): the hot path for producers. Neither direction allocates: a decoded request is a view of its frame,
+//! and the response is streamed through [`ResponseWriter`].
 //!
 //! ```
 //! use wire::{produce, List, Message, Reader, Records, Writer};
 //!
-//! // A client sends a batch that it has already built, without copying it …
+//! // A client encodes a request for an existing batch without copying the batch.
 //! let batch = [7u8; 100];
 //! let partitions = [produce::PartitionData { index: 3, records: Records::Splice { bytes: batch.len() } }];
 //! let topics = [produce::TopicData { name: "orders", partition_data: List::of(&partitions), ..Default::default() }];
@@ -13,7 +13,7 @@
 //! request.encode(9, &mut w);
 //! assert_eq!(w.splices()[0].bytes, 100);
 //!
-//! // … and the broker finds it in the frame.
+//! // The broker locates the batch in the received frame.
 //! let mut frame = w.head()[..w.splices()[0].at].to_vec();
 //! frame.extend_from_slice(&batch);
 //! frame.extend_from_slice(&w.head()[w.splices()[0].at..]);
@@ -36,7 +36,7 @@ message! {
     pub struct Request<'a> {
         /// Transactional id, if the producer has one.
         3.. => transactional_id: Option<&'a str>;
-        /// -1: all in-sync replicas, 1: the leader, 0: no answer at all.
+        /// The required acknowledgements: -1 for all in-sync replicas, 1 for the leader, or 0 for no response.
         0.. => acks: i16;
         /// How long the client waits for the replicas, in ms.
         0.. => timeout_ms: i32;
@@ -52,9 +52,9 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// Batches for a topic.
     pub struct TopicData<'a> {
-        /// Its name.
+        /// The topic name.
         0..=12 => name: &'a str;
-        /// Its id.
+        /// The topic ID.
         13.. => topic_id: Uuid;
         /// The partitions.
         0.. => partition_data: List<'a, PartitionData<'a>>;
@@ -64,7 +64,7 @@ message! {
 message! {
     /// Batches for a partition.
     pub struct PartitionData<'a> {
-        /// Its number.
+        /// The partition index.
         0.. => index: i32;
         /// One record batch.
         0.. => records: Records<'a>;
@@ -72,7 +72,7 @@ message! {
 }
 
 message! {
-    /// Where the batches went. Decoded, it is a view on the frame.
+    /// The response. When decoded, it is a view of the frame.
     pub struct Response<'a> {
         /// The topics, in the order of the request.
         0.. => responses: List<'a, TopicResponse<'a>>;
@@ -80,7 +80,7 @@ message! {
         1.. => throttle_time_ms: i32;
     }
     tags {
-        /// Where the current leaders named above can be reached.
+        /// The addresses of the leaders named in the partitions' `current_leader` fields.
         0, 10.. => node_endpoints: Vec<NodeEndpoint<'a>>;
     }
 }
@@ -90,11 +90,11 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// Results of a topic.
+    /// The results for one topic.
     pub struct TopicResponse<'a> {
-        /// Its name.
+        /// The topic name.
         0..=12 => name: Cow<'a, str>;
-        /// Its id.
+        /// The topic ID.
         13.. => topic_id: Uuid;
         /// The partitions.
         0.. => partition_responses: List<'a, PartitionResponse<'a>>;
@@ -102,43 +102,44 @@ message! {
 }
 
 message! {
-    /// Result of a partition.
+    /// The result for one partition.
     pub struct PartitionResponse<'a> {
-        /// Its number.
+        /// The partition index.
         0.. => index: i32;
-        /// Whether the batch was appended.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
         /// Offset of the first record, -1 on error.
         0.. => base_offset: i64;
-        /// The broker's time if the topic stores append time, else -1.
+        /// The broker's timestamp if the topic uses `LogAppendTime`, otherwise -1.
         2.. => log_append_time_ms: i64 = -1;
-        /// First offset of the log, -1 on error.
+        /// The log start offset, or -1 on error.
         5.. => log_start_offset: i64 = -1;
-        /// The records that made the broker refuse the batch.
+        /// The records that caused the batch to be rejected.
         8.. => record_errors: Vec<BatchIndexAndErrorMessage<'a>>;
-        /// Text to the error.
+        /// The error message, if any.
         8.. => error_message: Option<Cow<'a, str>>;
     }
     tags {
-        /// Who leads now, with NOT_LEADER_OR_FOLLOWER.
+        /// The current leader, set with NOT_LEADER_OR_FOLLOWER.
         0, 10.. => current_leader: LeaderIdAndEpoch;
     }
 }
 
 message! {
-    /// A record that was refused.
+    /// A record that was rejected.
     pub struct BatchIndexAndErrorMessage<'a> {
-        /// Its index in the batch.
+        /// The record's index in the batch.
         8.. => batch_index: i32;
-        /// Why.
+        /// Why the record was rejected.
         8.. => batch_index_error_message: Option<Cow<'a, str>>;
     }
 }
 
-/// Streams a response body: topics in request order, each with its partitions, then [`finish`](Self::finish).
+/// Streams a response body. Write each topic in request order, followed by its partitions, then call
+/// [`finish`](Self::finish).
 ///
 /// # Panics
-/// Any method panics when topics or partitions differ in number from what was announced.
+/// Any method panics if the number of topics or partitions differs from the declared count.
 #[derive(Debug)]
 #[must_use = "the response ends with `finish`"]
 pub struct ResponseWriter<'w> {
@@ -148,14 +149,14 @@ pub struct ResponseWriter<'w> {
 }
 
 impl<'w> ResponseWriter<'w> {
-    /// Starts a body of `version` (one that is served) with that many topics.
+    /// Starts a response body with `topics` topics. `version` must be supported.
     pub fn new(version: i16, topics: usize, w: &'w mut Writer) -> Self {
         let shape = ApiKey::Produce.shape(version).expect("a served version");
         let nesting = Topics::begin(topics, shape, w);
         Self { w, shape, nesting }
     }
 
-    /// Starts a topic: by name below version 13, by id from there.
+    /// Starts a topic. It is identified by name below version 13, and by ID from version 13.
     pub fn topic(&mut self, name: &str, topic_id: Uuid, partitions: usize) {
         if self.shape.version >= 13 {
             self.w.uuid(topic_id);
@@ -165,9 +166,9 @@ impl<'w> ResponseWriter<'w> {
         self.nesting.topic(partitions, self.w);
     }
 
-    /// Where the next partition will stand in the writer's head: index (i32), error code (i16), base
-    /// offset (i64), from version 2 append time (i64), from 5 log start (i64). So that a result that is
-    /// not known yet can be filled in later.
+    /// Returns the buffer position of the next partition, so that its result can be filled in later. The layout is
+    /// index (i32), error code (i16), base offset (i64), append time (i64, from version 2) and log start offset (i64,
+    /// from version 5).
     pub fn position(&self) -> usize {
         self.w.head().len()
     }
@@ -186,13 +187,13 @@ impl<'w> ResponseWriter<'w> {
 }
 
 message! {
-    /// What follows the topics of a response.
+    /// The response fields that follow the topics.
     pub struct ResponseEnd<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
     }
     tags {
-        /// Where the current leaders that the partitions named can be reached.
+        /// The addresses of the leaders named in the partitions' `current_leader` fields.
         0, 10.. => node_endpoints: Vec<NodeEndpoint<'a>>;
     }
 }

@@ -1,4 +1,4 @@
-//! RemoveRaftVoter (81): one voter less for the metadata quorum (KIP-853).
+//! RemoveRaftVoter (81): removes a voter from the metadata quorum (KIP-853).
 
 use std::borrow::Cow;
 
@@ -9,11 +9,11 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The cluster; any if there is none.
+        /// The expected cluster ID, or null to skip the check.
         0.. => cluster_id: Option<&'a str>;
-        /// The voter's broker.
+        /// The broker ID of the voter.
         0.. => voter_id: i32;
-        /// The id of its data directory.
+        /// The voter's directory ID.
         0.. => voter_directory_id: Uuid;
     }
 }
@@ -23,13 +23,13 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }

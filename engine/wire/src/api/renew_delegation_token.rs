@@ -1,13 +1,13 @@
-//! RenewDelegationToken (39): a token holds for longer (KIP-48).
+//! RenewDelegationToken (39): extends the validity of a delegation token (KIP-48).
 
 use crate::{ApiKey, ErrorCode, Message};
 
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The token's secret.
+        /// The token's HMAC.
         1.. => hmac: &'a [u8];
-        /// For how long from now on, in ms; negative is the broker's default.
+        /// The renewal period from now, in ms. A negative value selects the broker's default.
         1.. => renew_period_ms: i64;
     }
 }
@@ -17,11 +17,11 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
-        /// When the token ends now, in ms since 1970.
+        /// The token's new expiry time, in Unix milliseconds.
         1.. => expiry_timestamp_ms: i64;
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;

@@ -1,4 +1,4 @@
-//! SaslAuthenticate (36): one step of a login (KIP-152).
+//! SaslAuthenticate (36): carries one step of a SASL exchange (KIP-152).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// What the client says in its mechanism.
+        /// The client's SASL message.
         0.. => auth_bytes: &'a [u8];
     }
 }
@@ -17,15 +17,15 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// What the broker says in its mechanism.
+        /// The broker's SASL message.
         0.. => auth_bytes: Cow<'a, [u8]>;
-        /// How long the login holds, in ms; 0 for ever (KIP-368).
+        /// The time until the client must re-authenticate in ms, or 0 for no limit (KIP-368).
         1.. => session_lifetime_ms: i64;
     }
 }

@@ -1,4 +1,4 @@
-//! SaslHandshake (17): how a client is going to log in (KIP-43).
+//! SaslHandshake (17): selects the SASL mechanism (KIP-43).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The mechanism, by its registered name.
+        /// The registered name of the mechanism.
         0.. => mechanism: &'a str;
     }
 }
@@ -17,11 +17,11 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// The mechanisms that there are.
+        /// The mechanisms that the broker has enabled.
         0.. => mechanisms: Vec<Cow<'a, str>>;
     }
 }

@@ -162,7 +162,7 @@ message! {
 message! {
     /// A node of a processor graph.
     pub struct TopologyDescriptionNode<'a> {
-        /// The name.
+        /// The node name.
         1.. => name: Cow<'a, str>;
         /// 1 source, 2 processor, 3 sink.
         1.. => node_type: i8;

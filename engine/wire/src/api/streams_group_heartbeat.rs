@@ -81,7 +81,7 @@ message! {
 message! {
     /// An internal topic.
     pub struct TopicInfo<'a> {
-        /// The name.
+        /// The topic name.
         0.. => name: Cow<'a, str>;
         /// The partition count; 0 lets the coordinator derive it.
         0.. => partitions: i32;

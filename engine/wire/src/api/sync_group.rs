@@ -1,4 +1,4 @@
-//! SyncGroup (14): the leader hands out assignments, each member gets its own.
+//! SyncGroup (14): distributes the group leader's assignments to the members.
 
 use std::borrow::Cow;
 
@@ -7,15 +7,15 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group_id: &'a str;
         /// The generation of the group.
         0.. => generation_id: i32;
-        /// The member; empty if it has no id yet.
+        /// The member ID.
         0.. => member_id: &'a str;
-        /// The static member that it is (KIP-345), null for a dynamic one.
+        /// The instance ID of a static member (KIP-345), or null for a dynamic member.
         3.. => group_instance_id: Option<&'a str>;
-        /// What kind of group it is, `consumer` for consumers.
+        /// The protocol type, which is `consumer` for consumers.
         5.. => protocol_type: Option<&'a str>;
         /// The protocol that the group agreed on.
         5.. => protocol_name: Option<&'a str>;
@@ -29,27 +29,27 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// What the leader gives a member.
+    /// The leader's assignment for one member.
     pub struct Assignment<'a> {
-        /// The member; empty if it has no id yet.
+        /// The member ID.
         0.. => member_id: &'a str;
-        /// What the member is assigned.
+        /// The member's assignment.
         0.. => assignment: &'a [u8];
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         1.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// What kind of group it is, `consumer` for consumers.
+        /// The protocol type, which is `consumer` for consumers.
         5.. => protocol_type: Option<Cow<'a, str>>;
         /// The protocol that the group agreed on.
         5.. => protocol_name: Option<Cow<'a, str>>;
-        /// What the member is assigned.
+        /// The member's assignment.
         0.. => assignment: Cow<'a, [u8]>;
     }
 }

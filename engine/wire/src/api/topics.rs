@@ -1,8 +1,8 @@
-//! The nesting that Produce and Fetch responses share: counted topics of counted partitions.
+//! The nested topic and partition arrays that Produce and Fetch responses share.
 
 use crate::codec::{Shape, Writer};
 
-/// Writes counts and the tags that close a topic, and insists that what was announced is written.
+/// Writes the array counts and each topic's tagged fields, and asserts that the declared counts are met.
 #[derive(Debug)]
 pub(super) struct Topics {
     shape: Shape,
@@ -16,7 +16,7 @@ impl Topics {
         Self { shape, topics_left: topics, partitions_left: 0 }
     }
 
-    /// Starts a topic, whose key was written before, with its number of partitions.
+    /// Starts a topic by writing its partition count. The caller has already written its name or ID.
     pub(super) fn topic(&mut self, partitions: usize, w: &mut Writer) {
         assert_eq!(self.partitions_left, 0, "partitions of the topic before are missing");
         assert!(self.topics_left > 0, "more topics than announced");

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit (28): offsets that a group has read count once the transaction is committed.
+//! TxnOffsetCommit (28): commits a group's offsets as part of a transaction.
 
 use std::borrow::Cow;
 
@@ -11,17 +11,17 @@ message! {
     pub struct Request<'a> {
         /// The transactional id.
         0.. => transactional_id: &'a str;
-        /// The group.
+        /// The group ID.
         0.. => group_id: &'a str;
-        /// Id of the producer.
+        /// The producer ID.
         0.. => producer_id: i64;
-        /// Epoch of the producer.
+        /// The producer epoch.
         0.. => producer_epoch: i16;
-        /// The consumer's generation, or its epoch; -1 for none (KIP-447).
+        /// The consumer's generation or member epoch, or -1 for none (KIP-447).
         3.. => generation_id: i32 = -1;
         /// The consumer's member id.
         3.. => member_id: &'a str;
-        /// The static member that it is.
+        /// The instance ID of a static member, or null for a dynamic member.
         3.. => group_instance_id: Option<&'a str>;
         /// The offsets.
         0.. => topics: Vec<Topic<'a>>;
@@ -35,9 +35,9 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// Offsets of a topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         0..=5 => name: &'a str;
-        /// Its id (KIP-1319).
+        /// The topic ID (KIP-1319).
         6.. => topic_id: Uuid;
         /// The partitions.
         0.. => partitions: Vec<Partition<'a>>;
@@ -47,19 +47,19 @@ message! {
 message! {
     /// The offset of a partition.
     pub struct Partition<'a> {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
         /// The offset of the next record to read.
         0.. => committed_offset: i64;
-        /// Leader epoch of the last record read, -1 unknown.
+        /// The leader epoch of the last consumed record, or -1 if unknown.
         2.. => committed_leader_epoch: i32 = -1;
-        /// Text of the client.
+        /// The client's metadata string to store with the offset.
         0.. => committed_metadata: Option<Cow<'a, str>>;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
@@ -73,11 +73,11 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a topic's offsets.
+    /// The results for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         0..=5 => name: Cow<'a, str>;
-        /// Its id.
+        /// The topic ID.
         6.. => topic_id: Uuid;
         /// The partitions.
         0.. => partitions: Vec<PartitionResult>;
@@ -85,11 +85,11 @@ message! {
 }
 
 message! {
-    /// What became of a partition's offset.
+    /// The result for one partition.
     pub struct PartitionResult {
-        /// Its number.
+        /// The partition index.
         0.. => partition_index: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
     }
 }

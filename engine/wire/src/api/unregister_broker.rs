@@ -1,4 +1,4 @@
-//! UnregisterBroker (64): forgets a broker that is gone.
+//! UnregisterBroker (64): removes the registration of a decommissioned broker.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request {
-        /// The broker.
+        /// The broker's node ID.
         0.. => broker_id: i32;
     }
 }
@@ -17,13 +17,13 @@ impl<'a> Message<'a> for Request {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }

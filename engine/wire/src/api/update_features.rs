@@ -1,4 +1,4 @@
-//! UpdateFeatures (57): turns features of the cluster on and off (KIP-584).
+//! UpdateFeatures (57): changes the cluster's finalized feature levels (KIP-584).
 
 use std::borrow::Cow;
 
@@ -7,11 +7,11 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// How long the client waits, in ms.
+        /// The request timeout, in ms.
         0.. => timeout_ms: i32 = 60_000;
-        /// What is to change.
+        /// The feature updates.
         0.. => feature_updates: Vec<FeatureUpdate<'a>>;
-        /// Whether nothing is to change, only to be checked.
+        /// Whether to only validate the request, without applying it.
         1.. => validate_only: bool;
     }
 }
@@ -23,27 +23,27 @@ impl<'a> Message<'a> for Request<'a> {
 message! {
     /// A feature.
     pub struct FeatureUpdate<'a> {
-        /// Its name.
+        /// The feature name.
         0.. => feature: &'a str;
-        /// The level that it is to have; 0 turns it off.
+        /// The new feature level. 0 disables the feature.
         0.. => max_version_level: i16;
-        /// Whether it may go down.
+        /// Whether a downgrade is allowed.
         0..=0 => allow_downgrade: bool;
-        /// 1: only up, 2: down if nothing is lost, 3: down.
+        /// The update type: 1 for an upgrade, 2 for a safe (lossless) downgrade, 3 for an unsafe downgrade.
         1.. => upgrade_type: i8 = 1;
     }
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
         /// How long the client is throttled, in ms.
         0.. => throttle_time_ms: i32;
-        /// Zero, or why nothing was changed.
+        /// The top-level error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
-        /// One for each feature.
+        /// The result for each feature.
         0..=1 => results: Vec<FeatureResult<'a>>;
     }
 }
@@ -53,13 +53,13 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of a feature.
+    /// The result for one feature.
     pub struct FeatureResult<'a> {
-        /// Its name.
+        /// The feature name.
         0.. => feature: Cow<'a, str>;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         0.. => error_code: ErrorCode;
-        /// Text to the error.
+        /// The error message, if any.
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }

@@ -1,5 +1,5 @@
-//! WriteTxnMarkers (27): transactions end in partitions. Coordinators ask that of brokers, and administrators where a transaction
-//! hangs (KIP-664).
+//! WriteTxnMarkers (27): writes commit or abort markers to partitions. Coordinators send it to brokers, and
+//! administrators use it to abort hanging transactions (KIP-664).
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use crate::{ApiKey, ErrorCode, Message};
 message! {
     /// The request.
     pub struct Request<'a> {
-        /// The ends.
+        /// The transaction markers to write.
         1.. => markers: Vec<Marker<'a>>;
     }
 }
@@ -18,19 +18,20 @@ impl<'a> Message<'a> for Request<'a> {
 }
 
 message! {
-    /// The end of a producer's transaction.
+    /// The marker for one producer's transaction.
     pub struct Marker<'a> {
-        /// Id of the producer.
+        /// The producer ID.
         1.. => producer_id: i64;
-        /// Its epoch.
+        /// The producer epoch.
         1.. => producer_epoch: i16;
-        /// Whether the transaction is committed, else aborted.
+        /// True for a commit marker, false for an abort marker.
         1.. => transaction_result: bool;
-        /// Where it ends.
+        /// The partitions to write the marker to, by topic.
         1.. => topics: Vec<Topic<'a>>;
-        /// Epoch of the partition of the transaction log that has it.
+        /// The epoch of the transaction coordinator.
         1.. => coordinator_epoch: i32;
-        /// 2 if each end gives the producer another epoch, which this one has then (KIP-1228).
+        /// The transaction version. With version 2, ending a transaction bumps the producer epoch, and the marker
+        /// carries the new epoch (KIP-1228).
         2.. => transaction_version: i8;
     }
 }
@@ -38,7 +39,7 @@ message! {
 message! {
     /// Partitions of a topic.
     pub struct Topic<'a> {
-        /// Its name.
+        /// The topic name.
         1.. => name: &'a str;
         /// The partitions.
         1.. => partition_indexes: Vec<i32>;
@@ -46,9 +47,9 @@ message! {
 }
 
 message! {
-    /// The answer.
+    /// The response.
     pub struct Response<'a> {
-        /// One for each end.
+        /// The result for each marker.
         1.. => markers: Vec<MarkerResult<'a>>;
     }
 }
@@ -58,9 +59,9 @@ impl<'a> Message<'a> for Response<'a> {
 }
 
 message! {
-    /// What became of an end.
+    /// The result for one marker.
     pub struct MarkerResult<'a> {
-        /// Id of the producer.
+        /// The producer ID.
         1.. => producer_id: i64;
         /// The topics.
         1.. => topics: Vec<TopicResult<'a>>;
@@ -68,9 +69,9 @@ message! {
 }
 
 message! {
-    /// What became of it in a topic.
+    /// The results for one topic.
     pub struct TopicResult<'a> {
-        /// Its name.
+        /// The topic name.
         1.. => name: Cow<'a, str>;
         /// The partitions.
         1.. => partitions: Vec<PartitionResult>;
@@ -78,11 +79,11 @@ message! {
 }
 
 message! {
-    /// What became of it in a partition.
+    /// The result for one partition.
     pub struct PartitionResult {
-        /// Its number.
+        /// The partition index.
         1.. => partition_index: i32;
-        /// Zero, or what went wrong.
+        /// The error code, or 0 if there was no error.
         1.. => error_code: ErrorCode;
     }
 }

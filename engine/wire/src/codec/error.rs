@@ -1,102 +1,101 @@
-//! Why bytes are not a message.
+//! Errors in decoding a message.
 
 use crate::ApiKey;
 
-/// Why bytes are not a message. Positions count from the first byte given to the
-/// [`Reader`](super::Reader).
+/// An error in decoding a message. Positions are relative to the start of the [`Reader`](super::Reader)'s input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// A fixed-size value or a length runs past the end.
+    /// A value extends past the end of the input.
     #[error("truncated message: {need} bytes needed at byte {at}, {left} left")]
     Short {
-        /// Position of the value.
+        /// The position of the value.
         at: usize,
-        /// Its size in bytes.
+        /// The size of the value in bytes.
         need: usize,
-        /// Bytes left from there.
+        /// The number of bytes that remain.
         left: usize,
     },
-    /// An array cannot fit: even its smallest elements would take more bytes than are left.
+    /// An array declares more elements than the remaining input could hold.
     #[error(
         "array at byte {at} declares {count} elements of at least {size_min} bytes each, but only {left} \
         bytes are left"
     )]
     Count {
-        /// Position behind the count.
+        /// The position after the count.
         at: usize,
-        /// Elements claimed.
+        /// The declared number of elements.
         count: u32,
-        /// Smallest size of one element.
+        /// The minimum size of one element.
         size_min: usize,
-        /// Bytes left.
+        /// The number of unread bytes.
         left: usize,
     },
-    /// An array or a list of tags is longer than the protocol allows.
+    /// An array or a list of tagged fields has more elements than the protocol allows.
     #[error("array at byte {at} declares {count} elements, but at most {max} are allowed")]
     CountMax {
-        /// Position behind the count.
+        /// The position after the count.
         at: usize,
-        /// Elements claimed.
+        /// The declared number of elements.
         count: u32,
-        /// Most allowed.
+        /// The maximum number of elements.
         max: u32,
     },
-    /// A length below -1.
+    /// A length is below -1.
     #[error("invalid length {length} at byte {at}")]
     Length {
-        /// Position behind the length.
+        /// The position after the length.
         at: usize,
-        /// The length read.
+        /// The invalid length.
         length: i32,
     },
-    /// Null where the version has no null.
+    /// A field is null although it is not nullable in this version.
     #[error("null at byte {at} in a field that is not nullable in this version")]
     Null {
-        /// Position behind the null.
+        /// The position after the null marker.
         at: usize,
     },
-    /// A stored message of a version that this build does not know.
+    /// A stored record has a version that this build does not support.
     #[error("stored message has unknown version {version}")]
     StoredVersion {
-        /// The version.
+        /// The unknown version.
         version: i16,
     },
     /// A share group's stored delivery state is malformed.
     #[error("stored share state has an invalid snapshot")]
     ShareSnapshot,
-    /// A varint that does not end within five bytes or exceeds 32 bits.
+    /// A varint is longer than five bytes or exceeds 32 bits.
     #[error("varint at byte {at} exceeds 32 bits")]
     Varint {
-        /// Position of its first byte.
+        /// The position of the varint.
         at: usize,
     },
-    /// A string that is not UTF-8.
+    /// A string is not valid UTF-8.
     #[error("string at byte {at} is not valid UTF-8")]
     Utf8 {
-        /// Position of its first byte.
+        /// The position of the string.
         at: usize,
     },
-    /// A tagged field whose value does not fill its size.
+    /// The value of a tagged field is shorter than its declared size.
     #[error("tagged field {tag} at byte {at} declares {size} bytes, but its value has {used}")]
     TagSize {
-        /// Position of the value.
+        /// The position of the value.
         at: usize,
         /// The tag.
         tag: u32,
-        /// Announced size.
+        /// The declared size.
         size: usize,
-        /// Bytes the value took.
+        /// The number of bytes that the value used.
         used: usize,
     },
-    /// An API key that is not served.
+    /// The API key is not supported.
     #[error("API key {0} is not supported")]
     ApiKey(i16),
-    /// A version outside the served range.
+    /// The API version is not supported.
     #[error("{key:?} version {version} is not supported")]
     Version {
-        /// The API.
+        /// The API key.
         key: ApiKey,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
 }

@@ -1,4 +1,4 @@
-//! What can be a field: the primitive types, strings, bytes, arrays and nullable structs.
+//! The `Field` trait and its implementations for primitive types, strings, bytes, arrays and nullable structs.
 
 use std::borrow::Cow;
 
@@ -6,15 +6,15 @@ use uuid::Uuid;
 
 use super::{DecodeError, Reader, Shape, Writer};
 
-/// A value that lies on the wire.
+/// A value that can be encoded in the Kafka protocol.
 pub trait Field<'a>: Sized {
-    /// The fewest bytes that a value takes; at least one. Bounds the counts of arrays.
+    /// Returns the minimum encoded size, which is at least one byte. It is used to validate array counts.
     fn size_min(shape: Shape) -> usize;
     /// Reads a value.
     fn read(r: &mut Reader<'a>, shape: Shape) -> Result<Self, DecodeError>;
     /// Writes the value.
     fn write(&self, w: &mut Writer, shape: Shape);
-    /// Raises its `throttle_time_ms` to this, if it has such a field (KIP-219).
+    /// Raises `throttle_time_ms` to at least the given value, if the message has that field (KIP-219).
     fn throttle(&mut self, _ms: i32) {}
 }
 
@@ -47,12 +47,12 @@ primitive! {
     Uuid, 16, Reader::uuid, Writer::uuid;
 }
 
-/// The length prefix of an empty or null string.
+/// Returns the encoded size of an empty or null string.
 fn string_size_min(shape: Shape) -> usize {
     if shape.flexible { 1 } else { 2 }
 }
 
-/// The count of an empty or null array.
+/// Returns the encoded size of an empty or null array.
 pub(super) fn array_size_min(shape: Shape) -> usize {
     if shape.flexible { 1 } else { 4 }
 }
@@ -165,7 +165,7 @@ impl<'a, T: Field<'a>> Field<'a> for Vec<T> {
     }
 }
 
-/// Makes `Option<Struct>` a field: one byte, -1 for null, then the struct.
+/// Implements `Field` for `Option<Struct>`, encoded as one byte (-1 for null) followed by the struct.
 macro_rules! nullable {
     ($type:ident $(<$lt:lifetime>)?) => {
         impl<'a> $crate::codec::Field<'a> for Option<$type $(<$lt>)?> {

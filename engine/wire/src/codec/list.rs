@@ -1,13 +1,13 @@
-//! An array that is not collected: a window on the frame, or a slice that is to be written.
+//! A non-allocating array: either a view of a decoded frame or a borrowed slice to encode.
 
 use std::fmt;
 
 use super::field::array_size_min;
 use super::{DecodeError, Field, Reader, Shape, Writer};
 
-/// An array of the hot paths. Decoded, it is a window on the frame whose elements were checked once. The
-/// first is kept, as most requests have one topic with one partition; the others are parsed again while
-/// iterating. Built with [`List::of`], it is a borrowed slice.
+/// A non-allocating array for the hot paths. A decoded list is a view of the frame, whose elements were validated
+/// once. It caches the first element, because most requests have one topic with one partition, and parses the others
+/// again during iteration. A list created with [`List::of`] borrows a slice.
 #[derive(Clone)]
 pub struct List<'a, T> {
     repr: Repr<'a, T>,
@@ -20,12 +20,12 @@ enum Repr<'a, T> {
 }
 
 impl<'a, T> List<'a, T> {
-    /// A list of these elements, to be written.
+    /// Creates a list that borrows `items` for encoding.
     pub const fn of(items: &'a [T]) -> Self {
         Self { repr: Repr::Items(items) }
     }
 
-    /// Number of elements.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         match &self.repr {
             Repr::Items(items) => items.len(),
@@ -33,14 +33,14 @@ impl<'a, T> List<'a, T> {
         }
     }
 
-    /// Whether there is none.
+    /// Returns whether the list is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
 impl<'a, T: Field<'a> + Clone> List<'a, T> {
-    /// The elements, in order.
+    /// Iterates over the elements in order.
     pub fn iter(&self) -> ListIter<'a, T> {
         ListIter { list: self.clone() }
     }

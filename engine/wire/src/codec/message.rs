@@ -1,45 +1,45 @@
-//! The `message!` table: a struct is declared once, with the versions that carry each field, and its
-//! reader and writer follow from it.
+//! The `message!` macro, which generates a struct with its decoder and encoder from a list of fields and their
+//! versions.
 
 use super::{DecodeError, Field, Reader, Writer};
 use crate::ApiKey;
 
 /// A request or a response body.
 pub trait Message<'a>: Field<'a> {
-    /// The API that it belongs to.
+    /// The API that the message belongs to.
     const KEY: ApiKey;
 
-    /// Reads a body of `version`. Bytes behind it are left in the reader, as Kafka does.
+    /// Decodes a body of the given `version`. As in Kafka, trailing bytes are left unread.
     fn decode(version: i16, r: &mut Reader<'a>) -> Result<Self, DecodeError> {
         Self::read(r, Self::KEY.shape(version)?)
     }
 
-    /// Writes the body in `version`. A field that the version does not carry is left out.
+    /// Encodes the body in the given `version`, omitting the fields that this version lacks.
     ///
     /// # Panics
-    /// If this build does not serve the version.
+    /// If this build does not support the version.
     fn encode(&self, version: i16, w: &mut Writer) {
         self.write(w, Self::KEY.shape(version).expect("encoding a version that this build serves"));
     }
 }
 
-/// Declares a struct of the protocol.
+/// Declares a protocol struct.
 ///
 /// ```text
-/// /// What it is.
+/// /// Documentation of the struct.
 /// pub struct Name<'a> {
-///     /// What the field is.
+///     /// Documentation of the field.
 ///     VERSIONS [, null VERSIONS] => field: Type [= DEFAULT];
 /// }
 /// tags {
-///     /// What the tagged field is.
+///     /// Documentation of the tagged field.
 ///     TAG, VERSIONS => field: Type [= DEFAULT];
 /// }
 /// ```
 ///
-/// Fields stand in wire order. `VERSIONS` is a range pattern: `0..`, `1..=3`, `8..`. A field outside
-/// its versions is neither read nor written and keeps its default. `null` names the versions in which
-/// an `Option` may be null, if not all. A tagged field is written only if it differs from its default.
+/// Fields are listed in wire order. `VERSIONS` is a range pattern, such as `0..` or `1..=3`. In other versions, a
+/// field is neither read nor written and keeps its default. `null` restricts the versions in which an `Option` may be
+/// null. A tagged field is written only if it differs from its default.
 macro_rules! message {
     ($(#[$meta:meta])* pub struct $name:ident<$lt:lifetime> { $($fields:tt)* } $(tags { $($tags:tt)* })?) => {
         message!(@define [$(#[$meta])*] $name [<$lt>] $lt { $($fields)* } { $($($tags)*)? });

@@ -33,20 +33,20 @@ pub use reader::Reader;
 pub use records::Records;
 pub use writer::{FrameStart, Segment, Splice, Writer};
 
-/// Most elements in one array, as Kafka 4.4.
+/// The maximum number of elements in one array, as in Kafka 4.4.
 pub const ARRAY_MAX: u32 = 1_000_000;
 
-/// Elements that all arrays of one frame may have together: what is decoded stays within a few hundred MiB, whatever
-/// the frame's length.
+/// The maximum total number of elements in all arrays of one frame. This limits a decoded message to a few hundred
+/// MiB, regardless of the frame's size.
 pub const ELEMENTS_MAX: u32 = 4_000_000;
-/// Most tagged fields in one struct, as Kafka 4.4.
+/// The maximum number of tagged fields in one struct, as in Kafka 4.4.
 pub const TAGS_MAX: u32 = 10_000;
 
-/// The version of a message, and whether it is a flexible one.
+/// The encoding of a message: its version, and whether that version is flexible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
-    /// Version of the message that a value is part of.
+    /// The version of the enclosing message.
     pub version: i16,
-    /// Compact lengths and tagged fields.
+    /// Whether the version uses compact lengths and tagged fields.
     pub flexible: bool,
 }

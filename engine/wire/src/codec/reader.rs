@@ -1,4 +1,4 @@
-//! Bytes → values, never past the end.
+//! A bounds-checked decoder for the protocol's primitive types.
 
 use std::borrow::Cow;
 
@@ -6,12 +6,12 @@ use uuid::Uuid;
 
 use super::{ARRAY_MAX, DecodeError, ELEMENTS_MAX, Shape, TAGS_MAX};
 
-/// A cursor over one frame. Positions are relative to the slice it was made from.
+/// A cursor over one frame. Positions are relative to the start of the frame.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     frame: &'a [u8],
     at: usize,
-    /// Elements that the arrays behind may have together.
+    /// The total number of elements that the remaining arrays may have.
     elements_left: u32,
 }
 
@@ -27,27 +27,27 @@ macro_rules! fixed {
 }
 
 impl<'a> Reader<'a> {
-    /// Reads `frame` from its first byte. A frame is what follows the four size bytes.
+    /// Creates a reader at the start of `frame`, which excludes the four-byte size prefix.
     pub fn new(frame: &'a [u8]) -> Self {
         Self { frame, at: 0, elements_left: ELEMENTS_MAX }
     }
 
-    /// Position of the next byte.
+    /// Returns the position of the next byte.
     pub fn position(&self) -> usize {
         self.at
     }
 
-    /// Bytes left.
+    /// Returns the number of unread bytes.
     pub fn remaining(&self) -> usize {
         self.frame.len() - self.at
     }
 
-    /// Whether everything was read. Kafka tolerates bytes behind a message.
+    /// Returns whether all bytes have been read. Kafka tolerates trailing bytes after a message.
     pub fn is_empty(&self) -> bool {
         self.remaining() == 0
     }
 
-    /// The next `n` bytes.
+    /// Reads the next `n` bytes.
     pub fn take(&mut self, n: usize) -> Result<&'a [u8], DecodeError> {
         match self.frame[self.at..].get(..n) {
             Some(bytes) => {
@@ -77,12 +77,13 @@ impl<'a> Reader<'a> {
         f64: f64;
     }
 
-    /// 16 bytes; all zero means "none".
+    /// Reads a 16-byte UUID. All zeros means "none".
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
         Ok(Uuid::from_bytes(self.array()?))
     }
 
-    /// An unsigned varint of at most 32 bits: seven bits a byte, lowest first, the top bit says "more".
+    /// Reads an unsigned varint of at most 32 bits. Each byte holds seven bits, least significant first, and a
+    /// continuation bit.
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let at = self.at;
         let mut value = 0u32;
@@ -99,14 +100,15 @@ impl<'a> Reader<'a> {
         Err(DecodeError::Varint { at })
     }
 
-    /// A nullable string that names something: it must be UTF-8, or two names could become one.
+    /// Reads a nullable string that is used as an identifier. It must be valid UTF-8, because lossy decoding could
+    /// make two names equal.
     pub fn string(&mut self, shape: Shape) -> Result<Option<&'a str>, DecodeError> {
         let Some(bytes) = self.string_bytes(shape)? else { return Ok(None) };
         let at = self.at - bytes.len();
         std::str::from_utf8(bytes).map(Some).map_err(|_| DecodeError::Utf8 { at })
     }
 
-    /// A nullable string that is only shown to people: what is no UTF-8 in it is read as U+FFFD, as Java does.
+    /// Reads a nullable string that is only displayed. As in Java, invalid UTF-8 is replaced with U+FFFD.
     pub fn text(&mut self, shape: Shape) -> Result<Option<Cow<'a, str>>, DecodeError> {
         Ok(self.string_bytes(shape)?.map(String::from_utf8_lossy))
     }
@@ -116,18 +118,18 @@ impl<'a> Reader<'a> {
         length.map(|n| self.take(n)).transpose()
     }
 
-    /// Nullable bytes.
+    /// Reads a nullable byte array.
     pub fn bytes(&mut self, shape: Shape) -> Result<Option<&'a [u8]>, DecodeError> {
         let length = if shape.flexible { self.compact_length()? } else { self.length(i32::into, Self::i32)? };
         length.map(|n| self.take(n)).transpose()
     }
 
-    /// The count of a nullable array whose elements take at least `size_min` bytes each. What it
-    /// returns may be used as a capacity.
+    /// Reads the count of a nullable array whose elements take at least `size_min` bytes each. The count is
+    /// validated, so it is safe to use as a capacity.
     pub fn count(&mut self, size_min: usize, shape: Shape) -> Result<Option<u32>, DecodeError> {
         let count = if shape.flexible { self.compact_length()? } else { self.length(i32::into, Self::i32)? };
         let Some(count) = count else { return Ok(None) };
-        // Both length forms fit 32 bits.
+        // Both length encodings fit in 32 bits.
         let count = count as u32;
         self.check_count(count, size_min, ARRAY_MAX)?;
         let left = self.elements_left.checked_sub(count);
@@ -164,8 +166,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Walks the tagged fields that close a struct of a flexible version. `known` reads the value of
-    /// a tag that it knows and returns true; everything else is skipped.
+    /// Reads the tagged fields at the end of a flexible struct. `known` must read the value and return true for the
+    /// tags that it recognizes. Other tags are skipped.
     pub fn tags(
         &mut self,
         mut known: impl FnMut(u32, &mut Reader<'a>) -> Result<bool, DecodeError>,
@@ -177,7 +179,7 @@ impl<'a> Reader<'a> {
             let size = self.uvarint()? as usize;
             let at = self.at;
             self.take(size)?;
-            // The value may not read past its own end.
+            // Limit the reader to the field's declared size.
             let mut value = Reader { frame: &self.frame[..self.at], at, ..*self };
             if known(tag, &mut value)? && !value.is_empty() {
                 return Err(DecodeError::TagSize { at, tag, size, used: value.at - at });

@@ -1,4 +1,4 @@
-//! Record bytes: never copied by this crate.
+//! Record batches as opaque bytes, which this crate avoids copying.
 
 use std::fmt;
 use std::ops::Range;
@@ -9,29 +9,29 @@ use super::{DecodeError, Field, Reader, Shape, Writer};
 /// The record bytes of a partition.
 #[derive(Clone, Copy)]
 pub enum Records<'a> {
-    /// Null: none.
+    /// A null records field.
     Null,
-    /// Bytes of the frame that was decoded. Encoding them copies them.
+    /// Bytes borrowed from a decoded frame. Encoding copies them.
     Bytes {
-        /// The bytes.
+        /// The encoded record batches.
         bytes: &'a [u8],
-        /// Position of the first one in the frame.
+        /// The position of the bytes in the frame.
         at: usize,
     },
-    /// To be encoded: a hole of that many bytes, into which the sender puts them.
+    /// A gap in an encoded message, which the sender fills with the record bytes.
     Splice {
-        /// Length of the records.
+        /// The length of the records in bytes.
         bytes: usize,
     },
 }
 
 impl<'a> Records<'a> {
-    /// These bytes, copied when they are encoded. For tests and cold paths.
+    /// Wraps bytes that are copied when encoded. Intended for tests and cold paths.
     pub const fn copied(bytes: &'a [u8]) -> Self {
         Records::Bytes { bytes, at: 0 }
     }
 
-    /// The bytes of the frame that was decoded; none if null.
+    /// Returns the borrowed bytes, or `None` for null or a splice.
     pub const fn as_bytes(&self) -> Option<&'a [u8]> {
         match self {
             Records::Bytes { bytes, .. } => Some(bytes),
@@ -39,8 +39,8 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Where the bytes lie in the frame that was decoded, so that they can be patched in place or
-    /// cut out as a reference-counted slice.
+    /// Returns the range of the bytes in the decoded frame, so that the caller can patch them in place or take a
+    /// reference-counted slice.
     pub const fn range(&self) -> Option<Range<usize>> {
         match self {
             Records::Bytes { bytes, at } => Some(*at..*at + bytes.len()),
@@ -48,7 +48,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Number of bytes; 0 if null.
+    /// Returns the length in bytes, or 0 for null.
     pub const fn len(&self) -> usize {
         match self {
             Records::Null => 0,
@@ -57,7 +57,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Whether there are no bytes.
+    /// Returns whether the records are null or empty.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -107,7 +107,7 @@ impl fmt::Debug for Records<'_> {
 }
 
 impl PartialEq for Records<'_> {
-    /// Equal content; where it lies does not matter.
+    /// Compares the contents, ignoring their position in the frame.
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Records::Null, Records::Null) => true,

@@ -1,4 +1,4 @@
-//! Values → bytes, with holes where record bytes go.
+//! An encoder that leaves gaps, called splices, for record bytes. The *head* is the buffer with all other bytes.
 //!
 //! ```text
 //! head    | header … length of records │ next partition … length │ tail |
@@ -13,30 +13,30 @@ use uuid::Uuid;
 
 use super::Shape;
 
-/// A hole: `bytes` record bytes belong in front of `head[at]`.
+/// A gap in the output: the sender inserts `bytes` record bytes before `head[at]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Splice {
-    /// Position in the head.
+    /// The position in [`Writer::head`].
     pub at: usize,
-    /// How many bytes are to be put there; never zero.
+    /// The number of bytes to insert. Never zero.
     pub bytes: usize,
 }
 
-/// One part of what goes to the socket, in order.
+/// One piece of the output to send to the socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Segment {
-    /// These bytes of [`Writer::head`].
+    /// A range of [`Writer::head`].
     Head(Range<usize>),
     /// The record bytes of splice `index`.
     Splice {
-        /// Number of the splice, from 0.
+        /// The zero-based index of the splice.
         index: usize,
-        /// Its length.
+        /// The length of the splice in bytes.
         bytes: usize,
     },
 }
 
-/// Where a frame began; given back to [`Writer::end_frame`].
+/// The start position of a frame, to be passed to [`Writer::end_frame`].
 #[derive(Debug)]
 #[must_use = "the size of the frame is written by `end_frame`"]
 pub struct FrameStart {
@@ -44,7 +44,8 @@ pub struct FrameStart {
     spliced: usize,
 }
 
-/// Collects encoded bytes and splices. Kept and cleared, it does not allocate once warm.
+/// Collects encoded bytes and splices. A writer that is cleared and reused stops allocating once its buffers have
+/// grown.
 #[derive(Clone, Debug, Default)]
 pub struct Writer {
     head: Vec<u8>,
@@ -53,45 +54,45 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// An empty writer.
+    /// Creates an empty writer.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A writer that appends to `head`.
+    /// Creates a writer that appends to `head`.
     pub fn with_buffer(head: Vec<u8>) -> Self {
         Self { head, ..Self::default() }
     }
 
-    /// Forgets everything, keeps the memory.
+    /// Clears the writer but keeps its allocations.
     pub fn clear(&mut self) {
         self.head.clear();
         self.splices.clear();
         self.spliced = 0;
     }
 
-    /// The bytes written, without what belongs into the splices.
+    /// Returns the encoded bytes, excluding the spliced records.
     pub fn head(&self) -> &[u8] {
         &self.head
     }
 
-    /// Gives the buffer back. Only for a message without splices.
+    /// Returns the buffer. Panics if the message has splices.
     pub fn into_head(self) -> Vec<u8> {
         assert!(self.splices.is_empty(), "record bytes are still to be spliced in");
         self.head
     }
 
-    /// The holes, in order.
+    /// Returns the splices in order.
     pub fn splices(&self) -> &[Splice] {
         &self.splices
     }
 
-    /// Bytes on the wire: head and splices.
+    /// Returns the size on the wire, including the splices.
     pub fn total_bytes(&self) -> usize {
         self.head.len() + self.spliced
     }
 
-    /// What goes to the socket, in order. No segment is empty.
+    /// Iterates over the pieces to send to the socket, in order. No piece is empty.
     pub fn segments(&self) -> impl Iterator<Item = Segment> + '_ {
         let mut from = 0;
         let spliced = self.splices.iter().enumerate().flat_map(move |(index, splice)| {
@@ -104,21 +105,21 @@ impl Writer {
         spliced.chain([Segment::Head(tail)]).filter(is_filled)
     }
 
-    /// Leaves room for the size of a frame. Several frames may follow each other in one writer.
+    /// Starts a frame by reserving its size prefix. A writer can hold several consecutive frames.
     pub fn begin_frame(&mut self) -> FrameStart {
         let start = FrameStart { at: self.head.len(), spliced: self.spliced };
         self.i32(0);
         start
     }
 
-    /// Writes the size of the frame (splices included) in front of it.
+    /// Ends a frame by filling in its size prefix, which includes the splices.
     pub fn end_frame(&mut self, start: FrameStart) {
         let bytes = self.head.len() - start.at - 4 + (self.spliced - start.spliced);
         let size = i32::try_from(bytes).expect("a frame is below 2 GiB");
         self.head[start.at..start.at + 4].copy_from_slice(&size.to_be_bytes());
     }
 
-    /// Leaves a hole of `bytes` bytes; zero bytes leave none.
+    /// Leaves a gap for `bytes` record bytes. Does nothing if `bytes` is 0.
     pub fn splice(&mut self, bytes: usize) {
         if bytes > 0 {
             self.splices.push(Splice { at: self.head.len(), bytes });
@@ -126,42 +127,42 @@ impl Writer {
         }
     }
 
-    /// Bytes as they are.
+    /// Writes bytes without a length prefix.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.head.extend_from_slice(bytes);
     }
 
-    /// One byte.
+    /// Writes an unsigned 8-bit integer.
     pub fn u8(&mut self, value: u8) {
         self.head.push(value);
     }
 
-    /// Two bytes.
+    /// Writes a 16-bit integer.
     pub fn i16(&mut self, value: i16) {
         self.raw(&value.to_be_bytes());
     }
 
-    /// Four bytes.
+    /// Writes a 32-bit integer.
     pub fn i32(&mut self, value: i32) {
         self.raw(&value.to_be_bytes());
     }
 
-    /// Eight bytes.
+    /// Writes a 64-bit integer.
     pub fn i64(&mut self, value: i64) {
         self.raw(&value.to_be_bytes());
     }
 
-    /// Eight bytes, as IEEE 754 has them.
+    /// Writes an eight-byte IEEE 754 float.
     pub fn f64(&mut self, value: f64) {
         self.raw(&value.to_be_bytes());
     }
 
-    /// Sixteen bytes.
+    /// Writes a 16-byte UUID.
     pub fn uuid(&mut self, value: Uuid) {
         self.raw(value.as_bytes());
     }
 
-    /// An unsigned varint.
+    /// Writes an unsigned varint.
     pub fn uvarint(&mut self, mut value: u32) {
         while value > 0x7f {
             self.u8(value as u8 | 0x80);
@@ -170,8 +171,8 @@ impl Writer {
         self.u8(value as u8);
     }
 
-    /// A nullable string. A classic version carries at most 32,767 bytes: longer text (a message of
-    /// ours, never a name) is cut at a character.
+    /// Writes a nullable string. Non-flexible versions allow at most 32,767 bytes, so longer text is truncated at a
+    /// character boundary. That affects only the broker's own messages, never names.
     pub fn string(&mut self, value: Option<&str>, shape: Shape) {
         let Some(text) = value else {
             return if shape.flexible { self.uvarint(0) } else { self.i16(-1) };
@@ -186,12 +187,12 @@ impl Writer {
         }
     }
 
-    /// The length of nullable bytes; the bytes follow as [`Writer::raw`] or [`Writer::splice`].
+    /// Writes the length of a nullable byte array. Follow it with [`Writer::raw`] or [`Writer::splice`].
     pub fn bytes_length(&mut self, length: Option<usize>, shape: Shape) {
         self.count(length, shape);
     }
 
-    /// The count of a nullable array; the elements follow.
+    /// Writes the count of a nullable array. The caller then writes the elements.
     pub fn count(&mut self, count: Option<usize>, shape: Shape) {
         match (count, shape.flexible) {
             (None, true) => self.uvarint(0),
@@ -205,8 +206,8 @@ impl Writer {
         self.uvarint(u32::try_from(n + 1).expect("a length is below 2^32 - 1"));
     }
 
-    /// One tagged field. The size comes before the value, so the value is written first and the
-    /// size rotated in front of it.
+    /// Writes one tagged field. Its size precedes the value on the wire but is known only afterwards, so it is
+    /// appended and then rotated into place.
     pub fn tag(&mut self, tag: u32, value: impl FnOnce(&mut Writer)) {
         self.uvarint(tag);
         let (start, splices) = (self.head.len(), self.splices.len());

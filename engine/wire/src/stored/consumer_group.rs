@@ -1,58 +1,58 @@
-//! Values of consumer groups of the new protocol (KIP-848) in `__consumer_offsets`.
+//! The record values of KIP-848 consumer groups in `__consumer_offsets`.
 //!
 //! | key version | key | value |
 //! |---|---|---|
-//! | 3 | group | [`EpochValue`]: the group's epoch |
-//! | 4 | group | written by Kafka up to 4.0 and not read here |
-//! | 5 | group, member | [`MemberValue`]: what a member said of itself |
-//! | 6 | group | [`TargetEpochValue`]: the group epoch that the target assignment was made for |
-//! | 7 | group, member | [`TargetValue`]: what a member shall have |
-//! | 8 | group, member | [`CurrentValue`]: what a member has |
-//! | 16 | group, pattern | [`RegexValue`]: the topics that a pattern matched |
+//! | 3 | group | [`EpochValue`]: the group epoch |
+//! | 4 | group | written by Kafka up to 4.0, and ignored here |
+//! | 5 | group, member | [`MemberValue`]: a member's metadata |
+//! | 6 | group | [`TargetEpochValue`]: the group epoch of the target assignment |
+//! | 7 | group, member | [`TargetValue`]: a member's target assignment |
+//! | 8 | group, member | [`CurrentValue`]: a member's current assignment |
+//! | 16 | group, regex | [`RegexValue`]: the topics that a regex matched |
 //!
-//! Every value has version 0, which is flexible; without a value the thing is gone.
+//! All values have version 0, which is flexible. A tombstone deletes the entry.
 
 use uuid::Uuid;
 
 use crate::codec::{DecodeError, Field, Reader, Shape, Writer};
 
-/// The only version of every value.
+/// The encoding of all values.
 const SHAPE: Shape = Shape { version: 0, flexible: true };
 
 message! {
     /// The epoch of a group.
     pub struct EpochValue {
-        /// Rises with each change of members, subscriptions or topics.
+        /// The group epoch, which increases with each change of members, subscriptions or topics.
         0.. => epoch: i32;
     }
     tags {
-        /// Hash of the subscribed topics that the epoch was made for (KIP-1101).
+        /// The hash of the subscribed topics' metadata at this epoch (KIP-1101).
         0, 0.. => metadata_hash: i64;
     }
 }
 
 message! {
-    /// What a member said of itself.
+    /// The metadata of a group member.
     pub struct MemberValue<'a> {
-        /// The static member that it is.
+        /// The instance ID of a static member, or null for a dynamic member.
         0.. => instance_id: Option<&'a str>;
-        /// Its rack.
+        /// The member's rack.
         0.. => rack_id: Option<&'a str>;
-        /// Its client id.
+        /// The member's client ID.
         0.. => client_id: &'a str;
-        /// Its address.
+        /// The client's address.
         0.. => client_host: &'a str;
-        /// Topics that it wants.
+        /// The subscribed topic names.
         0.. => subscribed_topic_names: Vec<&'a str>;
-        /// Pattern of topics that it wants.
+        /// The subscribed topic regex.
         0.. => subscribed_topic_regex: Option<&'a str>;
-        /// How long it may take to give partitions up, ms.
+        /// The time that the member may take to revoke partitions, in ms.
         0.. => rebalance_timeout_ms: i32 = -1;
-        /// The assignor that it wants.
+        /// The member's preferred server-side assignor.
         0.. => server_assignor: Option<&'a str>;
     }
     tags {
-        /// Set if it speaks the classic protocol.
+        /// Present if the member uses the classic protocol.
         0, 0.. => classic: Option<ClassicValue<'a>>;
         /// The principal that its regular expression is authorized for. A Ringlog extension, numbered far above Kafka's tags.
         1000, 0.. => principal: Option<&'a str>;
@@ -60,11 +60,11 @@ message! {
 }
 
 message! {
-    /// What a member of the classic protocol has beside.
+    /// The additional metadata of a member that uses the classic protocol.
     pub struct ClassicValue<'a> {
-        /// Its session time-out, ms.
+        /// The session timeout, in ms.
         0.. => session_timeout_ms: i32;
-        /// Its assignors.
+        /// The assignors that the member supports.
         0.. => supported_protocols: Vec<ClassicProtocolValue<'a>>;
     }
 }
@@ -72,17 +72,17 @@ message! {
 nullable!(ClassicValue<'a>);
 
 message! {
-    /// An assignor of a member of the classic protocol.
+    /// An assignor that a classic member supports.
     pub struct ClassicProtocolValue<'a> {
-        /// Its name.
+        /// The protocol name.
         0.. => name: &'a str;
-        /// The subscription for it, opaque.
+        /// The member's opaque subscription for this assignor.
         0.. => metadata: &'a [u8];
     }
 }
 
 message! {
-    /// For which epoch the target assignment was made.
+    /// The group epoch for which the target assignment was computed.
     pub struct TargetEpochValue {
         /// The group epoch.
         0.. => assignment_epoch: i32;
@@ -90,7 +90,7 @@ message! {
 }
 
 message! {
-    /// What a member shall have.
+    /// A member's target assignment.
     pub struct TargetValue {
         /// Partitions by topic.
         0.. => topic_partitions: Vec<TopicPartitions>;
@@ -98,17 +98,17 @@ message! {
 }
 
 message! {
-    /// What a member has.
+    /// A member's current assignment and reconciliation state.
     pub struct CurrentValue {
-        /// The epoch that it is in.
+        /// The member epoch.
         0.. => member_epoch: i32;
-        /// The epoch before, which it may still name if an answer was lost.
+        /// The previous member epoch, which the member may still send if a response was lost.
         0.. => previous_member_epoch: i32;
-        /// 0 stable, 1 has to give partitions up, 2 waits for partitions of others.
+        /// The state: 0 for stable, 1 for revoking partitions, 2 for waiting until other members release partitions.
         0.. => state: i8;
-        /// What it has.
+        /// The partitions that the member owns.
         0.. => assigned_partitions: Vec<TopicPartitions>;
-        /// What it has to give up.
+        /// The partitions that the member must revoke.
         0.. => partitions_pending_revocation: Vec<TopicPartitions>;
     }
 }
@@ -116,9 +116,9 @@ message! {
 message! {
     /// Partitions of a topic.
     pub struct TopicPartitions {
-        /// The topic.
+        /// The topic ID.
         0.. => topic_id: Uuid;
-        /// Its partitions.
+        /// The topic's partitions.
         0.. => partitions: Vec<i32>;
     }
     tags {
@@ -128,18 +128,18 @@ message! {
 }
 
 message! {
-    /// The topics that a pattern matched.
+    /// The topics that a regex subscription matched.
     pub struct RegexValue<'a> {
-        /// Their names.
+        /// The names of the matching topics.
         0.. => topics: Vec<&'a str>;
-        /// The metadata's version at that time.
+        /// The version of the metadata against which the regex was resolved.
         0.. => version: i64;
-        /// When, ms since the epoch.
+        /// The time at which the regex was resolved, in Unix milliseconds.
         0.. => timestamp: i64;
     }
 }
 
-/// The bytes of a value, its version before it.
+/// Encodes a value with its version prefix.
 #[must_use]
 pub fn to_bytes<'a>(value: &impl Field<'a>) -> Vec<u8> {
     let mut w = Writer::new();
@@ -148,10 +148,10 @@ pub fn to_bytes<'a>(value: &impl Field<'a>) -> Vec<u8> {
     w.into_head()
 }
 
-/// Reads a value.
+/// Decodes a value.
 ///
 /// # Errors
-/// [`DecodeError`] for bytes that are none, or of a newer version.
+/// [`DecodeError`] if the bytes are malformed or have an unsupported version.
 pub fn from_bytes<'a, V: Field<'a>>(bytes: &'a [u8]) -> Result<V, DecodeError> {
     let mut r = Reader::new(bytes);
     let version = r.i16()?;

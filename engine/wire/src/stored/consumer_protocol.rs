@@ -1,4 +1,4 @@
-//! What consumers of the classic protocol put into a group's opaque bytes: subscription and assignment.
+//! The subscription and assignment formats that consumers embed in the classic group protocol.
 //!
 //! ```text
 //! subscription  version i16 · topics [string] · user data bytes
@@ -6,7 +6,8 @@
 //! assignment    version i16 · [topic string, partitions [i32]] · user data bytes
 //! ```
 //!
-//! Lengths are classic. A newer version has its additions behind and is read as far as it is known.
+//! The encoding is non-flexible. Newer versions only append fields, so the decoder reads the known fields and ignores
+//! the rest.
 
 use crate::codec::{DecodeError, Field, Reader, Shape, Writer};
 
@@ -15,26 +16,26 @@ const SHAPE: Shape = Shape { version: 0, flexible: false };
 /// Partitions of a topic.
 pub type TopicPartitions<'a> = (&'a str, Vec<i32>);
 
-/// What a member wants.
+/// A consumer's subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Subscription<'a> {
-    /// The version that the member speaks.
+    /// The consumer protocol version that the member uses.
     pub version: i16,
-    /// Topics that it wants.
+    /// The subscribed topic names.
     pub topics: Vec<&'a str>,
-    /// What it owns.
+    /// The partitions that the member owns.
     pub owned: Vec<TopicPartitions<'a>>,
-    /// The generation in which it owns that, -1 unknown.
+    /// The generation in which the member owns those partitions, or -1 if unknown.
     pub generation: i32,
-    /// Its rack.
+    /// The member's rack.
     pub rack: Option<&'a str>,
 }
 
 impl<'a> Subscription<'a> {
-    /// Reads one.
+    /// Decodes a subscription.
     ///
     /// # Errors
-    /// [`DecodeError`] for bytes that are none.
+    /// [`DecodeError`] if the bytes are malformed.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Subscription<'a>, DecodeError> {
         let mut r = Reader::new(bytes);
         let version = r.i16()?;
@@ -50,7 +51,7 @@ impl<'a> Subscription<'a> {
     }
 }
 
-/// The bytes of a subscription to these topics, in version 0.
+/// Encodes a version 0 subscription to `topics`.
 #[must_use]
 pub fn subscription_bytes(topics: &[&str]) -> Vec<u8> {
     let mut w = Writer::new();
@@ -61,20 +62,20 @@ pub fn subscription_bytes(topics: &[&str]) -> Vec<u8> {
     w.into_head()
 }
 
-/// What a member has.
+/// A consumer's assignment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Assignment<'a> {
-    /// The partitions.
+    /// The assigned partitions, by topic.
     pub topics: Vec<TopicPartitions<'a>>,
-    /// What the leader's assignor says to the member's, empty for Kafka's own ones.
+    /// Opaque data from the leader's assignor to the member's. Kafka's built-in assignors leave it empty.
     pub user_data: &'a [u8],
 }
 
 impl<'a> Assignment<'a> {
-    /// Reads one; no bytes at all are an empty one.
+    /// Decodes an assignment. Empty input is an empty assignment.
     ///
     /// # Errors
-    /// [`DecodeError`] for bytes that are none.
+    /// [`DecodeError`] if the bytes are malformed.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Assignment<'a>, DecodeError> {
         if bytes.is_empty() {
             return Ok(Assignment::default());
@@ -85,21 +86,21 @@ impl<'a> Assignment<'a> {
             return Err(DecodeError::StoredVersion { version });
         }
         let topics = topic_partitions(&mut r)?;
-        // Some clients leave it out where there is none.
+        // Some clients omit the user data field if they have none.
         let user_data = if r.remaining() == 0 { None } else { r.bytes(SHAPE)? };
         Ok(Assignment { topics, user_data: user_data.unwrap_or_default() })
     }
 }
 
-/// Reads the partitions of an assignment; no bytes at all are an empty one.
+/// Decodes the partitions of an assignment. Empty input is an empty assignment.
 ///
 /// # Errors
-/// [`DecodeError`] for bytes that are none.
+/// [`DecodeError`] if the bytes are malformed.
 pub fn assignment(bytes: &[u8]) -> Result<Vec<TopicPartitions<'_>>, DecodeError> {
     Assignment::from_bytes(bytes).map(|assignment| assignment.topics)
 }
 
-/// The bytes of an assignment without user data, in the version that the member speaks.
+/// Encodes an assignment without user data, in the member's protocol `version`.
 #[must_use]
 pub fn assignment_bytes(version: i16, topics: &[TopicPartitions<'_>]) -> Vec<u8> {
     let mut w = Writer::new();
@@ -114,7 +115,7 @@ pub fn assignment_bytes(version: i16, topics: &[TopicPartitions<'_>]) -> Vec<u8>
 }
 
 fn topic_partitions<'a>(r: &mut Reader<'a>) -> Result<Vec<TopicPartitions<'a>>, DecodeError> {
-    // A name's length and a count, at least.
+    // Each element has at least a name length and a partition count.
     const SIZE_MIN: usize = 6;
     let count = r.count(SIZE_MIN, SHAPE)?.unwrap_or(0);
     let mut list = Vec::with_capacity(count as usize);

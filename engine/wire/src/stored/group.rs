@@ -1,13 +1,13 @@
-//! Records of `__consumer_offsets`.
+//! The record formats of `__consumer_offsets`.
 //!
 //! | key version | key | value |
 //! |---|---|---|
-//! | 0, 1 | group, topic, partition | [`OffsetValue`]: a committed offset; no value: deleted |
-//! | 2 | group | [`GroupValue`]: members and assignments of a classic group; no value: gone |
-//! | 3–8, 16 | see [`consumer_group`](super::consumer_group) | groups of the new protocol |
+//! | 0, 1 | group, topic, partition | [`OffsetValue`]: a committed offset |
+//! | 2 | group | [`GroupValue`]: the members and assignments of a classic group |
+//! | 3–8, 16 | see [`consumer_group`](super::consumer_group) | KIP-848 consumer groups |
 //!
-//! Keys and the values that are written (version 3) have classic lengths; values of version 4 are
-//! flexible and are read as well.
+//! A tombstone deletes the offset or group. Keys and written values (version 3) use the non-flexible encoding.
+//! Flexible values of version 4 can also be read.
 
 use crate::codec::{DecodeError, Field, Reader, Shape, Writer};
 
@@ -17,7 +17,7 @@ pub const OFFSET_KEY: i16 = 1;
 pub const GROUP_KEY: i16 = 2;
 /// Key version of a consumer group's epoch.
 pub const EPOCH_KEY: i16 = 3;
-/// Key version of the partitions that Kafka up to 4.0 remembered of a group's topics.
+/// Key version of a group's partition metadata, which Kafka wrote up to 4.0.
 pub const PARTITIONS_KEY: i16 = 4;
 /// Key version of a consumer group's member.
 pub const MEMBER_KEY: i16 = 5;
@@ -25,23 +25,23 @@ pub const MEMBER_KEY: i16 = 5;
 pub const TARGET_EPOCH_KEY: i16 = 6;
 /// Key version of a member's target assignment.
 pub const TARGET_KEY: i16 = 7;
-/// Key version of what a member has.
+/// Key version of a member's current assignment.
 pub const CURRENT_KEY: i16 = 8;
-/// Key version of the topics of a pattern.
+/// Key version of a resolved regex subscription.
 pub const REGEX_KEY: i16 = 16;
-/// Value version that is written: what Kafka 2.3 and everything since reads.
+/// The value version to write. Kafka 2.3 and later can read it.
 const VALUE: i16 = 3;
-/// The value version of an offset that says when it may go.
+/// The value version for an offset with an explicit expiry time.
 const VALUE_THAT_EXPIRES: i16 = 1;
-/// The newest value version that is read.
+/// The highest value version that can be read.
 const VALUE_MAX: i16 = 4;
 
 message! {
-    /// Which partition's offset of which group.
+    /// The key of a committed offset.
     pub struct OffsetKey<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group: &'a str;
-        /// The topic.
+        /// The topic name.
         0.. => topic: &'a str;
         /// The partition.
         0.. => partition: i32;
@@ -53,49 +53,49 @@ message! {
     pub struct OffsetValue<'a> {
         /// The offset of the next record to read.
         0.. => offset: i64;
-        /// Leader epoch of the last record read, -1 unknown.
+        /// The leader epoch of the last consumed record, or -1 if unknown.
         3.. => leader_epoch: i32 = -1;
-        /// Text of the client.
+        /// The client's metadata string to store with the offset.
         0.. => metadata: &'a str;
-        /// When it was committed, ms since the epoch.
+        /// The commit time, in Unix milliseconds.
         0.. => commit_timestamp: i64;
-        /// When it may go, ms since the epoch.
+        /// The expiry time, in Unix milliseconds.
         1 => expire_timestamp: i64 = -1;
     }
 }
 
 message! {
-    /// Which group.
+    /// The key of a group's record.
     pub struct GroupKey<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group: &'a str;
     }
 }
 
 message! {
-    /// Which member of which group.
+    /// The key of a record about one group member.
     pub struct MemberKey<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group: &'a str;
-        /// The member.
+        /// The member ID.
         0.. => member: &'a str;
     }
 }
 
 message! {
-    /// Which pattern of which group.
+    /// The key of a group's resolved regex subscription.
     pub struct RegexKey<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group: &'a str;
-        /// The pattern.
+        /// The regular expression.
         0.. => pattern: &'a str;
     }
 }
 
 message! {
-    /// A classic group as its last completed rebalance left it.
+    /// The state of a classic group after its last completed rebalance.
     pub struct GroupValue<'a> {
-        /// `consumer` for consumers.
+        /// The protocol type, which is `consumer` for consumers.
         0.. => protocol_type: &'a str;
         /// The generation.
         0.. => generation: i32;
@@ -103,7 +103,7 @@ message! {
         0.. => protocol: Option<&'a str>;
         /// The leader, null for an empty group.
         0.. => leader: Option<&'a str>;
-        /// Since when it is in its state, ms since the epoch; -1 unknown.
+        /// The time of the group's last state change in Unix milliseconds, or -1 if unknown.
         2.. => current_state_timestamp: i64 = -1;
         /// The members.
         0.. => members: Vec<MemberValue<'a>>;
@@ -113,26 +113,26 @@ message! {
 message! {
     /// A member of a classic group.
     pub struct MemberValue<'a> {
-        /// Its id.
+        /// The member ID.
         0.. => member_id: &'a str;
-        /// The static member that it is.
+        /// The instance ID of a static member, or null for a dynamic member.
         3.. => group_instance_id: Option<&'a str>;
-        /// Its client id.
+        /// The member's client ID.
         0.. => client_id: &'a str;
-        /// Its address.
+        /// The client's address.
         0.. => client_host: &'a str;
-        /// Rebalance time-out, ms.
+        /// The rebalance timeout, in ms.
         1.. => rebalance_timeout: i32;
-        /// Session time-out, ms.
+        /// The session timeout, in ms.
         0.. => session_timeout: i32;
-        /// Its subscription, opaque.
+        /// The member's subscription, as opaque bytes.
         0.. => subscription: &'a [u8];
-        /// Its assignment, opaque.
+        /// The member's assignment, as opaque bytes.
         0.. => assignment: &'a [u8];
     }
 }
 
-/// A key of the topic.
+/// A record key in `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Key<'a> {
     /// A committed offset.
@@ -141,27 +141,27 @@ pub enum Key<'a> {
     Group(GroupKey<'a>),
     /// The epoch of a consumer group.
     Epoch(GroupKey<'a>),
-    /// What Kafka up to 4.0 remembered of a group's topics.
+    /// A group's partition metadata, which Kafka wrote up to 4.0.
     Partitions(GroupKey<'a>),
     /// A member of a consumer group.
     Member(MemberKey<'a>),
     /// The epoch of a consumer group's target assignment.
     TargetEpoch(GroupKey<'a>),
-    /// What a member shall have.
+    /// A member's target assignment.
     Target(MemberKey<'a>),
-    /// What a member has.
+    /// A member's current assignment.
     Current(MemberKey<'a>),
-    /// The topics of a pattern.
+    /// A resolved regex subscription.
     Regex(RegexKey<'a>),
-    /// Of a version that this build does not know; a newer broker wrote it.
+    /// A key of an unknown version, written by a newer broker.
     Unknown(i16),
 }
 
 impl<'a> Key<'a> {
-    /// Reads a key.
+    /// Decodes a key.
     ///
     /// # Errors
-    /// [`DecodeError`] for bytes that are none.
+    /// [`DecodeError`] if the bytes are malformed.
     pub fn read(bytes: &'a [u8]) -> Result<Key<'a>, DecodeError> {
         let mut r = Reader::new(bytes);
         let version = r.i16()?;
@@ -180,10 +180,10 @@ impl<'a> Key<'a> {
         })
     }
 
-    /// The bytes of the key.
+    /// Encodes the key.
     ///
     /// # Panics
-    /// For an unknown one.
+    /// If the key is [`Key::Unknown`].
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -204,15 +204,15 @@ impl<'a> Key<'a> {
 }
 
 impl<'a> OffsetValue<'a> {
-    /// Reads a value.
+    /// Decodes a value.
     ///
     /// # Errors
-    /// [`DecodeError`] for bytes that are none, or of a newer version.
+    /// [`DecodeError`] if the bytes are malformed or have an unsupported version.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         value(bytes)
     }
 
-    /// The bytes of the value.
+    /// Encodes the value.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -222,15 +222,15 @@ impl<'a> OffsetValue<'a> {
 }
 
 impl<'a> GroupValue<'a> {
-    /// Reads a value.
+    /// Decodes a value.
     ///
     /// # Errors
-    /// [`DecodeError`] for bytes that are none, or of a newer version.
+    /// [`DecodeError`] if the bytes are malformed or have an unsupported version.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         value(bytes)
     }
 
-    /// The bytes of the value.
+    /// Encodes the value.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -253,10 +253,10 @@ fn value<'a, V: Field<'a>>(bytes: &'a [u8]) -> Result<V, DecodeError> {
     V::read(&mut r, Shape { version, flexible: version > VALUE })
 }
 
-/// A classic array of strings: the topics of a consumer's subscription.
+/// Reads a non-flexible array of strings, such as the topics of a consumer's subscription.
 ///
 /// # Errors
-/// [`DecodeError`] for bytes that are none.
+/// [`DecodeError`] if the bytes are malformed.
 pub fn texts<'a>(r: &mut Reader<'a>) -> Result<Vec<&'a str>, DecodeError> {
     Vec::read(r, Shape { version: 0, flexible: false })
 }

@@ -32,13 +32,13 @@ pub const STATE_KEY: i16 = 1000;
 message! {
     /// A member's metadata.
     pub struct MemberValue<'a> {
-        /// Its `client.rack`.
+        /// The member's `client.rack`.
         0.. => rack_id: Option<&'a str>;
-        /// Its `client.id`.
+        /// The member's `client.id`.
         0.. => client_id: &'a str;
-        /// Its address.
+        /// The client's address.
         0.. => client_host: &'a str;
-        /// Its subscription.
+        /// The subscribed topic names.
         0.. => subscribed_topic_names: Vec<&'a str>;
     }
 }
@@ -70,9 +70,9 @@ message! {
 message! {
     /// Identifies a group's delivery state in one partition.
     pub struct StateKey<'a> {
-        /// The group.
+        /// The group ID.
         0.. => group: &'a str;
-        /// The topic.
+        /// The topic ID.
         0.. => topic_id: Uuid;
         /// The partition.
         0.. => partition: i32;

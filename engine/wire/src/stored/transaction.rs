@@ -1,48 +1,49 @@
-//! Records of `__transaction_state`: a transactional id, and where its transaction stands. Without a value it is forgotten.
+//! The record formats of `__transaction_state`, which map a transactional ID to its transaction state. A tombstone
+//! deletes the ID.
 
 use crate::codec::{DecodeError, Field, Reader, Shape, Writer};
 
-/// The only version of keys.
+/// The only key version.
 const KEY: i16 = 0;
-/// The value version that Kafka 3 reads: without tagged fields.
+/// The value version without tagged fields, which Kafka 3 can read.
 const VALUE_CLASSIC: i16 = 0;
 /// The newest value version.
 const VALUE: i16 = 1;
-/// No producer.
+/// The producer ID that means "no producer".
 const NOBODY: i64 = -1;
 
 message! {
-    /// Which transactional id.
+    /// The key of a transaction state record.
     pub struct TransactionKey<'a> {
-        /// The id.
+        /// The transactional ID.
         0.. => transactional_id: &'a str;
     }
 }
 
 message! {
-    /// Where its transaction stands.
+    /// The transaction state of a transactional ID.
     pub struct TransactionValue<'a> {
-        /// Its producer.
+        /// The producer ID.
         0.. => producer_id: i64;
         /// The producer's epoch.
         0.. => producer_epoch: i16;
-        /// How long a transaction may take, ms.
+        /// The transaction timeout, in ms.
         0.. => transaction_timeout_ms: i32;
-        /// Kafka's number of the state.
+        /// The transaction state, as Kafka's numeric code.
         0.. => transaction_status: i8;
-        /// Where it has written to; null without a transaction.
+        /// The partitions in the transaction, or null if there is no transaction.
         0.. => transaction_partitions: Option<Vec<Partitions<'a>>>;
-        /// When this was written, ms since the epoch.
+        /// The time of this update, in Unix milliseconds.
         0.. => transaction_last_update_timestamp_ms: i64;
-        /// When the transaction began, ms since the epoch; -1 without one.
+        /// The transaction's start time in Unix milliseconds, or -1 if there is no transaction.
         0.. => transaction_start_timestamp_ms: i64;
     }
     tags {
-        /// The producer id of the transaction before.
+        /// The producer ID of the previous transaction.
         0, 1.. => previous_producer_id: i64 = NOBODY;
-        /// The producer id from the end of this transaction on, if that is another one.
+        /// The producer ID to use after this transaction ends, if it changes.
         1, 1.. => next_producer_id: i64 = NOBODY;
-        /// Which protocol the client speaks: 2 if each end gives it another epoch.
+        /// The client's transaction version. With version 2, ending a transaction bumps the producer epoch.
         2, 1.. => client_transaction_version: i16;
     }
 }
@@ -50,7 +51,7 @@ message! {
 message! {
     /// Partitions of a topic.
     pub struct Partitions<'a> {
-        /// Its name.
+        /// The topic name.
         0.. => topic: &'a str;
         /// The partitions.
         0.. => partition_ids: Vec<i32>;
@@ -58,10 +59,10 @@ message! {
 }
 
 impl<'a> TransactionKey<'a> {
-    /// Reads a key; `Err` has the version of one that a newer broker wrote.
+    /// Decodes a key. The inner `Err` holds the version of a key that a newer broker wrote.
     ///
     /// # Errors
-    /// [`DecodeError`] for bytes that are none.
+    /// [`DecodeError`] if the bytes are malformed.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Result<Self, i16>, DecodeError> {
         let mut r = Reader::new(bytes);
         match r.i16()? {
@@ -70,7 +71,7 @@ impl<'a> TransactionKey<'a> {
         }
     }
 
-    /// The bytes of the key.
+    /// Encodes the key.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         put(KEY, self)
@@ -78,10 +79,10 @@ impl<'a> TransactionKey<'a> {
 }
 
 impl<'a> TransactionValue<'a> {
-    /// Reads a value.
+    /// Decodes a value.
     ///
     /// # Errors
-    /// [`DecodeError`] for bytes that are none, or of a newer version.
+    /// [`DecodeError`] if the bytes are malformed or have an unsupported version.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let version = r.i16()?;
@@ -91,7 +92,7 @@ impl<'a> TransactionValue<'a> {
         Self::read(&mut r, Shape { version, flexible: version >= VALUE })
     }
 
-    /// The bytes of the value, in the oldest version that can say it.
+    /// Encodes the value in the oldest version that can represent it.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let is_classic = self.previous_producer_id == NOBODY
@@ -113,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_read_back_in_the_oldest_version_that_can_say_them() {
+    fn values_round_trip_in_the_oldest_sufficient_version() {
         let topics = vec![Partitions { topic: "t", partition_ids: vec![0, 7] }];
         let old = TransactionValue {
             producer_id: 9,

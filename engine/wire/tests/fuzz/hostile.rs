@@ -1,5 +1,5 @@
-//! Bytes that lie in ways that are known: refused with their facts, and nothing is allocated for what is
-//! not there. Ways not thought of are the fuzz targets' beside this file.
+//! Tests that known kinds of malicious input fail with a precise error and without allocating for absent data. The
+//! fuzz targets in this directory search for other kinds.
 
 use wire::codec::{ARRAY_MAX, TAGS_MAX};
 use wire::{
@@ -10,15 +10,15 @@ use wire::{
 use crate::common::Seeded;
 use crate::{allocated, alone};
 
-/// As [`allocated`], the least of several runs: the test harness allocates a little on a thread of its
-/// own, but not in every run, and what `work` allocates is in all of them.
+/// Like [`allocated`], but returns the minimum of several runs. This filters out the occasional allocations of the
+/// test harness's own thread.
 fn allocated_at_least<T>(mut work: impl FnMut() -> T) -> (T, usize) {
     let runs = (0..20).map(|_| allocated(&mut work));
     runs.min_by_key(|(_, bytes)| *bytes).expect("a run")
 }
 
 #[test]
-fn four_bytes_that_claim_two_billion_topics_allocate_nothing() {
+fn count_of_two_billion_topics_is_rejected_without_allocating() {
     let _turn = alone();
     let body = i32::MAX.to_be_bytes();
     let (result, bytes) =
@@ -28,7 +28,7 @@ fn four_bytes_that_claim_two_billion_topics_allocate_nothing() {
 }
 
 #[test]
-fn a_compact_count_of_four_billion_allocates_nothing() {
+fn compact_count_of_four_billion_is_rejected_without_allocating() {
     let _turn = alone();
     let body = [0xff, 0xff, 0xff, 0xff, 0x0f];
     let (result, bytes) =
@@ -38,7 +38,7 @@ fn a_compact_count_of_four_billion_allocates_nothing() {
 }
 
 #[test]
-fn an_array_stops_at_a_million_elements_even_if_the_bytes_are_there() {
+fn arrays_are_limited_to_a_million_elements() {
     let _turn = alone();
     let names = vec![""; ARRAY_MAX as usize + 1];
     let mut w = Writer::new();
@@ -48,7 +48,7 @@ fn an_array_stops_at_a_million_elements_even_if_the_bytes_are_there() {
 }
 
 #[test]
-fn tags_stop_at_ten_thousand_and_unknown_ones_are_skipped() {
+fn tagged_fields_are_limited_and_unknown_tags_are_skipped() {
     let _turn = alone();
     let body = |tags: u32| {
         let mut w = Writer::new();
@@ -73,9 +73,9 @@ fn tags_stop_at_ten_thousand_and_unknown_ones_are_skipped() {
 }
 
 #[test]
-fn a_tagged_value_stays_within_its_size() {
+fn tagged_value_must_match_its_declared_size() {
     let _turn = alone();
-    // replica_state (tag 1) takes 13 bytes; the tag announces 14, then 5.
+    // replica_state (tag 1) takes 13 bytes, but the tag declares 14 and then 5.
     for (announced, extra) in [(14u32, 1usize), (5, 0)] {
         let mut w = Writer::new();
         fetch::Request::default().encode(17, &mut w);
@@ -93,11 +93,11 @@ fn a_tagged_value_stays_within_its_size() {
 }
 
 #[test]
-fn lengths_that_lie_are_errors_with_their_facts() {
+fn invalid_lengths_are_reported_with_their_position() {
     let _turn = alone();
     let decode =
         |version, body: &[u8]| metadata::Request::decode(version, &mut Reader::new(body)).map(|_| ());
-    // A count of -2; null where version 0 has none; a name of 5 bytes with 1 left; a name of -2.
+    // A count of -2, a null that version 0 forbids, a 5-byte name with 1 byte left, and a name length of -2.
     assert_eq!(decode(1, &[0xff, 0xff, 0xff, 0xfe]), Err(DecodeError::Length { at: 4, length: -2 }));
     assert_eq!(decode(0, &[0xff, 0xff, 0xff, 0xff]), Err(DecodeError::Null { at: 4 }));
     assert_eq!(decode(1, &[0, 0, 0, 1, 0, 5, b'a']), Err(DecodeError::Short { at: 6, need: 5, left: 1 }));
@@ -112,7 +112,7 @@ fn lengths_that_lie_are_errors_with_their_facts() {
 }
 
 #[test]
-fn headers_of_what_is_not_served_are_refused() {
+fn headers_with_unsupported_keys_or_versions_are_rejected() {
     let _turn = alone();
     let decode = |key: i16, version: i16| {
         let mut w = Writer::new();
@@ -124,7 +124,7 @@ fn headers_of_what_is_not_served_are_refused() {
     };
     assert_eq!(decode(999, 0), Err(DecodeError::ApiKey(999)));
     assert_eq!(decode(-1, 0), Err(DecodeError::ApiKey(-1)));
-    // Advertised, not served.
+    // Produce version 2 is advertised but not supported.
     let produce_2 = DecodeError::Version { key: ApiKey::Produce, version: 2 };
     assert_eq!(decode(0, 2), Err(produce_2));
     assert_eq!(ApiKey::Produce.advertised().min, 0);

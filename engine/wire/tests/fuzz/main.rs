@@ -1,9 +1,8 @@
-//! Bytes from strangers, and what they cost: every allocation of this program counts.
+//! Fuzz targets for the protocol codec. Each runs a bounded number of inputs under `cargo test`, and a counting
+//! allocator measures all allocations.
 //!
-//! Fuzz targets of the protocol. Each runs for a bounded number of inputs under `cargo test`.
-//!
-//! An input names a message, a version and the bytes that a sound value is made of, and how its encoding
-//! is spoilt. Nothing may panic, and decoding may allocate no more than the bytes that are there warrant.
+//! An input selects a message and version, supplies the bytes from which a valid value is generated, and lists
+//! mutations of its encoding. Decoding must not panic, and may allocate only in proportion to the input size.
 
 #[path = "../it/common/mod.rs"]
 mod common;
@@ -24,27 +23,27 @@ use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer, sampl
 #[global_allocator]
 static COUNTING: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Inputs of a target under `cargo test`.
+/// The number of inputs per target under `cargo test`.
 const BRIEF: usize = 60_000;
 
-/// The counter is one for the process, so the targets take turns.
+/// Serializes the targets, because the allocation counter is global to the process.
 fn alone() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Most bytes that decoding a frame may allocate.
+/// Returns the maximum number of bytes that decoding `frame` may allocate.
 fn bound(frame: &[u8]) -> usize {
     64 * frame.len() + 64 * 1024
 }
 
-/// One message of one version: how a sound body is made, and what a body from a stranger goes through.
+/// One message type and version, with functions to generate a valid body and to process an untrusted one.
 struct Subject {
     key: ApiKey,
     version: i16,
     is_request: bool,
     make: fn(&[u8], i16) -> Vec<u8>,
-    /// Decodes; encodes again what decodes.
+    /// Decodes a body and, if that succeeds, encodes it again.
     take: fn(&[u8], i16),
 }
 
@@ -79,7 +78,7 @@ static SUBJECTS: LazyLock<Vec<Subject>> = LazyLock::new(|| {
     subjects
 });
 
-/// Bytes allocated by `work`, whether freed again or not.
+/// Runs `work` and returns the bytes that it allocated, including those that it freed again.
 fn allocated<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let region = Region::new(COUNTING);
     let result = work();
@@ -87,7 +86,7 @@ fn allocated<T>(work: impl FnOnce() -> T) -> (T, usize) {
     (result, bytes)
 }
 
-/// A spoilt body.
+/// A valid message body with mutations.
 #[derive(Clone, Debug, TypeGenerator)]
 struct Spoilt {
     subject: u16,
@@ -107,23 +106,23 @@ fn bodies(is_request: bool) {
 }
 
 #[test]
-fn request_bodies() {
+fn fuzz_request_bodies() {
     bodies(true);
 }
 
 #[test]
-fn response_bodies() {
+fn fuzz_response_bodies() {
     bodies(false);
 }
 
-/// A frame that a real client or broker sent, spoilt; or bytes out of nowhere.
+/// A mutated frame recorded from a real client or broker, or arbitrary bytes.
 #[derive(Clone, Debug, TypeGenerator)]
 enum Frame {
     Golden { which: u16, edits: Edits },
     Bytes(Vec<u8>),
 }
 
-/// The frames of `tests/golden`.
+/// The recorded frames in `tests/golden`.
 static GOLDEN: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")];
     let mut frames = Vec::new();
@@ -140,7 +139,7 @@ static GOLDEN: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
 });
 
 #[test]
-fn request_frames() {
+fn fuzz_request_frames() {
     let _turn = alone();
     check!().with_iterations(BRIEF).with_type::<Frame>().for_each(|frame| {
         let frame = match frame {
@@ -165,7 +164,7 @@ fn request_frames() {
 }
 
 #[test]
-fn response_headers() {
+fn fuzz_response_headers() {
     let _turn = alone();
     check!().with_iterations(BRIEF).with_type::<(u16, Vec<u8>)>().for_each(|(subject, bytes)| {
         let subject = &SUBJECTS[usize::from(*subject) % SUBJECTS.len()];
@@ -174,16 +173,16 @@ fn response_headers() {
     });
 }
 
-/// Bytes behind the small numbers that versions are.
+/// A small version number followed by arbitrary bytes.
 #[derive(Clone, Debug, TypeGenerator)]
 struct Versioned {
     version: u8,
     rest: Vec<u8>,
 }
 
-/// What groups keep in `__consumer_offsets`, and what their consumers tell each other through the broker.
+/// Covers the records of `__consumer_offsets`, and consumer subscriptions and assignments.
 #[test]
-fn bytes_of_groups() {
+fn fuzz_group_record_decoders() {
     let _turn = alone();
     check!().with_iterations(BRIEF).with_type::<Versioned>().for_each(|input| {
         let mut bytes = i16::from(input.version % 24).to_be_bytes().to_vec();

@@ -1,5 +1,5 @@
-//! Frames that real clients and a real broker sent each other (`golden/`): each decodes to its last
-//! byte and encodes again to the same bytes.
+//! Tests with frames recorded between real clients and a real broker (`golden/`). Each must decode completely and
+//! encode to the same bytes.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::common::for_each_message;
 use wire::{ApiKey, DecodeError, Message, Reader, RequestHeader, ResponseHeader, Writer};
 
-/// Clients whose frames must be there.
+/// The clients for which recorded frames must exist.
 const CLIENTS: [&str; 4] = ["java", "confluent-kafka", "kcat", "kafka-python"];
 
 struct Golden {
@@ -19,7 +19,7 @@ struct Golden {
     frame: Vec<u8>,
 }
 
-/// Every frame of the folder. A file whose name does not say what it is fails the test.
+/// Loads all golden frames. Panics if a file name does not follow the naming scheme.
 fn golden() -> Vec<Golden> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     let mut folders = vec![root.clone()];
@@ -54,7 +54,7 @@ fn golden() -> Vec<Golden> {
     found
 }
 
-/// `ListOffsets` as the file names have it: `list_offsets`.
+/// Converts an API name to the form used in file names, such as `ListOffsets` to `list_offsets`.
 fn file_name(key: ApiKey) -> String {
     let mut name = String::new();
     for c in format!("{key:?}").chars() {
@@ -70,7 +70,7 @@ fn key_of(golden: &Golden) -> Option<ApiKey> {
     ApiKey::ALL.iter().copied().find(|key| file_name(*key) == golden.api)
 }
 
-/// What a frame becomes after decoding and encoding.
+/// Decodes a frame and encodes it again.
 fn again(golden: &Golden) -> Vec<u8> {
     let key = key_of(golden).expect("a served API");
     let (version, name) = (golden.version, golden.path.display().to_string());
@@ -95,7 +95,8 @@ fn again(golden: &Golden) -> Vec<u8> {
     w.into_head()
 }
 
-/// Keys whose newest version no recorded client sent: the oracle crate alone vouches for them.
+/// The APIs whose latest version no recorded client sent. Only the comparison with the `kafka-protocol` crate covers
+/// them.
 const ORACLE_ALONE: [ApiKey; 40] = [
     ApiKey::GetTelemetrySubscriptions,
     ApiKey::PushTelemetry,
@@ -140,7 +141,7 @@ const ORACLE_ALONE: [ApiKey; 40] = [
 ];
 
 #[test]
-fn every_golden_frame_decodes_to_its_end_and_encodes_to_the_same_bytes() {
+fn every_golden_frame_round_trips_byte_for_byte() {
     let frames = golden();
     let clients: BTreeSet<&str> = frames.iter().map(|golden| golden.client.as_str()).collect();
     for client in CLIENTS {
@@ -167,7 +168,7 @@ fn every_golden_frame_decodes_to_its_end_and_encodes_to_the_same_bytes() {
 }
 
 #[test]
-fn every_served_key_is_served_in_the_versions_of_kafka_4_4() {
+fn supported_versions_match_kafka_4_4() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/java/api_versions-v5-response.bin");
     let frame = std::fs::read(path).expect("what Apache Kafka 4.4.0 answered");
     let mut r = Reader::new(&frame);
@@ -182,7 +183,7 @@ fn every_served_key_is_served_in_the_versions_of_kafka_4_4() {
 }
 
 #[test]
-fn requests_that_are_not_served_are_refused_by_their_header() {
+fn unsupported_request_versions_are_rejected_at_the_header() {
     for golden in golden().iter().filter(|golden| golden.is_request) {
         let name = golden.path.display();
         let key = key_of(golden).filter(|key| key.served().contains(golden.version));
@@ -191,7 +192,7 @@ fn requests_that_are_not_served_are_refused_by_their_header() {
         let mut frame = golden.frame.clone();
         frame[2..4].copy_from_slice(&newer.to_be_bytes());
         match RequestHeader::decode(&mut Reader::new(&frame)) {
-            // Answered in version 0, so that the client comes down.
+            // ApiVersions gets a version 0 response instead, so that the client can downgrade.
             Ok(header) => assert!(header.api_key == ApiKey::ApiVersions && !header.is_served(), "{name}"),
             Err(error) => assert_eq!(error, DecodeError::Version { key, version: newer }, "{name}"),
         }

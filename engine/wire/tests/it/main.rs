@@ -1,4 +1,4 @@
-//! The protocol against golden frames and an oracle: one program, one module a question.
+//! Integration tests of the codec against golden frames and the `kafka-protocol` crate.
 
 mod common;
 mod golden;

@@ -1,4 +1,5 @@
-//! Every message and version against the public codec crate, both ways, with generated values.
+//! Compares every message and version with the `kafka-protocol` crate (the oracle), in both directions and with
+//! generated values.
 
 use crate::common::{for_each_message, tree};
 use bytes::{Bytes, BytesMut};
@@ -9,11 +10,11 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader, Writer, sample};
 
-/// Generated values for each message and version.
+/// The number of generated values per message and version.
 const CASES: u32 = 24;
 
-/// Versions that are served but unknown to the oracle; golden frames stand in for them, and for
-/// DescribeLogDirs kafka-python in `server/tests/clients/admin.py`.
+/// The supported versions that the oracle lacks. Golden frames cover them instead, except for DescribeLogDirs, which
+/// kafka-python covers in `server/tests/clients/admin.py`.
 const BEYOND_THE_ORACLE: [(ApiKey, i16); 17] = [
     (ApiKey::ListOffsets, 11),
     (ApiKey::OffsetCommit, 10),
@@ -87,7 +88,7 @@ macro_rules! agree {
 }
 
 #[test]
-fn every_message_and_version_agrees_with_the_oracle_both_ways() {
+fn all_messages_match_the_kafka_protocol_crate_in_both_directions() {
     let mut seen = 0usize;
     let counter = &mut seen;
     for_each_message!(agree, counter);
@@ -96,7 +97,7 @@ fn every_message_and_version_agrees_with_the_oracle_both_ways() {
 }
 
 #[test]
-fn the_comparison_sees_a_wrong_name_and_a_wrong_value() {
+fn comparison_detects_wrong_field_names_and_values() {
     let theirs = "A { x: BrokerId(1), name: Some(\"t\"), list: [B { e: 6, unknown_tagged_fields: {} }] }";
     assert_eq!(tree::difference("A { x: 1, name: \"t\", list: [C { e: NOT_LEADER(6) }] }", theirs), None);
     for wrong in [
@@ -112,7 +113,7 @@ fn the_comparison_sees_a_wrong_name_and_a_wrong_value() {
 }
 
 #[test]
-fn request_headers_agree_with_the_oracle() {
+fn request_headers_match_the_kafka_protocol_crate() {
     for key in keys_of_the_oracle() {
         for api_version in key.served().versions() {
             for client_id in [None, Some(""), Some("päivää")] {
@@ -140,7 +141,7 @@ fn request_headers_agree_with_the_oracle() {
 }
 
 #[test]
-fn response_headers_agree_with_the_oracle() {
+fn response_headers_match_the_kafka_protocol_crate() {
     for key in keys_of_the_oracle() {
         for version in key.served().versions() {
             let ours = ResponseHeader { correlation_id: i32::MAX };
@@ -158,7 +159,7 @@ fn response_headers_agree_with_the_oracle() {
 }
 
 #[test]
-fn a_response_to_api_versions_always_has_the_short_header() {
+fn api_versions_response_always_uses_header_v0() {
     for version in ApiKey::ApiVersions.served().versions() {
         let mut w = Writer::new();
         ResponseHeader { correlation_id: 1 }.encode(ApiKey::ApiVersions, version, &mut w);
@@ -167,7 +168,7 @@ fn a_response_to_api_versions_always_has_the_short_header() {
     }
 }
 
-/// Codes that the oracle does not know yet.
+/// The error codes that the `kafka-protocol` crate lacks.
 const CODES_BEYOND_THE_ORACLE: [ErrorCode; 3] = [
     ErrorCode::GroupDeletionFailed,
     ErrorCode::StreamsTopologyDescriptionUpdateFailed,
@@ -175,7 +176,7 @@ const CODES_BEYOND_THE_ORACLE: [ErrorCode; 3] = [
 ];
 
 #[test]
-fn error_codes_agree_with_the_oracle() {
+fn error_codes_match_the_kafka_protocol_crate() {
     for ours in ErrorCode::ALL {
         let code = ours.code();
         assert_eq!(ErrorCode::from_code(code), *ours);

@@ -1,4 +1,4 @@
-//! Responses streamed with holes for the records, and frames made of both.
+//! Tests for streamed responses that leave splices (gaps) for the record bytes.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use wire::{
     produce, sample,
 };
 
-/// What reaches the socket when these slices are put into the holes.
+/// Returns the bytes that are sent when `slices` fill the writer's splices.
 fn gathered(w: &Writer, slices: &[&[u8]]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for segment in w.segments() {
@@ -29,7 +29,7 @@ fn gathered(w: &Writer, slices: &[&[u8]]) -> Vec<u8> {
 }
 
 #[test]
-fn a_streamed_fetch_response_with_its_records_equals_the_copied_one() {
+fn spliced_fetch_response_equals_the_copied_encoding() {
     let mut spliced = 0;
     for seed in 0..200 {
         let entropy = Seeded::new(seed).bytes(900);
@@ -66,7 +66,7 @@ fn a_streamed_fetch_response_with_its_records_equals_the_copied_one() {
 }
 
 #[test]
-fn a_streamed_produce_response_equals_the_collected_one() {
+fn streamed_produce_response_equals_the_regular_encoding() {
     for seed in 0..200 {
         let entropy = Seeded::new(seed).bytes(900);
         for version in ApiKey::Produce.served().versions() {
@@ -91,7 +91,7 @@ fn a_streamed_produce_response_equals_the_collected_one() {
     }
 }
 
-/// Where the records of the only partition lie in a frame with that header and version.
+/// Builds a Produce frame with one partition, and returns it with the byte range of its records.
 fn produced(version: i16, batch: &[u8]) -> (Vec<u8>, Range<usize>) {
     let partitions = [produce::PartitionData { index: 0, records: Records::Splice { bytes: batch.len() } }];
     let topics = [produce::TopicData {
@@ -123,7 +123,7 @@ fn produced(version: i16, batch: &[u8]) -> (Vec<u8>, Range<usize>) {
 }
 
 #[test]
-fn the_range_of_the_records_counts_from_the_start_of_the_frame() {
+fn records_range_is_relative_to_the_frame_start() {
     let batch: Vec<u8> = (0..=255).collect();
     for version in ApiKey::Produce.served().versions() {
         let (frame, range) = produced(version, &batch);
@@ -132,7 +132,7 @@ fn the_range_of_the_records_counts_from_the_start_of_the_frame() {
 }
 
 #[test]
-fn frames_follow_each_other_in_one_writer_and_a_cleared_writer_starts_again() {
+fn writer_holds_consecutive_frames_and_can_be_cleared() {
     let mut w = Writer::new();
     let partitions = [fetch::PartitionData {
         records: Records::Splice { bytes: 10 },
@@ -164,7 +164,7 @@ fn frames_follow_each_other_in_one_writer_and_a_cleared_writer_starts_again() {
 
 #[test]
 #[should_panic(expected = "topics or partitions are missing")]
-fn a_response_with_a_missing_partition_is_a_bug() {
+fn response_writer_panics_if_a_partition_is_missing() {
     let mut w = Writer::new();
     let mut streamed = produce::ResponseWriter::new(9, 1, &mut w);
     streamed.topic("t", Uuid::nil(), 2);
@@ -173,7 +173,7 @@ fn a_response_with_a_missing_partition_is_a_bug() {
 }
 
 #[test]
-fn text_that_a_classic_version_cannot_carry_is_cut_at_a_character() {
+fn overlong_string_is_truncated_at_a_character_boundary() {
     let message = "ä".repeat(20_000);
     let errors = [produce::PartitionResponse {
         error_code: ErrorCode::InvalidRecord,
@@ -193,7 +193,7 @@ fn text_that_a_classic_version_cannot_carry_is_cut_at_a_character() {
 }
 
 #[test]
-fn api_versions_names_every_served_key_and_finds_the_highest_common_version() {
+fn api_versions_lists_all_keys_and_finds_the_highest_common_version() {
     use wire::api_versions::{ApiVersion, Request, Response};
     let ours = Response::advertised(ErrorCode::None, ApiKey::ALL);
     for key in ApiKey::ALL {

@@ -149,7 +149,7 @@ impl GroupMembership {
         decode_assignment(&response.assignment).map(Ok)
     }
 
-    /// Always a full heartbeat, which stays valid if it is resent to another coordinator.
+    /// Builds a full heartbeat, which stays valid if it is resent to another coordinator.
     #[must_use]
     pub fn consumer_heartbeat<'a>(
         &'a self,

@@ -11,7 +11,7 @@ use super::assignment::AssignedPartitions;
 #[derive(Debug)]
 pub struct MemberSubscription {
     id: String,
-    /// Static members keep their position across restarts.
+    /// The instance ID of a static member, which keeps its position in the assignment across restarts.
     instance: Option<String>,
     /// The subscribed topics.
     pub topics: Vec<String>,
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn every_partition_has_one_owner_and_the_first_get_one_more() {
+    fn each_partition_has_one_owner_and_the_first_members_get_the_remainder() {
         let members = [member("b", &["orders"]), member("a", &["orders"]), member("c", &["returns"])];
         let partitions = BTreeMap::from([("orders".to_owned(), 3), ("returns".to_owned(), 1)]);
         let parts = assign(&members, &partitions);

@@ -61,7 +61,7 @@ impl MemberIdentity {
         }
     }
 
-    /// The classic Heartbeat.
+    /// Builds a Heartbeat request of the classic protocol.
     #[must_use]
     pub fn heartbeat(&self) -> heartbeat::Request<'_> {
         heartbeat::Request {
@@ -87,7 +87,7 @@ impl MemberIdentity {
         }
     }
 
-    /// LeaveGroup.
+    /// Builds a LeaveGroup request.
     #[must_use]
     pub fn leave(&self) -> leave_group::Request<'_> {
         let member = leave_group::Member { member_id: &self.member_id, ..leave_group::Member::default() };
@@ -116,7 +116,7 @@ pub struct CommittedOffset<'a> {
     pub topic: &'a str,
     /// The partition within the topic.
     pub partition: i32,
-    /// Negative if nothing is committed.
+    /// The committed offset, or a negative value if there is none.
     pub offset: i64,
     /// The text that was committed with the offset.
     pub metadata: Option<&'a str>,

@@ -37,10 +37,10 @@ use names::Key;
 pub use names::displayed as displayed_name;
 use settings::Settings;
 
-/// The variable that stands for `--command-config`.
+/// The environment variable equivalent to `--command-config`.
 pub const CONFIG_VARIABLE: &str = "RINGLOG_COMMAND_CONFIG";
 
-/// The flags of every command that talks to a broker.
+/// The security options of every command that connects to a broker.
 #[derive(clap::Args, Clone, Default)]
 pub struct SecurityArgs {
     /// Property file with TLS and SASL settings, in Kafka or librdkafka format
@@ -71,17 +71,17 @@ impl fmt::Debug for SecurityArgs {
     }
 }
 
-/// What the settings come to.
+/// The resolved client settings.
 #[derive(Clone, Debug)]
 pub struct ClientProfile {
-    /// How connections are made.
+    /// The TLS and SASL settings for connections.
     pub access: ConnectionConfig,
-    /// `bootstrap.servers`, each as `HOST:PORT`; empty if it is not set.
+    /// The `bootstrap.servers` addresses as `HOST:PORT`, or empty if the setting is absent.
     pub brokers: Vec<String>,
 }
 
 impl SecurityArgs {
-    /// Whether there is a file or a setting.
+    /// Returns whether the user gave a configuration file or any `-X` setting.
     #[must_use]
     pub fn is_given(&self) -> bool {
         self.command_config.is_some() || !self.properties.is_empty()
@@ -104,23 +104,23 @@ impl SecurityArgs {
         Ok(all)
     }
 
-    /// Reads the file, and the keys and secrets that are named.
+    /// Reads the configuration file, and the keys and secrets that the settings refer to.
     ///
     /// # Errors
-    /// A setting that is unknown, cannot be honoured, or names what cannot be read.
+    /// If a setting is unknown or unsupported, or refers to something that cannot be read.
     pub fn read(&self) -> anyhow::Result<ClientProfile> {
         let settings = Settings::read(self.command_config.as_deref(), &self.properties);
         settings.and_then(|settings| profile(&settings))
     }
 
-    /// Whom to trust and what to show, for who knows that the other end speaks TLS.
+    /// Returns the TLS configuration, for callers that already know that the server uses TLS.
     pub fn tls(&self) -> anyhow::Result<Arc<ClientConfig>> {
         let settings = Settings::read(self.command_config.as_deref(), &self.properties);
         settings.and_then(|settings| tls::config(&settings))
     }
 }
 
-/// What `-X help` prints: a line for each setting.
+/// Returns the text of `-X help`, which lists every setting.
 #[must_use]
 pub fn help() -> String {
     names::ALL.iter().map(|(_, names, about)| format!("{}\n    {about}\n", names.join(", "))).collect()
@@ -129,7 +129,7 @@ pub fn help() -> String {
 fn profile(settings: &Settings) -> anyhow::Result<ClientProfile> {
     let enabled = settings.switch(Key::TlsEnabled)?;
     let (encrypts, logs_in) = match settings.get(Key::Protocol).map(str::to_ascii_uppercase).as_deref() {
-        // As rpk has it: who names an authority or a user means to use them.
+        // As in rpk, setting a CA implies TLS and setting a user implies SASL.
         None => (enabled.unwrap_or(tls::is_implied(settings)), settings.has_credentials()),
         Some("PLAINTEXT") => (false, false),
         Some("SSL") => (true, false),
@@ -149,7 +149,7 @@ fn profile(settings: &Settings) -> anyhow::Result<ClientProfile> {
         sasl: logs_in.then(|| sasl::login(settings)).transpose()?,
         client_id,
     };
-    // Files of hosted brokers repeat the protocol in front of each address.
+    // Configuration files from hosted Kafka services prefix each address with the protocol.
     let scheme = format!("{}://", access.protocol());
     let address = |text: &String| broker_address(text.strip_prefix(&scheme).unwrap_or(text));
     let brokers: Result<_, _> = settings.list(Key::Brokers).iter().map(address).collect();

@@ -1,6 +1,6 @@
-//! Each setting under the names of Java, librdkafka and rpk.
+//! The Java, librdkafka and rpk names of each client setting.
 
-/// A setting, whatever it was called; [`ALL`] says what each is.
+/// A client setting, independent of the name used for it. [`ALL`] describes each one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Key {
     Brokers,
@@ -31,7 +31,7 @@ pub(super) enum Key {
     TokenUrl,
 }
 
-/// Each with its names, and what it is for.
+/// Every setting with its names and description.
 pub(super) const ALL: &[(Key, &[&str], &str)] = &[
     (
         Key::Brokers,
@@ -93,11 +93,11 @@ pub(super) const ALL: &[(Key, &[&str], &str)] = &[
     ),
 ];
 
-/// What Java must be told and is found out here.
+/// Settings that Java's client needs but that this client detects automatically. They are ignored.
 pub(super) const NEEDLESS: [&str; 4] =
     ["ssl.truststore.type", "ssl.keystore.type", "ssl.protocol", "sasl.login.callback.handler.class"];
 
-/// The setting of that name.
+/// Looks up a setting by name.
 pub(super) fn key(name: &str) -> Option<Key> {
     ALL.iter().find(|(_, names, _)| names.contains(&name)).map(|(key, ..)| *key)
 }
@@ -110,14 +110,15 @@ pub fn displayed(name: &str) -> &str {
     if is_plausible || key(name).is_some() { name } else { "[hidden]" }
 }
 
-/// The name that was probably meant.
+/// Returns the known name closest to `name`, for a "did you mean" suggestion.
 pub(super) fn nearest(name: &str) -> Option<&'static str> {
     let known = ALL.iter().flat_map(|(_, names, _)| names.iter());
     let (edits, meant) = known.map(|known| (strsim::damerau_levenshtein(name, known), *known)).min()?;
     (edits <= 2).then_some(meant)
 }
 
-/// Whether the value of a client's or a broker's setting is a secret. By its ending, as listeners put their names in front.
+/// Returns whether a client or broker setting holds a secret. Matches by suffix, because settings can have a listener
+/// prefix.
 pub(super) fn is_secret(name: &str) -> bool {
     let endings =
         ["pass", "password", "secret", "secret.key", "token", "jaas.config", "keystore.key", "key.pem"];

@@ -1,4 +1,4 @@
-//! From settings to a login: the mechanism and its credentials.
+//! Derives the SASL mechanism and credentials from the client settings.
 
 use anyhow::{Context, anyhow, bail, ensure};
 use auth::jaas::LoginModule;
@@ -27,7 +27,7 @@ fn mechanism(settings: &Settings, module: &LoginModule) -> anyhow::Result<Mechan
         (None, "PlainLoginModule") => return Ok(Mechanism::Plain),
         (None, "OAuthBearerLoginModule") => return Ok(Mechanism::OAuthBearer),
         _ if settings.has_any(&[Key::Token, Key::TokenUrl]) => return Ok(Mechanism::OAuthBearer),
-        // rpk's default. PLAIN would hand the password to whoever answers.
+        // Default to SCRAM, as rpk does. PLAIN would reveal the password to any server that accepts the connection.
         _ => return Ok(Mechanism::Scram(Hash::Sha256)),
     };
     Mechanism::named(&name.to_ascii_uppercase()).with_context(|| {

@@ -1,4 +1,4 @@
-//! Values that lie elsewhere, and secrets kept out of the process list and of reports.
+//! Resolves references to external values, and keeps secrets out of the process list and reports.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -13,10 +13,11 @@ use auth::config_provider::{ConfigProvider, ValueLocation, expand};
 
 use super::names::is_secret;
 
-/// How the variables begin that [`leave_process_list`] moves secrets to. Brokers take `RINGLOG_…` for their settings.
+/// Prefix of the environment variables to which [`leave_process_list`] moves secrets. It avoids `RINGLOG_`, which
+/// brokers read as settings.
 const MOVED: &str = "HIDDEN_ARGUMENT_";
 
-/// The settings in a Java property file, in its order.
+/// Reads the settings of a Java properties file, in file order.
 pub(super) fn properties(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
     // A pipe, as in `--command-config <(...)`, would be empty when read again.
     static PIPES: Mutex<BTreeMap<PathBuf, Vec<(String, String)>>> = Mutex::new(BTreeMap::new());
@@ -32,13 +33,13 @@ pub(super) fn properties(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
     Ok(entries)
 }
 
-/// A value with its references replaced: `${env:NAME}`, `${file:PATH:KEY}` and `${dir:PATH:FILE}` as Kafka's config
-/// providers have them, and `${file:PATH}` for a whole file without its last line end. Other text stays.
+/// Expands the references in `value`. `${env:NAME}`, `${file:PATH:KEY}` and `${dir:PATH:FILE}` work as in Kafka's
+/// config providers. `${file:PATH}` gives a whole file without its final newline. Other text is unchanged.
 ///
 /// # Errors
-/// A variable, file or key that is not there.
+/// If a variable, file or key does not exist.
 pub fn resolve(value: &str) -> anyhow::Result<String> {
-    // What was moved is what the user typed, and may have references of its own.
+    // First restore a value that was moved to the environment, because it may contain references itself.
     let moved = reference(value).filter(|(_, name)| name.starts_with(MOVED));
     let moved = moved.map(|(provider, name)| look_up(provider, name)).transpose()?;
     expand(moved.as_deref().unwrap_or(value), |text| {
@@ -46,7 +47,8 @@ pub fn resolve(value: &str) -> anyhow::Result<String> {
     })
 }
 
-/// `NAME=VALUE` as it was typed, before [`leave_process_list`] moved its value here or in the program that started this one.
+/// Returns `NAME=VALUE` as the user typed it, before [`leave_process_list`] moved its value to the environment in
+/// this process or a parent.
 #[must_use]
 pub fn as_typed(setting: &str) -> String {
     let typed = setting.rfind("${").and_then(|at| {
@@ -56,7 +58,7 @@ pub fn as_typed(setting: &str) -> String {
     typed.unwrap_or_else(|| setting.to_owned())
 }
 
-/// Provider and place, if the text is one reference and nothing else.
+/// Returns the provider and its argument if `text` is exactly one reference.
 fn reference(text: &str) -> Option<(ConfigProvider, &str)> {
     split_provider(text.strip_prefix("${")?.strip_suffix('}')?).filter(|(_, place)| !place.contains('}'))
 }
@@ -78,13 +80,13 @@ fn look_up(provider: ConfigProvider, place: &str) -> anyhow::Result<String> {
     }
 }
 
-/// Where the secret begins in `NAME=VALUE`, which may have its flag in front.
+/// Returns the position of the secret in a `NAME=VALUE` argument, which may be prefixed with its flag.
 fn secret_at(word: &str) -> Option<usize> {
     let at = word.match_indices('=').take(2).find(|(at, _)| is_secret(&word[..*at]))?.0 + 1;
     reference(&word[at..]).is_none().then_some(at)
 }
 
-/// A word of a command line as a report may have it.
+/// Returns a command-line argument with any secret hidden, for use in reports.
 #[must_use]
 pub fn redacted(word: &str) -> String {
     // Unlike the user's own references, one to a moved secret means nothing outside this process.
@@ -92,11 +94,12 @@ pub fn redacted(word: &str) -> String {
     secret_at(word).or(moved).map_or_else(|| word.to_owned(), |at| format!("{}[hidden]", &word[..at]))
 }
 
-/// If the command line has secrets, starts this program again in this process, with them in its environment, which other
-/// users cannot read. Secrets are those of `-X` and `--set`, and the values of `password_flags`. Returns if there are none.
+/// Hides command-line secrets from the process list by re-executing this program with them in its environment, which
+/// other users cannot read. This covers the secret values of `-X` and `--set`, and the values of `password_flags`.
+/// Returns normally only if there are no secrets.
 ///
 /// # Errors
-/// The program cannot be started again.
+/// If the program cannot be re-executed.
 pub fn leave_process_list(password_flags: &[&str]) -> std::io::Result<()> {
     let mut words: Vec<OsString> = std::env::args_os().collect();
     let mut moved = Vec::new();

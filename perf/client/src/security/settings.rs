@@ -1,4 +1,5 @@
-//! From flags and a file to values: `-X` wins over the file, and a later one over an earlier one.
+//! Merges client settings from a file and `-X` flags. Flags override the file, and later values override earlier
+//! ones.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,17 +9,17 @@ use anyhow::{Context, bail};
 use super::names::{self, Key};
 use super::{jaas_file, secrets};
 
-/// Each setting that was given: under which name, and its value.
+/// The given settings, each with the name that the user wrote and its value.
 pub(super) struct Settings(BTreeMap<Key, (String, String)>);
 
 impl Settings {
     pub(super) fn read(file: Option<&Path>, flags: &[String]) -> anyhow::Result<Settings> {
         let mut given = BTreeMap::new();
-        // A file is shared with other clients and has their settings too.
+        // Tolerate unknown names in the file, because it may be shared with other clients.
         for (name, value) in file.map(secrets::properties).transpose()?.unwrap_or_default() {
             match (names::key(&name), names::nearest(&name)) {
                 (Some(key), _) => drop(given.insert(key, (name, value))),
-                // Passed over, these would leave a connection less safe than its owner thinks.
+                // Ignoring these would silently make the connection less secure than intended.
                 (None, Some(meant @ ("security.protocol" | "tls.enabled"))) => {
                     bail!("unknown setting {name}; did you mean {meant}?")
                 }
@@ -62,17 +63,17 @@ impl Settings {
         self.0.iter().map(|(key, (name, value))| (*key, name.as_str(), value.as_str()))
     }
 
-    /// Its value, be it empty.
+    /// Returns the setting's value, even if it is empty.
     pub(super) fn given(&self, key: Key) -> Option<&str> {
         self.0.get(&key).map(|(_, value)| value.as_str())
     }
 
-    /// Its value; an empty one takes back what the file says.
+    /// Returns the setting's value. An empty value counts as unset, so a flag can cancel a value from the file.
     pub(super) fn get(&self, key: Key) -> Option<&str> {
         self.given(key).filter(|value| !value.is_empty())
     }
 
-    /// What the user called it.
+    /// Returns the name that the user wrote for the setting.
     pub(super) fn name(&self, key: Key) -> String {
         self.0.get(&key).map(|(name, _)| name.clone()).unwrap_or_default()
     }
@@ -81,7 +82,7 @@ impl Settings {
         keys.iter().any(|key| self.get(*key).is_some())
     }
 
-    /// Its comma-separated items.
+    /// Returns the setting's value as a comma-separated list.
     pub(super) fn list(&self, key: Key) -> Vec<String> {
         let items = self.get(key).unwrap_or_default().split(',').map(str::trim);
         items.filter(|item| !item.is_empty()).map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! From settings to TLS: whom a client trusts, and what it shows.
+//! Builds the TLS client configuration from settings: the trusted CAs and the client certificate.
 
 use std::fs::File;
 use std::io::Read;
@@ -14,7 +14,7 @@ use auth::tls::{Ciphers, ClientTlsOptions};
 use super::names::Key;
 use super::settings::Settings;
 
-/// Whether something is set that makes sense with TLS alone.
+/// Returns whether any TLS-only setting is present, which implies TLS.
 pub(super) fn is_implied(settings: &Settings) -> bool {
     settings.has_any(&[Key::TrustFile, Key::TrustText, Key::Verifies, Key::SkipsVerifying, Key::StoreFile])
         || settings.has_any(&[Key::CertificateFile, Key::CertificateText, Key::PrivateFile, Key::PrivateText])
@@ -43,7 +43,7 @@ fn trusted(settings: &Settings) -> anyhow::Result<Vec<CertificateDer<'static>>> 
         keys::certificates(bytes, settings.get(Key::TrustPassword)).with_context(|| settings.name(key))
     };
     let found = match (settings.get(Key::TrustFile), settings.get(Key::TrustText)) {
-        // `probe` is librdkafka's word for the system's.
+        // In librdkafka, `probe` selects the system's CA certificates.
         (None | Some("probe"), None) => rustls_native_certs::load_native_certs().certs,
         (Some(path), _) if Path::new(path).is_dir() => {
             rustls_native_certs::load_certs_from_paths(None, Some(Path::new(path))).certs
@@ -73,7 +73,7 @@ fn identity(settings: &Settings) -> anyhow::Result<Option<Identity>> {
 }
 
 pub(super) fn read(path: &str) -> anyhow::Result<Vec<u8>> {
-    // The error below would quote a private key.
+    // Reject PEM text first, because the error below would otherwise print a private key.
     ensure!(
         !path.contains("-----BEGIN"),
         "expected a file name but found PEM text; `-X help` lists the settings that accept PEM text"
@@ -84,7 +84,7 @@ pub(super) fn read(path: &str) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// PEM text with its line ends, which a property file's continued lines have lost.
+/// Restores the line breaks of PEM text, which line continuations in a properties file remove.
 fn in_lines(text: &str) -> Vec<u8> {
     let line = |(index, part): (usize, &str)| match index % 2 {
         0 => part.split_whitespace().flat_map(|word| [word, "\n"]).collect(),

@@ -66,7 +66,7 @@ impl ShareMembership {
         if self.assignment.is_empty() { Self::JOINING_INTERVAL } else { self.interval }
     }
 
-    /// Always a full heartbeat, which stays valid if it is resent to another coordinator.
+    /// Builds a full heartbeat, which stays valid if it is resent to another coordinator.
     #[must_use]
     pub fn heartbeat<'a>(&'a self, topics: &'a [String]) -> Request<'a> {
         Request {

@@ -15,7 +15,7 @@ const CLOSE_EPOCH: i32 = -1;
 /// A topic ID and a partition index.
 pub type PartitionId = (Uuid, i32);
 
-/// What a consumer does with an acquired record.
+/// How a share consumer acknowledges an acquired record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AcknowledgeType {
     /// The offset has no record for the application.

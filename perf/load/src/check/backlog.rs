@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::retention::CLOCK_SLACK_NS;
 
-/// The default counts the whole log as lag.
+/// An upper bound for a consumer's lag in offsets. The default counts the whole log as lag.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct BacklogBound {
     /// The bound for all periods before the previous one.

@@ -25,7 +25,7 @@ pub struct QueueId(usize);
 
 #[derive(Debug)]
 struct Session {
-    /// Everything before `current`.
+    /// The evidence collected before the `current` span.
     evidence: SessionEvidence,
     current: Span,
     revoked: bool,

@@ -1,4 +1,4 @@
-//! What a thread or worker sent and read, in a form that can be stored and merged in any order.
+//! The data check's record of what a thread or worker sent and read. It can be stored, and merged in any order.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ impl ReaderGroup {
     }
 }
 
-/// What one consumer read from one partition between assignment and revocation.
+/// The records that one consumer read from one partition between assignment and revocation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SessionEvidence {
     pub(super) group: ReaderGroup,

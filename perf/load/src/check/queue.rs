@@ -16,15 +16,15 @@ use crate::stamp::Stamp;
 /// The result of accepting records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acceptance {
-    /// The broker must never deliver them again.
+    /// The broker confirmed the acceptance, and must never deliver the records again.
     Confirmed,
-    /// The broker may or may not have stored it.
+    /// The broker may or may not have stored the acceptance.
     Unknown,
     /// The consumer no longer held the records.
     Refused,
 }
 
-/// What the consumers of one thread and share group did with one partition.
+/// The data check's record of one share group's activity on one partition, for the consumers of one thread.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct QueueEvidence {
     deliveries: u64,
@@ -39,7 +39,7 @@ pub(super) struct QueueEvidence {
     /// The scheduled time of the last record delivered.
     #[serde(skip)]
     position_ns: u64,
-    /// The greatest age that such a record reached before the next delivery.
+    /// The greatest age that the last delivered record reached before the next delivery.
     #[serde(default)]
     lag_max_ns: u64,
     #[serde(default)]
@@ -47,7 +47,7 @@ pub(super) struct QueueEvidence {
     /// The time of the last ShareFetch response with neither records nor an error.
     #[serde(skip)]
     pub(super) empty_ns: u64,
-    /// Whether there was no such response at the end of the run.
+    /// Whether there was no successful, empty ShareFetch response at the end of the run.
     #[serde(default)]
     pub(super) unavailable: bool,
 }

@@ -7,7 +7,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// Record timestamps come from a cached clock, and the broker compares them with its own.
+/// The allowance for clock differences. Record timestamps come from a cached clock, and the broker compares them with
+/// its own clock.
 pub(super) const CLOCK_SLACK_NS: u64 = 1_000_000_000;
 
 /// The cleanup settings of one topic. The default deletes nothing.
@@ -18,7 +19,7 @@ pub struct TopicRetention {
     bytes: Option<u64>,
     /// The most that one record of this run adds to the log.
     record_bytes_max: u64,
-    /// The same for a record of another client. It is 0 if the run created the topic.
+    /// Like `record_bytes_max`, for a record of another client. It is 0 if the run created the topic.
     foreign_bytes_max: u64,
 }
 
@@ -87,7 +88,7 @@ impl Retention {
         self.topics.iter().any(|(_, topic)| topic.bytes.is_some())
     }
 
-    /// Only one thread of a run has the end offsets.
+    /// Merges the state of another thread. Only one thread of a run has the end offsets.
     pub(super) fn merge(&mut self, other: Retention) {
         if self.topics.is_empty() || !other.ends.is_empty() {
             *self = other;
@@ -106,7 +107,7 @@ impl Retention {
     }
 }
 
-/// What worker results without a [`Retention`] store instead.
+/// The expiry setting in older worker results, which have no [`Retention`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum LegacyExpiry {
     Never,

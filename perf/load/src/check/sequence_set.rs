@@ -41,7 +41,8 @@ impl SequenceSet {
         other.ranges().for_each(|range| self.insert(range));
     }
 
-    /// Sorts first, because adding interleaved sets one by one takes quadratic time.
+    /// Returns the union of the sets. It sorts first, because adding interleaved sets one by one takes quadratic
+    /// time.
     pub(super) fn union<'a>(sets: impl IntoIterator<Item = &'a SequenceSet>) -> SequenceSet {
         let mut ranges: Vec<_> = sets.into_iter().flat_map(|set| set.0.iter().copied()).collect();
         ranges.sort_unstable();

@@ -19,7 +19,7 @@ pub(super) struct Span {
     pub(super) foreign: u64,
     /// Offsets that were below the log start offset when the consumer reached them.
     pub(super) skipped: u64,
-    /// Those of them that were skipped while the consumer lagged by `retention.ms`.
+    /// The part of `skipped` that was skipped while the consumer lagged by `retention.ms`.
     #[serde(default)]
     pub(super) skipped_by_age: u64,
     #[serde(with = "pairs")]

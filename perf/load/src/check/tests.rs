@@ -78,7 +78,7 @@ impl Simulation {
         }
     }
 
-    /// The oracle sees the whole log once and remembers every record.
+    /// Computes the expected results with an oracle that sees the whole log once and remembers every record.
     fn apply_oracle(&mut self, log: &[Entry], acknowledged: &BTreeSet<(usize, u64)>) {
         let mut seen = BTreeSet::new();
         for entry in log {

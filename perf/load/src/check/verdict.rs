@@ -70,7 +70,8 @@ impl DataCheckCounts {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReadEnd {
-    /// They were stopped, or producers may still be running. Records after their positions are unchecked.
+    /// The consumers were stopped, or producers may still be running. Records after the consumers' positions are
+    /// unchecked.
     #[default]
     Interrupted,
     /// All producers finished, but the broker did not deliver the log up to its end.
@@ -101,7 +102,7 @@ impl Scope {
 
 /// The expectations for one partition and group.
 pub(super) struct PartitionCheck<'a> {
-    /// By producer.
+    /// The sequences that each producer sent.
     pub(super) sent: &'a BTreeMap<u32, &'a SentSequences>,
     pub(super) scope: Scope,
     pub(super) retention: TopicRetention,
@@ -116,7 +117,8 @@ pub(super) struct PartitionCheck<'a> {
 }
 
 impl PartitionCheck<'_> {
-    /// `retention.bytes` explains up to `by_size` records, and `retention.ms` those that were old at `skipped_ns`.
+    /// Counts the faults in the partition. `retention.bytes` explains up to `by_size` missing records, and
+    /// `retention.ms` explains those that were old at `skipped_ns`.
     pub(super) fn judge(
         &self,
         spans: &[Span],

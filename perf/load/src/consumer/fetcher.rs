@@ -22,7 +22,7 @@ const READ_BACK_PARTITIONS: usize = 32;
 pub(super) const NOT_REQUESTED: LoadError =
     LoadError::Unexpected { what: "a partition that was not requested" };
 
-/// When a broker owes the response to a fetch, even if it has no records.
+/// Returns when the response to a fetch is due, even if the broker has no records.
 pub(super) fn response_due_ns(sent_ns: u64) -> u64 {
     sent_ns + FETCH_WAIT_MS as u64 * 1_000_000
 }
@@ -48,7 +48,7 @@ pub(super) struct FetchEffects {
 #[derive(Debug)]
 pub(super) struct Fetcher {
     role: Role,
-    /// In request order.
+    /// The partitions to fetch, in request order.
     partitions: Vec<PartitionHandle>,
     /// Partitions that join with the next request.
     added: Vec<PartitionHandle>,

@@ -20,7 +20,7 @@ pub(super) struct LogSource {
     role: Role,
     positions: Positions,
     member: Option<Box<Member>>,
-    /// One per connected node.
+    /// One fetcher per connected node.
     fetchers: BTreeMap<usize, Fetcher>,
     /// Partitions that are no longer fetched, because a new leader truncated them below the position.
     truncated: Vec<PartitionHandle>,

@@ -45,7 +45,7 @@ pub(super) struct Consumer {
     role: Role,
     one_way: Duration,
     source: Box<dyn RecordSource>,
-    /// By node index in `run.leaders`.
+    /// The connections, by node index in `run.leaders`.
     connections: Vec<Option<Socket>>,
     request_timeout: Duration,
     stopped: bool,
@@ -78,7 +78,8 @@ impl Consumer {
         }
     }
 
-    /// Whether it lacks a connection to a broker that leads a partition that it reads or may be assigned.
+    /// Whether the consumer lacks a connection to this broker, although the broker leads a partition that the
+    /// consumer reads or may be assigned.
     pub(super) fn needs(&self, run: &RunContext, node: usize) -> bool {
         self.connections.get(node).is_none_or(Option::is_none) && self.source.needs(run, node)
     }
@@ -95,7 +96,7 @@ impl Consumer {
         self.source.new_coordinator_socket()
     }
 
-    /// Whether it has its partitions, so that the load can start.
+    /// Whether the consumer has its partitions, so that the load can start.
     pub(super) fn is_ready(&self, run: &RunContext) -> bool {
         self.source.is_ready(run)
     }
@@ -112,7 +113,7 @@ impl Consumer {
         self.source.drain();
     }
 
-    /// Whether it has nothing left to read below these offsets.
+    /// Whether the consumer has nothing left to read below these offsets.
     pub(super) fn is_caught_up(&self, ends: &[i64]) -> bool {
         self.stopped || self.source.is_caught_up(ends)
     }
@@ -124,7 +125,8 @@ impl Consumer {
         sockets.chain(deadlines).fold(self.source.next_due_ns(now_ns), u64::min)
     }
 
-    /// When a broker that neither responds nor closes the connection counts as failed. A single broker never does.
+    /// Returns when a broker that neither responds nor closes the connection counts as failed. In a single-broker
+    /// cluster there is no deadline.
     fn deadline_ns(&self, node: usize, run: &RunContext) -> u64 {
         let sent_ns = self.source.sent_ns(node).filter(|_| run.leaders.are_several() && !self.stopped);
         sent_ns
@@ -221,7 +223,7 @@ impl Consumer {
     }
 }
 
-/// The request timeout starts when the broker may no longer wait for records.
+/// Returns the timeout of a fetch: the broker's maximum wait for records plus the request timeout.
 fn fetch_timeout(run: &RunContext) -> Duration {
     Duration::from_nanos(run.plan.limits.request_timeout_ns())
         + Duration::from_millis(fetcher::FETCH_WAIT_MS as u64)

@@ -21,7 +21,7 @@ pub(super) struct QueueSource {
     member: ShareMember,
     worker: QueueWorker,
     max_records: i32,
-    /// One per connected node.
+    /// One fetcher per connected node.
     fetchers: BTreeMap<usize, ShareFetcher>,
     /// Fetching waits for the load, or the first member would drain a preloaded backlog while the others join.
     started: bool,

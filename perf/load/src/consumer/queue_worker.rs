@@ -57,7 +57,7 @@ struct Completion {
 pub(super) struct QueueWorker {
     group: ReaderGroup,
     settings: QueueSettings,
-    /// When it will have processed all records that it has received.
+    /// When the worker will have processed all records that it has received.
     free_ns: u64,
     /// The records that have not been counted yet: at most one fetch per leader.
     in_progress: VecDeque<Completion>,

@@ -15,7 +15,7 @@ pub(super) struct RecordReader<'a> {
     run: &'a RunContext,
     role: Role,
     received_ns: u64,
-    /// Of the current partition.
+    /// The counts for the current partition.
     counts: Counts,
     /// A partition that had records, which identifies the broker.
     partition: Option<usize>,

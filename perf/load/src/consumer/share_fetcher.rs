@@ -48,7 +48,8 @@ impl ShareFetcher {
         self.paused_until_ns
     }
 
-    /// Ignores later records, which other clients may keep writing to an existing topic.
+    /// Whether the fetcher holds records below the `ends` offsets. Later records are ignored, because other clients
+    /// may keep writing to an existing topic.
     pub(super) fn holds_records_below(&self, ends: &[i64]) -> bool {
         self.accepted.values().any(|records| records.start_below(ends))
     }
@@ -175,7 +176,8 @@ impl ShareFetcher {
     }
 }
 
-/// Excludes errors of the coordinator, which a leader passes on.
+/// Whether this error means that the partition's leader has changed. That excludes coordinator errors, which a leader
+/// passes on.
 fn has_moved(code: ErrorCode) -> bool {
     matches!(
         code,

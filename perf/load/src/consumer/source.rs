@@ -20,10 +20,10 @@ pub(super) trait RecordSource: std::fmt::Debug {
     /// A coordinator connection that the last tick opened.
     fn new_coordinator_socket(&mut self) -> Option<&TcpStream>;
 
-    /// `None` outside a group.
+    /// Returns the member's identity, or `None` outside a group.
     fn identity(&self) -> Option<&MemberIdentity>;
 
-    /// Whether it has its partitions, so that the load can start.
+    /// Whether the consumer has its partitions, so that the load can start.
     fn is_ready(&self, run: &RunContext) -> bool;
 
     /// Signals the start of the load.
@@ -32,10 +32,10 @@ pub(super) trait RecordSource: std::fmt::Debug {
     /// Signals the end of the load.
     fn drain(&mut self);
 
-    /// Whether it has nothing left to read below these offsets.
+    /// Whether the consumer has nothing left to read below these offsets.
     fn is_caught_up(&self, ends: &[i64]) -> bool;
 
-    /// When it has work to do even without a socket event.
+    /// Returns when the consumer next has work to do even without a socket event.
     fn next_due_ns(&self, now_ns: u64) -> u64;
 
     /// Serves the group membership and timers.

@@ -1,13 +1,13 @@
-//! Memory that direct I/O accepts: a buffer that begins at a multiple of 4 KiB.
+//! Buffers aligned to 4 KiB for direct I/O.
 
 use std::ops::{Deref, DerefMut};
 
 use crate::random::Random;
 
-/// What direct I/O wants of addresses, positions and lengths, on any device of today.
+/// An alignment of addresses, file positions and lengths that satisfies direct I/O on all current devices.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
 
-/// A fixed buffer, filled with bytes that no device can compress or recognise as zeroes.
+/// A fixed-size buffer of random bytes, so that no device can compress them or detect zeroes.
 #[derive(Debug)]
 pub(super) struct AlignedBuffer {
     bytes: Vec<u8>,
@@ -16,7 +16,7 @@ pub(super) struct AlignedBuffer {
 }
 
 impl AlignedBuffer {
-    /// `len` bytes, rounded up to whole blocks.
+    /// Allocates `len` bytes, rounded up to whole blocks.
     pub(super) fn new(len: usize) -> AlignedBuffer {
         let len = len.next_multiple_of(BLOCK_BYTES);
         let mut bytes = vec![0; len + BLOCK_BYTES];
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_buffer_begins_at_a_block_wherever_it_is_moved() {
+    fn buffer_stays_block_aligned_when_moved() {
         for len in [1, 4096, 70_000] {
             let buffer = Box::new(AlignedBuffer::new(len));
             assert_eq!(buffer.as_ptr().align_offset(BLOCK_BYTES), 0);

@@ -1,30 +1,30 @@
-//! How long one floor may take and how much it may write.
+//! Time and byte limits for measuring one hardware limit (*floor*).
 
 use std::time::{Duration, Instant};
 
-/// Bytes that a floor on new space writes: enough for a second at most devices' rate.
+/// Bytes that a test on newly allocated space writes, enough for about a second on most devices.
 const SPACE_BYTES: u64 = 512 << 20;
 
-/// The most that a floor moves, however fast the machine.
+/// Maximum number of bytes that a test transfers, even on a fast machine.
 const MOVE_BYTES_MAX: u64 = 8 << 30;
 
-/// The bounds of one floor in one pass.
+/// The limits for one test in one pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budget {
-    /// The end of a floor that counts bytes.
+    /// Duration of a throughput test.
     pub throughput: Duration,
-    /// The end of a floor that counts time; the tail needs the samples.
+    /// Duration of a latency test, which needs enough samples for the tail percentiles.
     pub latency: Duration,
-    /// The end of a floor at a given rate: p99.99 needs 100,000 samples.
+    /// Duration of a fixed-rate test. p99.99 needs 100,000 samples.
     pub at_rate: Duration,
-    /// Size of each scratch file: what a floor on new space writes at most.
+    /// Size of each scratch file, which limits how much a test on newly allocated space writes.
     pub space_bytes: u64,
-    /// What any floor moves at most.
+    /// Maximum number of bytes that any test transfers.
     pub move_bytes_max: u64,
 }
 
 impl Budget {
-    /// `ringlog bench floors`: one pass, under a minute.
+    /// Returns the budget for `ringlog bench floors`: a single pass that takes under a minute.
     #[must_use]
     pub fn alone() -> Budget {
         Budget {
@@ -36,7 +36,7 @@ impl Budget {
         }
     }
 
-    /// Around a run: two passes over the floors that matter there.
+    /// Returns the budget for `--floors`, which runs the relevant tests before and after a run.
     #[must_use]
     pub fn around_a_run() -> Budget {
         Budget {
@@ -47,7 +47,7 @@ impl Budget {
         }
     }
 
-    /// As short as a figure can be: for a look, not for a claim.
+    /// Returns a minimal budget, which gives only rough results.
     #[must_use]
     pub fn quick() -> Budget {
         Budget {
@@ -60,8 +60,8 @@ impl Budget {
     }
 }
 
-/// Ends a loop by time or by bytes, but not before its first operation: on a busy machine the time may be over before the
-/// loop gets a processor, and a floor of nothing is none.
+/// Ends a loop after a time or a number of bytes. The time limit always allows one operation, because on a busy
+/// machine it may expire before the thread is scheduled, which would leave no result.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LoopLimit {
     begun: Instant,
@@ -71,12 +71,12 @@ pub(super) struct LoopLimit {
 }
 
 impl LoopLimit {
-    /// From now on.
+    /// Creates a limit whose time starts now.
     pub(super) fn starting_now(time: Duration, bytes: u64) -> LoopLimit {
         LoopLimit { begun: Instant::now(), time, bytes, asked: false }
     }
 
-    /// Whether `moved` bytes, or the time, are enough.
+    /// Returns whether `moved` has reached the byte limit or the time has expired.
     pub(super) fn is_over(&mut self, moved: u64) -> bool {
         let first = !std::mem::replace(&mut self.asked, true);
         moved >= self.bytes || (!first && self.begun.elapsed() >= self.time)
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loop_that_got_no_processor_in_its_time_still_does_one_thing() {
+    fn loop_runs_once_even_if_its_time_has_expired() {
         let mut until = LoopLimit::starting_now(Duration::ZERO, 10);
         assert_eq!([until.is_over(0), until.is_over(0)], [false, true]);
         assert!(LoopLimit::starting_now(Duration::MAX, 10).is_over(10), "bytes are never exceeded");

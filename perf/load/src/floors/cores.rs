@@ -1,18 +1,18 @@
-//! Who runs where.
+//! Assigns CPUs to the server and the client of a hardware test.
 
 use crate::cpus::usable_cpus;
 
-/// The CPUs of the two sides; `None` runs wherever the kernel puts it.
+/// The CPUs to pin the server and the client to. `None` leaves that side unpinned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Cores {
-    /// Of whatever stands for the broker.
+    /// The CPU of the server, which represents the broker.
     pub server: Option<usize>,
-    /// Of whatever stands for the generator.
+    /// The CPU of the client, which represents the load generator.
     pub client: Option<usize>,
 }
 
 impl Cores {
-    /// Whether each side has a CPU of its own, so that one may spin without stopping the other.
+    /// Returns whether each side has its own CPU, so that one can busy-poll without starving the other.
     #[must_use]
     pub fn are_two(self) -> bool {
         match (self.server, self.client) {

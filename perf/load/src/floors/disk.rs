@@ -1,5 +1,4 @@
-//! Direct I/O by blocking system calls: what the device and the file system give to one core that
-//! asks for nothing else.
+//! Measures the disk and file system with blocking direct I/O and no other work.
 
 use std::fs::File;
 use std::io;
@@ -12,7 +11,7 @@ use super::budget::LoopLimit;
 use super::sample::Sample;
 use crate::cpus::pin;
 
-/// What is done with each block.
+/// The operation to perform on each block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transfer {
     /// A direct write.
@@ -21,30 +20,30 @@ pub enum Transfer {
     Read,
 }
 
-/// How blocks follow each other.
+/// The access pattern of a sequential test.
 #[derive(Clone, Copy, Debug)]
 pub struct Blocks {
-    /// Bytes of one.
+    /// Block size in bytes.
     pub bytes: usize,
-    /// How many are under way at once.
+    /// Number of blocks in flight.
     pub depth: usize,
-    /// Bytes of the file.
+    /// File size in bytes.
     pub file_bytes: u64,
-    /// Whether to begin again at its end.
+    /// Whether to wrap around at the end of the file.
     pub again: bool,
 }
 
 /// How an overwrite is made durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flush {
-    /// By `fdatasync` after it.
+    /// Call `fdatasync` after the write.
     Fdatasync,
-    /// By the write itself, in a file opened with `O_DSYNC`.
+    /// Open the file with `O_DSYNC`, so that the write itself is durable.
     Dsync,
 }
 
-/// Blocks one after the other, `depth` threads at once, on whatever CPU the kernel chooses: the
-/// device is asked, not a core.
+/// Transfers blocks sequentially on `depth` threads. The threads are unpinned, because the test measures the device
+/// rather than a core.
 pub fn sequential(
     file: &File,
     transfer: Transfer,
@@ -85,7 +84,7 @@ pub fn sequential(
     Ok(whole)
 }
 
-/// One block at a time, overwritten and made durable, on `core`.
+/// Overwrites and flushes one block at a time, on `core`.
 pub fn overwrite(
     file: &File,
     flush: Flush,
@@ -112,7 +111,7 @@ pub fn overwrite(
     })
 }
 
-/// Does it on a thread of its own, pinned to `core`, so that the caller's affinity stays as it is.
+/// Runs `work` on a new thread pinned to `core`, so that the caller's CPU affinity is unchanged.
 pub(super) fn on_thread<T: Send>(
     core: Option<usize>,
     work: impl FnOnce() -> io::Result<T> + Send,

@@ -1,4 +1,4 @@
-//! TCP over loopback: both ends of one connection, each on its own core.
+//! Measures TCP over loopback, with each end of the connection on its own core.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -9,40 +9,40 @@ use super::cores::Cores;
 use super::sample::Sample;
 use crate::cpus::pin;
 
-/// A request as small durable produces have it.
+/// Request size, typical of a small durable produce.
 pub(super) const REQUEST_BYTES: usize = 1 << 10;
 
-/// An acknowledgement with its frame.
+/// Reply size, typical of a framed produce response.
 pub(super) const REPLY_BYTES: usize = 64;
 
-/// How long an end waits for the other before it gives up.
+/// How long an endpoint waits for its peer before it times out.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// Pauses between two looks of an end that spins.
+/// Number of spin-loop hints between two polls of a busy-polling endpoint.
 const SPIN_HINTS: usize = 4;
 
-/// Looks between two glances at the clock.
+/// Number of polls between two clock reads.
 const LOOKS_PER_GLANCE: u32 = 4_096;
 
-/// How an end waits for bytes.
+/// How an endpoint waits for data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {
-    /// It sleeps in `recv` until the kernel wakes it.
+    /// Sleep in `recv` until data arrives.
     Block,
-    /// It asks again and again and never sleeps.
+    /// Busy-poll without sleeping.
     Spin,
 }
 
-/// Which way a stream flows.
+/// The direction of a stream test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Direction {
-    /// From the client to the server, as produced bytes.
+    /// From the client to the server, like produced data.
     In,
-    /// From the server to the client, as fetched bytes.
+    /// From the server to the client, like fetched data.
     Out,
 }
 
-/// Looking again and again, but not for ever.
+/// Limits how long an endpoint busy-polls.
 #[derive(Debug)]
 pub(super) struct SpinTimeout {
     begun: Instant,
@@ -54,7 +54,7 @@ impl SpinTimeout {
         SpinTimeout { begun: Instant::now(), looks: 0 }
     }
 
-    /// A pause of some nanoseconds; an error once nothing has come for [`SILENCE_MAX`].
+    /// Spins for a few nanoseconds. Returns an error once [`SILENCE_MAX`] has elapsed.
     pub(super) fn again(&mut self) -> io::Result<()> {
         (0..SPIN_HINTS).for_each(|_| std::hint::spin_loop());
         self.looks = self.looks.wrapping_add(1);
@@ -80,14 +80,15 @@ impl TcpEndpoint {
         Ok(TcpEndpoint { stream, wait })
     }
 
-    /// What is there, at least one byte; 0 once the other end has finished.
+    /// Reads at least one byte and returns the count, or 0 if the peer has closed its side.
     pub(super) fn read_some(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let mut patience = SpinTimeout::new();
         loop {
             match self.stream.read(into) {
-                // A process that was stopped and goes on.
+                // Pausing and resuming the process interrupts the read.
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                // Without spinning this is the end of [`SILENCE_MAX`].
+                // On a blocking socket, `WouldBlock` means that the `SILENCE_MAX` timeout expired, so it is returned
+                // as an error.
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock && self.wait == Wait::Spin => {
                     patience.again()?;
                 }
@@ -96,7 +97,7 @@ impl TcpEndpoint {
         }
     }
 
-    /// Exactly `into.len()` bytes; false if the other end has finished before the first.
+    /// Reads exactly `into.len()` bytes. Returns false if the peer closed its side before the first byte.
     pub(super) fn read_all(&mut self, into: &mut [u8]) -> io::Result<bool> {
         let mut have = 0;
         while have < into.len() {
@@ -109,7 +110,7 @@ impl TcpEndpoint {
         Ok(true)
     }
 
-    /// All of it. An end that spins never sleeps here either.
+    /// Writes all of `bytes`. A busy-polling endpoint does not sleep here either.
     pub(super) fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         let mut patience = SpinTimeout::new();
         while !bytes.is_empty() {
@@ -123,13 +124,13 @@ impl TcpEndpoint {
         Ok(())
     }
 
-    /// Nothing more will be sent.
+    /// Shuts down the sending side.
     pub(super) fn finish(&self) -> io::Result<()> {
         self.stream.shutdown(Shutdown::Write)
     }
 }
 
-/// Runs both ends of one connection, each on its core, and returns what the client measured.
+/// Runs both ends of one connection, each on its own core, and returns the client's measurements.
 pub(super) fn between(
     cores: Cores,
     server: impl FnOnce(TcpStream) -> io::Result<()> + Send,
@@ -154,7 +155,7 @@ pub(super) fn between(
     })
 }
 
-/// One request at a time, there and back.
+/// Measures round trips with one request in flight.
 pub fn round_trip(server: Wait, client: Wait, cores: Cores, time: Duration) -> io::Result<Sample> {
     let serve = move |stream| {
         let mut end = TcpEndpoint::new(stream, server)?;
@@ -184,7 +185,7 @@ pub fn round_trip(server: Wait, client: Wait, cores: Cores, time: Duration) -> i
     between(cores, serve, ask)
 }
 
-/// Bytes one way, as fast as they go, in writes of `block` bytes. What counts is what arrived.
+/// Measures one-way throughput at the receiver, with writes of `block` bytes.
 pub fn stream(
     direction: Direction,
     block: usize,
@@ -217,7 +218,8 @@ pub fn stream(
         Ok(sample)
     };
     match direction {
-        // `between` returns what its client measured: here the two sides change places, not cores.
+        // `between` returns its client's measurements, so the receiver must be the client. Swap the cores too, so
+        // that each side stays on its own.
         Direction::In => between(Cores { server: cores.client, client: cores.server }, send, receive),
         Direction::Out => between(cores, send, receive),
     }

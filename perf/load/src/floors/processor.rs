@@ -1,4 +1,4 @@
-//! What one core does with bytes that it already has: checksum, copy and cipher.
+//! Measures single-core throughput for checksums, copies and encryption.
 
 use std::hint::black_box;
 use std::io;
@@ -11,24 +11,25 @@ use super::budget::LoopLimit;
 use super::disk::on_thread;
 use super::sample::Sample;
 
-/// Far above any cache of one core, so that a copy comes from memory and goes there.
+/// Much larger than a core's caches, so that copies read and write main memory.
 const REGION_BYTES: usize = 64 << 20;
 
-/// The most that one record of TLS holds.
+/// Maximum payload of a TLS record.
 const TLS_RECORD_BYTES: usize = 16 << 10;
 
-/// What is done with each block.
+/// The operation to perform on each block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CpuOperation {
-    /// CRC-32C, as batches carry it, by the crate that the broker uses; the block stays in cache.
+    /// CRC-32C of a cached block, computed with the same crate that the broker uses for batches.
     Checksum,
-    /// A copy from and to memory.
+    /// A copy within main memory.
     Copy,
-    /// AES-256-GCM in place, record by record, by the crate that the broker uses: the cipher that the load and Java ask for first.
+    /// In-place AES-256-GCM per TLS record, with the same crate that the broker uses. The load generator and Java
+    /// both prefer this cipher.
     Encrypt,
 }
 
-/// Blocks of `bytes`, one after the other, on `core`.
+/// Applies `work` to consecutive blocks of `bytes` bytes, on `core`.
 pub fn process(
     work: CpuOperation,
     bytes: usize,
@@ -50,7 +51,7 @@ pub fn process(
                 }
                 CpuOperation::Encrypt => {
                     for record in to.chunks_mut(TLS_RECORD_BYTES) {
-                        // Nothing here is secret, so one nonce will do.
+                        // Reusing a nonce is harmless, because the data is not secret.
                         let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
                         let tag = key.seal_in_place_separate_tag(nonce, Aad::from([0; 5]), record);
                         black_box(&tag.expect("a record is short enough"));

@@ -1,4 +1,4 @@
-//! The files that floors write: below one directory that goes away with its value.
+//! Scratch files for the hardware tests, in a directory that is removed on drop.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -10,20 +10,20 @@ use rustix::fs::{FallocateFlags, OFlags, fallocate};
 
 use super::aligned::AlignedBuffer;
 
-/// Preparing writes this much at once.
+/// Write size when pre-filling a file.
 const PREPARE_BYTES: usize = 1 << 20;
 
-/// Between two removals: discarding gigabytes at once would stall whatever is measured next.
+/// Pause between file removals, because discarding gigabytes at once would stall the next measurement.
 const REMOVE_PAUSE: Duration = Duration::from_millis(50);
 
-/// What a file was before the floor began.
+/// The state of a file before a test writes to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FileAllocation {
-    /// Empty: each write extends it.
+    /// Empty, so each write extends the file.
     Extending,
-    /// Allocated, never written: each write converts an extent.
+    /// Allocated but unwritten, so each write converts an extent.
     Allocated,
-    /// Written before: a write changes bytes and nothing else.
+    /// Already written, so writes only change data.
     Recycled,
 }
 
@@ -58,7 +58,7 @@ impl Scratch {
         self.file_bytes
     }
 
-    /// A file in that state, opened for direct I/O. The recycled file is one and the same each time.
+    /// Opens a file in the state `space` for direct I/O. `Recycled` always opens the same file.
     pub fn open(&mut self, space: FileAllocation, dsync: bool) -> io::Result<File> {
         let flags = OFlags::DIRECT | if dsync { OFlags::DSYNC } else { OFlags::empty() };
         let open = |path: &Path| {
@@ -74,12 +74,12 @@ impl Scratch {
         if space == FileAllocation::Allocated {
             fallocate(&file, FallocateFlags::empty(), 0, self.file_bytes)?;
         }
-        // Its name and its extents are settled before anything is measured.
+        // Flush the file's creation and allocation before the measurement starts.
         file.sync_all()?;
         Ok(file)
     }
 
-    /// The file that was written before; it is written now if it was not yet.
+    /// Returns the path of the pre-written file, and writes it on first use.
     fn recycled(&mut self) -> io::Result<PathBuf> {
         if let Some(path) = &self.recycled {
             return Ok(path.clone());
@@ -107,7 +107,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
-            // What cannot be removed is not worth failing a finished measurement for.
+            // A failed cleanup should not fail a finished measurement.
             let _ = fs::remove_file(entry.path());
             std::thread::sleep(REMOVE_PAUSE);
         }
@@ -115,7 +115,8 @@ impl Drop for Scratch {
     }
 }
 
-/// A directory beside the test binary: a build lies on a disk, a temporary directory may not.
+/// Creates a temporary directory next to the test binary. That location is on a disk, while the system's temporary
+/// directory may be in memory.
 #[cfg(test)]
 pub(super) fn on_a_disk() -> tempfile::TempDir {
     let binary = std::env::current_exe().expect("a test binary");

@@ -16,7 +16,8 @@ use crate::run::RunContext;
 /// How long to retry while a coordinator is unavailable.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Blocks, and stops at the first failure so that an unreachable cluster costs only one timeout.
+/// Leaves and deletes the groups (blocking). Stops at the first failure, so that an unreachable cluster costs only
+/// one timeout.
 pub(crate) fn leave_and_delete(
     mut members: Vec<&MemberIdentity>,
     run: &RunContext,

@@ -193,7 +193,8 @@ impl RebalanceProtocol {
     }
 }
 
-/// Ignores partitions that were added during the run, because no producer writes to them.
+/// Converts an assignment to flat partition indexes. Ignores partitions that were added during the run, because no
+/// producer writes to them.
 fn assigned(topics: &Topics, by_topic: impl Iterator<Item = (Option<usize>, Vec<i32>)>) -> ProtocolEvent {
     let flat =
         by_topic.flat_map(|(topic, list)| list.into_iter().filter_map(move |p| topics.flat(topic?, p)));

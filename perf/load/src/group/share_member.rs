@@ -14,7 +14,8 @@ use super::channel::GroupChannel;
 use crate::run::RunContext;
 use crate::{LoadError, clock};
 
-/// Generous, because the first group makes the broker create its internal topics.
+/// The timeout for creating share groups. It is long because the first group makes the broker create its internal
+/// topics.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// After the load, how often a member checks whether its group has finished.
@@ -45,7 +46,7 @@ pub(crate) struct ShareMember {
     progress_due_ns: u64,
     /// When the load ended. The lag in a response to an earlier request may omit records.
     drain_ns: u64,
-    /// By flat partition index.
+    /// The group's progress, by flat partition index.
     progress: Vec<(usize, ShareProgress)>,
 }
 

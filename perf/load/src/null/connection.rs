@@ -1,4 +1,4 @@
-//! One connection: bytes in, bytes out, a fetch that waits.
+//! A connection of the null broker, with its buffers and any delayed fetch.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read, Write};
@@ -16,16 +16,16 @@ const INBOX_BYTES_MIN: usize = 1 << 10;
 /// Up to this size, the buffer doubles whenever reads fill it. Beyond, it grows only for a request that does not fit.
 const INBOX_BYTES_BUSY: usize = 256 << 10;
 
-/// The largest request.
+/// Maximum request size.
 const FRAME_BYTES_MAX: usize = 512 << 20;
 
-/// Answers that a client may leave unread before it is not listened to any more.
+/// Stop reading a client's requests once it has this many bytes of unread responses.
 const UNREAD_BYTES_MAX: usize = 64 << 20;
 
-/// Parts of one vectored write.
+/// Maximum number of slices per vectored write.
 const SLICES_MAX: usize = 64;
 
-/// A client.
+/// A client connection to the null broker.
 #[derive(Debug)]
 pub(super) struct Connection {
     stream: TcpStream,
@@ -33,7 +33,7 @@ pub(super) struct Connection {
     start: usize,
     end: usize,
     outbox: Outbox,
-    /// A fetch at the front of the inbox that waits for records, at most until then.
+    /// The deadline of the fetch at the front of the inbox, if it is waiting for records.
     waits_until: Option<Instant>,
 }
 
@@ -51,7 +51,7 @@ impl Connection {
         })
     }
 
-    /// Until when a fetch waits here, if one does.
+    /// Returns the deadline of the waiting fetch, if any.
     pub(super) fn waits_until(&self) -> Option<Instant> {
         self.waits_until
     }
@@ -92,7 +92,7 @@ impl Connection {
         }
     }
 
-    /// Where the whole frame at the front lies, without its length field.
+    /// Returns the range of the first frame in the inbox, without its length field, if the frame is complete.
     fn frame(&self) -> io::Result<Option<(usize, usize)>> {
         let Some(size) = self.inbox[self.start..self.end].first_chunk::<4>() else { return Ok(None) };
         let size = usize::try_from(i32::from_be_bytes(*size)).ok().filter(|n| *n <= FRAME_BYTES_MAX);
@@ -101,7 +101,7 @@ impl Connection {
         Ok((to <= self.end).then_some((from, to)))
     }
 
-    /// Takes what the kernel has, at most what fits; false when there is nothing.
+    /// Reads from the socket into the inbox. Returns false if no data is available.
     fn fill(&mut self) -> io::Result<bool> {
         let is_busy = self.end == self.inbox.len() && self.end < INBOX_BYTES_BUSY;
         if self.start > 0 {
@@ -109,7 +109,7 @@ impl Connection {
             (self.start, self.end) = (0, self.end - self.start);
         }
         if is_busy || self.end == self.inbox.len() {
-            // Twice as large as what has really come, whatever the length field announces.
+            // Grow by doubling as data arrives, rather than trusting the length field.
             self.inbox.resize(self.inbox.len() * 2, 0);
         }
         match self.stream.read(&mut self.inbox[self.end..]) {
@@ -118,7 +118,7 @@ impl Connection {
                 self.end += n;
                 Ok(true)
             }
-            // A process that was stopped and goes on.
+            // Pausing and resuming the process interrupts the read.
             Err(e) if e.kind() == io::ErrorKind::Interrupted => self.fill(),
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(false),
             Err(e) => Err(e),
@@ -126,19 +126,19 @@ impl Connection {
     }
 }
 
-/// Answers that the kernel has not taken yet, in order: `pieces`, then `tail`.
+/// Responses that have not been written to the socket yet. `pieces` come before `tail`.
 #[derive(Debug, Default)]
 struct Outbox {
     pieces: VecDeque<Bytes>,
     tail: Vec<u8>,
-    /// Bytes of the first of them that are gone.
+    /// Number of bytes of the first piece that have been sent.
     sent: usize,
-    /// Bytes of all of them that are not.
+    /// Total number of unsent bytes.
     bytes: usize,
 }
 
 impl Outbox {
-    /// Takes an encoded answer and the record bytes that belong into its holes.
+    /// Queues an encoded response, and splices `records` into its gaps.
     fn push(&mut self, out: &Writer, mut records: VecDeque<Vec<Bytes>>) {
         self.bytes += out.total_bytes();
         for segment in out.segments() {
@@ -154,7 +154,7 @@ impl Outbox {
         }
     }
 
-    /// Hands the kernel as much as it takes.
+    /// Writes as much as the socket accepts.
     fn flush(&mut self, stream: &mut TcpStream) -> io::Result<()> {
         while self.bytes > 0 {
             let mut slices = [IoSlice::new(&[]); SLICES_MAX];
@@ -176,7 +176,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Forgets `n` bytes.
+    /// Discards `n` bytes that have been sent.
     fn gone(&mut self, n: usize) {
         self.bytes -= n;
         self.sent += n;

@@ -14,25 +14,25 @@ use super::state::{Log, State, Topic};
 
 const NODE_ID: i32 = 1;
 
-/// Partitions of a topic that a producer merely mentions.
+/// Number of partitions of an automatically created topic.
 const AUTO_PARTITIONS: i32 = 2;
 
-/// Kafka's timestamp for the end of a log.
+/// The ListOffsets timestamp that requests the log end offset.
 const LATEST: i64 = -1;
 
-/// The longest that a fetch may wait, milliseconds.
+/// Maximum time that a fetch may wait, in milliseconds.
 const WAIT_MS_MAX: i32 = 5_000;
 
-/// What came of a request.
+/// The result of handling a request.
 #[derive(Debug)]
 pub(super) enum RequestOutcome {
-    /// The answer is written (nothing, where none is wanted); these bytes belong into its holes.
+    /// The response, if one is required, has been encoded. These record bytes must be spliced into its gaps.
     Now(VecDeque<Vec<Bytes>>),
-    /// There is nothing yet: ask again when there is, or then.
+    /// No records are available. Retry when some arrive, or at this deadline.
     Later(Instant),
 }
 
-/// What the null broker answers.
+/// The APIs that the null broker supports.
 const ANSWERED: &[ApiKey] = &[
     ApiKey::Produce,
     ApiKey::Fetch,
@@ -45,7 +45,8 @@ const ANSWERED: &[ApiKey] = &[
     ApiKey::DescribeConfigs,
 ];
 
-/// Answers one request into `out`. A fetch that was asked before waits until `waits_until`.
+/// Handles one request and encodes its response into `out`. `waits_until` is the deadline of a fetch that is being
+/// retried.
 pub(super) fn answer(
     frame: &[u8],
     state: &mut State,
@@ -133,7 +134,8 @@ fn create<'a>(state: &mut State, topic: &create_topics::Topic<'a>) -> create_top
     result
 }
 
-/// The end of each partition, or its start where a time or the start is asked for.
+/// Handles one topic of a ListOffsets request. `LATEST` gives the log end offset, and any other timestamp gives the
+/// log start offset.
 fn locate(state: &State, asked: &list_offsets::Topic<'_>) -> list_offsets::TopicResponse<'static> {
     let topic = state.named(asked.name);
     let partitions = asked.partitions.iter().map(|p| {
@@ -148,7 +150,7 @@ fn locate(state: &State, asked: &list_offsets::Topic<'_>) -> list_offsets::Topic
     list_offsets::TopicResponse { name: asked.name.to_string().into(), partitions: partitions.collect() }
 }
 
-/// The topics that were asked for, or all.
+/// Builds a Metadata response for the requested topics, or for all topics.
 fn describe<'a>(state: &'a State, asked: &[metadata::RequestTopic<'_>]) -> metadata::Response<'a> {
     let broker = metadata::Broker {
         node_id: NODE_ID,
@@ -217,8 +219,8 @@ fn append(request: &produce::Request<'_>, state: &mut State, reply: impl FnOnce(
     reply(&produce::Response { responses: List::of(&topics), ..Default::default() });
 }
 
-/// Answers a fetch if there is something, or if it is `due` all the same. Returns the record bytes of
-/// each partition that has some.
+/// Responds to a fetch if records are available or the fetch is `due`. Returns the record bytes of each partition
+/// that has any.
 fn read(
     request: &fetch::Request<'_>,
     state: &State,

@@ -28,17 +28,17 @@ use super::cpus::pin;
 use server::{Server, Shared};
 use state::State;
 
-/// The most record bytes that are kept, all partitions together.
+/// Maximum size of the stored records, over all partitions.
 pub const KEEP_BYTES_MAX: u64 = 1 << 30;
 
-/// How it runs.
+/// The options of the null broker.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Keep what comes, so that it can be fetched.
+    /// Whether to store produced records so that they can be fetched.
     pub keep: bool,
-    /// Its CPU.
+    /// The CPU to pin the broker to.
     pub core: Option<usize>,
-    /// Never sleep: for a CPU of its own.
+    /// Whether to busy-poll. This needs a dedicated CPU.
     pub spin: bool,
     /// Additional threads, to keep up with several generator threads. They are not pinned and sleep when idle.
     pub extra_threads: usize,
@@ -52,12 +52,12 @@ pub struct NullBroker {
 }
 
 impl NullBroker {
-    /// Starts it on a free port, wherever the kernel puts it. With `keep` it serves back what it gets.
+    /// Starts an unpinned null broker on a free port. If `keep` is set, produced records can be fetched.
     pub fn start(keep: bool) -> io::Result<NullBroker> {
         NullBroker::launch(Options { keep, ..Options::default() })
     }
 
-    /// Starts it on a free port.
+    /// Starts a null broker on a free port.
     pub fn launch(options: Options) -> io::Result<NullBroker> {
         NullBroker::launch_with(options, |_| ())
     }
@@ -81,13 +81,13 @@ impl NullBroker {
         Ok(broker)
     }
 
-    /// Where it listens.
+    /// Returns the broker's address.
     #[must_use]
     pub fn address(&self) -> String {
         self.address.to_string()
     }
 
-    /// Whether a client has made a topic.
+    /// Returns whether any topic exists.
     #[must_use]
     pub fn has_topics(&self) -> bool {
         self.shared.state().has_topics()

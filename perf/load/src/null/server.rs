@@ -68,21 +68,21 @@ impl Mailbox {
         self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Edge-triggered epoll reports every write, so the counter is never read.
+    /// Wakes the thread. Edge-triggered epoll reports every write, so the counter is never read.
     fn wake(&self) -> io::Result<()> {
         rustix::io::write(&self.event, &1u64.to_ne_bytes())?;
         Ok(())
     }
 }
 
-/// One thread.
+/// One thread of the null broker.
 pub(super) struct Server {
     index: usize,
     shared: Arc<Shared>,
     listener: Option<TcpListener>,
     accepted: usize,
     poll: Poll,
-    /// By token; `None` once closed.
+    /// The connections by token; `None` once closed.
     connections: Vec<Option<Connection>>,
     /// The tokens of connections with a delayed fetch.
     fetching: BTreeSet<usize>,
@@ -150,7 +150,8 @@ impl Server {
         self.connections[token].as_ref()?.waits_until()
     }
 
-    /// A failed accept is not fatal: the client may have disconnected, or file descriptors may be short for a moment.
+    /// Accepts new connections. A failed accept is not fatal: the client may have disconnected, or file descriptors
+    /// may be short for a moment.
     fn accept(&mut self) -> io::Result<()> {
         while let Some(Ok((stream, _))) = self.listener.as_ref().map(TcpListener::accept) {
             let mailbox = &self.shared.mailboxes[self.accepted % self.shared.mailboxes.len()];

@@ -1,4 +1,4 @@
-//! Topics, and what is kept of them.
+//! The null broker's topics and stored records.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -11,14 +11,14 @@ use uuid::Uuid;
 
 use super::KEEP_BYTES_MAX;
 
-/// The most partitions of a topic.
+/// Maximum number of partitions per topic.
 const PARTITIONS_MAX: i32 = 100_000;
 
-/// All that the broker knows.
+/// The null broker's state.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) address: SocketAddr,
-    /// In ascending order of ID.
+    /// The topics, in ascending order of ID.
     pub(super) topics: Vec<Topic>,
     ids: FxHashMap<String, Uuid>,
     last_id: u128,
@@ -40,17 +40,17 @@ pub(super) struct Topic {
     pub(super) partitions: Vec<Log>,
 }
 
-/// One partition.
+/// One partition's log.
 #[derive(Debug, Default)]
 pub(super) struct Log {
-    /// First offset that is still there.
+    /// The log start offset.
     pub(super) start: i64,
     pub(super) end: i64,
-    /// If batches are kept: they, in the order of offsets.
+    /// The stored batches in offset order. Empty unless the broker keeps records.
     pub(super) batches: VecDeque<StoredBatch>,
 }
 
-/// A batch with its place.
+/// A batch and its base offset.
 #[derive(Clone, Debug)]
 pub(super) struct StoredBatch {
     pub(super) base: i64,
@@ -58,7 +58,7 @@ pub(super) struct StoredBatch {
 }
 
 impl StoredBatch {
-    /// Copies a batch and gives it its base offset.
+    /// Copies a batch and sets its base offset.
     pub(super) fn at(base: i64, batch: &[u8]) -> StoredBatch {
         let mut bytes = batch.to_vec();
         BatchHeader::peek_mut(&mut bytes).expect("a header").stamp(Offset(base), LeaderEpoch(0));
@@ -88,7 +88,7 @@ impl State {
         }
     }
 
-    /// Batches that have come so far.
+    /// Returns the number of batches appended so far.
     pub(super) fn appended(&self) -> u64 {
         self.appended
     }
@@ -110,7 +110,7 @@ impl State {
 
     pub(super) fn create(&mut self, name: &str, partitions: i32) -> Uuid {
         let partitions = (0..partitions.clamp(1, PARTITIONS_MAX)).map(|_| Log::default()).collect();
-        // Ids are never used again, or an old producer would write to a new topic.
+        // Never reuse a topic ID, so that an old producer cannot write to a new topic.
         self.last_id += 1;
         let id = Uuid::from_u128(self.last_id << 64);
         self.ids.insert(name.to_owned(), id);
@@ -118,7 +118,7 @@ impl State {
         id
     }
 
-    /// Drops the topics that `is_named` says, with what was kept of them.
+    /// Deletes the topics that match `is_named`, and their records.
     pub(super) fn delete(&mut self, is_named: impl Fn(&Topic) -> bool) {
         let kept = &mut self.kept_bytes;
         self.topics.retain(|topic| {
@@ -132,8 +132,8 @@ impl State {
         });
     }
 
-    /// Appends a batch to partition `index` of topic `at`; returns its base offset, `None` for a
-    /// partition that is not there or bytes that are no batch.
+    /// Appends a batch to partition `index` of topic `at` and returns its base offset. Returns `None` if the
+    /// partition does not exist or the batch is malformed.
     pub(super) fn append(&mut self, at: usize, index: i32, batch: &[u8]) -> Option<i64> {
         let log = self.topics[at].partitions.get_mut(usize::try_from(index).ok()?)?;
         let base = log.end;
@@ -158,7 +158,8 @@ impl State {
 }
 
 impl Log {
-    /// Batches from `offset` on: the first whole, further ones up to `bytes_max` in all.
+    /// Returns the batches from `offset` on, up to `bytes_max` in total. The first batch is returned even if it is
+    /// larger.
     pub(super) fn read(&self, offset: i64, bytes_max: usize) -> impl Iterator<Item = &Bytes> {
         let from = self.batches.partition_point(|batch| batch.last() < offset);
         let mut taken = 0;

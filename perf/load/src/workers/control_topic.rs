@@ -14,7 +14,7 @@ use crate::LoadError;
 use crate::clock::wall_ms;
 use crate::plan::Plan;
 
-/// Short enough to find a new leader before the other workers consider this one lost.
+/// The request timeout. It is short enough to find a new leader before the other workers consider this one lost.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bounds a fetch and a decompressed batch. The largest record, with an offset per partition, is below 1 MiB.

@@ -192,7 +192,8 @@ impl WorkerSession {
     }
 }
 
-/// Leaves out what may differ between hosts: addresses, credentials, threads and clock offsets.
+/// Returns a checksum of the plan, without the settings that may differ between hosts: addresses, credentials,
+/// threads and clock offsets.
 fn workload_checksum(plan: &Plan) -> u32 {
     let common = Plan {
         brokers: Vec::new(),

@@ -9,7 +9,8 @@ use crate::barrier::BarrierState;
 /// A worker is lost once another has sent this many heartbeats since its last message.
 pub(super) const LOST_HEARTBEATS: u32 = 10;
 
-/// The same for a worker that has not started yet, which may be waiting for a node or a container image.
+/// Like `LOST_HEARTBEATS`, for a worker that has not started yet, which may be waiting for a node or a container
+/// image.
 const JOIN_HEARTBEATS: u32 = 300;
 
 /// One record of the control topic. Retries may duplicate it.
@@ -33,7 +34,7 @@ pub(super) enum ControlMessage {
 #[derive(Clone, Debug, Default)]
 struct Member {
     incarnation: Option<u64>,
-    /// It has left or is lost.
+    /// Whether the worker has left or is lost.
     gone: bool,
     arrived: bool,
     /// The heartbeats of each worker since this member's last message.

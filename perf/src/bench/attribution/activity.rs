@@ -1,4 +1,4 @@
-//! What a broker did in a span of time. Adjacent spans can be merged without losing their peaks.
+//! A broker's activity during a time span. Adjacent spans can be merged without losing their peaks.
 
 /// The default period of a CPU quota in Linux, Docker and Kubernetes.
 const QUOTA_PERIOD_S: f64 = 0.1;
@@ -9,16 +9,17 @@ const SATURATED_SHARE: f64 = 0.9;
 /// Seconds that Produce requests spent in groups of stages.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct StageSeconds {
-    /// `parse`, `append` and `commit`.
+    /// The `parse`, `append` and `commit` stages.
     pub(super) queue: f64,
-    /// `journal` and `flush`.
+    /// The `journal` and `flush` stages.
     pub(super) disk: f64,
     pub(super) acknowledge: f64,
     pub(super) total: f64,
 }
 
 impl StageSeconds {
-    /// The time after the local commit. `acknowledge` omits it for a request that spans cores.
+    /// Returns the time after the local commit. The `acknowledge` stage omits this time for a request that spans
+    /// cores.
     pub(super) fn after_commit(&self) -> f64 {
         self.acknowledge.max(self.total - self.queue - self.disk)
     }
@@ -43,9 +44,9 @@ pub(super) struct BrokerActivity {
     /// The time of the reading that showed [`Self::longest_delay_s`].
     pub(super) delay_read_s: f64,
     pub(super) restarted: bool,
-    /// The maximum over requests.
+    /// The longest time that any request spent in each group of stages.
     pub(super) slowest: StageSeconds,
-    /// The sum over requests.
+    /// The total time that all requests spent in each group of stages.
     pub(super) sum: StageSeconds,
     /// The time that the counters cover, on the broker's clock.
     pub(super) clock_s: f64,
@@ -53,14 +54,14 @@ pub(super) struct BrokerActivity {
     pub(super) busy_s: f64,
     /// CPU time of all cores.
     pub(super) busy_total_s: f64,
-    /// The most by which a core's timers were late between two readings.
+    /// The longest delay of a core's timers between two readings.
     pub(super) stall_s: f64,
     pub(super) exceeded_client_quota: bool,
     pub(super) cpu_limit: Option<f64>,
     pub(super) memory_limit_bytes: Option<u64>,
     pub(super) periods: u64,
     pub(super) throttled_periods: u64,
-    /// Summed over CPUs.
+    /// The time for which the CPU quota throttled the broker, summed over CPUs.
     pub(super) throttled_s: f64,
 }
 

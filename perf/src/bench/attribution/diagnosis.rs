@@ -18,13 +18,15 @@ use crate::report::units;
 /// The share of a latency that the metrics must account for.
 const EXPLAINED_SHARE: f64 = 0.5;
 
-/// Below one half, because a request on a slow disk queues for the previous flush before its own begins.
+/// The share of a latency that the disk must account for. It is below one half, because a request on a slow disk
+/// queues for the previous flush before its own begins.
 const DISK_SHARE: f64 = 0.4;
 
-/// Below one half, because a stall is measured only from when the core's next timer was due.
+/// The share of a latency that a stall must account for. It is below one half, because a stall is measured only from
+/// when the core's next timer was due.
 const STALL_SHARE: f64 = 0.33;
 
-/// What the rules need to know about the load.
+/// The properties of the load that the diagnosis rules need.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LoadContext<'a> {
     /// The start and end of the measurement.
@@ -35,7 +37,7 @@ pub(super) struct LoadContext<'a> {
     pub(super) events: &'a [TimelineEvent],
     /// The Produce requests that can be in flight to one broker.
     pub(super) in_flight_max: f64,
-    /// `--linger` and `--rtt`.
+    /// The client-side delay from `--linger` and `--rtt`.
     pub(super) client_delay_s: f64,
 }
 
@@ -80,24 +82,25 @@ struct Diagnosis<'a> {
 }
 
 impl Diagnosis<'_> {
-    /// When the slowest record can have been acknowledged. The last interval includes responses after its end.
+    /// Returns the window in which the slowest record may have been acknowledged. The last interval includes
+    /// responses after its end.
     fn completion(&self) -> EvidenceWindow {
         let drain_s = if self.interval.end_s >= self.load.end_s { self.response_s } else { 0.0 };
         EvidenceWindow { end_s: self.interval.end_s + drain_s, ..self.interval }
     }
 
-    /// The earliest time for which that record can have been scheduled.
+    /// Returns the earliest time for which the slowest record may have been scheduled.
     fn wait_start_s(&self) -> f64 {
         (self.interval.start_s - self.response_s).max(self.load.start_s)
     }
 
-    /// Each broker's activity while that record can have been waiting.
+    /// Returns each broker's activity while the slowest record may have been waiting.
     fn during_wait(&self) -> impl Iterator<Item = (i32, BrokerActivity)> {
         let window = EvidenceWindow { start_s: self.wait_start_s(), ..self.completion() };
         self.brokers.iter().map(move |broker| (broker.id(), broker.activity(window)))
     }
 
-    /// Whether the record spent most of its time in the producer.
+    /// Whether the slowest record spent most of its time in the producer.
     fn waited_to_be_sent(&self) -> bool {
         self.service_s < EXPLAINED_SHARE * self.response_s
     }
@@ -196,7 +199,7 @@ impl Diagnosis<'_> {
         strongest(throttled).or_else(|| strongest(saturated)).or_else(|| strongest(full))
     }
 
-    /// An overloaded broker builds a queue in the producers, although no single request is slow.
+    /// Detects an overloaded broker, which makes records queue in the producers although no single request is slow.
     fn backpressure(&self, id: i32, activity: &BrokerActivity) -> Option<Finding> {
         let in_flight = activity.requests_in_flight();
         if !self.waited_to_be_sent() || in_flight < EXPLAINED_SHARE * self.load.in_flight_max {
@@ -229,7 +232,8 @@ impl Diagnosis<'_> {
         coinciding.min_by_key(|event| event.kind != EventKind::LeaderChange)
     }
 
-    /// Names a coinciding failover, and clears a broker that may only have waited for it.
+    /// Adds a coinciding failover to the finding, and stops blaming a broker that may only have been waiting for that
+    /// failover.
     fn with_failover(&self, mut finding: Finding) -> Finding {
         let event = self.leader_event();
         if matches!(finding.cause, LatencyCause::Queueing | LatencyCause::Unexplained) {

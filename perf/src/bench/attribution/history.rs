@@ -7,7 +7,7 @@ use super::reading::StageReading;
 use super::window::EvidenceWindow;
 use crate::report::container::BrokerContainer;
 
-/// Keeps spans shorter than the report's intervals, however long the run is.
+/// The maximum number of spans. It keeps them shorter than the report's intervals, however long the run is.
 pub(super) const SPANS_MAX: usize = 4 * INTERVALS_MAX;
 
 /// The spans kept before the measurement, whose start may be announced late.
@@ -16,7 +16,7 @@ const WARM_UP_SPANS_MAX: usize = 64;
 /// A time without usable metrics.
 #[derive(Debug)]
 pub(super) struct MetricsGap {
-    /// Whether the broker failed at a time when that can have caused the peak.
+    /// Whether the broker failed at a time when the failure could have caused the peak.
     pub(super) is_new_outage: bool,
     pub(super) description: String,
 }
@@ -43,7 +43,8 @@ impl BrokerHistory {
     pub(super) fn record(&mut self, reading: StageReading) {
         if let Some(latest) = &self.latest {
             let span = reading.since(latest);
-            // A poll that waited out a pause dates its counters too early by the length of that pause.
+            // If the broker was paused during a poll, the reading's timestamp is too early by the length of the
+            // pause.
             let start_s = self.spans.last().map_or(span.start_s, |last| last.start_s.max(span.start_s));
             self.spans.push(BrokerActivity { start_s, ..span });
         }
@@ -62,7 +63,7 @@ impl BrokerHistory {
         self.error = Some(error);
     }
 
-    /// Keeps a long preload or warm-up from using up the resolution.
+    /// Drops old spans, so that a long preload or warm-up does not reduce the resolution of the measurement.
     pub(super) fn discard_warm_up(&mut self) {
         self.spans.drain(..self.spans.len().saturating_sub(WARM_UP_SPANS_MAX));
     }

@@ -17,7 +17,7 @@ use crate::exit::sentence;
 use crate::report::attribution::{Attribution, LatencyPeak, worst};
 use crate::report::json::RunReport;
 
-/// Half of the shortest interval of a report.
+/// The polling interval, which is half of a report's shortest interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The interval after the load, while waiting for the cores to publish their last requests.
@@ -26,13 +26,13 @@ const FINAL_POLL_INTERVAL: Duration = Duration::from_millis(80);
 /// How long after the load the last readings may arrive.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The run's handle. Dropping it ends the polling.
+/// The run's handle to the polling threads. Dropping it ends the polling.
 #[derive(Debug)]
 pub(in crate::bench) struct StageMonitor {
     pollers: Arc<StagePollers>,
 }
 
-/// What the polling threads share with the run. The lock is never held during I/O.
+/// State shared between the polling threads and the run. The lock is never held during I/O.
 #[derive(Debug)]
 pub(in crate::bench) struct StagePollers {
     clock: CommonClock,

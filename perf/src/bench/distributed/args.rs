@@ -10,10 +10,10 @@ use crate::report::calendar;
 
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
-/// Several heartbeats must fit into the timeout.
+/// The shortest `--ssh-timeout`. Several heartbeats must fit into it.
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
-/// Leaves room for the prefix and suffixes within Kafka's limit on topic names.
+/// The maximum length of a run ID. It leaves space for the prefix and suffixes within Kafka's limit on topic names.
 const RUN_ID_BYTES_MAX: usize = 100;
 
 const HEADING: &str = "Several client hosts";
@@ -65,7 +65,7 @@ impl DistributedArgs {
     }
 }
 
-/// OpenSSH may substitute the destination into a `ProxyCommand`, which a shell runs.
+/// Validates an SSH destination. OpenSSH may substitute it into a `ProxyCommand`, which a shell runs.
 fn destination(text: &str) -> Result<String, &'static str> {
     let allowed = |c: char| c.is_alphanumeric() || "-_.@:/[]%+".contains(c);
     let valid = !text.is_empty() && !text.starts_with('-') && text.chars().all(allowed);

@@ -7,7 +7,7 @@
 /// Enough probes that some avoid queueing, and few enough that drift within a round is negligible.
 const PROBES_PER_ROUND: usize = 32;
 
-/// What to add to a worker's clock to get the coordinator's, and how far off that may be.
+/// The offset from a worker's clock to the coordinator's, and its error bound.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ClockOffset {
     pub(super) offset_ns: i64,

@@ -25,7 +25,7 @@ struct WorkerState {
     /// `None` before the login and once the connection has ended.
     link: Option<RemoteWorker>,
     summary: WorkerSummary,
-    /// Stands in for the result if the worker is lost.
+    /// The accumulated progress, which replaces the result if the worker is lost.
     partial: PartialRun,
     records_measured: u64,
     result: Option<SliceResult>,
@@ -207,7 +207,8 @@ impl<'a> Coordinator<'a> {
         self.errors.push(error);
     }
 
-    /// All errors as one. A connection error is often the consequence of another error, so the lowest exit code wins.
+    /// Combines all errors into one. A connection error is often the consequence of another error, so the lowest exit
+    /// code wins.
     fn error(&self) -> Option<WorkerError> {
         let exit_code = self.errors.iter().map(|error| error.exit_code).min()?;
         let messages: Vec<&str> = self.errors.iter().map(|error| error.message.as_str()).collect();

@@ -8,7 +8,7 @@ use crate::bench::load_options::LoadOptions;
 use crate::bench::resolve::ResolvedLoad;
 use crate::report::data::Origin;
 
-/// What all workers of a run have in common.
+/// The load definition that all workers of a run share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::bench) struct LoadSpec {
     /// Load options as `--name=value`.
@@ -38,7 +38,7 @@ impl LoadSpec {
         LoadOptions::from_arg_matches(&command.try_get_matches_from(&self.flags)?)
     }
 
-    /// What keeps the results of two workers from being merged. Thread counts may differ.
+    /// Returns the differences that prevent merging two workers' results. Thread counts may differ.
     pub(super) fn differences<'a>(&'a self, other: &'a LoadSpec) -> Vec<&'a str> {
         let differs = |flag: &&String| {
             !flag.starts_with("--threads=") && self.flags.contains(flag) != other.flags.contains(flag)

@@ -35,7 +35,7 @@ pub(super) enum CoordinatorMessage {
     Start(Box<Job>),
     /// Ends the load early. The worker still sends its result.
     Stop,
-    /// Confirms the result, and takes over the deletion of topics.
+    /// Confirms receipt of the result. The coordinator then takes over the deletion of topics.
     Release,
 }
 

@@ -18,7 +18,7 @@ use crate::report::identity::build;
 /// The time between clock probes once the offset is known.
 const PROBE_INTERVAL_NS: u64 = 250_000_000;
 
-/// What the reader thread of a connection reports.
+/// An event from a worker connection's reader thread.
 pub(super) enum LinkEvent {
     Version(String),
     Message { message: WorkerMessage, received_ns: u64 },
@@ -64,7 +64,7 @@ impl RemoteWorker {
         })
     }
 
-    /// Never blocks. The reader thread reports a broken connection.
+    /// Queues a message without blocking. The reader thread reports a broken connection.
     pub(super) fn send(&self, message: CoordinatorMessage) {
         let _ = self.output.send(message);
     }

@@ -14,14 +14,14 @@ use crate::report::json::RunReport;
 
 pub(super) const FILE_NAME: &str = "worker.json";
 
-/// Raised when older releases can no longer read the file.
+/// The format version of the result file. Increase it when older releases can no longer read the file.
 pub(super) const FORMAT: u32 = 1;
 
-/// What a report says about one worker.
+/// The report's summary of one worker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::bench) struct WorkerSummary {
     pub(super) facts: WorkerFacts,
-    /// The bound on its distance from the common clock.
+    /// The error bound of the worker's clock relative to the common clock.
     pub(super) clock_error_us: Option<f64>,
 }
 
@@ -36,7 +36,8 @@ pub(in crate::bench) fn annotate(report: &mut RunReport, summaries: &[WorkerSumm
     report.generator.clock_error_us = pair_error(errors).filter(|_| summaries.len() == count);
 }
 
-/// A latency involves two clocks, which may err in opposite directions.
+/// Returns the combined clock error of the worst pair of workers. A latency involves two clocks, which may err in
+/// opposite directions.
 fn pair_error(errors: impl IntoIterator<Item = Option<f64>>) -> Option<f64> {
     let mut errors = errors.into_iter().collect::<Option<Vec<f64>>>()?;
     errors.sort_by(f64::total_cmp);

@@ -17,7 +17,7 @@ const EXIT_WAIT: Duration = Duration::from_secs(2);
 /// How much of the end of standard error is kept for error messages.
 const STDERR_BYTES: usize = 1_024;
 
-/// Killed when dropped, which closes the worker's input and so stops the worker.
+/// A running `ssh` process. Dropping it kills the process, which closes the worker's input and so stops the worker.
 #[derive(Debug)]
 pub(super) struct SshProcess {
     child: Child,
@@ -76,7 +76,8 @@ impl Drop for SshProcess {
     }
 }
 
-/// The executable's path is the only user text that the remote shell sees. Every release supports `--version`.
+/// Builds the remote shell command. The executable's path is the only user text that the remote shell sees. Every
+/// release supports `--version`.
 fn remote_command(binary: &str) -> String {
     let binary =
         binary.strip_prefix("~/").map_or_else(|| quoted(binary), |rest| format!("~/{}", quoted(rest)));

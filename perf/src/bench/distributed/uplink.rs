@@ -21,7 +21,7 @@ const CLEANUP_MAX: Duration = Duration::from_secs(90);
 /// Responds to clock probes and watches the coordinator on background threads.
 pub(in crate::bench) struct Uplink {
     output: Sender<WorkerMessage>,
-    /// Disconnected once the coordinator is lost.
+    /// The coordinator's messages. The channel disconnects once the coordinator is lost.
     input: Receiver<CoordinatorMessage>,
 }
 
@@ -44,12 +44,12 @@ impl Uplink {
         Ok(Uplink { output, input })
     }
 
-    /// Never blocks. The watchdog handles a broken connection.
+    /// Queues a message without blocking. The watchdog handles a broken connection.
     pub(in crate::bench) fn send(&self, message: WorkerMessage) {
         let _ = self.output.send(message);
     }
 
-    /// `None` if the coordinator is lost first.
+    /// Waits for the job. Returns `None` if the coordinator is lost first.
     pub(in crate::bench) fn await_job(&self) -> Option<Box<Job>> {
         if let Ok(CoordinatorMessage::Start(job)) = self.input.recv() { Some(job) } else { None }
     }

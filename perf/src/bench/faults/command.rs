@@ -18,7 +18,7 @@ use crate::report::{folder, terminal};
 /// The value of `--at`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduledCommand {
-    /// From the start of the measurement.
+    /// When to run the command, relative to the start of the measurement.
     pub(super) at: Duration,
     line: String,
 }

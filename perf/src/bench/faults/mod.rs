@@ -74,7 +74,7 @@ impl FaultInjector {
         })
     }
 
-    /// Must see every progress report. Never waits for a command.
+    /// Processes a progress report, without waiting for any command. It must be called for every report.
     pub(super) fn update(&mut self, progress: &Progress) {
         if self.commands.is_empty() {
             return;

@@ -24,7 +24,8 @@ const THROUGHPUT_SHARE: f64 = 0.8;
 const ONSET_MAX: Duration = Duration::from_secs(60);
 /// After this much normal operation, a later spike is no longer attributed to the command.
 const GAP_MAX: Duration = Duration::from_secs(10);
-/// This many disturbed intervals in a row are no spike, and count however late they begin.
+/// This many consecutive disturbed intervals are a lasting disturbance instead of a spike, and count however late
+/// they begin.
 const LASTING_INTERVALS: usize = 5;
 
 /// The figures by which an interval is judged.
@@ -112,12 +113,13 @@ impl RecoveryTracker {
         self.windows.push(CommandWindow { started: at, ..CommandWindow::default() });
     }
 
-    /// `index` counts the calls of [`Self::command_started`].
+    /// Records that a command has exited. `index` numbers the commands in the order of their
+    /// [`Self::command_started`] calls.
     pub(super) fn command_ended(&mut self, index: usize, at: Duration) {
         self.windows[index].exited = Some(at);
     }
 
-    /// Takes the intervals in order of time.
+    /// Adds an interval. Intervals must be added in chronological order.
     pub(super) fn add(&mut self, interval: &Interval) {
         let started = self.windows.partition_point(|window| window.started < interval.end());
         if started == 0 {
@@ -143,7 +145,7 @@ impl RecoveryTracker {
         self.before.as_ref().map(FaultPeriod::from)
     }
 
-    /// `None` unless records were produced or consumed before the first command.
+    /// Returns the normal range, or `None` if no records were produced or consumed before the first command.
     pub(super) fn normal(&self) -> Option<NormalRange> {
         self.before.as_ref().filter(|before| before.counts.records_in + before.counts.records_out > 0)?;
         let range = |figure: fn(&NormalRange) -> f64| {
@@ -162,7 +164,8 @@ impl RecoveryTracker {
         })
     }
 
-    /// One for each command that has started. A disturbance that outlasts its window ends in a later one.
+    /// Returns the effect of each command that has started. A disturbance that outlasts its window ends in a later
+    /// one.
     pub(super) fn effects(&self) -> Vec<FaultEffect> {
         let effect = |(index, window): (usize, &CommandWindow)| {
             let recovered = self.windows[index..].iter().find_map(|window| window.after.as_ref());

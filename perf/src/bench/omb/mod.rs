@@ -31,13 +31,13 @@ use super::quantity::{Bytes, DurationArg, Fraction, SettingArg, SizeRange, Trans
 use super::topic_profile::TopicProfileArg;
 use crate::text;
 
-/// The longest file that is read.
+/// Maximum size of a workload or driver file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Keys that OMB's key distributors choose from.
+/// Number of distinct keys that OMB's key distributors use.
 const KEYS: u64 = 10_000;
 
-/// A rate from which on OMB's workloads mean *as fast as possible*: `max-rate-*.yaml` say 10,000,000.
+/// Rates at or above this value mean "as fast as possible". OMB's `max-rate-*.yaml` workloads use 10,000,000.
 const UNTHROTTLED: f64 = 10_000_000.0;
 
 /// Recorded in reports, so that comparisons can warn when the same file produced different loads. A report without a
@@ -50,12 +50,12 @@ const REQUEST_BYTES: u64 = 1 << 20;
 /// The time between offset commits in Redpanda's driver.
 const REDPANDA_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What an OMB workload and driver ask for.
+/// The load options from an OpenMessaging Benchmark (OMB) workload and driver file.
 #[derive(Clone, Debug, Default)]
 pub struct Omb {
-    /// The load.
+    /// The translated load options.
     pub knobs: LoadOptions,
-    /// `producerRate: 0`: the highest sustainable rate is to be found.
+    /// Whether to search for the highest sustainable rate, as `producerRate: 0` requests.
     pub search: bool,
     /// One sentence for each deviation from the files.
     pub notes: Vec<String>,
@@ -112,7 +112,7 @@ impl Workload {
         Ok(())
     }
 
-    /// Empty unless the topics differ. All of OMB's producers send at the same rate.
+    /// Returns one profile per topic, or none if all topics are alike. All of OMB's producers send at the same rate.
     fn topic_profiles(&self) -> Vec<TopicProfileArg> {
         let (partitions, producers) =
             (self.partitions_per_topic_list.as_ref(), self.producers_per_topic_list.as_ref());
@@ -199,10 +199,10 @@ fn one() -> u64 {
     1
 }
 
-/// Whether a path is a file of OMB's rather than one of ours.
+/// Returns whether `path` is an OMB file (YAML) rather than a Ringlog workload file.
 #[must_use]
 pub fn is_omb(path: &Path) -> bool {
-    // Windows and mail programs write `W.YAML`.
+    // Ignore case, because Windows and mail programs may produce names like `W.YAML`.
     path.extension().is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"))
 }
 
@@ -273,7 +273,7 @@ impl Omb {
             if !reads {
                 bail!("consumerBacklogSizeGB requires at least one consumer");
             }
-            // OMB's GB are 2^30.
+            // In OMB, a GB is 2^30 bytes.
             self.knobs.preload = Some(Bytes(w.consumer_backlog_size_gb.saturating_mul(1 << 30)));
             self.knobs.start_at = Some(StartAt::Start);
             self.note("the backlog is written at full speed before the run, not at producerRate with paused consumers");

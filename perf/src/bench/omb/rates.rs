@@ -12,10 +12,11 @@ use load::plan::Stage;
 
 use crate::bench::quantity::RatePlan;
 
-/// Keeps the rate within 5 % of a ramp's height, and the plan short enough to print.
+/// The number of steps per ramp. It keeps the rate's error within 5 % of the ramp's height, and the plan short enough
+/// to print.
 pub(super) const RAMP_STEPS: u32 = 10;
 
-/// Enough for an entry every quarter of an hour.
+/// The maximum number of entries, enough for one every quarter of an hour.
 const ENTRIES_MAX: usize = 100;
 
 const DAY_MINUTES: u32 = 24 * 60;
@@ -43,7 +44,7 @@ pub(super) fn rate_plan(entries: &[Vec<u32>]) -> anyhow::Result<RatePlan> {
     Ok(RatePlan(Vec::from_iter(rates).windows(2).flat_map(|pair| ramp(pair[0], pair[1])).collect()))
 }
 
-/// Each step has the ramp's rate at its middle, which preserves the number of records.
+/// Approximates a ramp with steps. Each step uses the rate at its midpoint, which preserves the number of records.
 fn ramp((start, from): (u32, u32), (end, to): (u32, u32)) -> impl Iterator<Item = Stage> {
     let steps = if from == to { 1 } else { RAMP_STEPS };
     let length = Duration::from_secs(60) * (end - start) / steps;

@@ -7,7 +7,8 @@ use load::stamp::STAMP_BYTES;
 
 use crate::bench::quantity::RecordSizes;
 
-/// OMB sends the midpoint of each range. Also returns whether one was raised to the smallest size with a data check.
+/// Converts each range to its midpoint, which is the size that OMB sends. Also returns whether a size was raised to
+/// the minimum that the data check needs.
 pub(super) fn record_sizes(weights: &BTreeMap<String, u32>) -> anyhow::Result<(RecordSizes, bool)> {
     let mut classes = Vec::new();
     for (range, &weight) in weights {
@@ -28,7 +29,7 @@ fn midpoint(range: &str) -> Option<usize> {
     (min <= max).then(|| min.midpoint(max))
 }
 
-/// Unlike in Ringlog's own options, KB and MB are powers of two.
+/// Parses a size. Unlike in Ringlog's own options, KB and MB are powers of two.
 fn bytes(text: &str) -> Option<usize> {
     let text = text.trim().to_ascii_uppercase();
     let (number, factor) = [("KB", 1 << 10), ("MB", 1 << 20), ("B", 1), ("", 1)]

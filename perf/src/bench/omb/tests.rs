@@ -17,7 +17,7 @@ fn plan(omb: &Omb) -> Plan {
 }
 
 #[test]
-fn a_backlog_and_a_driver_are_taken_as_they_are() {
+fn backlog_workload_and_driver_are_read_unmodified() {
     let driver = file("driver-kafka/kafka-latency.yaml");
     let omb = read(&file("workloads/backlog.yaml"), Some(&driver), Some(1)).expect("OMB's files");
     let p = plan(&omb);
@@ -41,7 +41,7 @@ fn a_backlog_and_a_driver_are_taken_as_they_are() {
 }
 
 #[test]
-fn a_file_that_windows_has_saved_again_is_the_same() {
+fn windows_encodings_and_line_endings_are_accepted() {
     let source = std::fs::read_to_string(file("workloads/max-rate.yaml")).expect("a file");
     let plain = read(&file("workloads/max-rate.yaml"), None, Some(1)).expect("OMB's file").knobs;
     let dir = tempfile::tempdir().expect("a directory");
@@ -72,7 +72,7 @@ fn a_max_rate_workload_is_a_closed_loop_that_keeps_its_topics_and_subscriptions(
 }
 
 #[test]
-fn what_cannot_be_honoured_is_refused_in_one_sentence() {
+fn unsupported_settings_are_rejected_with_a_one_line_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let (workload, driver) = (dir.path().join("w.yaml"), dir.path().join("d.yaml"));
     let base = std::fs::read_to_string(file("workloads/search.yaml")).expect("a file");

@@ -22,7 +22,7 @@ use crate::report::remote::{RemoteBroker, TopicDurability};
 /// are about as rare as Prometheus scrapes.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Limits the number of threads.
+/// The maximum number of brokers to sample, which limits the number of threads.
 const BROKERS_SAMPLED_MAX: usize = 256;
 
 /// Collects the description of a cluster during one load.

@@ -1,4 +1,4 @@
-//! What any broker reports over the Kafka protocol: the cluster's members and the effective settings.
+//! Reads a remote cluster's brokers and effective settings over the Kafka protocol.
 
 use std::collections::HashMap;
 

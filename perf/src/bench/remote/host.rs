@@ -1,4 +1,4 @@
-//! Both ends of the admin endpoint's `/host` page.
+//! The admin endpoint's `/host` page, as the broker builds it and the benchmark reads it.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What the observer's threads share with the run. The lock is never held during I/O.
+//! State shared between the observer's threads and the run. The lock is never held during I/O.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,11 +1,12 @@
-//! What a stop of the broker must look like, and what other ways of measuring make of it.
+//! Computes the latencies that a broker pause must cause in theory, and compares several measurement methods with
+//! them.
 //!
 //! ```text
-//! records are due evenly over a window T; within it the broker stands still for S
-//! a record due t after the stop began waits S - t      latency
-//! so those that wait longer than x are (S - x) / T       S |\
-//! and the q-th percentile is  S - (1 - q) T                |  \
-//!                                                         0 +----\--------> due
+//! records are scheduled evenly over a window T, during which the broker pauses for S
+//! a record scheduled t after the pause began waits S - t     latency
+//! so the fraction that waits longer than x is (S - x) / T      S |\
+//! and the q-th quantile is S - (1 - q) T                         |  \
+//!                                                              0 +----\--------> t
 //! ```
 
 use std::time::Duration;
@@ -16,30 +17,30 @@ use load::recorder::Measurements;
 
 use crate::report::quantile::value_ns;
 
-/// How far the measured percentile may be from what arithmetic demands.
+/// Maximum relative error between the measured and the theoretical percentile.
 pub(super) const TOLERANCE: f64 = 0.02;
 
-/// The latency at quantile `q` that a stop of length `stop` within `window` must lead to; `None`
-/// where the stop is too short to be seen there.
+/// Returns the theoretical latency at quantile `q` for a pause of length `stop` within `window`. Returns `None` if
+/// the pause is too short to affect that quantile.
 pub(super) fn demanded(q: f64, window: Duration, stop: Duration) -> Option<Duration> {
     let beyond = window.mul_f64(1.0 - q);
     stop.checked_sub(beyond).filter(|left| !left.is_zero())
 }
 
-/// One percentile, measured in three ways. Microseconds.
+/// One percentile, measured in three ways. Times are in microseconds.
 #[derive(Clone, Debug, PartialEq, serde::Serialize)]
 pub(super) struct Row {
-    /// `p99`
+    /// The percentile's name, such as `p99`.
     pub(super) percentile: &'static str,
-    /// By arithmetic.
+    /// The theoretical value.
     pub(super) demanded_us: f64,
-    /// From the planned send, all samples in one histogram: ours.
+    /// Measured from the scheduled send time, with all samples in one histogram. This is Ringlog's method.
     pub(super) planned_send_us: f64,
-    /// Ours over what is demanded, less one.
+    /// Relative error of `planned_send_us` compared with `demanded_us`.
     pub(super) error: f64,
-    /// The mean over intervals of each interval's percentile: what tools that average print.
+    /// The mean of the per-interval percentiles, as reported by tools that average percentiles.
     pub(super) averaged_us: f64,
-    /// From the actual send: what closed loops and tools without a plan print.
+    /// Measured from the actual send time, as reported by closed loops and tools without a schedule.
     pub(super) actual_send_us: f64,
 }
 
@@ -69,14 +70,14 @@ impl Row {
         }
     }
 
-    /// Whether ours is what arithmetic demands.
+    /// Returns whether the measured value is within the tolerance of the theoretical one.
     pub(super) fn holds(&self) -> bool {
         self.error.abs() <= TOLERANCE
     }
 }
 
-/// The largest response time outside the stop, microseconds: the noise of the machine. The interval
-/// that saw the end of the stop, and the next, which may have drained the rest, are left out.
+/// Returns the highest response time outside the pause in microseconds, which indicates the machine's noise. Excludes
+/// the interval in which the pause ended and the next one, which may still be catching up.
 pub(super) fn elsewhere_max_us(measured: &Measurements) -> f64 {
     let largest = |samples: &Histogram<u64>| samples.max();
     let intervals = measured.intervals.iter();
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_holds_for_the_expected_stop_and_fails_on_either_side_of_it() {
+    fn check_passes_for_the_expected_pause_and_fails_for_a_shorter_or_longer_one() {
         let row = p99_after_a_stop_of(1000);
         assert!(row.holds(), "{row:?}");
         assert!(row.averaged_us < 20_000.0 && row.actual_send_us < 101.0, "{row:?}");
@@ -119,11 +120,11 @@ mod tests {
     }
 
     #[test]
-    fn a_second_in_a_minute_is_four_tenths_at_the_99th() {
+    fn one_second_pause_in_a_minute_gives_a_p99_of_400_ms() {
         let second = Duration::from_secs(1);
         let at = |q| demanded(q, Duration::from_secs(60), second).map(|d| d.as_millis());
         assert_eq!((at(0.99), at(0.999), at(0.9)), (Some(400), Some(940), None));
-        // By hand: records due every millisecond, 60 s, stopped from 20 s to 21 s.
+        // Cross-check by simulation: one record per millisecond for 60 s, with a pause from 20 s to 21 s.
         let mut waits: Vec<u64> =
             (0..60_000).map(|due| if (20_000..21_000).contains(&due) { 21_000 - due } else { 0 }).collect();
         waits.sort_unstable();

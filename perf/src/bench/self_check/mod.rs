@@ -29,22 +29,22 @@ use crate::report::units;
 use crate::scratch::ScratchDir;
 use arithmetic::{Row, TOLERANCE, demanded, elsewhere_max_us};
 
-/// Intervals as tools that average have them.
+/// Interval length, matching that of tools that average percentiles.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a stopped process may take to stand still.
+/// Timeout for the broker to pause after SIGSTOP.
 const STANDSTILL_MAX: Duration = Duration::from_secs(5);
 
-/// Percentiles that are checked.
+/// The percentiles to check.
 const PERCENTILES: [(&str, f64); 2] = [("p99", 0.99), ("p99.9", 0.999)];
 
-/// Bytes of a record: the load is about time, not about bytes.
+/// Record size. It is small because the check measures latency, not throughput.
 const RECORD_BYTES: u64 = 100;
 
-/// Large enough for what is due while the broker stands still, so that it is caught up at once.
+/// Large enough for all records scheduled during the pause, so that the producer catches up immediately.
 const BATCH_BYTES: u64 = 512 << 10;
 
-/// `ringlog bench self-check`
+/// Arguments of `ringlog bench self-check`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct SelfCheckArgs {
     /// Records per second, evenly spaced
@@ -64,27 +64,26 @@ pub struct SelfCheckArgs {
     pub json: bool,
 }
 
-/// What was found.
 #[derive(Debug, serde::Serialize)]
 struct SelfCheckResult {
     records_per_s: f64,
     window_s: f64,
-    /// From the broker's standstill to SIGCONT, as it really was.
+    /// Actual length of the pause in seconds, from when the broker stopped until SIGCONT.
     stop_s: f64,
     samples: u64,
     rows: Vec<Row>,
-    /// The largest response time.
+    /// The highest response time.
     max_us: f64,
-    /// The largest outside the stop: the machine's own noise.
+    /// The highest response time outside the pause, which indicates the machine's noise.
     elsewhere_max_us: f64,
-    /// Every row is within the tolerance.
+    /// Whether every row is within the tolerance.
     holds: bool,
 }
 
-/// Stops a broker and looks at what the lab says of it.
+/// Pauses a broker under load and checks that the measured latencies match the theory.
 ///
 /// # Errors
-/// Whatever kept the run from being carried out.
+/// If the run cannot be carried out.
 pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
     let (window, stop) = (args.duration.0, args.stop.0);
     for (name, q) in PERCENTILES {
@@ -131,7 +130,7 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
     Ok(if proof.holds { 0 } else { exit::FAILED })
 }
 
-/// The run, and how long the broker really stood still.
+/// Runs the load, and returns its outcome and the actual length of the pause.
 fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     let knobs = LoadOptions {
         mode: Some(Mode::Produce),
@@ -176,11 +175,11 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     })?;
     let stopped = match begins.recv() {
         Ok(()) => {
-            // In the middle, so that nothing of it falls out of the window.
+            // Pause mid-run, so that the whole effect falls within the measurement.
             std::thread::sleep(plan.duration / 3);
             Some(stand_still(pid, args.stop.0)?)
         }
-        // The generator ended before; it says why.
+        // The generator exited early. Joining it below returns its error.
         Err(_) => None,
     };
     let outcome = generator.join().map_err(|_| anyhow::anyhow!("the generator panicked"))??;
@@ -188,7 +187,7 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     Ok((outcome, stopped.unwrap_or_default()))
 }
 
-/// Stops the process for that long; returns how long it really stood still.
+/// Pauses the process for `length`, and returns the actual length of the pause.
 fn stand_still(pid: Pid, length: Duration) -> anyhow::Result<Duration> {
     kill_process(pid, Signal::STOP).context("cannot pause the broker")?;
     let asked = Instant::now();

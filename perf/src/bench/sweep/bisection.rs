@@ -23,7 +23,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_ends_within_its_tolerance_below_the_true_rate() {
+    fn search_converges_within_its_tolerance_below_the_true_rate() {
         for true_rate in [0.0, 700.0, 31_000.0, 50_000.0, 77_777.0, 100_000.0] {
             let mut points = Vec::new();
             while let Some(rate) = next_rate(&points, 100_000.0, 0.05) {

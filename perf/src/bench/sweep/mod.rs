@@ -25,13 +25,13 @@ use runner::{Rate, Sweep};
 /// The default of `--steps`.
 const STEPS: usize = 12;
 
-/// The percentile of a search that names no limit.
+/// The percentile to limit in a search from an OMB workload, which specifies no latency limit.
 const OMB_LIMIT: PercentileSpec = P99;
 
-/// `ringlog bench search`
+/// Arguments of `ringlog bench search`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct SearchArgs {
-    /// The load. Its rate options are ignored.
+    /// The benchmark options that define the load. The rate options are ignored.
     #[command(flatten)]
     pub bench: BenchArgs,
     /// Latency limit, from scheduled send to acknowledgement, at any percentile
@@ -45,10 +45,10 @@ pub struct SearchArgs {
     pub steps: usize,
 }
 
-/// `ringlog bench curve`
+/// Arguments of `ringlog bench curve`.
 #[derive(clap::Args, Clone, Debug)]
 pub struct CurveArgs {
-    /// The load. Its rate options are ignored.
+    /// The benchmark options that define the load. The rate options are ignored.
     #[command(flatten)]
     pub bench: BenchArgs,
     /// Rates to try, in records per second
@@ -71,10 +71,10 @@ pub struct CurveArgs {
     pub shares: Vec<Fraction>,
 }
 
-/// Searches for the highest sustainable rate; returns the exit code.
+/// Searches for the highest sustainable rate, and returns the exit code.
 ///
 /// # Errors
-/// Whatever kept a load from starting, or a report from being written.
+/// If a run cannot start or a report cannot be written.
 pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
     if args.tolerance.0 <= 0.0 || !(1..=POINTS_MAX).contains(&args.steps) {
         bail!(exit::UsageError::new(format!(
@@ -86,10 +86,10 @@ pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
     sweep.close(result)
 }
 
-/// The search that `producerRate: 0` of an OMB workload asks for: any latency below a second will do.
+/// Runs the search that `producerRate: 0` in an OMB workload requests, with a p99 limit of one second.
 ///
 /// # Errors
-/// As [`search`].
+/// The same as for [`search`].
 pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
     let limit = LatencyLimit { percentile: OMB_LIMIT.into(), us: 1e6 };
     eprintln!(
@@ -99,10 +99,10 @@ pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
     search(&SearchArgs { bench: args.clone(), limit, tolerance: Fraction(0.05), steps: STEPS })
 }
 
-/// Measures latency at each rate; returns the exit code.
+/// Measures latency at each rate, and returns the exit code.
 ///
 /// # Errors
-/// Whatever kept a load from starting, or a report from being written.
+/// If a run cannot start or a report cannot be written.
 pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
     let asked = if args.rates.is_empty() { args.shares.len() } else { args.rates.len() };
     if !(1..=POINTS_MAX).contains(&asked) {

@@ -1,10 +1,10 @@
-//! A sweep in the terminal.
+//! Formats the results of a sweep for the terminal.
 
 use crate::report::curve::{CurveDocument, CurveKind, LimitingFactor, PointLatency, is_futile, rate_text};
 use crate::report::quantile::P50;
 use crate::report::units;
 
-/// The point with this index.
+/// Formats the point with this index as one line.
 pub(super) fn line(document: &CurveDocument, index: usize) -> String {
     let (point, percentile) = (&document.points[index], CurveDocument::main_percentile(&[document]));
     let time = |latency, percentile| {
@@ -21,7 +21,7 @@ pub(super) fn line(document: &CurveDocument, index: usize) -> String {
     format!("{line}  {}", point.verdict())
 }
 
-/// All points by rate, and the result.
+/// Formats all points in order of rate, followed by the result.
 pub(super) fn summary(document: &CurveDocument) -> String {
     let mut lines: Vec<String> = document.by_rate().iter().map(|(index, _)| line(document, *index)).collect();
     lines.extend(
@@ -35,7 +35,7 @@ pub(super) fn summary(document: &CurveDocument) -> String {
     lines.join("\n") + "\n"
 }
 
-/// What to change if the host or the load generator spoiled every rate.
+/// Returns advice for the user if the host or the load generator invalidated every rate.
 fn advice(document: &CurveDocument) -> Vec<String> {
     if !is_futile(&document.points) {
         return Vec::new();
@@ -62,7 +62,7 @@ mod tests {
     use crate::report::sample;
 
     #[test]
-    fn a_spoiled_sweep_is_to_be_repeated_without_its_interference() {
+    fn disturbed_sweep_advises_repeating_it_without_the_interference() {
         let text = |kind, factor| {
             let points = vec![CurvePoint { stopped_by: Some(factor), ..CurvePoint::default() }; 2];
             summary(&CurveDocument { kind, points, ..CurveDocument::new(&sample::run(7).document, None) })

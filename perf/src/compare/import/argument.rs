@@ -77,7 +77,7 @@ impl InputArgument {
         self.tag.is_some() || self.unit.is_some() || self.operation.is_some()
     }
 
-    /// What is known about an imported file before it is read.
+    /// Returns the initial description of an imported file, before its contents are read.
     pub(super) fn facts(&self, format: &'static str) -> SourceFacts {
         let path = self.path.display().to_string();
         let name = self.name.clone().unwrap_or_else(|| path.clone());

@@ -14,13 +14,13 @@ pub(super) const CORRUPT: &str = "the histogram is truncated or corrupt; remove 
 const V2_COOKIE: [u8; 4] = [0x1c, 0x84, 0x93, 0x13];
 const V2_COMPRESSED_COOKIE: [u8; 4] = [0x1c, 0x84, 0x93, 0x14];
 
-/// The V2 header and its fields.
+/// The size of the V2 header. The following constants locate its fields.
 const HEADER_BYTES: usize = 40;
 const COUNTS_LENGTH: Range<usize> = 4..8;
 const NORMALIZING_OFFSET: Range<usize> = 8..12;
 const CONVERSION_RATIO: Range<usize> = 32..40;
 
-/// More than the counts of a full histogram with five significant digits.
+/// The size limit of the encoded counts. It exceeds that of a full histogram with five significant digits.
 const COUNTS_BYTES_MAX: u32 = 64 << 20;
 
 /// Decodes an integer V2 histogram from Base64.

@@ -63,7 +63,7 @@ pub(super) fn parse(
     Ok(curves.into_iter().map(source).collect())
 }
 
-/// Untagged intervals have the empty tag.
+/// Merges the intervals of each tag. Untagged intervals have the empty tag.
 fn merge_by_tag<'a>(
     text: &'a str,
     wanted: Option<&str>,

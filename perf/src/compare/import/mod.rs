@@ -20,7 +20,7 @@ use super::runs;
 use super::source::Source;
 pub use argument::{InputArgument, TimeUnit};
 
-/// A day of one-second intervals with a few tags fits.
+/// The size limit of an input file. A day of one-second intervals with a few tags fits.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 const NOT_A_LOG: &str = "the options after `#` apply only to HdrHistogram logs";
 

@@ -39,7 +39,7 @@ const NAMED: [(&str, f64); 7] = [
 
 /// A listed quantile stands for a lower one if their tails differ by at most this share. OMB's steps are about 1 % apart.
 const TAIL_TOLERANCE: f64 = 0.05;
-/// A day.
+/// The longest plausible latency, which is one day.
 const PLAUSIBLE_MS_MAX: f64 = 86_400_000.0;
 
 pub(super) fn parse(text: &str, input: &InputArgument) -> anyhow::Result<Source> {
@@ -72,7 +72,7 @@ pub(super) fn parse(text: &str, input: &InputArgument) -> anyhow::Result<Source>
     Ok(Source { facts, latency, runs: None })
 }
 
-/// OMB samples its rates at equal intervals.
+/// Returns the mean of a list of rates. It needs no weights, because OMB samples its rates at equal intervals.
 fn mean(list: &Value) -> Option<f64> {
     let list = list.as_array().filter(|list| !list.is_empty())?;
     Some(list.iter().map(Value::as_f64).sum::<Option<f64>>()? / list.len() as f64)

@@ -9,7 +9,7 @@ use crate::compare::stats::BetterDirection;
 
 /// Runs needed for a baseline. As many consecutive marks in one direction start a new baseline.
 pub const BASELINE_RUNS_MIN: usize = 3;
-/// Older runs are dropped, because machines drift.
+/// The maximum number of runs in a baseline. Older runs are dropped, because a machine's performance drifts.
 pub const BASELINE_RUNS_MAX: usize = 10;
 /// The 99th percentile of Student's t distribution for each baseline size.
 const STUDENT_T: [f64; BASELINE_RUNS_MAX - BASELINE_RUNS_MIN + 1] =

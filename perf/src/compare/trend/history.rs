@@ -12,9 +12,10 @@ use crate::report::folder;
 use crate::report::json::RunReport;
 use crate::report::run::{self, is_run};
 
-/// Enough for layouts such as `BRANCH/DATE/WORKLOAD/RUN`. It also ends symbolic link cycles.
+/// The maximum search depth, which is enough for layouts such as `BRANCH/DATE/WORKLOAD/RUN`. It also ends symbolic
+/// link cycles.
 const DEPTH_MAX: usize = 4;
-/// Bounds memory: all reports are held at once.
+/// The maximum number of runs. It bounds memory, because all reports are held at once.
 const RUNS_MAX: usize = 20_000;
 const REPORT_BYTES_MAX: u64 = 64 << 20;
 
@@ -23,7 +24,7 @@ const REPORT_BYTES_MAX: u64 = 64 << 20;
 pub struct RunHistory {
     /// Each run's directory and report, oldest first.
     pub runs: Vec<(PathBuf, RunReport)>,
-    /// What could not be read.
+    /// Warnings about inputs that could not be read.
     pub warnings: Vec<String>,
     /// How many of the warnings are about a `report.json`.
     pub unreadable_reports: usize,
@@ -65,7 +66,7 @@ impl RunHistory {
         }
     }
 
-    /// `seen` keeps a link such as `latest` from counting a run twice.
+    /// Searches a directory for runs. `seen` keeps a link such as `latest` from counting a run twice.
     fn visit(&mut self, dir: &Path, depth: usize, seen: &mut BTreeSet<PathBuf>) -> anyhow::Result<()> {
         let failed = || format!("cannot list {}", dir.display());
         if depth > DEPTH_MAX

@@ -33,7 +33,7 @@ pub struct TrendOptions {
     pub force: bool,
 }
 
-/// What `--json` prints.
+/// The trend report, as printed by `--json`.
 #[derive(Debug, Clone, Serialize)]
 pub struct TrendDocument {
     /// Version of this document.
@@ -54,11 +54,11 @@ pub struct TrendDocument {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TrendStatus {
-    /// Its data check failed.
+    /// The run's data check failed.
     DataCheckFailed,
     /// A primary metric regressed.
     Regression,
-    /// It is partial, lacks the primary metrics, or has too few predecessors.
+    /// The run is partial, lacks the primary metrics, or has too few predecessors.
     NoVerdict,
     /// No primary metric regressed.
     NoRegression,
@@ -69,13 +69,13 @@ pub enum TrendStatus {
 pub struct TrendSeries {
     /// Name of the workload.
     pub workload: String,
-    /// Its heading.
+    /// The series' heading.
     pub title: String,
     /// The properties that separate it from other series of the same workload.
     pub variant: BTreeMap<String, String>,
     /// The state of its latest run.
     pub status: TrendStatus,
-    /// At least one.
+    /// The runs. There is at least one.
     pub runs: Vec<TrendRun>,
     /// The primary metrics, and the informational ones that were measured.
     pub metrics: Vec<TrendMetric>,
@@ -84,9 +84,9 @@ pub struct TrendSeries {
 /// One run of a series.
 #[derive(Debug, Clone, Serialize)]
 pub struct TrendRun {
-    /// Its directory, relative to the one that was searched.
+    /// The run's directory, relative to the one that was searched.
     pub name: String,
-    /// Its directory.
+    /// The path of the run's directory.
     pub path: String,
     /// Start of the measurement.
     pub started_unix_ms: u64,
@@ -99,9 +99,9 @@ pub struct TrendRun {
 /// One metric over the runs of a series.
 #[derive(Debug, Clone, Serialize)]
 pub struct TrendMetric {
-    /// Its name for `--metric`.
+    /// The metric's name for `--metric`.
     pub metric: String,
-    /// Its name for display.
+    /// The metric's display name.
     pub label: String,
     /// Unit of its values.
     pub unit: String,
@@ -172,7 +172,7 @@ impl TrendDocument {
     }
 }
 
-/// A superseded series will never get a verdict, so it does not withhold the overall one.
+/// Returns the overall status. Superseded series do not block it, because they will never get a verdict.
 fn overall_status(all: &[TrendSeries], history: &RunHistory) -> TrendStatus {
     let started =
         |series: &TrendSeries, back| series.runs.iter().nth_back(back).map(|run| run.started_unix_ms);
@@ -232,7 +232,8 @@ fn series(
     }
 }
 
-/// Invalid runs are assessed, because a regression can itself invalidate a run by making it miss its rate.
+/// Computes a metric's point for each run. Invalid runs are assessed too, because a regression can itself invalidate
+/// a run by making it miss its rate.
 fn points<'a>(
     spec: &MetricSpec,
     values: impl Iterator<Item = (&'a RunReport, Option<f64>)>,

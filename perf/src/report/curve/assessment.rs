@@ -83,7 +83,7 @@ fn objection(
             consumers.records_per_s / report.throughput.records_per_s + stalled
                 >= 1.0 - validity::RATE_TOLERANCE
         }),
-        // Stalls delay only the records that meet them, and by no more than their total length.
+        // Stalls delay only the records in flight during them, and by no more than their total length.
         _ => {
             !exceeded_without(run, limit, stalled + late, 0.0)
                 && !exceeded_without(run, limit, late, stalled * report.throughput.wall_s * 1e6)

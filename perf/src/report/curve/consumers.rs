@@ -13,7 +13,8 @@ const GROWTH_SHARE_MAX: f64 = 0.01;
 /// The records in flight vary by about this much traffic, or this many records, without any backlog.
 const JITTER_S: f64 = 0.05;
 const JITTER_RECORDS: f64 = 10.0;
-/// A shorter pause that happens to span the end of the measurement is a matter of latency.
+/// The shortest final pause that counts as falling behind. A shorter one that happens to span the end of the
+/// measurement only affects latency.
 const FINAL_PAUSE_S: f64 = 0.5;
 
 /// How the consumers followed the producers.

@@ -11,51 +11,52 @@ use crate::report::percentile::Percentile;
 use crate::report::quantile::{LADDER, P50, P99};
 use crate::report::{units, validity};
 
-/// The version of `curve.json`. It rises when a key changes its meaning or goes away.
+/// Schema version of `curve.json`. It is incremented when a key is removed or changes its meaning.
 pub const CURVE_SCHEMA_VERSION: u32 = 1;
 
-/// The most rates of one sweep.
+/// Maximum number of rates in one search or curve.
 pub const POINTS_MAX: usize = 64;
 
-/// The percentiles of further limits are checked but not plotted.
+/// The maximum number of limit percentiles to plot. Further limits are checked but not plotted.
 const LIMITED_PERCENTILES_MAX: usize = 4;
 
 /// The command that ran.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CurveKind {
-    /// The highest rate that keeps a limit.
+    /// A search for the highest rate that meets a latency limit.
     Search,
-    /// Latency at given rates.
+    /// A measurement of latency at given rates.
     Curve,
 }
 
-/// The whole document.
+/// The contents of `curve.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CurveDocument {
     /// [`CURVE_SCHEMA_VERSION`] of the writer.
     pub schema_version: u32,
-    /// What was asked.
+    /// Whether this is a search or a curve.
     pub kind: CurveKind,
-    /// Names the folder; its points are `RUN_ID-NN`.
+    /// The name of the output directory. The run for each rate has the ID `RUN_ID-NN`.
     pub run_id: String,
-    /// Version of the tool.
+    /// Version of the benchmark tool.
     pub tool_version: String,
     /// Name of the workload.
     pub workload: String,
-    /// When it began, milliseconds since the epoch.
+    /// Start time, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
-    /// The command that repeats it.
+    /// The command line that reproduces the measurement.
     pub command_line: String,
-    /// What an acknowledgement meant.
+    /// The durability that an acknowledgement guaranteed.
     pub durability: Durability,
-    /// The broker under load.
+    /// The broker under test.
     pub broker: BrokerFacts,
-    /// Where it ran.
+    /// The machine that ran the benchmark.
     pub machine: MachineFingerprint,
-    /// What a closed loop of the same shape reached first, records per second; `None` if nobody asked.
+    /// The maximum rate in records per second, from an initial closed loop of the same load. `None` if it was not
+    /// measured.
     pub max_records_per_s: Option<f64>,
-    /// The limit of a search.
+    /// The latency limit, for a search.
     pub limit: Option<CurveLimit>,
     /// For a search, a copy of `sustainable`.
     pub found: Option<SearchResult>,
@@ -67,18 +68,18 @@ pub struct CurveDocument {
     pub consumers_assessed: bool,
     /// Whether it ended before its last rate.
     pub partial: bool,
-    /// Every rate that was tried, in the order of trying.
+    /// The result for each rate, in the order of measurement.
     pub points: Vec<CurvePoint>,
 }
 
-/// A latency that must not be exceeded.
+/// A latency limit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CurveLimit {
     /// The percentile's key, such as `p999`.
     pub percentile: String,
-    /// As printed: `p99.9 ≤ 5ms`.
+    /// The limit as displayed, such as `p99.9 ≤ 5ms`.
     pub label: String,
-    /// The most that it may be, microseconds.
+    /// The limit in microseconds.
     pub us: f64,
 }
 
@@ -161,7 +162,7 @@ impl CurveDocument {
         bracket(&self.points).1.is_none_or(|next| next.status() != RateStatus::Failed)
     }
 
-    /// What happened above the highest sustainable rate.
+    /// Describes the result of the next rate above the highest sustainable one.
     pub fn next_rate_verdict(&self) -> String {
         match bracket(&self.points).1 {
             Some(next) => format!("{} records/s {}", rate_text(next.records_per_s), next.verdict()),

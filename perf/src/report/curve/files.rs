@@ -10,15 +10,15 @@ use super::document::{CURVE_SCHEMA_VERSION, CurveDocument, POINTS_MAX};
 use super::point::{CurvePoint, LimitingFactor};
 use crate::report::{Run, folder, page, run};
 
-/// The largest `curve.json` that is read.
+/// Maximum size of a `curve.json` file.
 const CURVE_BYTES_MAX: u64 = 16 << 20;
 /// The longest file name on Linux.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Writes `curve.json` and its page into `dir`.
+/// Writes `curve.json` and its HTML page to `dir`.
 ///
 /// # Errors
-/// A file cannot be written.
+/// If a file cannot be written.
 pub fn write(dir: &Path, curve: &CurveDocument) -> io::Result<()> {
     folder::write_atomically(&dir.join("curve.json"), serde_json::to_string_pretty(curve)? + "\n")?;
     folder::write_atomically(&dir.join("index.html"), page::curve(curve))

@@ -20,15 +20,15 @@ pub struct CurvePoint {
     pub achieved_records_per_s: f64,
     /// Acknowledged megabytes (10^6) of keys and values per second.
     pub mb_per_s: f64,
-    /// Acknowledged over planned, 0 to 1.
+    /// The acknowledged rate as a fraction of the planned rate, from 0 to 1.
     pub achieved_share: f64,
-    /// Share of late sends, 0 to 1.
+    /// Fraction of sends that were late, from 0 to 1.
     pub late_share: f64,
     /// Whether the rate is sustainable.
     pub held: bool,
     /// Why it is not; `None` if it is, or if the run was interrupted.
     pub stopped_by: Option<LimitingFactor>,
-    /// The same as text, with the measured values.
+    /// The same reason as text, with the measured values.
     #[serde(default)]
     pub reason: Option<String>,
     /// Scheduled send to acknowledgement.
@@ -38,7 +38,7 @@ pub struct CurvePoint {
     /// Percentiles that a limit names and `response_us` lacks.
     #[serde(default)]
     pub other_response_us: BTreeMap<String, f64>,
-    /// The same for `end_to_end_us`.
+    /// Percentiles that a limit names and `end_to_end_us` lacks.
     #[serde(default)]
     pub other_end_to_end_us: BTreeMap<String, f64>,
     /// `None` without consumers.
@@ -49,7 +49,7 @@ pub struct CurvePoint {
     pub slo: Vec<SloResult>,
     /// CPU time of all brokers during the measurement, if it is known.
     pub cpu_seconds: Option<f64>,
-    /// The same per 10^9 acknowledged bytes, which equals nanoseconds per byte.
+    /// The CPU time per 10^9 acknowledged bytes, which equals nanoseconds per byte.
     #[serde(default)]
     pub cpu_seconds_per_gb: Option<f64>,
     /// The run's subdirectory.
@@ -57,7 +57,7 @@ pub struct CurvePoint {
 }
 
 impl CurvePoint {
-    /// What the run shows about its rate.
+    /// Returns whether this rate passed, failed or could not be assessed.
     pub fn status(&self) -> RateStatus {
         use LimitingFactor::{
             Consumers, Data, Generator, Host, Incomplete, Latency, Rate, Refused, Samples, Slo,
@@ -127,7 +127,7 @@ impl PointLatency {
     /// Both, in the order of charts and columns.
     pub const ALL: [Self; 2] = [Self::Response, Self::EndToEnd];
 
-    /// For column headings.
+    /// Returns the name for column headings.
     pub fn word(self) -> &'static str {
         match self {
             Self::Response => "produce",
@@ -143,19 +143,19 @@ impl PointLatency {
     }
 }
 
-/// What a run shows about its rate.
+/// The verdict on one rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RateStatus {
-    /// It is sustainable.
+    /// The rate is sustainable.
     Passed,
-    /// It is not sustainable.
+    /// The rate is not sustainable.
     Failed,
-    /// The run shows neither.
+    /// The run does not show whether the rate is sustainable.
     NotAssessed,
 }
 
 impl RateStatus {
-    /// As printed.
+    /// Returns the display text.
     pub fn word(self) -> &'static str {
         match self {
             Self::Passed => "passed",
@@ -183,7 +183,7 @@ pub enum LimitingFactor {
     Host,
     /// Requests were rejected or received no response.
     Refused,
-    /// Records were lost, duplicated, reordered or changed.
+    /// Records were lost, duplicated, reordered or corrupted.
     Data,
     /// The metric of a limit was not measured or has too few samples.
     Samples,
@@ -192,7 +192,7 @@ pub enum LimitingFactor {
 }
 
 impl LimitingFactor {
-    /// As printed.
+    /// Returns the display text.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {

@@ -28,7 +28,7 @@ pub enum ReportKind {
 }
 
 impl ReportKind {
-    /// As printed.
+    /// Returns the display text.
     pub fn label(self) -> &'static str {
         match self {
             Self::Run => "run",
@@ -45,7 +45,7 @@ impl ReportKind {
 pub struct Badge {
     /// `good`, `plain`, `warn` or `bad`.
     pub class: &'static str,
-    /// As printed.
+    /// The display text.
     pub label: &'static str,
 }
 
@@ -61,9 +61,9 @@ pub struct IndexEntry {
     pub kind: ReportKind,
     /// Whether it is a run inside a report of another kind.
     pub nested: bool,
-    /// If false, `detail` has the reason.
+    /// Whether the report could be read. If not, `detail` has the reason.
     pub readable: bool,
-    /// Its result; never empty.
+    /// The report's result; never empty.
     pub badges: Vec<Badge>,
     /// When it started.
     pub started_unix_ms: Option<u64>,

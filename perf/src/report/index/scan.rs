@@ -15,7 +15,7 @@ use crate::compare::verdict::{COMPARISON_SCHEMA_VERSION, ComparisonDocument};
 use crate::report::{curve, folder};
 use crate::{text, versus};
 
-/// Keeps the page below about 25 MB.
+/// The maximum number of reports, which keeps the page below about 25 MB.
 const ENTRIES_MAX: usize = 20_000;
 
 /// Ends the search if a symbolic link leads into a large unrelated tree.
@@ -128,7 +128,8 @@ fn inode(dir: &Path) -> Option<(u64, u64)> {
     dir.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
-/// Links go last, so that a run is listed under its own name rather than under one such as `latest`.
+/// Queues the subdirectories of `dir`. Symbolic links go last, so that a run is listed under its own name rather than
+/// under one such as `latest`.
 fn enqueue_children(dir: &Path, queue: &mut VecDeque<PathBuf>) -> std::io::Result<()> {
     for child in fs::read_dir(dir)? {
         let child = child?;

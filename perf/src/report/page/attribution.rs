@@ -6,7 +6,7 @@ use crate::report::attribution::AttributedInterval;
 use crate::report::json::RunReport;
 use crate::report::units;
 
-/// Empty unless the brokers are Ringlog.
+/// Renders the section on the worst intervals. It is empty unless the brokers are Ringlog.
 pub(super) fn worst_intervals(document: &RunReport) -> String {
     let Some(attribution) = &document.attribution else { return String::new() };
     let rows = attribution.intervals.iter().enumerate().map(|(index, interval)| {
@@ -29,7 +29,7 @@ pub(super) fn worst_intervals(document: &RunReport) -> String {
     )
 }
 
-/// Empty unless a broker has a limit.
+/// Renders the section on container limits. It is empty unless a broker has a limit.
 pub(super) fn containers(document: &RunReport) -> String {
     if document.broker.containers.is_empty() {
         return String::new();

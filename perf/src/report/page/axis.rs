@@ -1,6 +1,6 @@
-//! Scales and ticks: from values to places in a drawing and to the round numbers beside them.
+//! Chart scales, which map values to coordinates, and axis ticks at round numbers.
 
-/// A value range laid on a range of coordinates, linearly or by decades.
+/// A linear or logarithmic mapping from a range of values to a range of coordinates.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Scale {
     low: f64,
@@ -11,19 +11,19 @@ pub(super) struct Scale {
 }
 
 impl Scale {
-    /// Equal steps of value take equal room. `low < high`.
+    /// Creates a linear scale. Requires `low < high`.
     pub(super) fn linear(values: (f64, f64), places: (f64, f64)) -> Self {
         assert!(values.0 < values.1, "a scale needs room");
         Self { low: values.0, high: values.1, from: places.0, to: places.1, logarithmic: false }
     }
 
-    /// Equal factors take equal room. `0 < low < high`.
+    /// Creates a logarithmic scale. Requires `0 < low < high`.
     pub(super) fn logarithmic(values: (f64, f64), places: (f64, f64)) -> Self {
         assert!(0.0 < values.0 && values.0 < values.1, "a logarithmic scale needs positive room");
         Self { low: values.0, high: values.1, from: places.0, to: places.1, logarithmic: true }
     }
 
-    /// Where a value lies; values outside lie on the edge.
+    /// Returns the coordinate of `value`, clamped to the scale's range.
     pub(super) fn at(&self, value: f64) -> f64 {
         let value = value.clamp(self.low, self.high);
         let share = if self.logarithmic {
@@ -35,18 +35,19 @@ impl Scale {
     }
 }
 
-/// One line of a grid.
+/// A grid line.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Tick {
-    /// Where.
+    /// The tick's position on the axis.
     pub(super) value: f64,
-    /// Drawn stronger: a power of ten.
+    /// Whether the line is at a power of ten, and therefore emphasized.
     pub(super) major: bool,
-    /// Has its number beside it.
+    /// Whether the line has a label.
     pub(super) labelled: bool,
 }
 
-/// The smallest range of 1-2-5 numbers around these values, at least a factor of five wide.
+/// Returns the smallest range that contains both values and ends on numbers of the 1-2-5 series. Ranges narrower than
+/// a factor of five are widened.
 pub(super) fn log_range(smallest: f64, largest: f64) -> (f64, f64) {
     let smallest = smallest.max(1.0);
     let largest = largest.max(smallest);
@@ -59,13 +60,13 @@ pub(super) fn log_range(smallest: f64, largest: f64) -> (f64, f64) {
     (low, high)
 }
 
-/// 1, 2, 5, 10, 20, 50 … up to 5 × 10^15: beyond any latency in nanoseconds.
+/// Yields 1, 2, 5, 10, 20, 50 and so on up to 5 × 10^15, which exceeds any latency in nanoseconds.
 fn one_two_five() -> impl Iterator<Item = f64> {
     (0..16).flat_map(|decade| [1.0, 2.0, 5.0].map(|step| step * 10_f64.powi(decade)))
 }
 
-/// Grid lines at 1, 2 and 5 of each decade. Over more than `labelled_decades` decades only powers
-/// of ten get a number.
+/// Returns grid lines at 1, 2 and 5 in each decade. If the range spans more than `labelled_decades` decades, only
+/// powers of ten are labelled.
 pub(super) fn log_ticks(range: (f64, f64), labelled_decades: f64) -> Vec<Tick> {
     let dense = (range.1 / range.0).log10() <= labelled_decades;
     one_two_five()
@@ -77,7 +78,7 @@ pub(super) fn log_ticks(range: (f64, f64), labelled_decades: f64) -> Vec<Tick> {
         .collect()
 }
 
-/// The top of a linear axis from zero and its grid lines, about `count` of them.
+/// Returns the upper end of a linear axis from zero that covers `largest`, and about `count` grid lines.
 pub(super) fn linear_ticks(largest: f64, count: u32) -> (f64, Vec<Tick>) {
     let largest = if largest > 0.0 { largest } else { 1.0 };
     let rough = largest / f64::from(count.max(1));
@@ -94,7 +95,7 @@ pub(super) fn linear_ticks(largest: f64, count: u32) -> (f64, Vec<Tick>) {
     (steps * step, ticks)
 }
 
-/// Times in seconds for an axis from 0 to `end`, at most about ten.
+/// Returns up to about ten tick positions, in seconds, for a time axis from 0 to `end`.
 pub(super) fn time_ticks(end: f64) -> Vec<f64> {
     const STEPS: [f64; 14] =
         [0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1_800.0, 3_600.0, 14_400.0];
@@ -102,7 +103,7 @@ pub(super) fn time_ticks(end: f64) -> Vec<f64> {
     (0..=(end / step + 1e-9) as u32).map(|i| f64::from(i) * step).collect()
 }
 
-/// `12 s`, `2:30` (minutes and seconds) or `1:02:30`.
+/// Formats a time axis label as `12 s`, `2:30` or `1:02:30`, depending on the length of the axis.
 pub(super) fn time_label(seconds: f64, end: f64) -> String {
     let whole = seconds.round() as u64;
     if end < 120.0 {
@@ -119,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scales_meet_their_ends_and_clamp() {
+    fn scales_map_their_endpoints_and_clamp() {
         let linear = Scale::linear((0.0, 10.0), (100.0, 200.0));
         assert_eq!((linear.at(0.0), linear.at(5.0), linear.at(11.0)), (100.0, 150.0, 200.0));
         let log = Scale::logarithmic((1.0, 100.0), (50.0, 0.0));

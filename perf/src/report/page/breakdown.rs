@@ -6,7 +6,7 @@ use crate::report::json::RunReport;
 use crate::report::tail::BrokerLoad;
 use crate::report::units;
 
-/// Empty with a single broker, whose figures are those of the run.
+/// Renders the section on load per broker. It is empty with a single broker, whose figures are those of the run.
 pub(super) fn brokers(document: &RunReport) -> String {
     if document.per_broker.len() < 2 {
         return String::new();
@@ -48,7 +48,7 @@ fn broker_row(index: usize, broker: &BrokerLoad, produces: bool) -> String {
     format!("{}{cells}", titled(&format!("broker {}", broker.id), &broker.address))
 }
 
-/// Empty unless several partitions have samples.
+/// Renders the section on the slowest partitions. It is empty unless several partitions have samples.
 pub(super) fn partitions(document: &RunReport) -> String {
     let Some(all) = document.produce.response_us.filter(|_| document.slowest_partitions.len() > 1) else {
         return String::new();

@@ -2,7 +2,7 @@
 
 use super::stacked::labelled;
 
-/// A capacity page has several charts for every rate, which take about 100 KB.
+/// The size limit of a capacity page. It has several charts for every rate, which take about 100 KB.
 pub(super) const RATE_PAGE_BYTES_MAX: usize = 12_000_000;
 
 const OMITTED: &str =

@@ -1,4 +1,4 @@
-//! Several brokers: what replication takes, and what the death of one did.
+//! Renders the page section on replication cost and failover.
 
 use std::fmt::Write;
 
@@ -8,7 +8,7 @@ use crate::report::json::RunReport;
 use crate::report::quantile::LADDER;
 use crate::report::units;
 
-/// Nothing for a run on one broker whose partitions kept their leader.
+/// Renders the cluster section. Empty for a single broker without leader changes.
 pub(super) fn cluster(document: &RunReport) -> String {
     let said = sentences(document);
     if said.is_empty() {

@@ -24,16 +24,16 @@ use crate::report::data::{Interval, OPERATIONS, SamplesOf};
 use crate::report::identity;
 use crate::report::units;
 
-/// The document, where it lies beside the page.
+/// Name of the JSON document that may be next to the page.
 const JSON: &str = "comparison.json";
-/// Warnings, differences and runs on the page.
+/// Maximum number of warnings, differences or runs to list.
 const LINES_SHOWN_MAX: usize = 60;
-/// Characters of one of them.
+/// Maximum characters per listed line.
 const LINE_SHOWN_MAX: usize = 300;
-/// Colour classes of the two sides.
+/// CSS colour classes of the two sides.
 const CLASSES: [&str; 2] = ["s3", "s1"];
 
-/// The whole page.
+/// Renders the comparison page.
 pub(super) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &Path) -> String {
     let title =
         shortened(&format!("{} · comparison · ringlog", identity::workload_label(&document.workload)), 300);
@@ -161,7 +161,7 @@ fn verdict(document: &ComparisonDocument) -> String {
     )
 }
 
-/// The operations that both sides have samples of.
+/// Returns the operations for which both sides have samples. Fetch latency is used only if there is no other.
 fn operations(a: &RunSet, b: &RunSet) -> Vec<(&'static str, SamplesOf)> {
     let both = |of: SamplesOf| of(&a.latency).is_some() && of(&b.latency).is_some();
     let found: Vec<_> = OPERATIONS[..3].iter().copied().filter(|(_, of)| both(*of)).collect();

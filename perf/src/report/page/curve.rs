@@ -1,6 +1,6 @@
-//! The percentile curve: latency over "nines". The horizontal axis is 1/(1-q), one decade per nine,
-//! so that 99 % and 99.99 % get equal room. Solid where the samples carry the percentile; the last
-//! samples beyond that are hollow points, each one sample.
+//! Draws the percentile curve. The horizontal axis is 1/(1-q) on a logarithmic scale, so each additional nine takes
+//! the same width. The line is solid where there are enough samples for the percentile. Each sample beyond that is
+//! drawn as a hollow point.
 
 use std::fmt::Write;
 
@@ -14,31 +14,33 @@ use crate::report::quantile::{LADDER, SAMPLES_BEYOND_MIN, is_carried, value_ns};
 use crate::report::units;
 
 const HEIGHT: f64 = 470.0;
-/// More labels do not fit on the axis. Curves of more than 10^9 samples end at its edge.
+/// The most nines on the percentile axis, because more labels do not fit. Curves of more than 10^9 samples end at its
+/// edge.
 const NINES_MAX: f64 = 9.0;
 
-/// Points per decade: a step every few pixels.
+/// Points per decade, which gives one every few pixels.
 const STEPS_PER_NINE: u32 = 48;
-/// The same for the thin lines of single runs.
+/// Points per decade for the thin lines of individual runs.
 const RUN_STEPS_PER_NINE: u32 = 12;
-/// Single runs that are drawn of one series; the band covers all.
+/// Maximum number of individual runs to draw per series. The shaded band covers all runs.
 const RUNS_DRAWN_MAX: usize = 20;
 
-/// One curve.
+/// One curve of a percentile chart.
 #[derive(Debug, Clone)]
 pub(super) struct Series<'a> {
-    /// Class of the style sheet.
+    /// The CSS class.
     pub(super) class: &'static str,
-    /// Words at its end.
+    /// The label at the end of the line.
     pub(super) name: &'a str,
-    /// Its samples.
     pub(super) histogram: &'a Histogram<u64>,
-    /// The runs that it was merged from: a thin line each, and the band between them. Empty for one run.
+    /// The runs that were merged into this series, each drawn as a thin line within a shaded band. Empty for a single
+    /// run.
     pub(super) runs: Vec<&'a Histogram<u64>>,
 }
 
 impl<'a> Series<'a> {
-    /// The samples of one operation out of several runs and out of all of them merged; `None` where there are none.
+    /// Creates a series for the operation `of`, from the individual runs and their merged samples. Returns `None` if
+    /// there are no samples.
     pub(super) fn of(
         (class, name): (&'static str, &'a str),
         merged: &'a LatencySet,
@@ -55,7 +57,7 @@ impl<'a> Series<'a> {
     }
 }
 
-/// Draws the curves; nothing for no samples.
+/// Draws the curves. Returns an empty string if there are no samples.
 pub(super) fn percentile_curve(series: &[Series<'_>]) -> String {
     let samples_max = series.iter().map(|series| series.histogram.len()).max().unwrap_or(0);
     if samples_max == 0 {
@@ -124,7 +126,7 @@ pub(super) fn draw_quantiles(
     quantiles: &[(f64, f64)],
     axes: PercentileAxes,
 ) -> (f64, f64) {
-    /// A file may list thousands of quantiles.
+    /// The minimum distance between drawn points, because a file may list thousands of quantiles.
     const GAP_MIN: f64 = 7.0;
     let mut points: Vec<_> = quantiles
         .iter()
@@ -142,7 +144,7 @@ fn nines_axis(out: &mut String, band: Band, across: Scale, nines: u32) {
     for (at, label) in ticks {
         let x = place(across.at(at));
         let _ = write!(out, r#"<path class="grid" d="M{x} {}V{}"/>"#, band.top, band.bottom);
-        // What a small drawing has no room for.
+        // Labels with the `side` class are hidden in small charts.
         let side = if at == 0.0 || (nines > 5 && at >= 4.0 && at % 2.0 == 0.0) { " side" } else { "" };
         let y = band.bottom + 19.0;
         let _ = write!(out, r#"<text class="tick mid{side}" x="{x}" y="{y}">{label}</text>"#);
@@ -155,7 +157,7 @@ fn nines_axis(out: &mut String, band: Band, across: Scale, nines: u32) {
     );
 }
 
-/// `0 %`, `90 %`, `99 %`, `99.9 %` …
+/// Returns the label for a number of nines: `0 %`, `90 %`, `99 %`, `99.9 %` and so on.
 fn nines_label(nines: u32) -> String {
     match nines {
         0 => "0 %".to_string(),
@@ -165,8 +167,8 @@ fn nines_label(nines: u32) -> String {
     }
 }
 
-/// Where the single runs lie: the area between the fastest and the slowest, and a line for each run,
-/// as far as every run's samples carry the percentile.
+/// Draws a line for each run, and shades the area between the fastest and the slowest. Stops at the highest
+/// percentile for which every run has enough samples.
 pub(super) fn band(out: &mut String, series: &Series<'_>, axes: PercentileAxes) {
     let PercentileAxes { across, upward, .. } = axes;
     let Some(fewest) = series.runs.iter().map(|run| run.len()).filter(|samples| *samples > 0).min() else {
@@ -225,7 +227,7 @@ pub(super) fn draw(
     let thin: Vec<(f64, f64)> = (1..=last)
         .rev()
         .map(|rank_from_top| {
-            // The middle of the sample's own rank, so that rounding cannot pick a neighbour.
+            // Use the middle of the sample's rank, so that rounding cannot select a neighbouring sample.
             let quantile = (samples as f64 - rank_from_top as f64 + 0.5) / samples as f64;
             let value = value_ns(series.histogram, quantile) as f64;
             (across.at((samples as f64 / rank_from_top as f64).log10()), upward.at(value))
@@ -251,7 +253,7 @@ pub(super) fn draw(
     bridge.last().copied().unwrap_or((LEFT, band.bottom))
 }
 
-/// Drops points between two others of the same height: the tail of a curve is steps.
+/// Removes the interior points of horizontal segments, which are common in a curve's stepped tail.
 fn without_flat_middles(points: &[(f64, f64)]) -> Vec<(f64, f64)> {
     let keep = |i: usize| {
         i == 0 || i + 1 == points.len() || points[i - 1].1 != points[i].1 || points[i].1 != points[i + 1].1
@@ -273,14 +275,14 @@ mod tests {
     }
 
     #[test]
-    fn hollow_points_stand_for_the_last_samples_only() {
+    fn only_the_last_samples_are_drawn_as_hollow_points() {
         assert_eq!(curve_of(5_000).matches("class=\"hollow").count(), 9);
         assert_eq!(curve_of(4).matches("class=\"hollow").count(), 4, "fewer samples than the rule asks for");
         assert_eq!(curve_of(5_000).matches("class=\"dot").count(), 3, "p50, p90 and p99 are carried");
     }
 
     #[test]
-    fn each_run_is_a_thin_line_in_a_band() {
+    fn each_run_is_drawn_as_a_thin_line_within_a_band() {
         let mut histogram = latency_histogram();
         histogram.record_n(100_000, 2_000).expect("in range");
         let empty = latency_histogram();
@@ -291,13 +293,13 @@ mod tests {
     }
 
     #[test]
-    fn no_samples_no_curve() {
+    fn curve_is_empty_without_samples() {
         assert_eq!(curve_of(0), "");
         assert_eq!(percentile_curve(&[]), "");
     }
 
     #[test]
-    fn nines_are_named() {
+    fn nines_are_labelled_as_percentiles() {
         assert_eq!([0, 1, 2, 3, 5].map(nines_label), ["0 %", "90 %", "99 %", "99.9 %", "99.999 %"]);
     }
 }

@@ -1,4 +1,4 @@
-//! What the disk did meanwhile: by the kernel's counters, and its flushes as the broker saw them.
+//! Renders the disk section from the kernel's counters and the broker's flush timings.
 
 use std::fmt::Write;
 
@@ -11,10 +11,10 @@ use crate::report::json::RunReport;
 use crate::report::stages::BrokerStages;
 use crate::report::units;
 
-/// The stage of the broker whose time is that of a flush.
+/// The API and stage that measure the broker's flush latency.
 const FLUSH: (&str, &str) = ("produce", "flush");
 
-/// The section; nothing when no disk was watched.
+/// Renders the disk section. Empty if no disk was monitored.
 pub(super) fn disk(document: &RunReport) -> String {
     let Some(disk) = &document.disk else { return String::new() };
     format!(
@@ -122,7 +122,7 @@ pub(super) fn table(path: &str, disk: &DiskUse, flush_stage: String) -> String {
     )
 }
 
-/// The flush stage of the broker's clocks, which has percentiles.
+/// Formats the percentiles of the broker's flush stage.
 pub(super) fn flush_stage(broker: &str, stages: Option<&BrokerStages>) -> String {
     let stages = stages.map_or(&[][..], |stages| &stages.time_us);
     let Some(index) = stages.iter().position(|time| (time.api.as_str(), time.stage.as_str()) == FLUSH) else {

@@ -23,7 +23,8 @@ const CHART_BINS_MAX: usize = 1_200;
 const DECADES_MAX: i32 = 5;
 /// Keeps a bin with a single sample visible.
 const BIN_HEIGHT_MIN: f64 = 3.0;
-/// Starting at the minimum would let a few samples stretch the axis over empty decades.
+/// The quantile at which the axis starts. Starting at the minimum would let a few samples stretch the axis over empty
+/// decades.
 const AXIS_START: f64 = 0.000_1;
 
 /// Explains the chart.

@@ -19,7 +19,7 @@ const NUMBER_WIDTH: f64 = 34.0;
 const NAME_WIDTH: f64 = 130.0;
 const ROW_HEIGHT: f64 = 22.0;
 
-/// Commands are counted separately, so that `C2` is "command 2" in the rest of the report.
+/// Numbers the events. Commands are counted separately, so that `C2` is "command 2" in the rest of the report.
 fn numbered(events: &[TimelineEvent]) -> impl Iterator<Item = (&TimelineEvent, String)> {
     let (mut commands, mut others) = (0, 0);
     events.iter().map(move |event| {

@@ -1,5 +1,4 @@
-//! The second half of the page: settings with their origins, broker, machine, how to repeat the run
-//! and how each number came about.
+//! Renders the second half of the page: settings, broker, machine, the command to reproduce the run, and the method.
 
 use std::fmt::Write;
 
@@ -10,14 +9,14 @@ use crate::report::json::RunReport;
 use crate::report::quantile::SAMPLES_BEYOND_MIN;
 use crate::report::units;
 
-/// Rows of settings on the page; `report.json` has them all.
+/// Maximum number of settings on the page. `report.json` lists all of them.
 const SETTINGS_SHOWN_MAX: usize = 300;
-/// Characters of a name or value on the page.
+/// Maximum characters per setting name or value.
 const VALUE_SHOWN_MAX: usize = 200;
-/// Characters of the command on the page.
+/// Maximum characters of the command line.
 const COMMAND_SHOWN_MAX: usize = 4_000;
 
-/// Every setting in effect, those that somebody set in bold.
+/// Renders the effective settings, with the explicitly set ones in bold.
 pub(super) fn settings(document: &RunReport) -> String {
     if document.settings.is_empty() {
         return String::new();
@@ -54,7 +53,7 @@ fn setting_table(settings: &[Setting]) -> String {
     out
 }
 
-/// At most this many characters, with an ellipsis for what was cut.
+/// Truncates `value` to `characters_max` characters, and appends an ellipsis if it was longer.
 pub(super) fn shortened(value: &str, characters_max: usize) -> String {
     let mut characters = value.chars();
     let mut out: String = characters.by_ref().take(characters_max).collect();
@@ -64,7 +63,7 @@ pub(super) fn shortened(value: &str, characters_max: usize) -> String {
     out
 }
 
-/// Broker and machine, side by side.
+/// Renders the broker and machine tables side by side.
 pub(super) fn machine(document: &RunReport) -> String {
     let title = if document.remote.is_some() { "Broker and client machine" } else { "Broker and machine" };
     format!(
@@ -75,10 +74,10 @@ pub(super) fn machine(document: &RunReport) -> String {
     )
 }
 
-/// A name and its value as HTML.
+/// A name and its HTML value.
 type Fact = (&'static str, String);
 
-/// The machine alone, where there is more than one broker.
+/// Renders only the machine table, for pages with several brokers.
 pub(super) fn machine_table(machine: &MachineFingerprint) -> String {
     format!("<section>\n<h2>Machine</h2>\n{}\n</section>\n", machine_card(machine))
 }
@@ -173,7 +172,7 @@ fn fact_table(facts: &[Fact]) -> String {
     format!("<div class=\"card\"><table class=\"facts\">\n{rows}</table></div>")
 }
 
-/// The exact command and the raw files.
+/// Renders the command line and links to the raw data files.
 pub(super) fn reproduce(document: &RunReport, latency: &LatencySet) -> String {
     let texts: Vec<String> = tagged(latency)
         .into_iter()
@@ -193,12 +192,12 @@ pub(super) fn reproduce(document: &RunReport, latency: &LatencySet) -> String {
     )
 }
 
-/// A link to a file beside the page.
+/// Renders a link to a file in the page's directory.
 pub(super) fn file(name: &str) -> String {
     format!("<a href=\"{name}\"><code>{name}</code></a>")
 }
 
-/// A command that breaks between its words only: a hyphen is part of a flag.
+/// Renders a command line that wraps only between arguments, never at the hyphens of a flag.
 pub(super) fn command(line: &str) -> String {
     let words: Vec<String> = shortened(line, COMMAND_SHOWN_MAX)
         .split(' ')
@@ -207,7 +206,7 @@ pub(super) fn command(line: &str) -> String {
     words.join(" ")
 }
 
-/// How each number was computed.
+/// Renders the section that explains how each value is computed.
 pub(super) fn method(document: &RunReport) -> String {
     let beyond = SAMPLES_BEYOND_MIN;
     let entries = [
@@ -233,17 +232,17 @@ pub(super) fn method(document: &RunReport) -> String {
     explained("How each number was computed", &entries)
 }
 
-/// Where a term is explained on the page: `#response-time`.
+/// Returns the anchor ID of a term's definition, such as `response-time`.
 fn anchor(term: &str) -> String {
     term.to_lowercase().replace(' ', "-")
 }
 
-/// Words that lead to the term that explains them.
+/// Wraps `html` in a link to the definition of `term`.
 pub(super) fn term(term: &str, html: &str) -> String {
     format!("<a class=\"term\" href=\"#{}\">{html}</a>", anchor(term))
 }
 
-/// A section of terms and what they mean.
+/// Renders a section of terms and their definitions.
 pub(super) fn explained(title: &str, entries: &[(&str, String)]) -> String {
     let entries: String = entries
         .iter()
@@ -269,7 +268,7 @@ fn durability_words(document: &RunReport) -> String {
     format!("{}: {meaning}", document.durability.displayed())
 }
 
-/// Names the run and the writer.
+/// Renders the footer with the run ID, tool version and schema version.
 pub(super) fn footer(document: &RunReport) -> String {
     format!(
         "<footer>Run {} · ringlog {} · schema {}</footer>\n",

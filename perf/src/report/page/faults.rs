@@ -4,7 +4,7 @@ use super::table::{number, table, text, titled};
 use crate::report::json::RunReport;
 use crate::report::units;
 
-/// Empty for a run without commands.
+/// Renders the section on `--at` commands. It is empty for a run without any.
 pub(super) fn faults(document: &RunReport) -> String {
     let Some(faults) = &document.faults else { return String::new() };
     let commands = (1..).zip(&faults.commands).map(|(position, command)| {

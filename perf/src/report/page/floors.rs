@@ -1,4 +1,4 @@
-//! How near the run came to what the machine can do.
+//! Renders the section that compares the run with the machine's hardware limits.
 
 use std::fmt::Write;
 
@@ -7,10 +7,10 @@ use crate::report::data::{Floor, FloorRatio, FloorUnit, Floors, FloorsSource};
 use crate::report::json::RunReport;
 use crate::report::units;
 
-/// Rows of either table on the page.
+/// Maximum number of rows per table.
 const ROWS_SHOWN_MAX: usize = 60;
 
-/// Shares first, then the floors themselves; nothing when none were measured.
+/// Renders the run's ratios to the hardware limits, followed by the limits. Empty if none were measured.
 pub(super) fn floors(document: &RunReport) -> String {
     let Some(floors) = &document.floors else { return String::new() };
     format!(
@@ -88,7 +88,7 @@ fn table(floors: &Floors) -> String {
     )
 }
 
-/// How far the machine itself moved.
+/// Formats the result of each pass, to show how much the machine varied.
 fn passes(floor: &Floor) -> String {
     let shown: Vec<String> = floor.passes.iter().take(4).map(|value| units::significant(*value)).collect();
     shown.join(" · ")

@@ -1,5 +1,5 @@
-//! Ratios with their intervals, a row each, on one logarithmic axis: the median as a dot, the 95 %
-//! interval as a line, every pair as a tick, the machine's own noise as a shaded band around 1.
+//! Draws a forest plot of ratios on a logarithmic axis. Each row shows the median as a dot, the 95 % interval as a
+//! line, each pair as a tick, and the noise floor as a shaded band around 1.
 
 use std::fmt::Write;
 
@@ -10,36 +10,35 @@ use crate::compare::metric_comparison::RatioKind;
 use crate::compare::stats::Comparison;
 use crate::report::units;
 
-/// Room for the names.
+/// Left edge of the plot area, leaving space for the names.
 const LEFT: f64 = 210.0;
-/// Room for the figures.
+/// Right edge of the plot area, leaving space for the values.
 const RIGHT: f64 = WIDTH - 250.0;
 /// Height of a row.
 const ROW: f64 = 30.0;
 const TOP: f64 = 34.0;
-/// Nothing is drawn closer than this around 1.
+/// The axis extends at least this far on each side of 1.
 const REACH_MIN: f64 = 0.02;
-/// Pairs that are drawn of one row.
+/// Maximum number of pairs to draw per row.
 const PAIRS_DRAWN_MAX: usize = 40;
 
-/// One row.
+/// One row of the ratio chart.
 #[derive(Debug, Clone)]
 pub(super) struct Ratio {
-    /// Class of the style sheet: `good`, `bad` or `plain`.
+    /// The CSS class: `good`, `bad` or `plain`.
     pub(super) class: &'static str,
-    /// Words at the left.
+    /// The row's label.
     pub(super) name: String,
-    /// The figures.
     pub(super) comparison: Comparison,
     /// Ratio of each pair.
     pub(super) pairs: Vec<f64>,
-    /// The machine's own noise, as a share.
+    /// The noise floor, as a fraction.
     pub(super) noise: Option<f64>,
-    /// Drawn stronger.
+    /// Whether this is a primary metric, which is emphasized.
     pub(super) primary: bool,
 }
 
-/// Draws the rows; nothing for no rows.
+/// Draws the forest plot. Returns an empty string if there are no rows.
 pub(super) fn forest(rows: &[Ratio], says: RatioKind) -> String {
     let name = says.head();
     if rows.is_empty() {
@@ -134,7 +133,7 @@ fn draw(out: &mut String, row: &Ratio, says: RatioKind, across: Scale, y: f64) {
     );
 }
 
-/// Grid lines with their words: percent near 1, factors far from it.
+/// Returns grid positions and labels: percentages if the range is close to 1, and factors otherwise.
 fn ticks(range: (f64, f64)) -> Vec<(f64, String)> {
     const STEPS: [f64; 8] = [0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.25, 0.5];
     let reach = range.1.ln().max(-range.0.ln());
@@ -186,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn near_one_the_axis_is_percent_and_far_from_it_factors() {
+    fn axis_shows_percentages_near_one_and_factors_far_from_it() {
         let near: Vec<String> = ticks((0.95, 1.05)).into_iter().map(|(_, label)| label).collect();
         assert_eq!(near, ["−4.0 %", "−2.0 %", "equal", "+2.0 %", "+4.0 %"]);
         let far: Vec<String> = ticks((0.9, 150.0)).into_iter().map(|(_, label)| label).collect();
@@ -194,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_pairs_are_hollow_and_have_no_interval() {
+    fn row_with_too_few_pairs_is_hollow_and_has_no_interval() {
         assert_eq!(forest(&[], RatioKind::Change), "");
         let drawn = forest(&[row(1.1, 4), row(1.2, 5)], RatioKind::Change);
         assert_eq!(drawn.matches("class=\"hollow").count(), 1);

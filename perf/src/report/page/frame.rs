@@ -1,21 +1,21 @@
-//! The plot area that all drawings share: grid, numbers, axis names, direct labels at the right.
-//! One coordinate is one CSS pixel at the page's full width; colours come from the style sheet.
+//! Chart elements that all charts share: the plot area, grid, axis labels and series labels. One unit is one CSS
+//! pixel at full page width, and colours come from the style sheet.
 
 use std::fmt::Write;
 
 use super::axis::{Scale, Tick, time_label, time_ticks};
 use super::html::{escaped, place};
 
-/// Width of every drawing.
+/// Width of every chart.
 pub(super) const WIDTH: f64 = 1_040.0;
-/// Left edge of the plot area: room for numbers.
+/// Left edge of the plot area, leaving space for tick labels.
 pub(super) const LEFT: f64 = 62.0;
-/// Right edge of the plot area: room for direct labels.
+/// Right edge of the plot area, leaving space for series labels.
 pub(super) const RIGHT: f64 = WIDTH - 142.0;
 /// Height of a line of label text.
 const LABEL_HEIGHT: f64 = 16.0;
 
-/// The vertical extent of a plot area within its drawing.
+/// The vertical extent of a plot area within its chart.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Band {
     /// Upper edge.
@@ -25,13 +25,13 @@ pub(super) struct Band {
 }
 
 impl Band {
-    /// Places for a scale: values grow upwards.
+    /// Returns the coordinate range for a scale whose values increase upwards.
     pub(super) fn upwards(self) -> (f64, f64) {
         (self.bottom, self.top)
     }
 }
 
-/// Opens a drawing. `name` is read by screen readers.
+/// Writes a chart's opening `<svg>` tag. `name` is the label for screen readers.
 pub(super) fn open(out: &mut String, height: f64, name: &str) {
     let _ = write!(
         out,
@@ -40,12 +40,12 @@ pub(super) fn open(out: &mut String, height: f64, name: &str) {
     );
 }
 
-/// Closes a drawing.
+/// Writes a chart's closing tag.
 pub(super) fn close(out: &mut String) {
     out.push_str("</svg>\n");
 }
 
-/// Horizontal grid lines with their numbers, and the name of the axis above them.
+/// Draws horizontal grid lines with their labels, and the axis name above them.
 pub(super) fn value_axis(
     out: &mut String,
     band: Band,
@@ -75,7 +75,7 @@ pub(super) fn value_axis(
     }
 }
 
-/// Vertical grid lines for a time axis of `end` seconds; with numbers below when `labelled`.
+/// Draws vertical grid lines for a time axis of `end` seconds, with labels if `labelled` is set.
 pub(super) fn time_axis(out: &mut String, band: Band, scale: Scale, end: f64, labelled: bool) {
     for second in time_ticks(end) {
         let x = place(scale.at(second));
@@ -91,14 +91,14 @@ pub(super) fn time_axis(out: &mut String, band: Band, scale: Scale, end: f64, la
     }
 }
 
-/// A label beside the end of its line.
+/// A label at the end of a series' line.
 #[derive(Debug, Clone)]
 pub(super) struct EndLabel {
-    /// Series class of the style sheet: its colour.
+    /// The series' CSS class, which sets its colour.
     pub(super) class: &'static str,
-    /// Words.
+    /// The label's text.
     pub(super) text: String,
-    /// Where the line ends.
+    /// The y coordinate of the line's end.
     pub(super) y: f64,
 }
 
@@ -118,7 +118,7 @@ pub(super) fn spread_labels(band: Band, wanted: impl Iterator<Item = f64>) -> Ve
     positions
 }
 
-/// Places labels at the right edge, moved apart where their lines end close together.
+/// Draws labels at the right edge, spreading them out so that they do not overlap.
 pub(super) fn end_labels(out: &mut String, band: Band, mut labels: Vec<EndLabel>) {
     labels.sort_by(|a, b| a.y.total_cmp(&b.y));
     for (label, y) in labels.iter().zip(spread_labels(band, labels.iter().map(|label| label.y))) {
@@ -131,7 +131,7 @@ pub(super) fn end_labels(out: &mut String, band: Band, mut labels: Vec<EndLabel>
             escaped(&label.text)
         );
     }
-    // Where the drawing is too small for labels at its side: all of them in one line above it.
+    // Small charts have no space at the side, so they show all labels in one line above the plot.
     let words: String = labels
         .iter()
         .map(|label| format!(r#"<tspan class="{}" dx="14">{}</tspan>"#, label.class, escaped(&label.text)))
@@ -140,7 +140,7 @@ pub(super) fn end_labels(out: &mut String, band: Band, mut labels: Vec<EndLabel>
         write!(out, r#"<text class="legend end" x="{RIGHT}" y="{}">{words}</text>"#, place(band.top - 10.0));
 }
 
-/// A drawn line; a single point becomes a dot, so that a short run is not an empty plot.
+/// Draws a line. A single point is drawn as a dot, so that a short run does not give an empty chart.
 pub(super) fn line(out: &mut String, class: &str, points: &[(f64, f64)]) {
     match points {
         [] => {}
@@ -151,17 +151,17 @@ pub(super) fn line(out: &mut String, class: &str, points: &[(f64, f64)]) {
     }
 }
 
-/// A filled dot.
+/// Draws a filled dot.
 pub(super) fn dot(out: &mut String, class: &str, x: f64, y: f64, radius: f64) {
     let _ = write!(out, r#"<circle class="dot {class}" cx="{}" cy="{}" r="{radius}"/>"#, place(x), place(y));
 }
 
-/// A hollow dot: the samples do not carry this percentile.
+/// Draws a hollow dot, which marks a percentile with too few samples.
 pub(super) fn hollow(out: &mut String, class: &str, x: f64, y: f64) {
     let _ = write!(out, r#"<circle class="hollow {class}" cx="{}" cy="{}" r="2.8"/>"#, place(x), place(y));
 }
 
-/// Latency numbers on an axis: `100 µs`, `1 ms`.
+/// Formats a latency tick label, such as `100 µs` or `1 ms`.
 pub(super) fn latency_label(ns: f64) -> String {
     let (scaled, unit) = if ns < 1e3 {
         (ns, "ns")

@@ -7,7 +7,7 @@ use crate::report::generator::{GeneratorThread, WorkerFacts};
 use crate::report::json::RunReport;
 use crate::report::units;
 
-/// Empty for a report without figures on its generator.
+/// Renders the section on the load generator. It is empty if the report has no figures for it.
 pub(super) fn generator(document: &RunReport) -> String {
     let generator = &document.generator;
     if generator.is_empty() {

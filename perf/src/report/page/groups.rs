@@ -4,7 +4,7 @@ use super::table::{latencies, text};
 use crate::report::groups::share_sentence;
 use crate::report::json::RunReport;
 
-/// Empty unless consumers joined groups.
+/// Renders the section on consumer groups. It is empty unless consumers joined groups.
 pub(super) fn consumer_groups(document: &RunReport) -> String {
     let Some(groups) = &document.consumer_groups else { return String::new() };
     let rows = groups
@@ -19,7 +19,7 @@ pub(super) fn consumer_groups(document: &RunReport) -> String {
     )
 }
 
-/// Empty without share groups.
+/// Renders the section on share groups. It is empty without any.
 pub(super) fn share_groups(document: &RunReport) -> String {
     let Some(stats) = &document.share_groups else { return String::new() };
     format!(

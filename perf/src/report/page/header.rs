@@ -1,4 +1,4 @@
-//! The head of the page: what was run, whether it counts, and the figures to take away.
+//! Renders the page header: the workload, the verdict and the key results.
 
 use std::fmt::Write;
 
@@ -12,14 +12,14 @@ use crate::report::units;
 use crate::report::validity::{self, InvalidRunAdvice};
 use crate::report::{calendar, identity};
 
-/// Characters of the workload's name on the page.
+/// Maximum characters of the workload's name.
 const TITLE_SHOWN_MAX: usize = 200;
-/// Reasons on the page.
+/// Maximum number of reasons to show for an invalid run.
 const REASONS_SHOWN_MAX: usize = 20;
-/// Characters of a reason.
+/// Maximum characters per reason.
 const REASON_SHOWN_MAX: usize = 500;
 
-/// Title, verdict with its reasons, key figures.
+/// Renders the title, the verdict with its reasons, and the key results.
 pub(super) fn header(document: &RunReport) -> String {
     let mut out = String::new();
     let badge = |(severity, label): (Severity, &str)| {
@@ -143,7 +143,7 @@ fn verdict(out: &mut String, document: &RunReport) {
     }
 }
 
-/// What an invalid run still tells, and what to do next.
+/// Renders the usable results of an invalid run and the suggested next steps.
 fn rest_of(out: &mut String, rest: &InvalidRunAdvice) {
     out.push_str("<div class=\"rest\">");
     if !rest.holds.is_empty() {
@@ -173,7 +173,7 @@ fn plan_sentence(document: &RunReport) -> String {
     )
 }
 
-/// Two decimals: lateness is judged in tenths of a percent.
+/// Formats a percentage with two decimals, because tenths of a percent matter for late sends.
 fn share(share: f64) -> String {
     format!("{:.2} %", share * 100.0)
 }
@@ -217,7 +217,7 @@ fn check_sentence(document: &RunReport) -> String {
     }
 }
 
-/// A percentile's words, its key and where it lies.
+/// A percentile's label, its JSON key and its accessor.
 type LatencyTile = (&'static str, &'static str, fn(&Percentiles) -> Option<f64>);
 
 const LATENCY_TILES: [LatencyTile; 3] =
@@ -273,7 +273,8 @@ fn rate_tile(out: &mut String, name: &str, key: &str, rates: Option<&Rates>) {
     );
 }
 
-/// `None` was not measured; `Some(None)` is refused for want of samples.
+/// Renders a latency tile. `figure_us` is `None` if the latency was not measured, and `Some(None)` if it has too few
+/// samples.
 fn latency_tile(out: &mut String, name: &str, key: &str, figure_us: Option<Option<f64>>, note: &str) {
     let us = match figure_us {
         None => return empty_tile(out, name, "not measured"),

@@ -1,5 +1,5 @@
-//! Latency over time as a heat map: one column per interval, one row per step of latency, colour by
-//! the logarithm of the number of samples. It shows the stalls that a percentile hides.
+//! Draws latency over time as a heat map, which reveals stalls that percentiles hide. Each column is an interval,
+//! each row is a latency bucket, and colour shows the logarithm of the sample count.
 
 use std::fmt::Write;
 
@@ -17,12 +17,12 @@ use crate::report::units;
 const HEIGHT: f64 = 356.0;
 const BAND: Band = Band { top: 34.0, bottom: 314.0 };
 
-/// Rows of cells.
+/// Number of latency buckets.
 const ROWS: usize = 40;
-/// Colours of the style sheet, `h0` to `h8`.
+/// Number of colour classes in the style sheet, `h0` to `h8`.
 const SHADES: usize = 9;
 
-/// What the colours and the rows of a map stand for; maps that share it can be compared by eye.
+/// The latency range and colour scale of a heat map. Maps with the same scale are visually comparable.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct HeatScale {
     range: (f64, f64),
@@ -30,7 +30,7 @@ pub(super) struct HeatScale {
 }
 
 impl HeatScale {
-    /// A scale for all of these maps; `None` without a sample.
+    /// Returns a scale that covers all `maps`, or `None` if they have no samples.
     pub(super) fn of(maps: &[&[Interval]], of: SamplesOf) -> Option<Self> {
         let histograms = || maps.iter().flat_map(|map| map.iter().filter_map(|i| of(&i.latency)));
         let filled = || histograms().filter(|histogram| !histogram.is_empty());
@@ -42,7 +42,7 @@ impl HeatScale {
     }
 }
 
-/// Draws the map of one operation.
+/// Draws the heat map of one operation.
 pub(super) fn heatmap(
     intervals: &[Interval],
     marks: Marks<'_>,
@@ -85,12 +85,12 @@ pub(super) fn heatmap(
     out
 }
 
-/// How many samples lie in each row.
+/// Returns the number of samples in each latency bucket.
 fn column(histogram: &Histogram<u64>, range: (f64, f64)) -> [u64; ROWS] {
     binned(histogram, range, ROWS).try_into().expect("one bin per row")
 }
 
-/// Colour class of a count: one sample is the first shade, the fullest cell the last.
+/// Returns the colour class for a count. One sample gives the first shade, and `fullest` gives the last.
 fn shade(count: u64, fullest: u64) -> usize {
     if fullest <= 1 {
         return SHADES - 1;
@@ -99,8 +99,8 @@ fn shade(count: u64, fullest: u64) -> usize {
     ((share * SHADES as f64) as usize).min(SHADES - 1)
 }
 
-/// One path per colour, with runs of equal cells in a column joined: a few bytes per cell, which
-/// keeps the longest run's page within its bound.
+/// Draws one path per colour, merging vertically adjacent cells of that colour. This takes only a few bytes per cell,
+/// which keeps long runs within the page size limit.
 fn shades(out: &mut String, cells: &[[u64; ROWS]], places: &[(f64, f64)], fullest: u64) {
     let row_height = (BAND.bottom - BAND.top) / ROWS as f64;
     let mut paths: [String; SHADES] = Default::default();
@@ -133,7 +133,7 @@ fn shades(out: &mut String, cells: &[[u64; ROWS]], places: &[(f64, f64)], fulles
     }
 }
 
-/// A ladder of the colours beside the map, with the counts at its ends.
+/// Draws the colour legend, labelled with the counts at both ends.
 fn legend(out: &mut String, fullest: u64) {
     let x = RIGHT + 22.0;
     let side = 14.0;
@@ -164,7 +164,7 @@ mod tests {
     use crate::report::data::latency_histogram;
 
     #[test]
-    fn every_sample_lands_in_one_cell() {
+    fn every_sample_falls_in_exactly_one_bucket() {
         let mut histogram = latency_histogram();
         for value in [1, 90, 100, 5_000, 9_999, 10_000] {
             histogram.record_n(value, 7).expect("in range");
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn shades_span_the_counts() {
+    fn shades_cover_the_range_of_counts() {
         assert_eq!(shade(1, 1_000), 0);
         assert_eq!(shade(1_000, 1_000), SHADES - 1);
         assert_eq!(shade(1, 1), SHADES - 1);

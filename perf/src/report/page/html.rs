@@ -1,5 +1,5 @@
-//! Text into HTML and SVG. Every string that did not come from this folder's source goes through
-//! [`escaped`]; every figure that `report.json` has too goes through [`figure`].
+//! HTML and SVG formatting helpers. Every external string must go through [`escaped`], and every value that is also
+//! in `report.json` must go through [`figure`].
 
 use std::fmt::Write;
 use std::path::Path;
@@ -24,16 +24,16 @@ pub(super) fn escaped(text: &str) -> String {
     out
 }
 
-/// A figure as people read it, which carries the exact value and its key in `report.json`, so that
-/// a test (or a script) can hold the page against the document.
+/// Renders a formatted value together with its exact value and its key in `report.json`, so that tests and scripts
+/// can check the page against the JSON.
 pub(super) fn figure<T: Serialize>(key: &str, value: T, shown: &str) -> String {
     let value = serde_json::to_string(&value).expect("a number becomes JSON");
     format!(r#"<data data-key="{}" value="{}">{}</data>"#, escaped(key), escaped(&value), escaped(shown))
 }
 
-/// The address of a file as seen from the folder `here`, for a link that works offline.
+/// Returns the URL of `file` relative to the directory `here`, so that the link works offline.
 pub(super) fn address(here: &Path, file: &Path) -> String {
-    // The folder of a bare file name is an empty path.
+    // Join with `.`, because the parent of a bare file name is an empty path.
     let whole =
         |path: &Path| std::path::absolute(Path::new(".").join(path)).unwrap_or_else(|_| path.to_path_buf());
     let (here, file) = (whole(here), whole(file));
@@ -43,7 +43,7 @@ pub(super) fn address(here: &Path, file: &Path) -> String {
     up.chain(down).collect::<Vec<_>>().join("/")
 }
 
-/// A name as a part of an address.
+/// Percent-encodes one path component for a URL.
 fn encoded(name: &[u8]) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
     name.iter()
@@ -51,13 +51,13 @@ fn encoded(name: &[u8]) -> String {
         .collect()
 }
 
-/// A coordinate with one decimal, without a trailing `.0`: the page's bulk is coordinates.
+/// Formats a coordinate with one decimal and no trailing `.0`, because coordinates make up most of the page's size.
 pub(super) fn place(value: f64) -> String {
     let text = format!("{value:.1}");
     text.strip_suffix(".0").map_or(text.clone(), str::to_string)
 }
 
-/// The commands of a path through these points; empty for fewer than two.
+/// Returns the SVG path data for a line through `points`, or an empty string if there are fewer than two.
 pub(super) fn path(points: &[(f64, f64)]) -> String {
     let mut out = String::new();
     if points.len() < 2 {
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn markup_in_text_stays_text() {
+    fn markup_in_text_is_escaped() {
         assert_eq!(
             escaped("<b a=\"1\" b='2'>&\u{1}"),
             "&lt;b a=&quot;1&quot; b=&#39;2&#39;&gt;&amp;\u{fffd}"
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_found_from_where_the_page_lies() {
+    fn links_are_relative_to_the_pages_directory() {
         let at = |here: &str, file: &str| address(Path::new(here), Path::new(file));
         assert_eq!(at("/runs", "/runs/a/01/index.html"), "a/01/index.html");
         assert_eq!(at("/pages", "/runs/a b/x#1"), "../runs/a%20b/x%231");
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_short() {
+    fn svg_paths_use_compact_coordinates() {
         assert_eq!(path(&[(1.0, 2.0), (3.25, 4.04)]), "M1 2L3.2 4");
         assert_eq!(path(&[(1.0, 2.0)]), "");
     }

@@ -16,7 +16,7 @@ use crate::report::curve::{CurveDocument, CurveKind, CurvePoint, PointLatency, R
 use crate::report::percentile::Percentile;
 use crate::report::{calendar, identity, units};
 
-/// The whole page.
+/// Renders the page of a search or curve.
 pub(super) fn page(document: &CurveDocument) -> String {
     let title = shortened(&identity::title(&document.workload, &document.broker), 300);
     let percentiles = Vec::from_iter(rate_table::plotted_percentiles([document].into_iter()));

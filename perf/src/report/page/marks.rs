@@ -1,5 +1,5 @@
-//! What the broker did when, below a drawing over time: a row for each kind of work, a bar for each second in which it
-//! happened, as strong as it happened often. Kinds that are rare stand in the drawing too, as thin lines.
+//! Draws broker events below a time chart, with one row per kind of event. Each second with events gets a bar whose
+//! intensity shows their count. Rare kinds are also drawn as thin lines through the chart.
 
 use std::fmt::Write;
 
@@ -11,13 +11,13 @@ use crate::report::events::TimelineEvent;
 use crate::report::stages::{BrokerEvent, BrokerEventKind};
 use crate::report::units;
 
-/// From the lower edge of the plot area to the first row: the numbers of the time axis stand between.
+/// Distance from the plot area to the first row, leaving space for the time axis labels.
 const BELOW: f64 = 36.0;
 const ROW: f64 = 17.0;
 const BAR: f64 = 9.0;
-/// A bar is at least this wide, so that a second of an hour is seen.
+/// Minimum bar width, so that one second is visible in an hour-long run.
 const WIDTH_MIN: f64 = 3.0;
-/// Lines of one kind through a drawing; of more, they would be all that is seen.
+/// Maximum number of lines per kind of event. More would obscure the chart.
 const LINES_MAX: usize = 12;
 
 /// Everything that is marked in a latency chart over time.
@@ -39,12 +39,12 @@ impl Marks<'_> {
     }
 }
 
-/// The kinds that there are marks of.
+/// Returns the kinds of event that occur in `marks`.
 fn kinds(marks: &[BrokerEvent]) -> impl Iterator<Item = BrokerEventKind> {
     BrokerEventKind::ALL.into_iter().filter(|kind| marks.iter().any(|mark| mark.kind == *kind))
 }
 
-/// How much higher a drawing becomes.
+/// Returns the extra height that the event rows add to a chart.
 fn height(marks: &[BrokerEvent]) -> f64 {
     match kinds(marks).count() {
         0 => 0.0,
@@ -52,7 +52,7 @@ fn height(marks: &[BrokerEvent]) -> f64 {
     }
 }
 
-/// Draws the rows below the plot area and the lines in it.
+/// Draws the event rows below the plot area, and the lines through it.
 fn draw(out: &mut String, marks: &[BrokerEvent], across: Scale, band: Band) {
     for (row, kind) in kinds(marks).enumerate() {
         let of = || marks.iter().filter(|mark| mark.kind == kind);
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_has_a_row_and_rare_ones_a_line() {
+    fn each_event_kind_gets_a_row_and_rare_kinds_also_get_lines() {
         let mark =
             |kind, second: u32| BrokerEvent { kind, start_s: f64::from(second), length_s: 1.0, count: 2 };
         let mut marks: Vec<BrokerEvent> =

@@ -86,22 +86,22 @@ pub use overlay::page as overlay;
 pub use shell::PAGE_BYTES_MAX;
 pub use trend::page as trend;
 
-/// The page of a run.
+/// Renders the HTML page of a run.
 pub fn page(run: &Run) -> String {
     run::page(run)
 }
 
-/// The page of a comparison that will lie in the folder `here`, from where it links to the runs.
+/// Renders the HTML page of a comparison. Its links to the runs are relative to the directory `here`.
 pub fn comparison(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &Path) -> String {
     comparison::page(document, a, b, here)
 }
 
-/// The page of a search or of a latency-against-load curve.
+/// Renders the HTML page of a search or a latency-versus-load curve.
 pub fn curve(document: &CurveDocument) -> String {
     load_curve::page(document)
 }
 
-/// The page of two brokers in turns; samples come from the slots' folders below `dir`.
+/// Renders the HTML page of a `bench versus` comparison. Samples are read from the run directories in `dir`.
 pub fn versus(document: &crate::versus::VersusReport, dir: &Path) -> String {
     versus::page(document, dir)
 }

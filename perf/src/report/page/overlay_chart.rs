@@ -104,7 +104,8 @@ pub(super) fn section(
     out
 }
 
-/// Omits sources without a histogram, because percentiles do not determine the shape between them.
+/// Renders the distribution chart. Omits sources without a histogram, because percentiles do not determine the shape
+/// between them.
 fn distributions(sources: &[Source], curves: &[(usize, &Distribution)]) -> String {
     let histograms = curves.iter().filter_map(|(index, distribution)| match distribution {
         Distribution::Samples(histogram) => Some((*index, histogram)),
@@ -192,7 +193,8 @@ fn end_label(html: &str, end: (f64, f64), y: f64) -> String {
 
 /// The number of nines that a curve spans, and its lowest and highest latency.
 fn extent(distribution: &Distribution) -> (f64, f64, f64) {
-    /// Starting at the minimum would let a few samples stretch the logarithmic axis over empty decades.
+    /// The quantile at which the axis starts. Starting at the minimum would let a few samples stretch the logarithmic
+    /// axis over empty decades.
     const AXIS_START: f64 = 0.01;
     match distribution {
         Distribution::Samples(histogram) => {

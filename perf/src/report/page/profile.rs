@@ -1,4 +1,4 @@
-//! Where the broker's CPU time went.
+//! Renders the broker's CPU profile.
 
 use std::fmt::Write;
 
@@ -8,10 +8,10 @@ use crate::report::json::RunReport;
 use crate::report::profile::HOT_MAX;
 use crate::report::units;
 
-/// Characters of a function's name.
+/// Maximum characters of a function name.
 const SYMBOL_SHOWN_MAX: usize = 120;
 
-/// The section; nothing without a profile.
+/// Renders the profile section. Empty if the run was not profiled.
 pub(super) fn profile(document: &RunReport) -> String {
     let Some(profile) = &document.profile else { return String::new() };
     let largest = profile.hot.first().map_or(1.0, |hot| hot.share).max(1e-9);

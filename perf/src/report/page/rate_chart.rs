@@ -23,14 +23,14 @@ const AXIS_RANGE: (f64, f64) = (1e-3, 1e15);
 const END_LABEL_MAX: usize = 16;
 const NAME_MAX: usize = 45;
 
-/// What the vertical axis shows.
+/// The metric on the vertical axis.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum RateMetric {
-    /// In microseconds.
+    /// Latency in microseconds.
     Latency(PointLatency),
-    /// In records per second.
+    /// Throughput in records per second.
     Throughput,
-    /// In seconds per GB.
+    /// CPU time in seconds per GB.
     Cpu,
 }
 
@@ -125,7 +125,7 @@ impl RateChart<'_> {
         self.lines.iter().flat_map(|line| line.points.iter().map(|(point, value)| (*point, *value)))
     }
 
-    /// `zoom` enlarges the markers.
+    /// Draws the chart as SVG. `zoom` enlarges the markers.
     fn svg(&self, title: &str, height: f64, zoom: f64) -> String {
         let band = Band { top: 34.0, bottom: height - 56.0 };
         let mut out = String::new();
@@ -288,7 +288,7 @@ fn axis((low, high): (f64, f64), logarithmic: bool, steps: u32, places: (f64, f6
     (Scale::linear((0.0, top), places), ticks)
 }
 
-/// `500`, `2.5k` or `1M`.
+/// Formats a number compactly, such as `500`, `2.5k` or `1M`.
 fn number_label(value: f64) -> String {
     let (unit, suffix) =
         [(1e6, "M"), (1e3, "k")].into_iter().find(|(unit, _)| value >= *unit).unwrap_or((1.0, ""));

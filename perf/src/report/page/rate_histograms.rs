@@ -55,7 +55,7 @@ pub(super) fn section(document: &CapacityDocument, here: &Path, budget: &mut Byt
     )
 }
 
-/// `points` has the index of each system's point.
+/// Renders one panel. `points` has the index of each system's point.
 fn panel(document: &CapacityDocument, points: &[Option<usize>], here: &Path) -> String {
     let systems = || document.systems.iter().zip(points.iter().copied());
     let rows = systems().enumerate().filter_map(|(index, (system, at))| {

@@ -68,7 +68,7 @@ pub(super) fn latency_figure(
     Some(figure(&format!("{key}.{}", latency.key(percentile)), us, &units::with_unit(us, "us")))
 }
 
-/// Columns without any value are omitted.
+/// Renders the table of rates. Columns without any value are omitted.
 pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> String {
     let plain =
         |heading: &str, key: &str, value: fn(&CurvePoint) -> Option<f64>, shown: fn(f64) -> String| {

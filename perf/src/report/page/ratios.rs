@@ -1,4 +1,4 @@
-//! Two sides held against each other: a drawing of the ratios, and the table that it goes with.
+//! Renders a comparison of two sides as a chart of ratios and a matching table.
 
 use std::fmt::Write;
 
@@ -8,37 +8,37 @@ use crate::compare::metric_comparison::{MetricComparison, RatioKind};
 use crate::compare::stats::Finding;
 use crate::report::units;
 
-/// One line of the table.
+/// One row of the table.
 #[derive(Debug)]
 pub(super) struct Line {
-    /// Where its figures stand in the JSON: `metrics.3`.
+    /// The JSON path of the row's values, such as `metrics.3`.
     pub(super) at: String,
-    /// Its name in the drawing, as text.
+    /// The row's plain-text label in the chart.
     pub(super) name: String,
-    /// Its first cell, as HTML.
+    /// The HTML of the row's first cell.
     pub(super) cell: String,
-    /// The figure, or why there is none.
+    /// The comparison, or the reason why there is none.
     pub(super) compared: Result<MetricComparison, String>,
-    /// What stands below the figure of each side.
+    /// A caption below each side's value.
     pub(super) below: [String; 2],
-    /// More cells, as HTML.
+    /// The HTML of any additional cells.
     pub(super) more: String,
 }
 
-/// What all lines share.
+/// The table's column headings.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TableHeadings<'a> {
-    /// Of the first column.
+    /// Heading of the first column.
     pub(super) name: &'a str,
-    /// What people call the sides.
+    /// The display names of the two sides.
     pub(super) sides: [&'a str; 2],
-    /// What the ratios say.
+    /// How ratios are expressed.
     pub(super) says: RatioKind,
-    /// Of more columns.
+    /// Headings of any additional columns.
     pub(super) more: &'a [&'a str],
 }
 
-/// The class of the style sheet for a finding.
+/// Returns the CSS class for a finding.
 pub(super) fn class(finding: Finding) -> &'static str {
     match finding {
         Finding::Faster => "good",
@@ -47,7 +47,7 @@ pub(super) fn class(finding: Finding) -> &'static str {
     }
 }
 
-/// The ratios that there are, drawn; nothing for none.
+/// Draws the rows that have a ratio. Returns an empty string if there are none.
 pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
     let drawn = |line: &Line| {
         let row = line.compared.as_ref().ok().filter(|row| row.comparison.pairs > 0)?;
@@ -63,10 +63,10 @@ pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
     forest(&lines.iter().filter_map(drawn).collect::<Vec<_>>(), says)
 }
 
-/// The table.
+/// Renders the table of ratios.
 pub(super) fn table(lines: &[Line], heads: TableHeadings<'_>) -> String {
     let [a, b] = heads.sides.map(escaped);
-    // Of another broker nobody measured the machine's noise.
+    // Omit the noise floor when comparing with another broker, because it is not measured for that broker.
     let noise = if heads.says == RatioKind::Change { "<th class=\"num\">noise floor</th>" } else { "" };
     let more: String = heads.more.iter().map(|head| format!("<th>{head}</th>")).collect();
     let rows: String = lines.iter().map(|line| row(line, heads.says)).collect();

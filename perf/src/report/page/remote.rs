@@ -10,7 +10,7 @@ use crate::report::units;
 /// The share of the page's size limit for the details of all brokers: about twenty of them.
 const DETAILS_BYTES_MAX: usize = 400_000;
 
-/// Empty for a run without `--brokers`.
+/// Renders the section on a remote cluster. It is empty for a run without `--brokers`.
 pub(super) fn remote(document: &RunReport) -> String {
     let Some(cluster) = &document.remote else { return String::new() };
     let settings = cluster

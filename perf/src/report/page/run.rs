@@ -1,4 +1,4 @@
-//! The page of one run.
+//! Renders the HTML page of a single run.
 
 use std::fmt::Write;
 
@@ -19,7 +19,7 @@ use crate::report::json::{Percentiles, RunReport};
 use crate::report::quantile::LADDER;
 use crate::report::units;
 
-/// One latency question: its place in the document, its colour and its words.
+/// One kind of latency, with its key in the report, its colour and its labels.
 struct Operation {
     key: &'static str,
     class: &'static str,
@@ -56,7 +56,7 @@ const OPERATIONS: [Operation; 3] = [
     },
 ];
 
-/// A run that only read has this to show. Beside others it is left out: a fetch rightly waits for records.
+/// Fetch latency, which is shown only for read-only runs because it includes the long-poll wait.
 const FETCH: [Operation; 1] = [Operation {
     key: "fetch_us",
     class: "s2",
@@ -66,7 +66,7 @@ const FETCH: [Operation; 1] = [Operation {
     samples: |set| set.fetch.as_ref(),
 }];
 
-/// The operations that this run shows.
+/// Returns the operations to show for this run.
 fn operations(document: &RunReport) -> &'static [Operation] {
     if OPERATIONS.iter().any(|operation| (operation.figures)(document).is_some()) {
         &OPERATIONS
@@ -75,13 +75,13 @@ fn operations(document: &RunReport) -> &'static [Operation] {
     }
 }
 
-/// Those that are drawn over time: service time follows response time closely enough.
+/// Returns the operations to plot over time. Service time is omitted because it closely follows response time.
 fn over_time(document: &RunReport) -> impl Iterator<Item = &'static Operation> {
     const ORDER: [&str; 3] = ["produce.response_us", "end_to_end_us", "fetch_us"];
     ORDER.iter().filter_map(|key| operations(document).iter().find(|operation| operation.key == *key))
 }
 
-/// The whole page.
+/// Renders the page of a run.
 pub(super) fn page(run: &Run) -> String {
     let Run { document, latency, intervals } = run;
     let title = facts::shortened(

@@ -1,4 +1,4 @@
-//! What every page begins and ends with.
+//! The HTML skeleton that all pages share.
 
 use std::fmt::Write;
 
@@ -13,7 +13,7 @@ pub const PAGE_BYTES_MAX: usize = 2_000_000;
 
 const STYLE: &str = include_str!("style.css");
 
-/// A page of these sections. The policy forbids every request: a page that is opened offline stays offline.
+/// Wraps `sections` in an HTML document. Its content security policy forbids all network requests.
 pub(super) fn html(title: &str, sections: &[String]) -> String {
     html_within(PAGE_BYTES_MAX, title, sections)
 }

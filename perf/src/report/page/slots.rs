@@ -1,4 +1,5 @@
-//! One figure slot by slot, in the order in which two brokers took turns: who drifts, who jumps, who failed.
+//! Plots one metric for each slot (one run on one broker) in chronological order, to reveal drift, outliers and
+//! failures.
 
 use std::fmt::Write;
 
@@ -9,28 +10,28 @@ use crate::report::units;
 
 const HEIGHT: f64 = 230.0;
 const BAND: Band = Band { top: 34.0, bottom: 190.0 };
-/// Beyond this factor between the slots the axis is logarithmic.
+/// The axis is logarithmic if the values differ by more than this factor.
 const LINEAR_FACTOR_MAX: f64 = 8.0;
-/// Slots in one drawing.
+/// Maximum number of slots per chart.
 pub(super) const SLOTS_DRAWN_MAX: usize = 120;
 
-/// One slot.
+/// One slot in the chart, which is one run on one broker.
 #[derive(Debug, Clone)]
 pub(super) struct Slot<'a> {
-    /// Class of the style sheet: whose it is.
+    /// The CSS class of the slot's broker.
     pub(super) class: &'static str,
-    /// Whose it is, in words.
+    /// The name of the slot's broker.
     pub(super) name: &'a str,
-    /// Its pair, from 1.
+    /// The 1-based number of the slot's pair.
     pub(super) pair: u32,
-    /// Its figure; `None` when it has none.
+    /// The metric's value, or `None` if the slot has none.
     pub(super) value: Option<f64>,
-    /// A valid run.
+    /// Whether the run is valid.
     pub(super) valid: bool,
 }
 
-/// Draws the slots; nothing when none has the figure. `name` is the figure with its
-/// unit; with `latency` the values are nanoseconds.
+/// Draws the slots, or returns an empty string if none has a value. `name` is the metric's name and unit. If
+/// `latency` is set, values are in nanoseconds.
 pub(super) fn slots(slots: &[Slot<'_>], name: &str, latency: bool) -> String {
     let slots = &slots[..slots.len().min(SLOTS_DRAWN_MAX)];
     let values = || slots.iter().filter_map(|slot| slot.value).filter(|value| value.is_finite());
@@ -85,7 +86,7 @@ pub(super) fn slots(slots: &[Slot<'_>], name: &str, latency: bool) -> String {
     out
 }
 
-/// A shade behind every other pair, and its number below.
+/// Shades every other pair, and draws the pair numbers below.
 fn pairs(out: &mut String, slots: &[Slot<'_>], across: Scale) {
     let mut start = 0;
     while start < slots.len() {
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_slot_is_hollow_and_one_without_a_figure_is_marked() {
+    fn invalid_slot_is_hollow_and_a_slot_without_a_value_is_marked() {
         let drawn = slots(
             &[slot(1, Some(5.0), true), slot(1, Some(4.0), false), slot(2, None, false)],
             "MB/s",

@@ -1,5 +1,5 @@
-//! Times of several things beside each other: a row each, from the median to the rarest that the samples
-//! carry. Percentiles of parts do not add up to a percentile of the whole, so nothing is stacked.
+//! Draws several latency distributions, one per row, from the median to the highest percentile with enough samples.
+//! Rows are not stacked, because the percentiles of stages do not add up to a percentile of the total.
 
 use std::fmt::Write;
 
@@ -9,24 +9,24 @@ use super::html::{escaped, place};
 use crate::report::json::Percentiles;
 use crate::report::units;
 
-/// Room for the names.
+/// Left edge of the plot area, leaving space for the names.
 const LEFT: f64 = 190.0;
 /// Height of a row.
 const ROW: f64 = 27.0;
 const TOP: f64 = 30.0;
 
-/// One row.
+/// One row of the spread chart.
 #[derive(Debug, Clone)]
 pub(super) struct Spread<'a> {
-    /// Class of the style sheet.
+    /// The CSS class.
     pub(super) class: &'static str,
-    /// Words at the left.
+    /// The row's label.
     pub(super) name: String,
-    /// Its times in microseconds.
+    /// The latency percentiles in microseconds.
     pub(super) figures: &'a Percentiles,
 }
 
-/// Draws the rows on one logarithmic axis; nothing for no rows.
+/// Draws the rows on a shared logarithmic axis. Returns an empty string if there are no rows.
 pub(super) fn spreads(rows: &[Spread<'_>], name: &str) -> String {
     if rows.is_empty() {
         return String::new();
@@ -91,7 +91,7 @@ fn draw(out: &mut String, row: &Spread<'_>, across: Scale, y: f64) {
     );
 }
 
-/// Microseconds as people read them.
+/// Formats a latency in microseconds with a suitable unit.
 pub(super) fn latency(us: f64) -> String {
     units::latency((us * 1e3).round() as u64)
 }

@@ -1,9 +1,10 @@
-//! Tables that a phone shows as lists: each cell carries the words above its column.
+//! Labels each table cell with its column heading, so that narrow screens can show wide tables as lists.
 
-/// Tables of fewer columns fit as they are.
+/// Tables with fewer columns fit a narrow screen unchanged.
 const COLUMNS_MIN: usize = 4;
 
-/// The same HTML, the cells of wide tables labelled. It is this folder's own markup: text in it is escaped.
+/// Adds `data-label` attributes to the cells of wide tables. A plain text search is safe, because this module's
+/// renderers produced the markup and escaped all text.
 pub(super) fn labelled(html: &str) -> String {
     let mut out = String::with_capacity(html.len() + html.len() / 16);
     let mut rest = html;
@@ -36,7 +37,7 @@ fn table(out: &mut String, table: &str) {
         match &tag[..3] {
             "<tr" => column = 0,
             "<td" => {
-                // The first cell is the row's name.
+                // Skip the first cell, which holds the row's name.
                 if let Some(label) = heads.get(column).filter(|label| column > 0 && !label.is_empty()) {
                     out.push_str(&format!(" data-label=\"{label}\""));
                 }
@@ -49,7 +50,7 @@ fn table(out: &mut String, table: &str) {
     out.push_str(rest);
 }
 
-/// The words above each column; a head over two columns counts for the first.
+/// Returns each column's heading. A heading that spans two columns belongs to the first.
 fn heads(head: &str) -> Vec<&str> {
     let mut out = Vec::new();
     for cell in head.split("<th").skip(1).filter(|cell| cell.starts_with(['>', ' '])) {
@@ -67,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_of_wide_tables_have_the_words_above_them() {
+    fn cells_of_wide_tables_are_labelled_with_their_heading() {
         let head = "<thead><tr><th>row</th><th class=\"num\">A</th><th>B</th><th>C</th></tr></thead>";
         let body = "<tbody><tr><td>x</td><td class=\"num\">1</td><td>2</td><td>3</td></tr></tbody></table>";
         let html = labelled(&format!("<p>a</p><table>{head}{body}<p>b</p>"));
@@ -76,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn narrow_tables_stay_as_they_are() {
+    fn narrow_tables_are_unchanged() {
         let html = "<table><thead><tr><th>a</th></tr></thead><tr><td>1</td></tr></table><table class=\"facts\"></table>";
         assert_eq!(labelled(html), html);
     }

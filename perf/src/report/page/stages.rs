@@ -1,5 +1,4 @@
-//! Where the time goes inside the broker, how large its flushes are and how busy its cores, as its
-//! own clocks say.
+//! Renders the broker's internal metrics: stage latencies, flush sizes and CPU use per core.
 
 use std::fmt::Write;
 
@@ -9,12 +8,12 @@ use crate::report::json::{Percentiles, RunReport};
 use crate::report::stages::{BrokerStages, StageTime};
 use crate::report::units;
 
-/// Rows on the page.
+/// Maximum number of stages to show.
 const STAGES_SHOWN_MAX: usize = 40;
-/// Cores on the page.
+/// Maximum number of cores to show.
 const CORES_SHOWN_MAX: usize = 128;
 
-/// Both sections; nothing when the broker's clocks were not seen.
+/// Renders the stage and CPU sections. Empty if the broker's stage timings are unavailable.
 pub(super) fn stages(document: &RunReport) -> String {
     let Some(stages) = &document.broker.stages else { return String::new() };
     [("Stages in the broker", times("broker", stages)), ("CPU per core", cores("broker", stages))]

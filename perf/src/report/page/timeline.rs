@@ -1,5 +1,5 @@
-//! What happened when: throughput in and out, and p50, p99 and the largest latency, per interval.
-//! All panels share the time axis of the heat map, so that a stall stands at one place on the page.
+//! Draws per-interval charts of produce and consume throughput, and of p50, p99 and maximum latency. All share the
+//! heat map's time axis, so that a stall lines up across charts.
 
 use std::fmt::Write;
 
@@ -17,7 +17,7 @@ use crate::report::quantile::{P50, P99, carried_ns, is_carried, value_ns};
 use crate::report::tail::ConsumerLag;
 use crate::report::units;
 
-/// The time axis of the run in seconds.
+/// Returns the time axis scale and the run's length in seconds.
 pub(super) fn time_scale(intervals: &[Interval]) -> (Scale, f64) {
     let end = intervals.last().map_or(1.0, |last| (last.start + last.length).as_secs_f64()).max(0.001);
     (Scale::linear((0.0, end), (LEFT, RIGHT)), end)
@@ -27,7 +27,7 @@ fn middle(interval: &Interval) -> f64 {
     (interval.start + interval.length / 2).as_secs_f64()
 }
 
-/// Megabytes per second that producers got acknowledged and consumers read.
+/// Draws acknowledged and consumed throughput in MB/s.
 pub(super) fn throughput(intervals: &[Interval], events: &[TimelineEvent]) -> String {
     const HEIGHT: f64 = 250.0;
     const BAND: Band = Band { top: 34.0, bottom: 208.0 };
@@ -71,7 +71,7 @@ pub(super) fn throughput(intervals: &[Interval], events: &[TimelineEvent]) -> St
 pub(super) fn lag(intervals: &[Interval], lag: &ConsumerLag, events: &[TimelineEvent]) -> String {
     const HEIGHT: f64 = 210.0;
     const BAND: Band = Band { top: 34.0, bottom: 168.0 };
-    /// Keeps a few records in flight from filling the chart.
+    /// The minimum height of the axis in records, which keeps a few records in flight from filling the chart.
     const AXIS_RECORDS_MIN: u64 = 12;
     let (top, ticks) = linear_ticks(lag.max_records.max(AXIS_RECORDS_MIN) as f64 * 1.02, 3);
     let upward = Scale::linear((0.0, top), BAND.upwards());
@@ -94,7 +94,7 @@ pub(super) fn lag(intervals: &[Interval], lag: &ConsumerLag, events: &[TimelineE
     out
 }
 
-/// A small mark at the foot of each interval in which the generator sent late.
+/// Draws a small marker under each interval that had late sends.
 fn late_marks(out: &mut String, intervals: &[Interval], across: Scale, band: Band) {
     for interval in intervals.iter().filter(|interval| interval.counts.late_sends > 0) {
         let x = across.at(middle(interval));
@@ -108,7 +108,7 @@ fn late_marks(out: &mut String, intervals: &[Interval], across: Scale, band: Ban
     }
 }
 
-/// p50, p99 and the largest latency of one operation.
+/// Draws the p50, p99 and maximum latency of one operation.
 pub(super) fn latency(
     intervals: &[Interval],
     class: &'static str,
@@ -169,7 +169,7 @@ pub(super) fn latency(
     out
 }
 
-/// One range for all latency panels of a page, so that they can be compared by eye.
+/// Returns a common range for all latency charts of a page, so that they are visually comparable.
 pub(super) fn latency_range(intervals: &[Interval], series: &[SamplesOf]) -> (f64, f64) {
     let histograms =
         || intervals.iter().flat_map(|interval| series.iter().filter_map(|of| of(&interval.latency)));
@@ -178,19 +178,19 @@ pub(super) fn latency_range(intervals: &[Interval], series: &[SamplesOf]) -> (f6
     log_range(lowest as f64 * 0.8, highest as f64)
 }
 
-/// One run's figure over time.
+/// One run's values of a metric over time.
 #[derive(Debug, Clone)]
 pub(super) struct RunLine {
-    /// Words at the end of the first line of a class.
+    /// The label, which is shown only for the first line of each class.
     pub(super) name: &'static str,
-    /// Class of the style sheet.
+    /// The CSS class.
     pub(super) class: &'static str,
-    /// Seconds from the start of the window, and the figure.
+    /// Points of seconds since the start of the measurement, and value.
     pub(super) points: Vec<(f64, f64)>,
 }
 
 impl RunLine {
-    /// The figure of each interval that has it, at most [`INTERVALS_MAX`].
+    /// Creates a line from the intervals that have a value, with at most [`INTERVALS_MAX`] points.
     pub(super) fn of(
         name: &'static str,
         class: &'static str,
@@ -206,19 +206,19 @@ impl RunLine {
     }
 }
 
-/// One line of a plain panel.
+/// One series of a linear time chart.
 #[derive(Debug, Clone)]
 pub(super) struct TimeSeries {
-    /// Class of the style sheet.
+    /// The CSS class.
     pub(super) class: &'static str,
-    /// Words at its end.
+    /// The label at the end of the line.
     pub(super) name: &'static str,
-    /// Seconds from the start of the window, and the figure.
+    /// Points of seconds since the start of the measurement, and value.
     pub(super) points: Vec<(f64, f64)>,
 }
 
-/// Several figures of one unit over time, from zero, in a low panel; nothing when all of them are nothing. A line that is
-/// always zero is left out. The time axis ends at `end` seconds, as those of the other panels do.
+/// Draws series with the same unit in a short linear chart whose time axis ends at `end` seconds. Series that are
+/// always zero are omitted. Returns an empty string if none remain.
 pub(super) fn plain(name: &str, lines: &[TimeSeries], end: f64) -> String {
     const HEIGHT: f64 = 176.0;
     const BAND: Band = Band { top: 34.0, bottom: 148.0 };
@@ -250,10 +250,11 @@ pub(super) fn plain(name: &str, lines: &[TimeSeries], end: f64) -> String {
     out
 }
 
-/// Runs in one panel.
+/// Maximum number of runs per chart.
 const RUNS_DRAWN_MAX: usize = 40;
 
-/// The same figure of several runs, a line each: nanoseconds on a logarithmic axis, or a plain number from zero.
+/// Draws one metric for several runs, one line each. The axis is logarithmic if `nanoseconds` is set, and otherwise
+/// linear from zero.
 pub(super) fn runs(name: &str, lines: &[RunLine], nanoseconds: bool) -> String {
     const HEIGHT: f64 = 250.0;
     const BAND: Band = Band { top: 34.0, bottom: 208.0 };

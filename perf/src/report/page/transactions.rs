@@ -4,7 +4,7 @@ use super::html::escaped;
 use super::table::latencies;
 use crate::report::json::RunReport;
 
-/// Empty for a run without transactions.
+/// Renders the section on transactions. It is empty for a run without any.
 pub(super) fn transactions(document: &RunReport) -> String {
     let Some(transactions) = &document.transactions else { return String::new() };
     let rows = transactions

@@ -12,7 +12,7 @@ use crate::compare::trend::series::{TrendMetric, TrendPoint, TrendRun};
 use crate::compare::trend::text::mark;
 use crate::report::{calendar, units};
 
-/// More points would overlap.
+/// The maximum number of runs to draw. More points would overlap.
 pub(super) const RUNS_DRAWN_MAX: usize = 120;
 const HEIGHT: f64 = 250.0;
 const BAND: Band = Band { top: 34.0, bottom: 214.0 };
@@ -101,7 +101,7 @@ fn expected_ranges(out: &mut String, points: &[(usize, TrendPoint)], across: Sca
     out.push_str(r#""/>"#);
 }
 
-/// A regression differs in shape as well as in colour.
+/// Draws one run's marker. A regression differs in shape as well as in colour.
 fn marker(out: &mut String, run: &TrendRun, point: &TrendPoint, unit: &str, (x, y): (f64, f64)) {
     let mut title = vec![elided(&run.name, 40), units::with_unit(point.value, unit)];
     title.extend(mark(point).into_iter().chain(run.caveat.map(str::to_string)));

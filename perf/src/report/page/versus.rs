@@ -1,4 +1,4 @@
-//! The page of two brokers in turns: the table of ratios first, then each row with what it rests on.
+//! Renders the page of a `bench versus` comparison: an overview of the ratios, followed by the details of each row.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -11,18 +11,20 @@ use crate::compare::metric_comparison::RatioKind;
 use crate::report::{calendar, units};
 use crate::versus::document::{GoalDocument, GoalVerdict, Side, SideDocument, VersusReport};
 
-/// Rows on the page.
+/// Maximum number of rows on the page.
 const ROWS_SHOWN_MAX: usize = 60;
-/// Lines of notes, results and goals of one row.
+/// Maximum number of notes, results or goals to list per row.
 pub(super) const LINES_SHOWN_MAX: usize = 24;
-/// Characters of one of them.
+/// Maximum characters per listed line.
 pub(super) const LINE_SHOWN_MAX: usize = 400;
-/// Beyond this much page, rows have words only: a row's drawings are far below the rest of the bound.
+/// Once the page reaches this size, further rows get no charts. One row's charts are far smaller than the remaining
+/// space.
 const DRAWN_BYTES_MAX: usize = PAGE_BYTES_MAX / 2;
-/// Beyond this much, rows are left to `versus.json`.
+/// Once the page reaches this size, further rows are omitted and appear only in `versus.json`.
 const ROWS_BYTES_MAX: usize = PAGE_BYTES_MAX * 3 / 4;
 
-/// The whole page. Samples come from the slots' folders below `dir`; one that cannot be read is named.
+/// Renders the page. Samples are read from the slots' directories in `dir`, and unreadable ones are listed on the
+/// page.
 pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
     let mut sections = vec![header(document), overview(document)];
     let mut bytes = 0;

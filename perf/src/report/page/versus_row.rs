@@ -1,4 +1,4 @@
-//! One row of two brokers in turns, with everything that its ratio rests on.
+//! Renders the details of one row of a `bench versus` comparison.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::report::data::{LatencySet, OPERATIONS};
 use crate::report::{run, units};
 use crate::versus::document::{ResultDocument, RowDocument, Side, SlotDocument};
 
-/// One row: who, goals, figures, drawings, notes, and the command that measures it again.
+/// Renders a row's brokers, goals, results, charts and notes, and the command that reproduces it.
 pub(super) fn section(row: &RowDocument, index: usize, drawings: &str) -> String {
     let mut out = format!(
         "<section id=\"row-{index}\">\n<h2>{}</h2>\n<p class=\"lead\">{}</p>\n",
@@ -104,7 +104,7 @@ fn unpinned(row: &RowDocument, index: usize, compared: &MetricComparison) -> Str
     format!("<td>{} · {}</td>", of(Side::Ours), of(Side::Theirs))
 }
 
-/// Slot by slot, curves of both brokers, warm-ups. Samples come from the slots' folders.
+/// Draws a row's per-slot values, percentile curves and warm-ups. Samples are read from the slots' directories.
 pub(super) fn drawings(row: &RowDocument, dir: &Path) -> String {
     let mut out = String::new();
     let mut figures = |drawing: String, caption: &str| {
@@ -179,7 +179,7 @@ struct Samples {
 }
 
 impl Samples {
-    /// Slots that gave no report have no folder to read.
+    /// Reads and merges one side's samples. Failed slots have no report and are skipped.
     fn of(row: &RowDocument, side: Side, dir: &Path) -> Self {
         let mut out = Self { side, merged: LatencySet::default(), runs: Vec::new(), unread: Vec::new() };
         let reported = |slot: &&SlotDocument| slot.side == side && slot.verdict != "failed";
@@ -196,7 +196,7 @@ impl Samples {
     }
 }
 
-/// The pages of its slots, those that are there; they lie below `dir`, as this page does.
+/// Renders links to the slots' pages that exist. Links are relative to `dir`, which also holds this page.
 pub(super) fn links(row: &RowDocument, dir: &Path) -> String {
     let link = |slot: &SlotDocument| {
         let page = dir.join(&slot.folder).join("index.html");

@@ -1,4 +1,4 @@
-//! The warm-up: what the load looked like before anything counted.
+//! Renders the warm-up that preceded the measurement.
 
 use std::fmt::Write;
 
@@ -10,21 +10,21 @@ use crate::report::units;
 
 const HEIGHT: f64 = 220.0;
 const BAND: Band = Band { top: 34.0, bottom: 180.0 };
-/// Warm-ups in one drawing.
+/// Maximum number of warm-ups per chart.
 const DRAWN_MAX: usize = 60;
 
-/// One warm-up in a drawing.
+/// One warm-up's line in a chart.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WarmUp<'a> {
-    /// Class of the style sheet.
+    /// The CSS class.
     pub(super) class: &'static str,
-    /// Words at its end; `None` for one of many.
+    /// The label at the end of the line, or `None` for an unlabelled line among many.
     pub(super) name: Option<&'a str>,
-    /// Its windows.
+    /// The warm-up windows to draw.
     pub(super) facts: &'a WarmUpFacts,
 }
 
-/// The section of a run; nothing when no rule ended its warm-up.
+/// Renders a run's warm-up section. Empty unless the warm-up was adaptive.
 pub(super) fn warm_up(document: &RunReport) -> String {
     let Some(facts) = document.warm_up.as_ref().filter(|facts| !facts.windows.is_empty()) else {
         return String::new();
@@ -49,7 +49,7 @@ pub(super) fn warm_up(document: &RunReport) -> String {
     )
 }
 
-/// Throughput window by window.
+/// Draws the throughput of each warm-up window.
 pub(super) fn windows(warm_ups: &[WarmUp<'_>]) -> String {
     let windows = || warm_ups.iter().flat_map(|warm_up| &warm_up.facts.windows);
     let end = windows().map(|window| window.start_s + window.length_s).fold(0.0, f64::max);

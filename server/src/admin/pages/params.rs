@@ -39,7 +39,7 @@ pub(super) fn encode(text: &str) -> String {
         .collect()
 }
 
-/// Like a browser, keeps a percent sign that does not start an escape.
+/// Percent-decodes text. Like a browser, it keeps a percent sign that does not start an escape.
 fn decode(text: &str) -> String {
     let text = text.replace('+', " ");
     let mut parts = text.split('%');

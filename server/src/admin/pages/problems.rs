@@ -1,4 +1,4 @@
-//! What is wrong with the cluster, worst first.
+//! Lists the cluster's problems, most severe first.
 
 use base::NodeId;
 use cluster::controller::is_in_maintenance;

@@ -33,7 +33,7 @@ impl<const N: usize> Table<N> {
         ))
     }
 
-    /// On a phone, a row becomes a card in which each cell shows its `data-label`.
+    /// Renders one row. On a phone, the row becomes a card in which each cell shows its `data-label`.
     fn row(&self, tag: &str, cells: [Html; N]) -> Html {
         let cells = cells.iter().zip(self.columns).enumerate().map(|(index, (cell, label))| {
             let class = if index < self.text_columns { "" } else { " class=\"num\"" };

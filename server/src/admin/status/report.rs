@@ -23,7 +23,7 @@ impl StatusQuery {
     }
 }
 
-/// What only the broker itself knows.
+/// The part of the status that only this broker knows.
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct BrokerReport {
@@ -86,13 +86,13 @@ pub(crate) struct GroupReport {
     pub(crate) protocol: String,
     /// The number of committed offsets.
     pub(crate) partitions: usize,
-    /// The number of those that are missing from `lag`.
+    /// The number of committed offsets that are missing from `lag`.
     pub(crate) unknown: usize,
     pub(crate) lag: i64,
     pub(crate) age_ms: Option<i64>,
-    /// Only for the queried group.
+    /// The group's members. Only the queried group has them.
     pub(crate) members: Vec<MemberReport>,
-    /// Only for the queried group, by topic.
+    /// The group's offsets by topic. Only the queried group has them.
     pub(crate) offsets: BTreeMap<String, Vec<OffsetReport>>,
 }
 

@@ -13,7 +13,8 @@ const USERS: &str = "KAFKA_CLIENT_USERS";
 const PASSWORDS: &str = "KAFKA_CLIENT_PASSWORDS";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
-/// Far above any real name, and within the limit for text in a metadata record.
+/// The maximum length of a user name. It is far above any real name, and within the limit for text in a metadata
+/// record.
 const NAME_BYTES_MAX: usize = 1024;
 
 /// Adds the users for PLAIN, and returns their credentials for the enabled SCRAM mechanisms.

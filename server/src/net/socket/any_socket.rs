@@ -1,4 +1,4 @@
-//! A connection that is encrypted, or not.
+//! A socket that is either plaintext or TLS.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -10,12 +10,12 @@ use super::{RingSocket, Socket, TlsSocket};
 use crate::runtime::MovingSocket;
 use crate::tls::{ReloadableTls, TlsSession};
 
-/// A connection of either kind.
+/// A plaintext or TLS connection.
 #[derive(Debug)]
 pub enum AnySocket {
-    /// Whose bytes are seen by whoever listens in.
+    /// A plaintext connection.
     Plain(RingSocket),
-    /// Whose are not.
+    /// A TLS connection.
     Tls(TlsSocket),
 }
 
@@ -29,10 +29,10 @@ macro_rules! either {
 }
 
 impl AnySocket {
-    /// A connection that came to a port with these keys, or without any.
+    /// Wraps an accepted socket, using TLS if `keys` is set.
     ///
     /// # Errors
-    /// The configuration's.
+    /// If the TLS configuration is invalid.
     pub fn accepted(socket: RingSocket, keys: Option<&ReloadableTls>) -> io::Result<AnySocket> {
         let Some(keys) = keys else { return Ok(AnySocket::Plain(socket)) };
         Ok(AnySocket::Tls(TlsSocket::new(socket, TlsSession::server(keys.current())?)))
@@ -46,10 +46,10 @@ impl AnySocket {
         }
     }
 
-    /// Waits until both ends have agreed on how it is encrypted: the certificate that the other end showed.
+    /// Completes the TLS handshake, if any, and returns the peer's certificate.
     ///
     /// # Errors
-    /// The other end does not fit, or is gone.
+    /// If the handshake fails or the peer disconnects.
     pub async fn greet(&self) -> io::Result<Option<CertificateDer<'static>>> {
         match self {
             AnySocket::Plain(_) => Ok(None),

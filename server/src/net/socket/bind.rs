@@ -1,35 +1,35 @@
-//! Ports: one bound socket per core and listener.
+//! Binds one socket per core and listener.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
-/// How long a port may stay taken before it counts as another's: the kernel lets go of the sockets of a
-/// killed process only once its rings are torn down, some time after its death.
+/// How long to retry a port that is in use. The kernel releases a killed process's sockets only after tearing down
+/// its io_uring instances, which takes some time.
 const PORT_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How often a taken port is tried again.
+/// The interval between attempts to bind a port that is in use.
 const PORT_RETRY: Duration = Duration::from_millis(20);
 
-/// A bound socket that does not listen yet. One per core and listener.
+/// A socket that is bound but not yet listening. There is one per core and listener.
 #[derive(Debug)]
 pub struct BoundSocket {
     socket: Socket,
 }
 
 impl BoundSocket {
-    /// The socket itself, for who listens on it.
+    /// Returns the underlying socket, so that the caller can listen on it.
     pub(super) fn into_socket(self) -> Socket {
         self.socket
     }
 }
 
-/// Binds one socket per core to the same address; the kernel spreads connections over them. Port 0
-/// picks a free one, the same for all.
+/// Binds one socket per core to the same address, so that the kernel spreads connections across them. Port 0 selects
+/// one free port for all of them.
 ///
 /// # Errors
-/// The address cannot be bound, or somebody else listens there.
+/// If the address cannot be bound or is already in use.
 pub fn bind(addr: SocketAddr, cores: usize) -> std::io::Result<(SocketAddr, Vec<BoundSocket>)> {
     let mut tries = PORT_PATIENCE.as_millis() / PORT_RETRY.as_millis();
     while let Err(e) = probe(addr) {
@@ -51,7 +51,8 @@ pub fn bind(addr: SocketAddr, cores: usize) -> std::io::Result<(SocketAddr, Vec<
     Ok((addr, doors))
 }
 
-/// Whether `addr` is free. Sockets that share a port would share it with another broker too, in silence.
+/// Checks that `addr` is free. With `SO_REUSEPORT`, the real sockets would silently share the port with another
+/// broker.
 fn probe(addr: SocketAddr) -> std::io::Result<()> {
     let probe = socket(addr)?;
     probe.bind(&SockAddr::from(addr))?;
@@ -70,7 +71,7 @@ fn socket(addr: SocketAddr) -> std::io::Result<Socket> {
     Ok(socket)
 }
 
-/// The address of every interface: of IPv6, whose sockets take IPv4 too, unless this machine has none.
+/// Returns the wildcard address. This is the dual-stack IPv6 address, unless the machine has no IPv6 support.
 #[must_use]
 pub fn every_interface() -> IpAddr {
     match probe((Ipv6Addr::UNSPECIFIED, 0).into()) {

@@ -27,78 +27,80 @@ pub use bind::{BoundSocket, bind, every_interface};
 pub use ring::{RingListener, RingSocket};
 pub use tls::TlsSocket;
 
-/// Where connections come from, on one core.
+/// A listening socket on one core.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
 pub trait Listener: Sized + 'static {
-    /// A connection.
+    /// The type of accepted connections.
     type Socket: Socket;
 
-    /// Begins to listen. From now on the kernel takes up to `backlog` connections that nobody has accepted yet.
+    /// Starts listening. The kernel then queues up to `backlog` connections until they are accepted.
     ///
     /// # Errors
-    /// The kernel's.
+    /// If the system call fails.
     fn listen(door: BoundSocket, backlog: i32) -> io::Result<Self>;
 
-    /// The next connection, in the order in which they came, and who it is. It sends without delay, the kernel notices a
-    /// peer that is gone without a word, and no child process inherits it.
+    /// Accepts the next connection in arrival order, and returns it with the peer's address. The socket has
+    /// `TCP_NODELAY`, keepalive and close-on-exec enabled.
     ///
     /// # Errors
-    /// [`io::ErrorKind::ConnectionAborted`] for one that was gone before it was accepted; the kernel's: there may be no
-    /// descriptor left.
+    /// [`io::ErrorKind::ConnectionAborted`] if the peer disconnected before it was accepted. Otherwise an OS error,
+    /// for example if no file descriptor is left.
     async fn accept(&self) -> io::Result<(Self::Socket, SocketAddr)>;
 }
 
-/// A connection: two streams of bytes, each in order, each ending by itself. Dropping it closes it.
+/// A connection with two ordered byte streams that can end independently. Dropping it closes the connection.
 ///
-/// What does not say that it waits never does. One task may wait to receive while another waits to send, no more.
+/// Methods never wait unless their documentation says so. At most one task may wait to receive, and one to send.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
 pub trait Socket: Sized + 'static {
-    /// A connection on its way to another core.
+    /// The state of a connection while it migrates to another core.
     type Moving: std::fmt::Debug + Send + 'static;
 
-    /// Connects to a port. What holds for a connection that was accepted holds for this one. Waiting may be given up.
+    /// Connects to `to`, with the same socket options as an accepted connection. The future can be cancelled.
     ///
     /// # Errors
-    /// [`io::ErrorKind::ConnectionRefused`] where nobody listens; the kernel's.
+    /// [`io::ErrorKind::ConnectionRefused`] if nothing listens at that address, or another OS error.
     async fn dial(to: SocketAddr) -> io::Result<Self>;
 
-    /// Goes on with a connection of another core, from where that one left off.
+    /// Resumes a connection that migrated from another core.
     fn adopt(connection: Self::Moving) -> Self;
 
-    /// The connection for another core. This value may be dropped then without ending it.
+    /// Prepares the connection for migration to another core. Dropping `self` afterwards does not close the
+    /// connection.
     ///
     /// # Errors
     /// If no descriptor is left, or zero-copy sends still pin this core's buffers.
     fn hand_over(&self) -> io::Result<Self::Moving>;
 
-    /// Takes what is there, as far as it fits; 0 at the end of input, however often it is asked.
+    /// Reads the available bytes into `into`. At the end of input, every call returns 0.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] where nothing is there yet; the connection's.
+    /// [`io::ErrorKind::WouldBlock`] if no data is available, or a connection error.
     fn receive(&self, into: &mut [u8]) -> io::Result<usize>;
 
-    /// As `receive`, and waits until something is there. Given up, it has taken nothing.
+    /// Like `receive`, but waits for data. Abandoning a pending call loses no data.
     ///
     /// # Errors
-    /// The connection's.
+    /// If the connection fails.
     fn poll_receive(&self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>>;
 
-    /// Sends these parts one after the other, as far as the kernel has room for them: how many bytes it took. They arrive
-    /// also if the connection is closed right after.
+    /// Sends as much of `parts` as the kernel accepts, in order, and returns the number of bytes. Those bytes are
+    /// delivered even if the connection is closed immediately afterwards.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] where there is no room at all; the connection's.
+    /// [`io::ErrorKind::WouldBlock`] if the send buffer is full, or a connection error.
     fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize>;
 
-    /// As `send`, and waits until there is room. It may take less than there is room for.
+    /// Like `send`, but waits for space in the send buffer. It may send fewer bytes than would fit.
     ///
     /// # Errors
-    /// The connection's.
+    /// If the connection fails.
     fn poll_send(&self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>>;
 
-    /// Ends the input behind what is here, also for who waits for it. Sending goes on.
+    /// Shuts down the read side. Data that has already arrived can still be read, and a waiting reader then sees the
+    /// end of input. Sending is unaffected.
     fn stop_receiving(&self);
 
-    /// Ends both directions. Who waits sees the end: of input, or an error where it sends.
+    /// Shuts down both directions. A waiting reader sees the end of input, and a waiting sender gets an error.
     fn close(&self);
 }

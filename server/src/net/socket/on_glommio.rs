@@ -1,4 +1,5 @@
-//! Sockets of a core that has glommio's rings. It tells nobody that a socket is ready, so what has to wait is done by it.
+//! Sockets for a core that uses glommio's rings. glommio does not expose readiness events, so all operations that
+//! wait go through its own socket types.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice};
@@ -17,11 +18,11 @@ pub(super) struct Port(Box<TcpListener>);
 
 impl Port {
     pub(super) fn new(listening: socket2::Socket) -> Port {
-        // SAFETY: a listening socket, whose ownership moves here.
+        // SAFETY: the descriptor is a listening socket, and its ownership is transferred to the listener.
         Port(Box::new(unsafe { TcpListener::from_raw_fd(listening.into_raw_fd()) }))
     }
 
-    /// The next connection, and who it is unless it is gone.
+    /// Accepts the next connection. The peer's address is `None` if it has already disconnected.
     pub(super) async fn accept(&self) -> io::Result<(Stream, Option<SocketAddr>)> {
         let stream = self.0.accept().await?;
         let peer = stream.peer_addr().ok();
@@ -29,7 +30,7 @@ impl Port {
     }
 }
 
-/// A connection.
+/// A connected socket.
 #[derive(Debug)]
 pub(super) struct Stream(Box<RefCell<TcpStream>>);
 
@@ -41,7 +42,7 @@ impl Stream {
     }
 
     pub(super) fn adopt(connected: OwnedFd) -> Stream {
-        // SAFETY: a connected socket, whose ownership moves here.
+        // SAFETY: the descriptor is a connected socket, and its ownership is transferred to the stream.
         Stream(Box::new(RefCell::new(unsafe { TcpStream::from_raw_fd(connected.into_raw_fd()) })))
     }
 
@@ -53,7 +54,7 @@ impl Stream {
         Pin::new(&mut *self.0.borrow_mut()).poll_read(cx, into)
     }
 
-    /// Waits for room, and sends of the first part that is not empty.
+    /// Waits for space in the send buffer, and sends from the first non-empty part only.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let first = parts.iter().find(|part| !part.is_empty()).map_or(&[][..], |part| part);
         Pin::new(&mut *self.0.borrow_mut()).poll_write(cx, first)

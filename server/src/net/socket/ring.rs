@@ -1,4 +1,5 @@
-//! Sockets on the core's ring. What can be done at once is a plain call; the ring tells when there is something to do.
+//! Sockets on the core's ring. Reads and writes are ordinary non-blocking system calls, and the ring reports
+//! readiness.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -24,7 +25,7 @@ enum Port {
     Glommio(on_glommio::Port),
 }
 
-/// A connection.
+/// A plaintext TCP connection.
 #[derive(Debug)]
 pub struct RingSocket {
     stream: Stream,
@@ -36,18 +37,18 @@ pub struct RingSocket {
 #[derive(Debug)]
 enum Stream {
     Own {
-        // Dropped in this order: the ring lets go of the socket before it is closed.
+        // Field order matters: the ring must release the socket before it is closed.
         receives: Readiness,
         sends: Readiness,
-        /// The last receive left room in its buffer: there was nothing more.
+        /// Whether the last read did not fill its buffer, which means that it drained the socket.
         drained: Cell<bool>,
         fd: OwnedFd,
     },
     Glommio(on_glommio::Stream),
 }
 
-/// Tries a call that never waits, and waits as long as there is nothing to do for it. While the ring has still to say that there is
-/// something, trying is a waste.
+/// Retries a non-blocking `call` until it no longer returns `WouldBlock`. If a readiness poll is already pending,
+/// waits for that first to avoid a wasted system call.
 fn poll_call<T>(
     socket: &OwnedFd,
     ready: &Readiness,
@@ -167,7 +168,7 @@ impl RingSocket {
         bytes
     }
 
-    /// A new connection, as the broker wants all of them.
+    /// Enables `TCP_NODELAY` and keepalive on a new connection.
     fn tuned(self) -> io::Result<RingSocket> {
         rustix::net::sockopt::set_tcp_nodelay(self.fd(), true)?;
         // Best effort, as in Kafka.

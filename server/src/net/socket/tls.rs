@@ -1,4 +1,4 @@
-//! A socket whose bytes are encrypted.
+//! TLS on top of a plaintext socket.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -14,19 +14,19 @@ use crate::runtime::{MovingSocket, begin_work, fair};
 use crate::tls::TlsSession;
 
 thread_local! {
-    /// Handshakes take turns: however many there are, a request of another client waits for one signature at a time.
+    /// Serializes the handshakes on a core, so that other clients' requests wait for at most one signature at a time.
     static HANDSHAKES: Rc<futures_util::lock::Mutex<()>> = Rc::default();
 }
 
-/// A connection whose bytes are encrypted.
+/// A TLS connection.
 #[derive(Debug)]
 pub struct TlsSocket {
     under: RingSocket,
-    /// `None` once it went to another core.
+    /// `None` after the connection has migrated to another core.
     session: RefCell<Option<Box<TlsSession>>>,
 }
 
-/// A poll as a call that never waits.
+/// Converts `Poll::Pending` into a `WouldBlock` error.
 fn at_once<T>(polled: Poll<io::Result<T>>) -> io::Result<T> {
     match polled {
         Poll::Ready(done) => done,
@@ -34,7 +34,7 @@ fn at_once<T>(polled: Poll<io::Result<T>>) -> io::Result<T> {
     }
 }
 
-/// The other way round: whoever would have to wait is woken by what was polled.
+/// Converts a `WouldBlock` error into `Poll::Pending`. The inner poll must already have registered the waker.
 fn polled<T>(done: io::Result<T>) -> Poll<io::Result<T>> {
     match done {
         Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
@@ -43,7 +43,7 @@ fn polled<T>(done: io::Result<T>) -> Poll<io::Result<T>> {
 }
 
 impl TlsSocket {
-    /// One over a plain connection.
+    /// Wraps a plaintext connection in a TLS session.
     #[must_use]
     pub fn new(under: RingSocket, session: TlsSession) -> TlsSocket {
         TlsSocket { under, session: RefCell::new(Some(Box::new(session))) }
@@ -56,16 +56,16 @@ impl TlsSocket {
         }
     }
 
-    /// Whether both ends have still to agree.
+    /// Returns whether the handshake is still incomplete.
     #[must_use]
     pub fn is_new(&self) -> bool {
         self.session.borrow().as_ref().is_some_and(|session| session.is_new())
     }
 
-    /// Waits until both ends have agreed.
+    /// Completes the TLS handshake.
     ///
     /// # Errors
-    /// The other end does not fit, or is gone.
+    /// If the handshake fails or the peer disconnects.
     pub async fn greet(&self) -> io::Result<()> {
         while self.is_new() {
             self.flush().await?;
@@ -80,7 +80,7 @@ impl TlsSocket {
             let work = begin_work();
             let greeted = self.with(|session| {
                 let greeted = session.greet();
-                // Its answer; also why it ends.
+                // Send the next handshake message, or the alert if the handshake failed.
                 let _ = session.flush(&mut |parts| self.under.send(parts));
                 greeted
             });
@@ -97,7 +97,7 @@ impl TlsSocket {
         .await
     }
 
-    /// The certificate that the other end showed.
+    /// Returns the certificate that the peer presented.
     #[must_use]
     pub fn certificate(&self) -> Option<CertificateDer<'static>> {
         self.session.borrow().as_ref()?.certificate().cloned()
@@ -108,7 +108,7 @@ impl Socket for TlsSocket {
     type Moving = MovingSocket;
 
     async fn dial(_: SocketAddr) -> io::Result<TlsSocket> {
-        // Whoever dials says by which certificates it trusts: see [`TlsSocket::new`].
+        // A TLS client needs a trust configuration, so it must use [`TlsSocket::new`] instead.
         Err(ErrorKind::Unsupported.into())
     }
 
@@ -133,7 +133,8 @@ impl Socket for TlsSocket {
     fn poll_receive(&self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
         polled(self.with(|session| {
             let received = session.receive(into, &mut |into| at_once(self.under.poll_receive(cx, into)));
-            // The protocol may have something to say by itself. Nobody waits for that: who sends would lose its wake-up.
+            // TLS may have its own messages to send. Send them without waiting, because registering this waker would
+            // replace that of the sending task.
             let _ = session.flush(&mut |parts| self.under.send(parts));
             received
         }))

@@ -39,7 +39,8 @@ struct ExtraDir {
 }
 
 impl LockedDirs {
-    /// Locks and checks every directory. Only one that has been used before, and has no metadata, may fail.
+    /// Locks and checks every directory. A failure is tolerated only in a previously used directory that does not
+    /// hold the metadata.
     pub(in crate::start) fn lock(config: &Config) -> Result<LockedDirs, StartError> {
         let (metadata, others, is_metadata_only) = select(config)?;
         let limits = engine::node::space_limits(&config.broker, 1);
@@ -192,7 +193,8 @@ fn find<'a>(known: &'a [KnownDir], dir: &SurveyedDir) -> Option<&'a KnownDir> {
     known.iter().find(|known| known.path == dir.configured)
 }
 
-/// The outer error stops the broker, and the inner one only takes the directory offline.
+/// Locks a directory other than the metadata directory. The outer error stops the broker, and the inner one only
+/// takes the directory offline.
 fn lock_extra(
     dir: &SurveyedDir,
     known: Option<KnownDir>,

@@ -105,7 +105,8 @@ fn conflict(a: &SurveyedDir, b: &SurveyedDir) -> Option<String> {
     Some(format!("the log directories {} and {} {problem}", a.configured.display(), b.configured.display()))
 }
 
-/// Recovery drops the partitions that the metadata does not name, so another broker's directory must not be opened.
+/// Returns an error message if `dir` belongs to another broker. It must not be opened, because recovery drops the
+/// partitions that the metadata does not name.
 fn foreign(dir: &SurveyedDir, metadata: &SurveyedDir) -> Option<String> {
     let (identity, owner) = (dir.identity()?, metadata.identity()?);
     (identity.metadata_directory != Some(owner.directory) && identity.origin != owner.origin).then(|| {

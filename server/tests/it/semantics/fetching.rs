@@ -1,11 +1,11 @@
-//! Fetches: what they hold, when they are answered, what stands beside the records.
+//! Tests Fetch semantics: which records are returned, when the response is sent, and which offsets it reports.
 
 use base::record::{BatchBuilder, Codec};
 use wire::{ApiKey, ErrorCode, List, Message, Reader, fetch, list_offsets};
 
 use crate::harness::{Broker, Client, Want, batch, values};
 
-/// A partition's part of a fetch answer.
+/// One partition of a Fetch response.
 #[derive(Debug, PartialEq)]
 struct Part {
     index: i32,
@@ -17,7 +17,7 @@ struct Part {
     values: Vec<(i64, Vec<u8>)>,
 }
 
-/// Fetches partitions of `t`, each with its offset and bytes.
+/// Fetches partitions of `t`. Each entry of `wants` is a partition, an offset and a size limit.
 fn fetch_all(
     client: &mut Client,
     isolation_level: i8,
@@ -59,7 +59,7 @@ fn fetch_all(
 }
 
 #[test]
-fn a_fetch_from_within_a_batch_gets_the_whole_batch() {
+fn fetch_from_the_middle_of_a_batch_returns_the_whole_batch() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     for codec in [Codec::None, Codec::Zstd] {
         let mut builder = BatchBuilder::new(codec);
@@ -78,7 +78,7 @@ fn a_fetch_from_within_a_batch_gets_the_whole_batch() {
 }
 
 #[test]
-fn partitions_are_served_in_request_order_within_one_budget() {
+fn partitions_are_served_in_request_order_up_to_max_bytes() {
     let (broker, mut client) = Broker::with_topic(&[], "t", 4);
     let large = batch(&[&[1; 10_000]]);
     for partition in 1..4 {
@@ -88,7 +88,7 @@ fn partitions_are_served_in_request_order_within_one_budget() {
         parts.iter().filter(|p| !p.values.is_empty()).map(|p| p.index).collect()
     };
     let all = |order: [i32; 4]| order.map(|p| (p, 0, 1 << 20));
-    // Each is the first of its connection: later ones are led by whose turn it is.
+    // Use a new connection for each fetch, because later fetches on a connection rotate the first partition.
     let one = fetch_all(&mut broker.client(), 0, 1, &all([0, 2, 1, 3]));
     assert_eq!(held(&one), [2], "the first that has anything, whatever its size");
     let two = fetch_all(&mut broker.client(), 0, 21_000, &all([3, 2, 1, 0]));
@@ -98,7 +98,7 @@ fn partitions_are_served_in_request_order_within_one_budget() {
 }
 
 #[test]
-fn bounds_stand_beside_records_and_not_beside_errors() {
+fn log_offsets_are_reported_only_for_partitions_without_errors() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 2);
     client.produce("t", 0, -1, &batch(&[b"a", b"b"]));
     for (isolation, aborted) in [(0, None), (1, Some(0))] {
@@ -121,10 +121,10 @@ fn bounds_stand_beside_records_and_not_beside_errors() {
 }
 
 #[test]
-fn a_fetch_that_need_not_wait_does_not() {
+fn fetch_returns_immediately_on_errors_or_with_min_bytes_0() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 2);
     client.produce("t", 0, -1, &batch(&[b"a"]));
-    // Each of these is answered at once: the harness gives up long before they would time out.
+    // These fetches must return immediately, because the harness times out long before `max_wait_ms`.
     let patient = Want { max_wait_ms: 60_000, ..Want::default() };
     assert_eq!(client.fetch("t", 0, 7, patient).0, ErrorCode::OffsetOutOfRange);
     assert_eq!(client.fetch("t", 9, 0, patient).0, ErrorCode::UnknownTopicOrPartition);
@@ -137,14 +137,14 @@ fn a_fetch_that_need_not_wait_does_not() {
 }
 
 #[test]
-fn a_fetch_that_waits_ends_when_its_topic_is_deleted() {
+fn long_poll_fetch_completes_when_its_topic_is_deleted() {
     let broker = Broker::start_on("0,1", &[]);
     for name in ["one", "two"] {
         let (mut client, mut other) = (broker.client(), broker.client());
         other.create_topic(name, 1, &[]);
         client.send_fetch(name, 0, 0, Want { max_wait_ms: 60_000, ..Want::default() });
         let correlation = client.correlation();
-        // So that the fetch is there before the topic goes.
+        // Wait briefly, so that the long poll starts before the topic is deleted.
         other.fetch(name, 0, 0, Want { max_wait_ms: 200, ..Want::default() });
         assert_eq!(other.delete_topic(name), ErrorCode::None);
         let body = client.receive(ApiKey::Fetch, 12, correlation);
@@ -154,7 +154,7 @@ fn a_fetch_that_waits_ends_when_its_topic_is_deleted() {
 }
 
 #[test]
-fn a_client_with_another_leader_epoch_is_told_and_shown_the_leader() {
+fn fetch_with_a_wrong_leader_epoch_returns_an_error_and_the_current_leader() {
     let mut broker = Broker::start(&[]);
     broker.client().create_topic("t", 1, &[("flush.messages", "1000")]);
     broker.stop();
@@ -201,7 +201,7 @@ fn a_client_with_another_leader_epoch_is_told_and_shown_the_leader() {
 }
 
 #[test]
-fn special_timestamps_are_those_of_the_requests_version() {
+fn special_list_offsets_timestamps_depend_on_the_request_version() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     client.produce("t", 0, -1, &batch(&[b"a"]));
     let mut ask = |version: i16, timestamp| {

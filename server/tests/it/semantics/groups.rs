@@ -1,4 +1,5 @@
-//! Consumer groups as clients see them: who may do what when, and which error says so.
+//! Tests classic consumer groups from a client's point of view: which requests are valid in each state, and their
+//! error codes.
 
 use wire::{
     ErrorCode, Message, Reader, delete_groups, describe_groups, list_groups, offset_commit, offset_delete,
@@ -10,7 +11,7 @@ use crate::semantics::member::{Join, Who, alone, broker, committed, ready};
 use crate::semantics::naming::topic_id;
 
 #[test]
-fn a_member_is_given_an_id_from_version_4_on_unless_it_is_static() {
+fn dynamic_member_must_rejoin_with_an_assigned_id_from_version_4() {
     let broker = broker(&[]);
     let mut client = broker.client();
     ready(&mut client, "g");
@@ -33,7 +34,7 @@ fn a_member_is_given_an_id_from_version_4_on_unless_it_is_static() {
 }
 
 #[test]
-fn each_wrong_claim_about_a_group_has_its_error() {
+fn invalid_group_requests_return_the_matching_error_codes() {
     let broker = broker(&["group.min.session.timeout.ms=1000", "group.max.session.timeout.ms=60000"]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
@@ -68,7 +69,7 @@ fn each_wrong_claim_about_a_group_has_its_error() {
 }
 
 #[test]
-fn a_rebalance_is_told_by_heartbeats_and_refuses_commits_while_it_completes() {
+fn heartbeats_signal_a_rebalance_and_commits_fail_while_it_completes() {
     let broker = broker(&[]);
     let (mut one, mut two) = (broker.client(), broker.client());
     one.create_topic("t", 1, &[]);
@@ -97,7 +98,7 @@ fn a_rebalance_is_told_by_heartbeats_and_refuses_commits_while_it_completes() {
 }
 
 #[test]
-fn a_static_member_comes_back_to_its_part_and_fences_its_old_self() {
+fn static_member_keeps_its_assignment_and_fences_its_old_instance() {
     let broker = broker(&[]);
     let (mut one, mut two) = (broker.client(), broker.client());
     ready(&mut one, "g");
@@ -117,7 +118,7 @@ fn a_static_member_comes_back_to_its_part_and_fences_its_old_self() {
 }
 
 impl Who {
-    /// The code of a commit of a topic that is made for it.
+    /// Creates topic `t`, commits an offset for it, and returns the error code.
     fn commit_code(&self, client: &mut Client) -> ErrorCode {
         client.create_topic("t", 1, &[]);
         self.commit(client, 1, None)
@@ -125,7 +126,7 @@ impl Who {
 }
 
 #[test]
-fn offsets_are_kept_without_a_member_only_while_the_group_is_empty() {
+fn non_member_can_commit_offsets_only_while_the_group_is_empty() {
     let mut broker = broker(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
@@ -146,10 +147,10 @@ fn offsets_are_kept_without_a_member_only_while_the_group_is_empty() {
 }
 
 #[test]
-fn offsets_that_cannot_be_told_are_an_error_and_not_none_committed() {
+fn offset_fetch_without_a_coordinator_returns_not_coordinator() {
     let broker = broker(&[]);
     let mut client = broker.client();
-    // Nobody has looked for a coordinator yet: there is none.
+    // No FindCoordinator request has been sent, so there is no coordinator yet.
     for version in 1..=10 {
         let mut request = offset_fetch::Request::default();
         if version < 8 {
@@ -207,7 +208,7 @@ fn offsets_are_committed_and_fetched_by_topic_id() {
 }
 
 #[test]
-fn a_group_that_is_not_there_is_dead_and_from_version_6_an_error() {
+fn unknown_group_is_described_as_dead_and_as_an_error_from_version_6() {
     let broker = broker(&[]);
     let mut client = broker.client();
     ready(&mut client, "g");
@@ -224,7 +225,7 @@ fn a_group_that_is_not_there_is_dead_and_from_version_6_an_error() {
 }
 
 #[test]
-fn groups_and_offsets_in_use_are_not_deleted() {
+fn active_groups_and_subscribed_offsets_cannot_be_deleted() {
     let broker = broker(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
@@ -260,10 +261,10 @@ fn groups_and_offsets_in_use_are_not_deleted() {
     assert_eq!(list_groups::Response::decode(5, &mut Reader::new(&body)).unwrap().groups, []);
 }
 
-/// A stable group of one member that reads `t`.
+/// Creates a stable group with one member that subscribes to `t`.
 fn subscribed(client: &mut Client, group: &str) -> Who {
     use wire::join_group::{Protocol, Request, Response};
-    // A consumer's subscription, version 0: the topics and no user data.
+    // A version 0 consumer subscription, with one topic and no user data.
     let metadata = [&[0, 0, 0, 0, 0, 1, 0, 1, b't'][..], &[0xff; 4]].concat();
     let request = Request {
         group_id: group,

@@ -1,5 +1,5 @@
-//! Clients of groups that lie, exaggerate or vanish: Kafka's error, bounded memory, and everybody else
-//! is served.
+//! Tests group clients that send invalid or excessive requests, or disappear. The broker must return Kafka's errors,
+//! bound its memory use, and keep serving other clients.
 
 use wire::{
     ErrorCode, Message, Reader, consumer_group_describe, describe_groups, list_groups, offset_commit,
@@ -9,7 +9,7 @@ use wire::{
 use crate::harness::{Broker, Client, Want, batch};
 use crate::semantics::member::{Join, Who, alone, broker, committed, ready};
 
-/// Other groups and producers of the broker go on.
+/// Asserts that the broker still serves other groups and producers.
 fn is_alive(broker: &Broker) {
     let mut client = broker.client();
     client.create_topic("alive", 2, &[]);
@@ -25,7 +25,7 @@ fn is_alive(broker: &Broker) {
 }
 
 #[test]
-fn group_ids_that_are_empty_or_endless_are_refused() {
+fn empty_or_oversized_group_ids_are_rejected() {
     let broker = broker(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
@@ -33,24 +33,24 @@ fn group_ids_that_are_empty_or_endless_are_refused() {
     let endless = "g".repeat(40_000);
     for group in ["", &endless] {
         ready(&mut client, group);
-        // Long texts need a flexible version.
+        // Only flexible versions can encode a string this long.
         let join = Join { version: 6, ..Join::default() };
         let who = Who { member: "m".to_owned(), generation: 1, ..Who::new(group) };
         assert_eq!(Who::new(group).join(&mut client, join).error, ErrorCode::InvalidGroupId);
-        // No group was ever made of the long one.
+        // The oversized ID never created a group, so the member is unknown.
         let expected = if group.is_empty() { ErrorCode::InvalidGroupId } else { ErrorCode::UnknownMemberId };
         assert_eq!(who.heartbeat(&mut client), expected);
         assert_eq!(who.sync(&mut client, &[]).0, expected);
         assert_eq!(who.leave(&mut client), expected);
     }
     assert_eq!(Who::new(&endless).commit(&mut client, 1, None), ErrorCode::InvalidGroupId);
-    // Kafka keeps offsets under the empty id, for consumers from before groups.
+    // Kafka accepts offset commits for the empty group ID, for legacy consumers.
     assert_eq!(Who::new("").commit(&mut client, 1, None), ErrorCode::None);
     is_alive(&broker);
 }
 
 #[test]
-fn a_text_above_the_limit_is_refused_and_the_offset_beside_it_kept() {
+fn oversized_offset_metadata_fails_only_its_own_partition() {
     let broker = broker(&["offset.metadata.max.bytes=100"]);
     let mut client = broker.client();
     client.create_topic("t", 2, &[]);
@@ -77,7 +77,7 @@ fn a_text_above_the_limit_is_refused_and_the_offset_beside_it_kept() {
 }
 
 #[test]
-fn groups_and_partitions_that_are_asked_for_again_and_again_are_told_once() {
+fn repeated_groups_and_partitions_are_returned_once() {
     let broker = broker(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
@@ -112,7 +112,7 @@ fn groups_and_partitions_that_are_asked_for_again_and_again_are_told_once() {
 }
 
 #[test]
-fn assignments_that_lie_reach_nobody_else() {
+fn invalid_assignments_do_not_affect_other_members() {
     let broker = broker(&[]);
     let (mut one, mut two) = (broker.client(), broker.client());
     ready(&mut one, "g");
@@ -121,7 +121,7 @@ fn assignments_that_lie_reach_nobody_else() {
     while first.heartbeat(&mut one) == ErrorCode::None {}
     let leader = first.join(&mut one, Join::default()).who;
     let other = Who::new("g").joined(&mut two, 3).who;
-    // The follower assigns, too: it is not asked. The leader names strangers, and itself twice.
+    // The follower's assignments must be ignored. The leader assigns to unknown members, and to itself twice.
     other.send_sync(&mut two, &[(&leader.member, b"stolen"), (&other.member, b"mine, all of it")]);
     let lies: [(&str, &[u8]); 4] =
         [("stranger", b"x"), (&leader.member, b"first"), ("", b"y"), (&leader.member, b"second")];
@@ -136,17 +136,17 @@ fn assignments_that_lie_reach_nobody_else() {
 }
 
 #[test]
-fn thousands_of_members_that_join_and_vanish_leave_room_for_others() {
+fn thousands_of_abandoned_joins_do_not_lock_out_other_members() {
     const MEMBERS: usize = 3000;
     const SIZE_MAX: usize = 50;
     let size = format!("group.max.size={SIZE_MAX}");
     let broker = broker(&[&size]);
     let mut client = broker.client();
     ready(&mut client, "crowd");
-    // Each is given an id, or joins, and is gone before its answer: nobody ever comes back.
+    // Each client gets a member ID or joins, then disconnects and never returns.
     let mut pipelines = [broker.client(), broker.client()];
     for _ in 0..MEMBERS {
-        // No id expires before the last is asked for.
+        // Use a long session timeout, so that no pending member ID expires during the test.
         let join = Join { version: 4, session_ms: 300_000, ..Join::default() };
         Who::new("crowd").send_join(&mut pipelines[0], join);
     }
@@ -176,7 +176,7 @@ fn thousands_of_members_that_join_and_vanish_leave_room_for_others() {
 }
 
 #[test]
-fn an_answer_to_somebody_who_is_gone_reaches_nobody_else() {
+fn response_for_a_disconnected_member_is_not_sent_to_another_client() {
     let broker = broker(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
@@ -188,7 +188,7 @@ fn an_answer_to_somebody_who_is_gone_reaches_nobody_else() {
         Who::new(&group).send_join(&mut hasty, Join::default());
         while stays.heartbeat(&mut client) == ErrorCode::None {}
         drop(hasty);
-        // A while, so that the broker sees that the connection is gone.
+        // Wait briefly, so that the broker notices the disconnect.
         client.fetch("t", 0, 0, Want { max_wait_ms: 50, ..Want::default() });
         let joined = stays.join(&mut client, Join::default());
         assert_eq!((joined.error, joined.who.member), (ErrorCode::None, stays.member.clone()));
@@ -197,7 +197,7 @@ fn an_answer_to_somebody_who_is_gone_reaches_nobody_else() {
 }
 
 #[test]
-fn a_member_that_vanishes_gives_its_part_back_after_its_session() {
+fn vanished_member_loses_its_assignment_after_the_session_timeout() {
     let broker = broker(&["group.min.session.timeout.ms=100"]);
     let mut client = broker.client();
     ready(&mut client, "g");

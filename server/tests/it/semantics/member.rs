@@ -1,4 +1,4 @@
-//! A member of a group that speaks frames by hand.
+//! A classic group member for tests, which sends raw protocol requests.
 
 use wire::{
     ApiKey, ErrorCode, Message, Reader, find_coordinator, heartbeat, join_group, leave_group, offset_commit,
@@ -7,14 +7,14 @@ use wire::{
 
 use crate::harness::{Broker, Client};
 
-/// A broker whose groups do not wait for members that nobody sends.
+/// Starts a two-core broker with no initial rebalance delay.
 pub(crate) fn broker(set: &[&str]) -> Broker {
     let mut all = vec!["offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=0"];
     all.extend(set);
     Broker::start_on("0,1", &all)
 }
 
-/// Who one is in a group.
+/// The identity of a group member.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Who {
     pub(crate) group: String,
@@ -23,7 +23,7 @@ pub(crate) struct Who {
     pub(crate) generation: i32,
 }
 
-/// How to join.
+/// The parameters of a JoinGroup request.
 #[derive(Clone, Copy)]
 pub(crate) struct Join<'a> {
     pub(crate) version: i16,
@@ -33,13 +33,13 @@ pub(crate) struct Join<'a> {
 }
 
 impl Default for Join<'_> {
-    /// As clients did before they were given ids first: version 3.
+    /// Defaults to version 3, the last one in which a member can join without first obtaining an ID.
     fn default() -> Self {
         Join { version: 3, session_ms: 10_000, protocol_type: "consumer", protocols: &["range"] }
     }
 }
 
-/// What came of a join.
+/// The result of a JoinGroup request.
 #[derive(Debug)]
 pub(crate) struct Joined {
     pub(crate) error: ErrorCode,
@@ -49,17 +49,17 @@ pub(crate) struct Joined {
 }
 
 impl Who {
-    /// Nobody yet.
+    /// Creates a client that has not joined the group yet.
     pub(crate) fn new(group: &str) -> Who {
         Who { group: group.to_owned(), generation: -1, ..Who::default() }
     }
 
-    /// A static member.
+    /// Creates a static member with the given instance ID.
     pub(crate) fn instance(group: &str, instance: &str) -> Who {
         Who { instance: Some(instance.to_owned()), ..Who::new(group) }
     }
 
-    /// Sends a join; [`Who::joined`] takes the answer.
+    /// Sends JoinGroup without waiting. [`Who::joined`] reads the response.
     pub(crate) fn send_join(&self, client: &mut Client, join: Join<'_>) {
         let protocols = join.protocols.iter();
         let protocols = protocols.map(|name| join_group::Protocol { name, metadata: b"about me" });
@@ -76,7 +76,7 @@ impl Who {
         client.send(join.version, &request);
     }
 
-    /// The answer to a join.
+    /// Reads a JoinGroup response.
     pub(crate) fn joined(&self, client: &mut Client, version: i16) -> Joined {
         let correlation = client.correlation();
         let body = client.receive(ApiKey::JoinGroup, version, correlation);
@@ -91,13 +91,13 @@ impl Who {
         }
     }
 
-    /// Joins and waits for the answer.
+    /// Sends JoinGroup and waits for the response.
     pub(crate) fn join(&self, client: &mut Client, join: Join<'_>) -> Joined {
         self.send_join(client, join);
         self.joined(client, join.version)
     }
 
-    /// Syncs, with assignments if one leads; the own assignment.
+    /// Sends SyncGroup with the assignments in `parts`. Returns the error code and this member's assignment.
     pub(crate) fn sync(&self, client: &mut Client, parts: &[(&str, &[u8])]) -> (ErrorCode, Vec<u8>) {
         self.send_sync(client, parts);
         self.synced(client)
@@ -135,7 +135,7 @@ impl Who {
         heartbeat::Response::decode(4, &mut Reader::new(&body)).unwrap().error_code
     }
 
-    /// Leaves; the member's own error.
+    /// Sends LeaveGroup, and returns this member's error code.
     pub(crate) fn leave(&self, client: &mut Client) -> ErrorCode {
         let member = leave_group::Member {
             member_id: &self.member,
@@ -149,7 +149,7 @@ impl Who {
         answer.members.first().map_or(answer.error_code, |m| m.error_code)
     }
 
-    /// Commits an offset of `t-0` with a text.
+    /// Commits an offset for `t-0`, with `text` as its metadata.
     pub(crate) fn commit(&self, client: &mut Client, offset: i64, text: Option<&str>) -> ErrorCode {
         let partition = offset_commit::Partition {
             partition_index: 0,
@@ -175,7 +175,7 @@ impl Who {
     }
 }
 
-/// What a group has committed for `t-0`: error, offset, leader epoch, text.
+/// Fetches a group's offset for `t-0`. Returns the error code, offset, leader epoch and metadata.
 pub(crate) fn committed(client: &mut Client, group: &str) -> (ErrorCode, i64, i32, String) {
     let topic = offset_fetch::Topic { name: "t", partition_indexes: vec![0] };
     let request = offset_fetch::Request {
@@ -192,7 +192,7 @@ pub(crate) fn committed(client: &mut Client, group: &str) -> (ErrorCode, i64, i3
     (p.error_code, p.committed_offset, p.committed_leader_epoch, text)
 }
 
-/// Looks for a group's coordinator until it serves.
+/// Finds a group's coordinator and waits until it is ready.
 pub(crate) fn ready(client: &mut Client, group: &str) {
     let body = client.call(3, &find_coordinator::Request { key: group, ..Default::default() });
     let found = find_coordinator::Response::decode(3, &mut Reader::new(&body)).unwrap();
@@ -208,7 +208,7 @@ pub(crate) fn ready(client: &mut Client, group: &str) {
     }
 }
 
-/// A stable group of one member: `all` is its part.
+/// Creates a stable group with one member, whose assignment is the bytes `all`.
 pub(crate) fn alone(client: &mut Client, group: &str) -> Who {
     let joined = Who::new(group).join(client, Join::default());
     assert_eq!((joined.error, joined.leads), (ErrorCode::None, true));

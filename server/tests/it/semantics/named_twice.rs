@@ -1,4 +1,4 @@
-//! Requests that name a thing twice, or in two ways, or not at all: nobody's data goes for a slip.
+//! Tests requests with duplicate, ambiguous or missing identifiers. Such mistakes must not delete data.
 
 use base::record::BatchHeader;
 use uuid::Uuid;
@@ -12,7 +12,7 @@ use crate::harness::{Broker, Client, batch};
 use crate::semantics::member::{Who, broker, ready};
 use crate::semantics::naming::topic_id;
 
-/// Name or id, and error, of each answer.
+/// Sends DeleteTopics, and returns the name and error code of each result.
 fn delete(client: &mut Client, topics: Vec<Topic<'_>>) -> Vec<(Option<String>, ErrorCode)> {
     let body = client.call(6, &delete_topics::Request { topics, timeout_ms: 1000, ..Default::default() });
     let response = delete_topics::Response::decode(6, &mut Reader::new(&body)).unwrap();
@@ -32,7 +32,7 @@ fn exists(client: &mut Client, name: &str) -> bool {
 }
 
 #[test]
-fn a_topic_that_is_named_twice_is_not_deleted() {
+fn topic_listed_twice_is_not_deleted() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     for name in ["twice", "both", "once"] {
@@ -60,7 +60,7 @@ fn a_topic_that_is_named_twice_is_not_deleted() {
 }
 
 #[test]
-fn a_topic_is_deleted_by_its_name_or_by_its_id_and_not_by_both_or_neither() {
+fn delete_topics_requires_exactly_one_of_name_and_id() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let id = topic_id(&mut client, "t");
     let both = Topic { name: Some("t"), topic_id: id };
@@ -72,7 +72,7 @@ fn a_topic_is_deleted_by_its_name_or_by_its_id_and_not_by_both_or_neither() {
 }
 
 #[test]
-fn an_offset_is_not_told_of_a_partition_that_is_asked_for_twice() {
+fn list_offsets_rejects_a_partition_listed_twice() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 2);
     let partition = |partition_index, timestamp| list_offsets::Partition {
         partition_index,
@@ -97,7 +97,7 @@ fn an_offset_is_not_told_of_a_partition_that_is_asked_for_twice() {
 }
 
 #[test]
-fn no_more_records_are_deleted_than_the_last_word_says() {
+fn delete_records_uses_the_last_entry_of_a_repeated_partition() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     for _ in 0..5 {
         client.produce("t", 0, -1, &batch(&[b"x"]));
@@ -115,7 +115,7 @@ fn no_more_records_are_deleted_than_the_last_word_says() {
 }
 
 #[test]
-fn a_partition_is_read_once_from_where_the_last_word_says() {
+fn fetch_uses_the_last_entry_of_a_repeated_partition() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 40);
     for value in [b"a", b"b", b"c"] {
         client.produce("t", 0, -1, &batch(&[value]));
@@ -126,7 +126,7 @@ fn a_partition_is_read_once_from_where_the_last_word_says() {
         partition_max_bytes: 1 << 20,
         ..Default::default()
     };
-    // Without a session, and with one that this opens.
+    // Test both sessionless fetches and one that opens a session.
     for (session_epoch, others) in [(-1, 1..3), (0, 1..3), (-1, 1..40)] {
         let mut rows = [vec![(0, 0), (0, 1)], others.clone().map(|index| (index, 0)).collect(), vec![(0, 2)]];
         rows[1].push((1, 0));
@@ -152,7 +152,7 @@ fn a_partition_is_read_once_from_where_the_last_word_says() {
 }
 
 #[test]
-fn a_group_that_is_deleted_is_not_said_to_be_missing() {
+fn delete_groups_returns_one_result_for_a_repeated_group() {
     let broker = broker(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
@@ -165,7 +165,7 @@ fn a_group_that_is_deleted_is_not_said_to_be_missing() {
 }
 
 #[test]
-fn the_size_of_a_partition_is_told_once() {
+fn describe_log_dirs_reports_a_repeated_partition_once() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let topic = || describe_log_dirs::Topic { topic: "t", partitions: vec![0, 0] };
     let request = describe_log_dirs::Request { topics: Some(vec![topic(), topic()]) };
@@ -176,7 +176,7 @@ fn the_size_of_a_partition_is_told_once() {
 }
 
 #[test]
-fn a_page_that_begins_nowhere_is_refused_and_not_the_end() {
+fn describe_topic_partitions_rejects_an_invalid_cursor() {
     use wire::describe_topic_partitions::{Cursor, Request, Response, TopicRequest};
     let (_broker, mut client) = Broker::with_topic(&[], "t", 2);
     let mut page = |topic_name: &'static str, partition_index| {
@@ -191,7 +191,7 @@ fn a_page_that_begins_nowhere_is_refused_and_not_the_end() {
     assert_eq!(page("u", 0), [(ErrorCode::InvalidRequest, 0)]);
 }
 
-/// Name, id and error of each topic.
+/// Sends a Metadata request, and returns the name, ID and error code of each topic.
 fn describe(
     client: &mut Client,
     version: i16,
@@ -210,7 +210,7 @@ fn describe(
 }
 
 #[test]
-fn names_do_not_count_beside_the_id_of_a_topic() {
+fn metadata_ignores_topic_names_if_a_topic_id_is_given() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let id = topic_id(&mut client, "t");
     let (none, other) = (Uuid::nil(), Uuid::from_u128(5));

@@ -1,4 +1,4 @@
-//! How topics and features are named, and what the names stand for.
+//! Tests topic names and IDs, advertised features, and the discovery of clusters and coordinators.
 
 use uuid::Uuid;
 use wire::{
@@ -8,7 +8,7 @@ use wire::{
 
 use crate::harness::{Broker, Client, Want, batch};
 
-/// The id of a topic.
+/// Returns a topic's ID.
 pub(crate) fn topic_id(client: &mut Client, name: &str) -> Uuid {
     let topic = metadata::RequestTopic { name: Some(name), ..Default::default() };
     let body = client.call(12, &metadata::Request { topics: Some(vec![topic]), ..Default::default() });
@@ -16,7 +16,7 @@ pub(crate) fn topic_id(client: &mut Client, name: &str) -> Uuid {
 }
 
 #[test]
-fn no_feature_is_advertised_by_accident() {
+fn only_the_expected_features_are_advertised() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     for version in [3, 4, 5] {
@@ -28,7 +28,8 @@ fn no_feature_is_advertised_by_accident() {
         let body = client.call(version, &request);
         let response = api_versions::Response::decode(version, &mut Reader::new(&body)).unwrap();
         assert_eq!(response.error_code, ErrorCode::None);
-        // Clients take transaction.version for the promise that EndTxn raises epochs (KIP-890), which holds.
+        // Clients rely on `transaction.version` 2 to mean that EndTxn bumps the producer epoch (KIP-890), which the
+        // broker does.
         let features: Vec<(&str, i16)> =
             response.finalized_features.iter().map(|f| (f.name.as_ref(), f.max_version_level)).collect();
         assert_eq!(features, [("transaction.version", 2), ("share.version", 2), ("streams.version", 1)]);
@@ -52,7 +53,7 @@ fn no_feature_is_advertised_by_accident() {
 }
 
 #[test]
-fn a_client_that_reached_another_cluster_or_broker_is_told_to_bootstrap_anew() {
+fn client_with_the_wrong_cluster_or_node_id_must_rebootstrap() {
     let broker = Broker::start(&["node.id=7"]);
     let mut client = broker.client();
     let body = client.call(13, &metadata::Request::default());
@@ -83,7 +84,7 @@ fn a_client_that_reached_another_cluster_or_broker_is_told_to_bootstrap_anew() {
 }
 
 #[test]
-fn a_recreated_topic_is_another_and_its_old_id_is_unknown() {
+fn recreated_topic_gets_a_new_id_and_the_old_id_is_unknown() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let old = topic_id(&mut client, "t");
     assert!(!old.is_nil(), "zero stands for none");
@@ -121,7 +122,7 @@ fn a_recreated_topic_is_another_and_its_old_id_is_unknown() {
 }
 
 #[test]
-fn metadata_by_id_needs_a_version_that_has_it() {
+fn metadata_by_topic_id_is_rejected_in_versions_10_and_11() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     let topic_id = topic_id(&mut client, "t");
     for version in [10, 11] {
@@ -142,7 +143,7 @@ fn metadata_by_id_needs_a_version_that_has_it() {
 }
 
 #[test]
-fn a_topic_that_clients_may_not_create_is_unknown_and_a_bad_name_is_refused() {
+fn metadata_reports_unknown_topics_without_auto_creation_and_invalid_names() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let topic = metadata::RequestTopic { name: Some("fresh"), ..Default::default() };
@@ -162,7 +163,7 @@ fn a_topic_that_clients_may_not_create_is_unknown_and_a_bad_name_is_refused() {
 }
 
 #[test]
-fn a_groups_coordinator_is_found_alone_or_among_many_and_stays() {
+fn find_coordinator_is_stable_for_single_and_batched_keys() {
     let broker = Broker::start_on("0,1", &["offsets.topic.num.partitions=4"]);
     let mut client = broker.client();
     let port = i32::from(broker.addr().port());

@@ -1,5 +1,5 @@
-//! What a broker without an authorizer, quotas, passwords and transactions answers to those who ask for them: what
-//! Kafka answers, so that its tools and consoles end well.
+//! Tests the security, quota and transaction APIs on a broker where none of these are in use. The responses must
+//! match Kafka's, so that its tools and consoles work.
 
 use std::borrow::Cow;
 
@@ -12,14 +12,14 @@ use wire::{
     describe_transactions, describe_user_scram_credentials, list_transactions, metadata, update_features,
 };
 
-/// What exists for a topic, a group and the cluster, as Kafka 4.4 tells it.
+/// The bitmasks of all operations on a topic, a group and the cluster, as reported by Kafka 4.4.
 const OF_TOPIC: i32 = 0xdf8;
 const OF_GROUP: i32 = 0xd48;
 const OF_CLUSTER: i32 = 0x1fa0;
 const NOT_ASKED: i32 = i32::MIN;
 
 #[test]
-fn a_feature_is_refused_as_one_that_no_broker_knows() {
+fn update_features_rejects_an_unsupported_feature() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let update = update_features::FeatureUpdate {
@@ -39,7 +39,7 @@ fn a_feature_is_refused_as_one_that_no_broker_knows() {
 }
 
 #[test]
-fn acls_are_answered_that_security_is_disabled() {
+fn acl_requests_return_security_disabled() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     for version in 1..=3 {
@@ -72,7 +72,7 @@ fn acls_are_answered_that_security_is_disabled() {
 }
 
 #[test]
-fn nobody_has_a_quota_and_a_filter_that_fits_nothing_is_refused() {
+fn describe_client_quotas_is_empty_and_rejects_invalid_filters() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let mut ask = |components: &[(&'static str, i8, Option<&'static str>)]| {
@@ -105,7 +105,7 @@ fn nobody_has_a_quota_and_a_filter_that_fits_nothing_is_refused() {
 }
 
 #[test]
-fn a_quota_is_set_and_removed_without_an_authorizer() {
+fn quota_can_be_set_and_removed_without_an_authorizer() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let entry = |remove| alter_client_quotas::Entry {
@@ -126,7 +126,7 @@ fn a_quota_is_set_and_removed_without_an_authorizer() {
 }
 
 #[test]
-fn users_that_do_not_exist_and_passwords_that_cannot_be_are_told_so() {
+fn scram_requests_report_unknown_users_and_invalid_credentials() {
     use describe_user_scram_credentials::{Request, Response, User};
     let broker = Broker::start(&[]);
     let mut client = broker.client();
@@ -161,7 +161,7 @@ fn users_that_do_not_exist_and_passwords_that_cannot_be_are_told_so() {
 }
 
 #[test]
-fn there_is_no_transaction_to_list_or_describe() {
+fn list_and_describe_transactions_work_without_any_transactions() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     for version in 0..=2 {
@@ -181,7 +181,7 @@ fn there_is_no_transaction_to_list_or_describe() {
     assert_eq!(told, [("a", ErrorCode::TransactionalIdNotFound), ("", ErrorCode::InvalidRequest)]);
 }
 
-/// Operations of the cluster, and of each topic.
+/// Returns the authorized operations that a Metadata response reports for the cluster and for each topic.
 fn of_metadata(client: &mut Client, version: i16, cluster: bool, topic: bool) -> (i32, Vec<i32>) {
     let named = |name| metadata::RequestTopic { name: Some(name), ..Default::default() };
     let request = metadata::Request {
@@ -197,7 +197,7 @@ fn of_metadata(client: &mut Client, version: i16, cluster: bool, topic: bool) ->
 }
 
 #[test]
-fn a_client_may_do_all_that_exists_for_a_topic_and_the_cluster_if_it_asks() {
+fn all_topic_and_cluster_operations_are_reported_as_authorized() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     for version in 8..=13 {
         let cluster = if version <= 10 { OF_CLUSTER } else { NOT_ASKED };
@@ -223,7 +223,7 @@ fn a_client_may_do_all_that_exists_for_a_topic_and_the_cluster_if_it_asks() {
 }
 
 #[test]
-fn a_client_may_do_all_that_exists_for_a_group_if_it_asks() {
+fn all_group_operations_are_reported_as_authorized() {
     let broker = broker(&[]);
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
@@ -248,7 +248,7 @@ fn a_client_may_do_all_that_exists_for_a_group_if_it_asks() {
             let body = client.call(version, &request);
             let response = describe_groups::Response::decode(version, &mut Reader::new(&body)).unwrap();
             let got: Vec<_> = response.groups.iter().map(|g| g.authorized_operations).collect();
-            // From version 6 on a group that is not there is an error, and nothing can be done with it.
+            // From version 6, an unknown group is an error and has no authorized operations.
             assert_eq!(got, [told, if version < 6 { told } else { NOT_ASKED }], "version {version}");
         }
         let request = consumer_group_describe::Request {

@@ -1,7 +1,7 @@
-//! What `server::net::socket` promises, each rule a test of its own on loopback sockets that it opens itself.
+//! Contract tests for `server::net::socket`. Each rule is a separate test on its own loopback sockets.
 //!
-//! The rules know the traits [`Listener`] and [`Socket`] alone. Another ring is held to them by one more line at the end of
-//! this file, with a function that runs a job on its executor.
+//! The rules use only the [`Listener`] and [`Socket`] traits. To test another backend, add a line at the end of this
+//! file, with a function that runs a task on that backend's executor.
 
 mod receiving;
 mod sending;
@@ -15,7 +15,7 @@ use server::net::socket::{Listener, RingListener, Socket, bind};
 
 use crate::harness::PATIENCE;
 
-/// A place where connections come in.
+/// A listener and its address.
 struct Port<L> {
     listener: L,
     addr: SocketAddr,
@@ -27,7 +27,7 @@ impl<L: Listener> Port<L> {
         Port { listener: L::listen(doors.remove(0), 16).expect("a listener"), addr }
     }
 
-    /// A client that nobody has accepted yet.
+    /// Connects a client without accepting the connection.
     fn client(&self) -> TcpStream {
         let client = TcpStream::connect(self.addr).expect("the kernel takes it");
         client.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -35,7 +35,7 @@ impl<L: Listener> Port<L> {
         client
     }
 
-    /// Both ends of a connection.
+    /// Connects a client, accepts it, and returns both ends.
     async fn pair(&self) -> (L::Socket, TcpStream) {
         let theirs = self.client();
         let (ours, peer) = self.listener.accept().await.expect("a connection");
@@ -44,12 +44,12 @@ impl<L: Listener> Port<L> {
     }
 }
 
-/// `len` bytes of an endless row that tells each position from those around it.
+/// Returns `len` bytes of a test pattern, starting at position `from`. Nearby positions have different values.
 fn row(from: usize, len: usize) -> Vec<u8> {
     (from..from + len).map(|at| (at % 251) as u8 ^ (at / 251) as u8).collect()
 }
 
-/// Waits for some bytes, at most `len`.
+/// Waits for data and returns at most `len` bytes.
 async fn some(socket: &impl Socket, len: usize) -> std::io::Result<Vec<u8>> {
     let mut bytes = vec![0; len];
     let n = std::future::poll_fn(|cx| socket.poll_receive(cx, &mut bytes)).await?;
@@ -57,7 +57,7 @@ async fn some(socket: &impl Socket, len: usize) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Waits for so many bytes, or for the end of input.
+/// Reads `len` bytes, or fewer if the input ends first.
 async fn all(socket: &impl Socket, len: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     while bytes.len() < len {
@@ -70,17 +70,17 @@ async fn all(socket: &impl Socket, len: usize) -> Vec<u8> {
     bytes
 }
 
-/// Says that a peer has seen the end of its input.
+/// The byte with which the peer reports that it reached the end of its input.
 const END: u8 = b'.';
 
-/// What a peer has read, see [`reads_to_end`].
+/// Returns everything that the peer has read. See [`reads_to_end`].
 async fn rest(heard: &impl Socket) -> Vec<u8> {
     let mut bytes = all(heard, usize::MAX).await;
     assert_eq!(bytes.pop(), Some(END), "the peer saw no end");
     bytes
 }
 
-/// Whether a task that wants to receive would wait now. It gives up.
+/// Polls a receive once, and returns whether it would wait.
 async fn waits_for_input(socket: &impl Socket) -> bool {
     std::future::poll_fn(|cx| socket.poll_receive(cx, &mut [0; 8]).is_pending().into()).await
 }
@@ -89,7 +89,7 @@ async fn send_when_ready(socket: &impl Socket, bytes: &[u8]) -> std::io::Result<
     std::future::poll_fn(|cx| socket.poll_send(cx, &[IoSlice::new(bytes)])).await
 }
 
-/// Sends the row until there is no room left: how many bytes that were.
+/// Sends the test pattern until the send buffer is full. Returns the number of bytes sent.
 fn fill(socket: &impl Socket) -> usize {
     let mut sent = 0;
     loop {
@@ -103,8 +103,8 @@ fn fill(socket: &impl Socket) -> usize {
     }
 }
 
-/// Lets the peer read to the end of its input. What it has read comes over the connection that this gives: who waited for
-/// the thread itself would keep the ring from its work.
+/// Spawns a thread that reads `theirs` to the end, and returns a connection over which it sends back the data.
+/// Joining the thread instead would block the executor.
 async fn reads_to_end<L: Listener>(port: &Port<L>, mut theirs: TcpStream) -> L::Socket {
     let (heard, mut tells) = port.pair().await;
     std::thread::spawn(move || {
@@ -116,7 +116,7 @@ async fn reads_to_end<L: Listener>(port: &Port<L>, mut theirs: TcpStream) -> L::
     heard
 }
 
-/// One `#[test]` for every rule.
+/// Generates one `#[test]` for each contract rule.
 macro_rules! held_to_the_contract {
     ($listener:ty, $run:path) => {
         held_to_the_contract! { $listener, $run;
@@ -150,7 +150,7 @@ macro_rules! held_to_the_contract {
     };
 }
 
-/// Runs a job on executors as the broker has them, with each kind of ring.
+/// Runs `rule` on a broker executor, once for each available I/O backend.
 fn on_ring<F: Future<Output = ()> + 'static>(rule: impl FnOnce() -> F + Copy + Send + 'static) {
     for ring in RingKind::available() {
         let settings = ExecutorSettings { pool_bytes: 2 << 20, ring, ..ExecutorSettings::default() };

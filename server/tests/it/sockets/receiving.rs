@@ -1,4 +1,4 @@
-//! What comes in.
+//! Contract rules for receiving.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;

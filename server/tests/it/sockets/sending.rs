@@ -1,4 +1,4 @@
-//! What goes out.
+//! Contract rules for sending.
 
 use std::io::{IoSlice, Write};
 
@@ -7,7 +7,7 @@ use server::net::socket::{Listener, Socket};
 
 use super::{Port, all, fill, reads_to_end, rest, row, send_when_ready};
 
-/// Parts of one `sendmsg`: more than the broker gives.
+/// The number of slices in one `sendmsg`, which is more than the broker uses.
 const PARTS: usize = 300;
 
 pub(super) async fn parts_arrive_one_after_the_other<L: Listener>(port: Port<L>) {
@@ -68,7 +68,7 @@ pub(super) async fn what_was_sent_arrives_though_it_is_closed<L: Listener>(port:
 pub(super) async fn a_peer_that_is_gone_is_an_error<L: Listener>(port: Port<L>) {
     let (ours, theirs) = port.pair().await;
     drop(theirs);
-    // The first bytes only tell the kernel.
+    // The first send after the peer has closed can still succeed, so keep sending until one fails.
     let mut tries = (0..1_000).map(|_| ours.send(&[IoSlice::new(b"hello?")]));
     assert!(tries.any(|sent| sent.is_err()));
     send_when_ready(&ours, b"hello?").await.expect_err("it stays gone");

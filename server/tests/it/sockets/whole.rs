@@ -1,4 +1,4 @@
-//! A connection from its beginning to its end.
+//! Contract rules for a connection's lifecycle, from opening to closing.
 
 use std::io::{Read, Write};
 

@@ -1,13 +1,13 @@
-//! An entry or a filter as requests have it, and the words for its numbers.
+//! ACL entries and filters in their protocol form, and the names of their numeric codes.
 
 use serde_json::Value;
 
-/// In a filter, of each kind of number: whichever.
+/// The code that matches any value in a filter field.
 pub(super) const ANY: i8 = 1;
 pub(super) const DENY: i8 = 2;
 pub(super) const ALLOW: i8 = 3;
 
-/// Kafka's words in the order of their numbers, from [`ANY`] on.
+/// Kafka's names for a field's codes, in order, starting at [`ANY`].
 pub(super) struct CodeNames(&'static [&'static str]);
 
 const RESOURCES: CodeNames =
@@ -33,7 +33,8 @@ pub(super) const OPERATIONS: CodeNames = CodeNames(&[
 ]);
 
 impl CodeNames {
-    /// The number of `DescribeConfigs`, `describe_configs` or `describe-configs`.
+    /// Returns the code for a name. It accepts spellings such as `DescribeConfigs`, `describe_configs` and
+    /// `describe-configs`.
     pub(super) fn code(&self, text: &str) -> Result<i8, String> {
         let bare = |word: &str| word.replace(['_', '-'], "").to_ascii_lowercase();
         let found = (ANY..).zip(self.0).find(|(_, word)| bare(word) == bare(text));
@@ -42,18 +43,18 @@ impl CodeNames {
             .ok_or_else(|| format!("expected one of: {}", self.0.join(", ").to_lowercase()))
     }
 
-    /// A number that only a newer broker knows stays a number.
+    /// Returns the name of a code. An unknown code from a newer broker is shown as a number.
     fn word(&self, code: i8) -> String {
         let found = (ANY..).zip(self.0).find(|(of, _)| *of == code);
         found.map_or_else(|| code.to_string(), |(_, word)| (*word).to_owned())
     }
 }
 
-/// Of [`AclEntry::as_row`].
+/// The column headings for [`AclEntry::as_row`].
 pub(super) const HEADS: [&str; 7] =
     ["PRINCIPAL", "HOST", "RESOURCE", "NAME", "PATTERN", "OPERATION", "PERMISSION"];
 
-/// An entry; with `None` or [`ANY`] in it, a filter.
+/// An ACL entry, or a filter if any field is `None` or [`ANY`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct AclEntry {
     pub(super) principal: Option<String>,

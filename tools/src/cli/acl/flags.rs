@@ -1,4 +1,4 @@
-//! Which entries the flags stand for: every principal and host with every resource and operation.
+//! Expands the ACL flags into entries, one for each combination of principal, host, resource and operation.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use metadata::{CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
 use super::entry::{ALLOW, ANY, AclEntry, DENY, OPERATIONS, PATTERNS};
 use crate::cli::exit::UsageError;
 
-/// Whose entries, and for what. Principals are not split at commas: names from certificates have them.
+/// The flags that select ACL entries. Principals are not split at commas, because distinguished names contain them.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct AclFlags {
     /// Principal to allow: NAME, User:NAME, or * for all users; may be repeated
@@ -64,13 +64,13 @@ pub(super) struct AclFlags {
 }
 
 impl AclFlags {
-    /// Whether a principal or a resource is named.
+    /// Returns whether any principal or resource was given.
     pub(super) fn names_something(&self) -> bool {
         let principals = [&self.allow_principal, &self.deny_principal, &self.principal];
         !self.resources().is_empty() || principals.iter().any(|names| !names.is_empty())
     }
 
-    /// The entries to create.
+    /// Returns the entries to create.
     pub(super) fn entries(&self) -> Result<BTreeSet<AclEntry>, UsageError> {
         let whole = |filter: AclEntry| {
             let lacks = match &filter {
@@ -82,7 +82,8 @@ impl AclFlags {
                 _ if PatternType::from_code(filter.pattern).is_none() => {
                     "--pattern literal or --pattern prefixed"
                 }
-                // Elsewhere in this tool that is a pattern. Here it would name no topic, and deny nothing.
+                // Other commands treat `*` as a glob. In an ACL it would be literal, so a deny entry would match no
+                // topic.
                 AclEntry { name: Some(name), resource, .. }
                     if *resource == ResourceType::Topic as i8 && name != WILDCARD && name.contains('*') =>
                 {
@@ -95,7 +96,7 @@ impl AclFlags {
         self.filters()?.into_iter().map(whole).collect()
     }
 
-    /// The filters: what is not said is left open.
+    /// Returns the filters for these flags. An omitted flag matches any value.
     pub(super) fn filters(&self) -> Result<BTreeSet<AclEntry>, UsageError> {
         let pattern = self.resource_pattern_type.unwrap_or(ANY);
         let open = AclEntry {
@@ -137,7 +138,7 @@ impl AclFlags {
         Ok(all)
     }
 
-    /// Permission, principal and host.
+    /// Returns each combination of permission, principal and host.
     fn subjects(&self) -> Vec<(i8, Option<String>, Option<String>)> {
         let each = |names: &[String]| match names {
             [] => vec![None],

@@ -22,7 +22,7 @@ use super::table::{counted, table};
 use entry::{AclEntry, HEADS};
 use flags::AclFlags;
 
-/// `ringlog acl`
+/// The arguments of `ringlog acl`.
 #[derive(Args, Clone, Debug)]
 pub struct AclArgs {
     #[command(subcommand)]
@@ -55,10 +55,10 @@ enum AclCommand {
     },
 }
 
-/// Runs the command.
+/// Runs `ringlog acl`.
 ///
 /// # Errors
-/// Flags that name no entry, no connection, or the broker's refusal.
+/// If the flags are incomplete, the connection fails, or the broker rejects the request.
 pub fn run(args: &AclArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let client = cluster.first();
@@ -84,7 +84,7 @@ pub fn run(args: &AclArgs) -> anyhow::Result<()> {
                     eprint!("{}", as_table(&found));
                     confirm(&format!("delete {}", counted(found.len(), "ACL")))?;
                 }
-                // What was shown, and not what the filters match by now.
+                // Delete exactly the entries that were shown, even if the filters match others by now.
                 ("deleted", requests::delete(client, &found)?)
             }
         }

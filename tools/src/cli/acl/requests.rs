@@ -1,4 +1,4 @@
-//! CreateAcls, DescribeAcls and DeleteAcls.
+//! Sends CreateAcls, DescribeAcls and DeleteAcls requests.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub(super) fn create(client: &mut Client, entries: &BTreeSet<AclEntry>) -> Resul
     Ok(())
 }
 
-/// The entries that any of the filters matches.
+/// Returns the entries that match any of the filters.
 pub(super) fn describe(
     client: &mut Client,
     filters: &BTreeSet<AclEntry>,
@@ -59,7 +59,7 @@ pub(super) fn describe(
     Ok(found)
 }
 
-/// Deletes exactly these; returns those that were still there.
+/// Deletes exactly these entries, and returns those that still existed.
 pub(super) fn delete(
     client: &mut Client,
     entries: &BTreeSet<AclEntry>,

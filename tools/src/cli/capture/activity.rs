@@ -1,4 +1,5 @@
-//! What a capture has observed: rates from end offsets, and which records remain to be sampled.
+//! Tracks the activity that a capture observes: rates derived from end offsets, and the records that remain to be
+//! sampled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -54,7 +55,7 @@ impl Notes {
 #[derive(Clone, Debug)]
 pub(super) struct PartitionActivity {
     pub(super) first_end: i64,
-    /// Written since the topic was last sampled.
+    /// The offsets written since the topic was last sampled.
     unsampled: Range<i64>,
     written: f64,
     seen_s: Range<f64>,
@@ -71,7 +72,7 @@ impl PartitionActivity {
     }
 }
 
-/// One fetch.
+/// The offset range that one sampling fetch reads.
 #[derive(Debug, PartialEq)]
 pub(super) struct SampleRange {
     pub(super) partition: i32,

@@ -11,7 +11,7 @@ use super::sample::PRODUCERS_MAX;
 /// Smaller deviations are not reported.
 const TOLERANCE: f64 = 0.05;
 
-/// With fewer batches, their mean size is often off by more than 10 %.
+/// The minimum number of sampled batches. With fewer, their mean size is often off by more than 10 %.
 const BATCHES_MIN: u64 = 30;
 
 /// One line per approximation, beginning with those that are specific to this capture.

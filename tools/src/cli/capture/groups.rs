@@ -9,7 +9,8 @@ use super::activity::{ActiveGroup, Observation};
 use crate::cli::cluster::Cluster;
 use crate::cli::group::{list_on, membership, view};
 
-/// Groups are described one at a time, and a cluster can have many thousands of abandoned ones.
+/// The time limit for the search. Groups are described one at a time, and a cluster can have many thousands of
+/// abandoned ones.
 const SEARCH_MAX: Duration = Duration::from_secs(30);
 
 const INCOMPLETE: &str = "Some consumer groups were not counted";

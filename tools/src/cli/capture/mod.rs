@@ -114,7 +114,8 @@ pub(super) fn run(args: &CaptureArgs) -> anyhow::Result<u8> {
     Ok(if stop.load(Ordering::Relaxed) { INTERRUPTED } else { 0 })
 }
 
-/// Checked first, so that a wrong path does not cost the user a whole capture.
+/// Checks that the output file can be written. This runs first, so that a wrong path does not cost the user a whole
+/// capture.
 fn check_writable(path: &Path, force: bool) -> anyhow::Result<()> {
     let name = path.display();
     anyhow::ensure!(

@@ -114,7 +114,8 @@ impl<'a> TopicModel<'a> {
         TopicModel { name, source, rates, groups, skew, profile, replayed_ratio: 1.0 }
     }
 
-    /// An uncompressed topic gets a share too, so that a replay with `--compression` is realistic.
+    /// Fits the profile's random share to the sampled compression ratio. This includes uncompressed topics, so that a
+    /// replay with `--compression` is realistic.
     fn fit_compression(&mut self, batch_bytes: usize) {
         let (profile, sample) = (&mut self.profile, &self.source.sample);
         let Some(batch_records) = &profile.batch_records else { return };
@@ -151,7 +152,7 @@ pub(super) struct Consumers {
 
 /// The settings of the workload file.
 pub(super) struct Workload<'a> {
-    /// Busiest first.
+    /// The topics, busiest first.
     pub(super) topics: Vec<TopicModel<'a>>,
     /// Topics beyond the limits of a workload.
     pub(super) omitted: Vec<TopicModel<'a>>,

@@ -20,7 +20,7 @@ use crate::cli::pattern::Pattern;
 /// Polls per capture, as far as the bounds on their interval allow.
 const POLLS: u32 = 20;
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Well below the ten minutes after which brokers close idle connections.
+/// The longest polling interval, well below the ten minutes after which brokers close idle connections.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// The time for sampling after the last poll.

@@ -36,13 +36,13 @@ pub(super) struct Sample {
     pub(super) producer_ids: HashSet<i64>,
     pub(super) has_keys_or_headers: bool,
     pub(super) batches: f64,
-    /// Batches of producers without idempotence, which cannot be told apart.
+    /// Batches from non-idempotent producers, which have no producer ID to distinguish them.
     pub(super) anonymous_batches: f64,
     pub(super) records: f64,
     pub(super) transactional_records: f64,
-    /// Keys, values and headers.
+    /// The bytes of keys, values and headers.
     pub(super) record_bytes: f64,
-    /// What raising tiny records to the generator's minimum size adds.
+    /// The bytes added by padding tiny records to the load generator's minimum record size.
     pub(super) padding_bytes: f64,
     /// Whole batches: as stored, decompressed, and with [`PROBE_CODEC`] where they had no codec.
     pub(super) stored_bytes: f64,

@@ -1,4 +1,4 @@
-//! Changes of settings: one by one, the rest stays as it is (IncrementalAlterConfigs, KIP-339).
+//! Changes individual settings with IncrementalAlterConfigs (KIP-339), leaving the others as they are.
 
 use std::str::FromStr;
 
@@ -11,7 +11,7 @@ use wire::incremental_alter_configs::{
 use super::settings::Resource;
 use crate::cli::cluster::Cluster;
 
-/// `NAME=VALUE` of a topic that is created.
+/// A `NAME=VALUE` setting for a new topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct ConfigAssignment {
     pub(in crate::cli) name: String,
@@ -31,7 +31,7 @@ impl FromStr for ConfigAssignment {
     }
 }
 
-/// A change: `NAME=VALUE`, `NAME+=WORD`, `NAME-=WORD`, or back to the default.
+/// A change to one setting: `NAME=VALUE`, `NAME+=WORD`, `NAME-=WORD`, or a reset to the default.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct ConfigChange {
     name: String,
@@ -40,17 +40,17 @@ pub(in crate::cli) struct ConfigChange {
 }
 
 impl ConfigChange {
-    /// Another value.
+    /// Creates a change that sets a value.
     pub(in crate::cli) fn set(name: &str, value: &str) -> ConfigChange {
         ConfigChange { name: name.to_owned(), operation: OPERATION_SET, value: Some(value.to_owned()) }
     }
 
-    /// Back to the default.
+    /// Creates a change that resets a setting to its default.
     pub(in crate::cli) fn delete(name: &str) -> ConfigChange {
         ConfigChange { name: name.to_owned(), operation: OPERATION_DELETE, value: None }
     }
 
-    /// Of which setting.
+    /// Returns the name of the setting.
     pub(in crate::cli) fn name(&self) -> &str {
         &self.name
     }
@@ -70,7 +70,7 @@ impl FromStr for ConfigChange {
     }
 }
 
-/// Makes the changes, all or none; with `dry_run` the broker only checks them.
+/// Applies the changes atomically. With `dry_run`, the broker only validates them.
 pub(in crate::cli) fn apply(
     cluster: &mut Cluster,
     resource: &Resource,
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_read_as_people_write_it() {
+    fn parses_set_append_and_subtract_changes() {
         let change = |name: &str, operation, value: &str| ConfigChange {
             name: name.into(),
             operation,

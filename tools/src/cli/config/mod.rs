@@ -19,7 +19,7 @@ use super::connect::ConnectionArgs;
 use super::output::{OutputArgs, OutputFormat, print_json};
 use super::table::table;
 
-/// `ringlog config`
+/// The arguments of `ringlog config`.
 #[derive(Args, Clone, Debug)]
 pub struct ConfigArgs {
     #[command(subcommand)]
@@ -71,7 +71,7 @@ enum ConfigCommand {
     },
 }
 
-/// Runs the command.
+/// Runs `ringlog config`.
 pub fn run(args: &ConfigArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let look = args.output.look();
@@ -102,7 +102,7 @@ fn list(cluster: &mut Cluster, look: OutputFormat) -> anyhow::Result<()> {
     let topics = cluster.topics(None)?;
     resources.extend(topics.into_iter().map(|t| Resource { kind: RESOURCE_TOPIC, name: t.name }));
     resources.extend(settings::groups(cluster)?);
-    // An empty name is what holds for all brokers.
+    // A broker resource with an empty name holds the cluster-wide defaults.
     resources.push(Resource { kind: RESOURCE_BROKER, name: String::new() });
     let brokers =
         cluster.nodes().into_iter().map(|id| Resource { kind: RESOURCE_BROKER, name: id.to_string() });

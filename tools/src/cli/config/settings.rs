@@ -1,4 +1,4 @@
-//! Resources and their settings, as DescribeConfigs tells them.
+//! Reads the settings of topics, groups and brokers with DescribeConfigs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,15 +12,15 @@ use wire::{ApiKey, list_config_resources};
 
 use crate::cli::cluster::Cluster;
 
-/// Resources in one request: each answer is some thousand bytes.
+/// The maximum number of resources per request. Each adds a few kilobytes to the response.
 const RESOURCES_PER_REQUEST: usize = 200;
 
-/// `topic/NAME`, `group/ID`, `broker/ID`, or `broker`.
+/// A config resource, written as `topic/NAME`, `group/ID`, `broker/ID` or `broker`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct Resource {
     /// One of the `RESOURCE_` constants of [`wire::describe_configs`].
     pub(in crate::cli) kind: i8,
-    /// Empty: all brokers.
+    /// The resource name. An empty name means the cluster-wide broker defaults.
     pub(in crate::cli) name: String,
 }
 
@@ -48,10 +48,10 @@ impl fmt::Display for Resource {
     }
 }
 
-/// A setting as the broker tells it.
+/// A setting from a DescribeConfigs response.
 pub(in crate::cli) struct Setting {
     pub(in crate::cli) name: String,
-    /// None where it is withheld, or where there is none.
+    /// The value, or `None` if it is sensitive or unset.
     pub(in crate::cli) value: Option<String>,
     /// One of the `SOURCE_` constants of [`wire::describe_configs`].
     pub(in crate::cli) source: i8,
@@ -62,8 +62,8 @@ pub(in crate::cli) struct Setting {
     pub(in crate::cli) doc: Option<String>,
 }
 
-/// The settings of each resource, or those of these names. A named broker is asked itself: only it knows
-/// what it was started with.
+/// Returns each resource's settings, limited to `names` if given. A broker's settings are requested from that broker,
+/// because only it knows its static configuration.
 pub(in crate::cli) fn settings(
     cluster: &mut Cluster,
     resources: &[Resource],
@@ -129,10 +129,10 @@ fn ask(
     Ok(found)
 }
 
-/// Groups that have settings of their own; none where the broker does not tell.
+/// Returns the groups that have setting overrides. The list is empty if the broker cannot list them.
 pub(in crate::cli) fn groups(cluster: &mut Cluster) -> Result<Vec<Resource>, ClientError> {
     let client = cluster.first();
-    // Version 0 is about something else.
+    // Version 0 can only list client metrics resources.
     if client.versions().of(ApiKey::ListConfigResources).is_none_or(|version| version < 1) {
         return Ok(Vec::new());
     }
@@ -148,7 +148,7 @@ pub(in crate::cli) fn groups(cluster: &mut Cluster) -> Result<Vec<Resource>, Cli
     Ok(answer.config_resources.into_iter().map(one).collect())
 }
 
-/// Whether somebody set it on this very resource, at run time.
+/// Returns whether the setting was set dynamically on this resource, rather than inherited.
 pub(in crate::cli) fn is_set(resource: &Resource, setting: &Setting) -> bool {
     match resource.kind {
         RESOURCE_TOPIC => setting.source == SOURCE_TOPIC,
@@ -158,7 +158,7 @@ pub(in crate::cli) fn is_set(resource: &Resource, setting: &Setting) -> bool {
     }
 }
 
-/// The word for a kind of resource.
+/// Returns the display name of a resource type.
 pub(in crate::cli) fn kind_name(kind: i8) -> &'static str {
     match kind {
         RESOURCE_TOPIC => "topic",
@@ -168,7 +168,7 @@ pub(in crate::cli) fn kind_name(kind: i8) -> &'static str {
     }
 }
 
-/// The word for a source, as in Kafka's AdminClient.
+/// Returns the display name of a config source, following Kafka's AdminClient.
 pub(in crate::cli) fn source_name(source: i8) -> &'static str {
     match source {
         SOURCE_TOPIC => "topic",
@@ -181,7 +181,7 @@ pub(in crate::cli) fn source_name(source: i8) -> &'static str {
     }
 }
 
-/// The word for a [`describe_configs::ConfigType`].
+/// Returns the display name of a [`describe_configs::ConfigType`].
 pub(in crate::cli) fn type_name(kind: i8) -> &'static str {
     match kind {
         1 => "boolean",
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_resource_is_read_as_people_write_it() {
+    fn parses_resource_names() {
         for (text, kind, name) in [
             ("topic/orders", RESOURCE_TOPIC, "orders"),
             ("group/shop/eu", RESOURCE_GROUP, "shop/eu"),

@@ -1,7 +1,7 @@
-//! A member of a group, in the classic protocol that every broker speaks.
+//! A consumer group member that uses the classic protocol, which every broker supports.
 //!
-//! One thread does everything, so heartbeats go out between fetches: output that is not taken for as long as
-//! [`SESSION`] costs the membership, and the next heartbeat joins again.
+//! The consumer is single-threaded, so it sends heartbeats between fetches. If its output blocks for longer than
+//! [`SESSION`], it loses its membership and rejoins at the next heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,23 +29,24 @@ const SESSION: Duration = Duration::from_secs(30);
 /// The heartbeat interval.
 const HEARTBEAT: Duration = Duration::from_secs(3);
 
-/// How long a join may take: as long as the slowest member may, five minutes in most clients.
+/// The timeout for joining. A join waits for the slowest member, whose rebalance timeout is five minutes in most
+/// clients.
 const JOIN_PATIENCE: Duration = Duration::from_secs(330);
 
-/// How long the last commit is tried.
+/// How long the final offset commit is retried.
 const LAST_COMMIT: Duration = Duration::from_secs(10);
 
-/// The member.
+/// A member of a classic consumer group.
 pub(super) struct Member {
     membership: GroupMembership,
     coordinator: i32,
     beat_at: Instant,
-    /// As the leader: how many partitions each topic had that we gave out.
+    /// If this member is the group leader, the partition count of each topic at the last assignment.
     given: Option<BTreeMap<String, i32>>,
 }
 
 impl Member {
-    /// Finds the coordinator; joins nothing yet.
+    /// Finds the group's coordinator, without joining the group yet.
     pub(super) fn new(cluster: &mut Cluster, group: &str) -> Result<Member, ClientError> {
         let (coordinator, identity) = (cluster.coordinator(group)?, MemberIdentity::new(group.to_owned()));
         let membership = GroupMembership::new(GroupProtocol::Classic, identity);
@@ -56,15 +57,15 @@ impl Member {
         &self.membership.identity().group
     }
 
-    /// Joins for these topics, as often as it takes until the group has agreed: the partitions that are ours. `None` if it
-    /// is to stop before; a request in flight waits for its response.
+    /// Joins the group for `topics`, retrying until the rebalance completes, and returns the assigned partitions.
+    /// Returns `None` if `stop` is set first, but does not interrupt a request in flight.
     pub(super) fn join(
         &mut self,
         cluster: &mut Cluster,
         topics: &[String],
         stop: &AtomicBool,
     ) -> anyhow::Result<Option<AssignedPartitions>> {
-        // It may be another broker since the last time.
+        // The coordinator may have moved since the last join.
         self.coordinator = cluster.coordinator(self.group())?;
         let retry = Retry::within(JOIN_PATIENCE);
         while !stop.load(Ordering::Relaxed) {
@@ -89,7 +90,7 @@ impl Member {
         Ok(None)
     }
 
-    /// One JoinGroup and one SyncGroup.
+    /// Makes one attempt to join, with a JoinGroup and a SyncGroup request.
     fn try_join(
         &mut self,
         cluster: &mut Cluster,
@@ -110,7 +111,7 @@ impl Member {
         }
         let request = self.membership.sync();
         let client = cluster.node(self.coordinator)?;
-        // The leader may take its time.
+        // SyncGroup waits for the group leader's assignment, which can take a while.
         client.set_patience(JOIN_PATIENCE)?;
         let response: sync_group::Response<'_> = client.call(&request)?;
         let parts = self.membership.on_sync(&response);
@@ -118,7 +119,7 @@ impl Member {
         parts.context("cannot decode the partition assignment")
     }
 
-    /// As the leader: what each member gets.
+    /// Computes each member's assignment. Only the group leader calls this.
     fn give_out(&mut self, cluster: &mut Cluster, members: &[MemberSubscription]) -> Result<(), ClientError> {
         let names: BTreeSet<String> = members.iter().flat_map(|m| m.topics.iter().cloned()).collect();
         let names: Vec<String> = names.into_iter().collect();
@@ -128,7 +129,8 @@ impl Member {
         Ok(())
     }
 
-    /// Whether partitions were added since we gave them out. Only the group's leader looks, as in every client.
+    /// Returns whether partition counts have changed since this member computed the assignment. As in other clients,
+    /// only the group leader checks this.
     pub(super) fn is_outdated(&self, cluster: &mut Cluster) -> Result<bool, ClientError> {
         let Some(given) = &self.given else { return Ok(false) };
         let names: Vec<String> = given.keys().cloned().collect();
@@ -170,10 +172,10 @@ impl Member {
         self.stays(cluster, code, "commit offsets for")
     }
 
-    /// The last commit, tried again for a while.
+    /// Commits the final offsets, retrying for a limited time.
     ///
     /// # Errors
-    /// What was printed and is not committed: the group will see it again.
+    /// If printed records remain uncommitted. The group will consume them again.
     pub(super) fn commit_at_last(
         &mut self,
         cluster: &mut Cluster,
@@ -208,7 +210,7 @@ impl Member {
         }
     }
 
-    /// What the group has committed.
+    /// Returns the group's committed offsets.
     pub(super) fn committed(
         &self,
         cluster: &mut Cluster,
@@ -216,7 +218,7 @@ impl Member {
         committed(cluster, self.coordinator, self.group())
     }
 
-    /// Leaves, so that the others need not wait for our session to end. If that fails, they do.
+    /// Leaves the group, so that the other members need not wait for the session timeout. Errors are ignored.
     pub(super) fn leave(&mut self, cluster: &mut Cluster) {
         if self.membership.identity().member_id.is_empty() {
             return;
@@ -226,7 +228,7 @@ impl Member {
     }
 }
 
-/// How many partitions each topic has; none if it is not there.
+/// Returns each topic's partition count, which is 0 if the topic does not exist.
 fn counts(cluster: &mut Cluster, names: &[String]) -> Result<BTreeMap<String, i32>, ClientError> {
     if names.is_empty() {
         return Ok(BTreeMap::new());

@@ -37,10 +37,10 @@ use super::exit::{INTERRUPTED, UsageError};
 use super::format::Format;
 use super::pattern::Pattern;
 
-/// How often a group's member commits while records flow.
+/// The interval between offset commits while records are being consumed.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
 
-/// `ringlog consume`
+/// The arguments of `ringlog consume`.
 #[derive(Args, Clone, Debug)]
 pub struct ConsumeArgs {
     #[command(flatten)]
@@ -48,7 +48,7 @@ pub struct ConsumeArgs {
     /// Topics to consume: NAME, NAME* or ^REGEX; may be repeated. Patterns also match topics created later
     #[arg(long, short, required_unless_present = "bare", conflicts_with = "bare", value_delimiter = ',')]
     topic: Vec<Pattern>,
-    // As rpk has it.
+    // Accept topics as positional arguments, like rpk.
     #[arg(value_name = "TOPIC", value_delimiter = ',', hide = true)]
     bare: Vec<Pattern>,
     /// Partitions to consume, comma-separated [default: all]
@@ -72,7 +72,7 @@ pub struct ConsumeArgs {
     /// share.auto.offset.reset
     #[arg(long, short, default_value = "start", allow_hyphen_values = true)]
     offset: StartOffset,
-    // Kafka's tool must be told what is the default here.
+    // Accepted for compatibility with `kafka-console-consumer`. Starting from the beginning is already the default.
     #[arg(long, hide = true, conflicts_with = "offset")]
     from_beginning: bool,
     /// Stop after this many records
@@ -94,7 +94,7 @@ pub struct ConsumeArgs {
     json: bool,
 }
 
-/// What is read of transactions.
+/// The isolation level for transactional records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Isolation {
     /// Read all records, including those of open and aborted transactions
@@ -106,7 +106,7 @@ enum Isolation {
 }
 
 impl Isolation {
-    /// Kafka's number for it.
+    /// Returns the isolation level's code in the Kafka protocol.
     fn code(self) -> i8 {
         i8::from(self == Isolation::Committed)
     }
@@ -121,19 +121,19 @@ impl ConsumeArgs {
         }
     }
 
-    /// The topics, however they were given.
+    /// Returns the topics from either the flag or the positional arguments.
     fn topics(&self) -> &[Pattern] {
         if self.topic.is_empty() { &self.bare } else { &self.topic }
     }
 }
 
-/// How long brokers may be away before we give up.
+/// How long to keep retrying while brokers are unavailable.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Before they are tried again.
+/// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Runs the command; returns its exit code.
+/// Runs `ringlog consume` and returns the exit code.
 pub fn run(args: &ConsumeArgs) -> anyhow::Result<u8> {
     if args.share && args.isolation_level == Isolation::Committed {
         let advice = "the isolation level of a share group is a group setting; run \
@@ -151,7 +151,7 @@ pub fn run(args: &ConsumeArgs) -> anyhow::Result<u8> {
         Some(group) => in_group(&mut cluster, args, group),
     };
     match result {
-        // Whoever reads our output has seen enough.
+        // The process reading the output has exited, which is not an error.
         Err(e) if e.downcast_ref::<io::Error>().is_some_and(|e| e.kind() == io::ErrorKind::BrokenPipe) => {
             Ok(0)
         }
@@ -183,7 +183,7 @@ fn alone(cluster: &mut Cluster, args: &ConsumeArgs) -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// Where each partition begins. One whose leader has just gone is asked for again: it gets another.
+/// Returns each partition's starting position. Retries while a partition is waiting for a new leader.
 fn first_place(
     cluster: &mut Cluster,
     reader: &mut Reader<'_>,
@@ -204,13 +204,13 @@ fn first_place(
     }
 }
 
-/// Why a member stops reading its partitions.
+/// The reason why a group member stops reading its partitions.
 enum ReadOutcome {
-    /// Enough was read.
+    /// All requested records have been read.
     Done,
-    /// A signal came.
+    /// The process received a stop signal.
     Stopped,
-    /// The group gives partitions out anew.
+    /// The group is rebalancing.
     Rebalance,
 }
 
@@ -223,7 +223,7 @@ fn in_group(cluster: &mut Cluster, args: &ConsumeArgs, group: &str) -> anyhow::R
     let mut member = Member::new(cluster, group)?;
     let code = loop {
         match as_member(cluster, args, &mut reader, &mut member, &stop) {
-            // Brokers restart; a consumer that follows them does not.
+            // Keep running while brokers restart.
             Err(e) if !stop.load(Ordering::Relaxed) && reader.may_wait(&e) => {
                 cluster.rest();
                 sleep(PAUSE);
@@ -235,7 +235,7 @@ fn in_group(cluster: &mut Cluster, args: &ConsumeArgs, group: &str) -> anyhow::R
     code
 }
 
-/// Joins and reads until it is done or told to stop.
+/// Joins the group and consumes until it is done or `stop` is set.
 fn as_member(
     cluster: &mut Cluster,
     args: &ConsumeArgs,
@@ -258,8 +258,9 @@ fn as_member(
     }
 }
 
-/// Each partition where the group left it, or where `begin` says. Where nobody has committed since we did, it goes on behind
-/// what we have printed: a commit may have been lost with its broker.
+/// Returns each partition's starting position: the group's committed offset, or else `begin`. If no other member has
+/// committed since this one did, it resumes after the last printed record, because a commit may have been lost in a
+/// broker failure.
 fn resume(
     cluster: &mut Cluster,
     reader: &Reader<'_>,
@@ -288,7 +289,7 @@ fn resume(
     Ok(cursors)
 }
 
-/// Whether there are topics for us, or partitions to give out, that the group does not know yet.
+/// Returns whether the matching topics or their partition counts have changed, which requires a rebalance.
 fn has_grown(cluster: &mut Cluster, reader: &mut Reader<'_>, member: &Member) -> anyhow::Result<bool> {
     let before = reader.names();
     reader.look(cluster)?;
@@ -314,7 +315,7 @@ fn read(
         };
         match turn {
             Some(ReadOutcome::Rebalance) => {
-                // What is not taken now, whoever has the partition next prints again.
+                // If this commit fails, the partition's next owner prints those records again.
                 member.commit(cluster, &mut reader.cursors)?;
                 return Ok(ReadOutcome::Rebalance);
             }

@@ -1,4 +1,4 @@
-//! From partitions to standard output.
+//! Fetches records from partitions and prints them to standard output.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, BufWriter, StdoutLock, Write};
@@ -17,59 +17,60 @@ use super::{ConsumeArgs, PATIENCE};
 use crate::cli::cluster::Cluster;
 use crate::cli::format::{ConsumedRecord, Format};
 
-/// How long a broker may hold a fetch that has nothing to bring.
+/// The `max_wait_ms` of a fetch.
 pub(super) const FETCH_WAIT_MS: i32 = 500;
 
-/// The most that one fetch brings.
+/// The maximum size of a fetch response.
 pub(super) const FETCH_BYTES: i32 = 4 << 20;
 
-/// The most that one compressed batch may inflate to.
+/// The maximum decompressed size of a batch.
 const INFLATED_BYTES_MAX: usize = 512 << 20;
 
-/// How often to look for partitions and topics that were added. Other clients do every five minutes; nobody who follows a
-/// topic by hand waits that long …
+/// The interval between metadata refreshes, which detect new partitions and topics. Other clients use five minutes,
+/// which is too long for interactive use.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// … but looking may not take more than one part in so many of the time.
+/// The refresh interval is at least this multiple of the last refresh's duration, which bounds the time spent on
+/// refreshes.
 const LOOK_SHARE: u32 = 100;
 
-/// A partition and how far it is read.
+/// The read position in one partition.
 #[derive(Clone, Debug)]
 pub(super) struct Cursor {
     pub(super) place: NamedPartition,
-    /// Its leader, −1 if there is none.
+    /// The partition's leader, or -1 if there is none.
     pub(super) leader: i32,
     /// The offset of the next record to print.
     pub(super) next: i64,
-    /// Where the partition ended when we began.
+    /// The partition's end offset when the command started.
     pub(super) end: i64,
-    /// What the group knows of `next`.
+    /// The last committed value of `next`.
     pub(super) committed: i64,
 }
 
-/// What is read, and what was printed of it.
+/// The consumer's state: its topics, its positions and how much it has printed.
 pub(super) struct Reader<'a> {
     args: &'a ConsumeArgs,
     pub(super) topics: Vec<TopicInfo>,
     pub(super) beginning: InitialPartitions,
     pub(super) cursors: Vec<Cursor>,
     out: BufWriter<StdoutLock<'static>>,
-    /// Records that may still be printed.
+    /// The number of records that may still be printed.
     left: u64,
     looked_at: Instant,
     look_took: Duration,
-    /// Which cursor is asked for first, so that a busy partition does not keep the others waiting.
+    /// The index of the cursor to fetch first. It rotates, so that a busy partition cannot starve the others.
     turn: usize,
-    /// Since when no broker has answered.
+    /// When the brokers became unavailable, if they still are.
     away_since: Option<Instant>,
 }
 
-/// Transactions whose records do not count, as a fetch tells them to who reads only what does.
+/// Filters out aborted records for a `read_committed` consumer, using the aborted transactions in a fetch response.
 #[derive(Default)]
 struct AbortedTransactionFilter {
-    /// By where they begin; the next one is last.
+    /// The first offset and producer ID of each aborted transaction not yet reached, in descending order.
     coming: Vec<(i64, i64)>,
-    /// Producers that have one open here.
+    /// The producers that have an aborted transaction open at the current position.
     open: HashSet<i64>,
 }
 
@@ -81,7 +82,7 @@ impl AbortedTransactionFilter {
         AbortedTransactionFilter { coming, open: HashSet::new() }
     }
 
-    /// Whether the next batch has records that count.
+    /// Returns whether the next batch should be printed. Control batches and aborted batches are skipped.
     fn lets_through(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
         while let Some(&(first, producer)) = self.coming.last()
             && first <= header.last_offset().0
@@ -101,7 +102,7 @@ impl AbortedTransactionFilter {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader without partitions yet.
+    /// Resolves the topics and creates a reader that has no partitions yet.
     pub(super) fn new(cluster: &mut Cluster, args: &'a ConsumeArgs) -> anyhow::Result<Reader<'a>> {
         let topics = look(cluster, args.topics())?;
         if topics.is_empty() {
@@ -126,40 +127,40 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Whether what was asked for is printed.
+    /// Returns whether all requested records have been printed.
     pub(super) fn is_done(&self) -> bool {
         self.left == 0 || (self.args.exit && self.cursors.iter().all(|c| c.next >= c.end))
     }
 
-    /// The names of the topics, sorted.
+    /// Returns the sorted topic names.
     pub(super) fn names(&self) -> Vec<String> {
         self.topics.iter().map(|t| t.name.clone()).collect()
     }
 
-    /// Every partition that is wanted.
+    /// Returns all partitions that the arguments select.
     pub(super) fn places(&self) -> Vec<NamedPartition> {
         let wanted =
             |p: &NamedPartition| self.args.partition.is_empty() || self.args.partition.contains(&p.1);
         self.topics.iter().flat_map(|t| t.places().collect::<Vec<_>>()).filter(wanted).collect()
     }
 
-    /// Whether a partition is read already.
+    /// Returns whether a partition is already being read.
     pub(super) fn reads(&self, place: &NamedPartition) -> bool {
         self.cursors.iter().any(|c| c.place == *place)
     }
 
-    /// Reads these partitions too.
+    /// Adds partitions to read.
     pub(super) fn read_on(&mut self, cursors: Vec<Cursor>) {
         self.cursors.extend(cursors);
         self.follow_leaders();
     }
 
-    /// Whether it is time to look for what was added. Who reads up to the end wants what was there.
+    /// Returns whether a metadata refresh is due. With `--exit`, partitions added after the start are ignored.
     pub(super) fn is_look_due(&self) -> bool {
         !self.args.exit && self.looked_at.elapsed() > LOOK_EVERY.max(self.look_took * LOOK_SHARE)
     }
 
-    /// Looks at the topics anew. True if partitions were added or have gone.
+    /// Refreshes the topic metadata. Returns true if partitions were added or removed.
     pub(super) fn look(&mut self, cluster: &mut Cluster) -> Result<bool, ClientError> {
         let began = Instant::now();
         let found = look(cluster, self.args.topics())?;
@@ -169,7 +170,7 @@ impl<'a> Reader<'a> {
         };
         let has_changed = shape(&self.topics) != shape(&found);
         self.topics = found;
-        // A topic that a pattern took may be deleted.
+        // A topic that matched a pattern may have been deleted.
         self.cursors.retain(|c| self.topics.iter().any(|t| t.name == c.place.0));
         self.follow_leaders();
         Ok(has_changed)
@@ -184,7 +185,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether an error is that no broker answers, or that a partition has no leader, and has not been so for long.
+    /// Returns whether to retry after `error`. Connection and leadership errors are retried until they have lasted
+    /// too long.
     pub(super) fn may_wait(&mut self, error: &anyhow::Error) -> bool {
         let is_leaderless =
             |code| matches!(code, ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower);
@@ -204,7 +206,7 @@ impl<'a> Reader<'a> {
         self.away_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE
     }
 
-    /// Asks each leader once for what comes next, and prints it.
+    /// Sends one fetch to each leader and prints the records.
     pub(super) fn round(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
         let count = self.cursors.len();
@@ -213,10 +215,10 @@ impl<'a> Reader<'a> {
         }
         self.turn = self.turn.wrapping_add(1);
         if by_leader.is_empty() {
-            // A member of a group that has no partition, or a pattern that no topic is like yet.
+            // There is nothing to fetch: this group member has no assignment, or no topic matches the pattern yet.
             sleep(Duration::from_millis(FETCH_WAIT_MS as u64));
         }
-        // With several leaders, none may hold up the others.
+        // Leaders are fetched from one at a time, so keep the wait short if there are several.
         let wait_ms =
             if by_leader.len() == 1 && !self.args.exit { FETCH_WAIT_MS } else { FETCH_WAIT_MS / 10 };
         let mut has_moved = false;
@@ -248,7 +250,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// One fetch. False if a partition is led by somebody else now.
+    /// Sends one fetch. Returns false if a partition's leader has changed.
     fn fetch(
         &mut self,
         cluster: &mut Cluster,
@@ -258,7 +260,7 @@ impl<'a> Reader<'a> {
     ) -> anyhow::Result<bool> {
         let by_name: HashMap<&str, &TopicInfo> = self.topics.iter().map(|t| (t.name.as_str(), t)).collect();
         let mut wanted: Vec<(String, uuid::Uuid, Vec<fetch::Partition>)> = Vec::new();
-        // Where a topic is in `wanted`; and which cursor a partition of it is.
+        // `groups` maps each topic to its index in `wanted`, and `asked` maps each partition to its cursor.
         let (mut groups, mut asked) = (HashMap::new(), HashMap::new());
         for at in cursors {
             let cursor = &self.cursors[*at];
@@ -309,7 +311,7 @@ impl<'a> Reader<'a> {
                     match data.error_code {
                         ErrorCode::None => {}
                         ErrorCode::OffsetOutOfRange => gone.push(at),
-                        // Clients may ask again after it, but what is damaged stays so.
+                        // This error is nominally retriable, but corruption is permanent.
                         ErrorCode::CorruptMessage => {
                             let what = format!("{} from offset {}", what(), self.cursors[at].next);
                             return Err(refused(what, data.error_code, None).into());
@@ -328,7 +330,7 @@ impl<'a> Reader<'a> {
         Ok(is_led)
     }
 
-    /// What was to be read next was deleted meanwhile: on with what is left.
+    /// Moves a cursor to the log start offset, because the records at its position have been deleted.
     fn restart(&mut self, cluster: &mut Cluster, at: usize) -> anyhow::Result<()> {
         let cursor = &mut self.cursors[at];
         let found = cluster.offsets(&self.topics, std::slice::from_ref(&cursor.place), EARLIEST)?;

@@ -22,7 +22,8 @@ use crate::cli::cluster::Cluster;
 use crate::cli::exit::INTERRUPTED;
 use crate::cli::format::ConsumedRecord;
 
-/// Fewer than Java's 500, so that a slow pipe can take them before their locks expire.
+/// The number of records per fetch. It is fewer than Java's 500, so that a slow pipe can take them before their locks
+/// expire.
 const RECORDS_PER_FETCH: u64 = 100;
 
 /// The acquire mode in which a broker locks no more records than requested (KIP-1206).
@@ -40,13 +41,13 @@ struct ShareConsumer<'a> {
     args: &'a ConsumeArgs,
     reader: Reader<'a>,
     membership: ShareMembership,
-    /// By broker ID.
+    /// The share sessions, by broker ID.
     sessions: BTreeMap<i32, ShareSession>,
     /// The bounds of each partition at startup; `None` until the group's start offsets are set.
     bounds: Option<Vec<Cursor>>,
     heartbeat_due: Instant,
     end_check_due: Instant,
-    /// When it last had records, an error or no assignment.
+    /// When the consumer last had records, an error or no assignment.
     idle_since: Instant,
     /// Whether the broker has not confirmed the latest acknowledgement.
     unconfirmed: bool,

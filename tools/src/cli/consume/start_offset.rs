@@ -1,4 +1,4 @@
-//! Where to begin.
+//! Parses and resolves the offset at which consumption starts.
 
 use std::str::FromStr;
 
@@ -10,15 +10,15 @@ use super::reader::Cursor;
 use crate::cli::cluster::Cluster;
 use crate::cli::time_args::{TimeAgoArg, TimestampArg};
 
-/// Where to begin, in each partition.
+/// The starting position in each partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum StartOffset {
     Start,
     End,
     At(i64),
-    /// This many behind the start.
+    /// This many offsets after the log start.
     After(i64),
-    /// The last so many.
+    /// This many offsets before the log end.
     Last(i64),
     Time(TimestampArg),
     Ago(TimeAgoArg),
@@ -30,7 +30,7 @@ impl FromStr for StartOffset {
     fn from_str(text: &str) -> Result<StartOffset, String> {
         let number =
             |digits: &str| digits.parse::<i64>().ok().filter(|n| *n >= 0 && !digits.starts_with('+'));
-        // kcat marks a time to begin at with an s.
+        // kcat prefixes a start timestamp with `s`.
         let text = text.strip_prefix('s').filter(|time| time.starts_with('@')).unwrap_or(text);
         let from = match text {
             "start" | "beginning" | "earliest" => Some(StartOffset::Start),
@@ -49,8 +49,8 @@ impl FromStr for StartOffset {
     }
 }
 
-/// Where each partition begins: an offset that it does not have becomes the nearest that it has, as said on
-/// standard error, so that one partition does not keep the others from being read.
+/// Resolves each partition's starting offset. An out-of-range offset is clamped with a note on standard error, so
+/// that one partition does not prevent reading the others.
 pub(super) fn place(
     cluster: &mut Cluster,
     topics: &[TopicInfo],
@@ -77,7 +77,7 @@ pub(super) fn place(
             StartOffset::At(offset) => offset,
             StartOffset::After(n) => start.saturating_add(n).min(end),
             StartOffset::Last(n) => end.saturating_sub(n).max(start),
-            // Nothing is that late: what comes next.
+            // If no record is at or after that time, start at the end.
             StartOffset::Time(_) | StartOffset::Ago(_) => {
                 Some(timed.of(&place)?).filter(|offset| *offset >= 0).unwrap_or(end)
             }
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_beginning_is_read_as_people_write_it() {
+    fn parses_start_offsets() {
         let cases = [
             ("start", StartOffset::Start),
             ("end", StartOffset::End),

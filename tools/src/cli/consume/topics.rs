@@ -1,4 +1,4 @@
-//! Which topics are read, and what has changed about them since.
+//! Resolves the topics to consume, and tracks which partitions were added since the start.
 
 use std::collections::HashMap;
 
@@ -9,7 +9,7 @@ use wire::ErrorCode;
 use crate::cli::cluster::Cluster;
 use crate::cli::pattern::Pattern;
 
-/// The topics that these names and patterns stand for now. A name that is no pattern must be there.
+/// Returns the topics that currently match these names and patterns. A literal name must exist.
 pub(super) fn look(cluster: &mut Cluster, wanted: &[Pattern]) -> Result<Vec<TopicInfo>, ClientError> {
     let names =
         || wanted.iter().filter(|pattern| !pattern.is_open()).map(|pattern| pattern.text().to_owned());
@@ -26,8 +26,8 @@ pub(super) fn look(cluster: &mut Cluster, wanted: &[Pattern]) -> Result<Vec<Topi
     }
 }
 
-/// How many partitions each topic had when we began. What came later is read from its start, wherever the rest begins:
-/// whoever follows a topic wants all that comes.
+/// Each topic's partition count when the command started. Partitions added later are read from their beginning
+/// regardless of the start offset, so that no new record is missed.
 pub(super) struct InitialPartitions(HashMap<String, usize>);
 
 impl InitialPartitions {
@@ -35,7 +35,7 @@ impl InitialPartitions {
         InitialPartitions(topics.iter().map(|t| (t.name.clone(), t.partitions.len())).collect())
     }
 
-    /// Whether a partition was there.
+    /// Returns whether a partition existed when the command started.
     pub(super) fn had(&self, (topic, partition): &NamedPartition) -> bool {
         let count = self.0.get(topic).copied().unwrap_or(0);
         usize::try_from(*partition).is_ok_and(|partition| partition < count)

@@ -76,7 +76,7 @@ struct BundleArgs {
     log: Vec<PathBuf>,
 }
 
-/// Runs the command.
+/// Runs `ringlog debug`.
 pub fn run(args: &DebugArgs) -> anyhow::Result<()> {
     let DebugCommand::Bundle(options) = &args.command;
     let security = args.connection.security()?;

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 const HIDDEN: &str = "[hidden]";
 
-/// Replacing shorter values would mostly hit unrelated text.
+/// The shortest secret value to hide in logs. Replacing shorter values would mostly hit unrelated text.
 const KNOWN_VALUE_BYTES_MIN: usize = 4;
 
 /// Shorter values of unknown settings stay in logs, because most are words such as `true` or `INFO`.
@@ -40,7 +40,7 @@ static PATTERNS: LazyLock<[(Regex, &str); 7]> = LazyLock::new(|| {
 /// Hides the values of secret settings, and remembers them in order to find them in logs.
 #[derive(Default)]
 pub(super) struct Redactor {
-    /// Longest first, because one secret may contain another.
+    /// The known secrets, longest first, because one secret may contain another.
     secrets: Vec<String>,
 }
 

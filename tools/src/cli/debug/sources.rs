@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, anyhow, ensure};
 
-/// Longer logs lose their beginning.
+/// The size limit of a log. Only the end of a longer log is kept.
 const LOG_BYTES_MAX: u64 = 32 << 20;
 
 const JOURNAL_LINES_MAX: usize = 100_000;

@@ -1,4 +1,4 @@
-//! A group as a table or as JSON.
+//! Prints a group's description as a table or as JSON.
 
 use serde_json::json;
 
@@ -8,10 +8,10 @@ use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::{counted, folded, table_columns, table_within, terminal_columns};
 use crate::printable::printable;
 
-/// What is not known.
+/// The placeholder for an unknown value.
 const NOTHING: &str = "-";
 
-/// Prints groups.
+/// Prints group descriptions in the given format.
 pub(super) fn print(views: &[GroupDescription], look: OutputFormat) {
     if look.is_json() {
         let groups: Vec<_> = views.iter().map(as_json).collect();
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_fits_a_terminal_and_is_one_table_in_a_pipe() {
+    fn group_table_fits_a_terminal_and_is_not_wrapped_in_a_pipe() {
         let whole = partitions(&view(), None);
         assert_eq!(whole.lines().count(), 2, "{whole}");
         let fitted = partitions(&view(), Some(80));

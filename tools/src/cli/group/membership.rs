@@ -50,7 +50,7 @@ type Describer = fn(&mut Client, &str) -> Described;
 
 const NOT_FOUND: (ErrorCode, Option<Membership>) = (ErrorCode::GroupIdNotFound, None);
 
-/// Each API reports a group of another type as not found.
+/// The describe APIs to try. Each reports a group of another type as not found.
 const DESCRIBERS: [(ApiKey, Describer); 4] = [
     (ApiKey::ConsumerGroupDescribe, consumer),
     (ApiKey::DescribeGroups, classic),

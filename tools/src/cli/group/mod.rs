@@ -34,7 +34,7 @@ use super::pattern::Pattern;
 use super::table::table;
 use crate::printable::printable;
 
-/// `ringlog group`
+/// The arguments of `ringlog group`.
 #[derive(Args, Clone, Debug)]
 pub struct GroupArgs {
     #[command(subcommand)]
@@ -83,11 +83,11 @@ enum GroupCommand {
 
 const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
-/// A state of a group, in Kafka's words.
+/// A group state to filter by, using Kafka's name for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct GroupStateFilter(&'static str);
 
-/// Every state that a broker may tell: of classic groups, of KIP-848's, of streams groups.
+/// All states that a broker can report for classic, KIP-848 and streams groups.
 const STATES: [&str; 8] = [
     "Stable",
     "Empty",
@@ -111,7 +111,7 @@ impl FromStr for GroupStateFilter {
     }
 }
 
-/// Runs the command.
+/// Runs `ringlog group`.
 pub fn run(args: &GroupArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let look = args.output.look();
@@ -170,16 +170,16 @@ pub fn run(args: &GroupArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The groups that names and patterns stand for.
+/// Expands names and patterns into group IDs.
 fn resolve(cluster: &mut Cluster, groups: &Groups) -> anyhow::Result<Vec<String>> {
     let there = if groups.is_open() { list(cluster, &[])? } else { Vec::new() };
     groups.among(&there.into_iter().map(|g| g.name).collect::<Vec<_>>())
 }
 
-/// A group in the list.
+/// One group from a ListGroups response.
 pub(super) struct GroupListing {
     pub(super) name: String,
-    /// Empty from brokers before Kafka 2.6.
+    /// The group's state, which is empty for brokers before Kafka 2.6.
     pub(super) state: String,
     /// One of [`TYPES`]; empty from brokers before Kafka 4.0.
     kind: String,
@@ -224,7 +224,7 @@ fn list(cluster: &mut Cluster, states: &[GroupStateFilter]) -> anyhow::Result<Ve
     for node in cluster.nodes() {
         found.extend(list_on(cluster, node, states)?);
     }
-    // Brokers before Kafka 2.6 list all of them, without their state.
+    // Brokers before Kafka 2.6 ignore the state filter and do not report states.
     found.retain(|g| states.is_empty() || g.state.is_empty() || states.iter().any(|s| s.0 == g.state));
     found.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(found)

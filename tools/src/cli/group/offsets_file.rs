@@ -1,5 +1,7 @@
-//! A file of offsets as `--export` prints it, as kafka-consumer-groups does, or as a spreadsheet has saved it again: lines
-//! topic,partition,offset, with commas, semicolons or tabs, a mark, a title or heads above, quotes, empty cells behind.
+//! Parses a file of offsets, as written by `--export`, by `kafka-consumer-groups`, or by a spreadsheet.
+//!
+//! Each line has a topic, a partition and an offset, separated by commas, semicolons or tabs. The parser tolerates a
+//! byte-order mark, a title, a header row, quotes and trailing empty cells.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,39 +11,39 @@ use perf::text;
 
 use crate::cli::exit::UsageError;
 
-/// A line for each of a million partitions.
+/// The maximum file size, which allows a line for each of a million partitions.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// Where each partition is to go.
+/// Reads the target offset of each partition.
 ///
 /// # Errors
-/// Files that cannot be read; the first line that is not clear; no offsets of this group.
+/// If the file is unreadable, has an invalid line, or has no offsets for `group`.
 pub(super) fn read(file: &Path, group: &str) -> anyhow::Result<BTreeMap<NamedPartition, i64>> {
     let text = text::read(file, FILE_BYTES_MAX)?;
     parse(&text, group).map_err(|says| UsageError::new(format!("{}:{says}", file.display())).into())
 }
 
-/// Which cell is what.
+/// The column index of each field.
 #[derive(Clone, Copy)]
 struct Columns {
-    /// Kafka's tool names the group where it exports several.
+    /// Kafka's tool adds a group column when it exports several groups.
     group: Option<usize>,
     topic: usize,
     partition: usize,
     offset: usize,
-    /// Cells that each line has, where no heads say more.
+    /// The required number of cells per line, unless there is a header row.
     count: Option<usize>,
 }
 
 impl Columns {
-    /// As the heads say, if these cells are some.
+    /// Derives the columns from a header row. Returns `None` if `cells` is not one.
     fn named(cells: &[&str]) -> Option<Columns> {
         let at = |name: &str| cells.iter().position(|cell| cell.eq_ignore_ascii_case(name));
         let (topic, partition, offset) = (at("topic")?, at("partition")?, at("offset")?);
         Some(Columns { group: at("group"), topic, partition, offset, count: None })
     }
 
-    /// As the first row has them.
+    /// Derives the columns from the number of cells in the first data row.
     fn of(cells: &[&str]) -> Option<Columns> {
         let count = Some(cells.len());
         match cells.len() {
@@ -65,7 +67,7 @@ fn parse(text: &str, group: &str) -> Result<BTreeMap<NamedPartition, i64>, Strin
         };
         if columns.is_none() {
             columns = Columns::named(&cells);
-            // Other words alone are a title, or heads in another language.
+            // Any other line without numbers is a title, or a header row in another language.
             let is_title = cells.len() != 2 && !cells.iter().skip(1).any(|cell| has_digit(cell));
             if columns.is_some() || (is_title && !ends_in_numbers(first)) {
                 continue;
@@ -106,7 +108,8 @@ fn parse(text: &str, group: &str) -> Result<BTreeMap<NamedPartition, i64>, Strin
 
 const LINE: &str = "expected topic,partition,offset";
 
-/// A number in digits alone. Spreadsheets write 1.2E+11, and with it the digits are gone.
+/// Parses a number that consists only of digits. Spreadsheets write large numbers like `1.2E+11`, which has lost
+/// precision.
 fn digits(what: &str, cell: &str) -> Result<i64, String> {
     let number = cell.parse::<i64>().ok().filter(|_| cell.bytes().all(|b| b.is_ascii_digit()));
     number.ok_or_else(|| format!("{cell:?} is not a valid {what}: {LINE}, with digits only in numbers"))
@@ -116,7 +119,7 @@ fn has_digit(cell: &str) -> bool {
     cell.bytes().any(|b| b.is_ascii_digit())
 }
 
-/// A line whose cells are separated by something else looks like a title, but ends in numbers.
+/// Detects a space-separated data line, which would otherwise be mistaken for a title.
 fn ends_in_numbers(cell: &str) -> bool {
     cell.split_whitespace().skip(1).any(|word| word.bytes().all(|b| b.is_ascii_digit()))
 }
@@ -126,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_read_however_a_spreadsheet_has_saved_it() {
+    fn parses_files_saved_by_spreadsheets() {
         let forms = [
             "orders,0,2\norders,1,17\n",
             "orders;0;2\r\norders;1;17\r\n",
@@ -146,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_clear_is_refused_with_its_line() {
+    fn invalid_lines_are_rejected_with_their_line_number() {
         let cases = [
             ("orders,0\n", "1: expected topic,partition,offset"),
             ("orders 0 2\norders,1,3\n", "1: expected"),

@@ -22,7 +22,7 @@ use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;
 use crate::cli::time_args::{TimeAgoArg, TimestampArg};
 
-/// `ringlog group reset-offsets`
+/// The arguments of `ringlog group reset-offsets`.
 #[derive(Args, Clone, Debug)]
 #[command(group = ArgGroup::new("to").required(true))]
 #[command(group = ArgGroup::new("scope").required(true).multiple(true).args(["topic", "all_topics", "from_file"]))]
@@ -84,14 +84,14 @@ impl ResetArgs {
     }
 }
 
-/// Where a partition is to go.
+/// The planned offset reset for one partition.
 struct OffsetReset {
     place: NamedPartition,
     from: Option<i64>,
     to: i64,
 }
 
-/// Runs the command.
+/// Runs `ringlog group reset-offsets`.
 pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: OutputFormat) -> anyhow::Result<()> {
     args.to_datetime.iter().for_each(|moment| moment.tell_if_unlikely());
     let coordinator = cluster.coordinator(args.group())?;
@@ -179,7 +179,7 @@ fn plan(
         } else if args.to_current {
             from.unwrap_or(end)
         } else if let Some(timed) = &timed {
-            // Nothing is that late: the end.
+            // If no record is at or after that time, use the end offset.
             Some(timed.of(&place)?).filter(|offset| *offset >= 0).unwrap_or(end)
         } else if let Some(n) = args.shift_by {
             let at = || format!("{}:{} has no committed offset to shift from", place.0, place.1);
@@ -199,7 +199,7 @@ fn plan(
     Ok(steps)
 }
 
-/// Commits from outside of the group, which the coordinator allows while it is empty.
+/// Commits the offsets without joining the group, which the coordinator allows only while the group is empty.
 fn commit(cluster: &mut Cluster, coordinator: i32, group: &str, steps: &[OffsetReset]) -> anyhow::Result<()> {
     let (code, place) = until_ready(|| {
         let mut topics: Vec<offset_commit::Topic<'_>> = Vec::new();

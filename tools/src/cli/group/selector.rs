@@ -1,4 +1,4 @@
-//! Which partitions a command is about.
+//! Selects the partitions that a group command applies to.
 
 use std::str::FromStr;
 
@@ -9,7 +9,8 @@ use crate::cli::exit::UsageError;
 use crate::cli::names::hint;
 use crate::cli::pattern::Pattern;
 
-/// `orders`, all of its partitions, or `orders:0,2`, these. `orders-*` and `^orders-` are all topics that are like it.
+/// A partition selector. `orders` selects all of that topic's partitions, and `orders:0,2` selects two. The topic can
+/// also be a pattern, such as `orders-*` or `^orders-`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PartitionSelector {
     topic: String,
@@ -37,7 +38,7 @@ impl FromStr for PartitionSelector {
     }
 }
 
-/// The partitions that `scopes` name. All of them exist.
+/// Expands `scopes` into partitions, all of which must exist.
 pub(super) fn places(
     cluster: &mut Cluster,
     scopes: &[PartitionSelector],
@@ -74,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scope_is_a_topic_or_some_of_its_partitions() {
+    fn parses_a_topic_with_an_optional_partition_list() {
         let scope = |topic: &str, partitions: &[i32]| PartitionSelector {
             topic: topic.into(),
             partitions: partitions.into(),

@@ -14,7 +14,7 @@ use super::membership::{self, Member, Membership, SHARE};
 use crate::cli::cluster::Cluster;
 use crate::cli::time_lag;
 
-/// A group.
+/// A group's state, members and offsets.
 pub(super) struct GroupDescription {
     pub(super) group: String,
     pub(super) coordinator: i32,
@@ -28,7 +28,7 @@ pub(super) struct GroupDescription {
     pub(super) rows: Vec<PartitionProgress>,
 }
 
-/// A partition that the group has committed, or that a member has.
+/// A group's progress in a partition for which it has a committed offset or an assignment.
 pub(super) struct PartitionProgress {
     pub(super) topic: String,
     pub(super) partition: i32,
@@ -37,20 +37,20 @@ pub(super) struct PartitionProgress {
     pub(super) start: Option<i64>,
     pub(super) end: Option<i64>,
     pub(super) lag: Option<i64>,
-    /// How long the oldest record that is not read has been waiting.
+    /// The age of the oldest unconsumed record.
     pub(super) lag_seconds: Option<f64>,
     /// The indexes of the assigned members. Only a share group can have several.
     pub(super) members: Vec<usize>,
 }
 
 impl GroupDescription {
-    /// Records not read yet, of partitions where that is known; `None` if it is of none of them.
+    /// Returns the total lag of the partitions whose lag is known, or `None` if it is unknown for all of them.
     pub(super) fn lag(&self) -> Option<i64> {
         let known: Vec<i64> = self.rows.iter().filter_map(|row| row.lag).collect();
         (self.rows.is_empty() || !known.is_empty()).then(|| known.iter().sum())
     }
 
-    /// The longest wait of any partition.
+    /// Returns the highest lag in seconds of any partition.
     pub(super) fn lag_seconds(&self) -> Option<f64> {
         self.rows.iter().filter_map(|row| row.lag_seconds).reduce(f64::max)
     }
@@ -189,7 +189,7 @@ pub(in crate::cli) fn committed(
         let valid = offsets.iter().filter(|o| !o.error.is_err() && o.offset >= 0);
         Ok((code, valid.map(|o| ((o.topic.to_owned(), o.partition), o.offset)).collect()))
     })?;
-    // A group that was never there has committed nothing.
+    // A group that does not exist simply has no committed offsets.
     if code.is_err() && code != ErrorCode::GroupIdNotFound {
         return Err(refused(format!("fetch the committed offsets of group {group}"), code, None));
     }

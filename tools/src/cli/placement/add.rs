@@ -1,4 +1,4 @@
-//! `ringlog cluster add`: a broker that has joined, or is about to, gets its share of what is there.
+//! `ringlog cluster add`, which waits for a new broker to join and moves a share of the existing replicas to it.
 
 use std::sync::atomic::Ordering;
 use std::thread::sleep;
@@ -15,7 +15,7 @@ use crate::cli::config::change::ConfigChange;
 use crate::cli::exit;
 use crate::cli::output::OutputFormat;
 
-/// `ringlog cluster add`
+/// The arguments of `ringlog cluster add`.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct AddArgs {
     /// ID of the new broker
@@ -28,7 +28,7 @@ pub(in crate::cli) struct AddArgs {
     pace: ReassignmentArgs,
 }
 
-/// Runs the command; the exit code.
+/// Runs `ringlog cluster add` and returns the exit code.
 pub(in crate::cli) fn run(cluster: &mut Cluster, args: &AddArgs, look: OutputFormat) -> anyhow::Result<u8> {
     let (node, stop) = (args.node, perf::stop::on_signal()?);
     let give_up = Instant::now() + Duration::from_secs(args.wait.into());

@@ -1,4 +1,4 @@
-//! `ringlog cluster decommission`: a broker gives all that it has to others, and is forgotten once it is stopped.
+//! `ringlog cluster decommission`, which moves all replicas off a broker and unregisters it once it has stopped.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,7 @@ use crate::cli::config::settings::Resource;
 use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::terminal_columns;
 
-/// Keeps new replicas off a broker (KIP-1066).
+/// The setting that keeps new replicas off a broker (KIP-1066).
 pub(super) const CORDONED: &str = "cordoned.log.dirs";
 
 const ABOUT_STOPPING: &str = "\
@@ -30,7 +30,7 @@ Ctrl-C cancels the reassignments in progress and keeps the broker in the
 cluster; rerun the command to continue. A broker that is already down is
 unregistered as soon as its replicas have been rebuilt on other brokers.";
 
-/// `ringlog cluster decommission`
+/// The arguments of `ringlog cluster decommission`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = ABOUT_STOPPING)]
 pub(in crate::cli) struct DecommissionArgs {
@@ -44,7 +44,7 @@ pub(in crate::cli) struct DecommissionArgs {
     pace: ReassignmentArgs,
 }
 
-/// Runs the command; the exit code.
+/// Runs `ringlog cluster decommission` and returns the exit code.
 pub(in crate::cli) fn run(
     cluster: &mut Cluster,
     args: &DecommissionArgs,
@@ -84,7 +84,7 @@ pub(in crate::cli) fn run(
     Ok(told(end))
 }
 
-/// All of it; a broker that stays after all is open again.
+/// Cordons, drains and unregisters the broker. If that fails or is interrupted, the broker is uncordoned again.
 fn leave(
     cluster: &mut Cluster,
     leaving: DepartingBroker,
@@ -103,7 +103,7 @@ fn leave(
     end
 }
 
-/// Moves everything away, also what came while the rest was moved.
+/// Moves all replicas off the broker, including any that were assigned to it in the meantime.
 fn empty(
     cluster: &mut Cluster,
     leaving: DepartingBroker,
@@ -124,7 +124,7 @@ fn empty(
     }
 }
 
-/// Waits until the broker is stopped, and has the cluster forget it.
+/// Waits until the broker has stopped, and unregisters it.
 fn forget(cluster: &mut Cluster, leaving: DepartingBroker, stop: &AtomicBool) -> anyhow::Result<PlanOutcome> {
     let node = leaving.node;
     if cluster.members.contains_key(&node)
@@ -167,7 +167,7 @@ pub(super) fn cordon(cluster: &mut Cluster, node: i32, changes: &[ConfigChange])
     }
 }
 
-/// What nobody else can have keeps the broker.
+/// Fails if the broker has a replica that no other broker can take.
 fn check(survey: &ClusterSurvey, plan: &RebalancePlan, node: i32) -> anyhow::Result<()> {
     let name = |at: &usize| format!("{}/{}", survey.places[*at].0, survey.places[*at].1);
     if let Some(first) = plan.stuck.first() {

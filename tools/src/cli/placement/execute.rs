@@ -1,4 +1,5 @@
-//! A plan, step by step, until it is done or somebody stops it. Either way nothing is left on its way, and no limit.
+//! Executes a reassignment plan step by step, until it completes or is interrupted. In both cases, it leaves no
+//! reassignment in progress and no throttle in place.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,21 +20,21 @@ use crate::cli::elect;
 use crate::cli::reassign::{OngoingReassignment, ReassignmentTargets, moves, reassign};
 use crate::cli::table::counted;
 
-/// How often the cluster is asked what is on its way.
+/// The polling interval for reassignments in progress.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Brokers come and go while replicas move: for so long nobody has to answer.
+/// How long to retry while brokers are unavailable, since they can restart during a reassignment.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// How it ended.
+/// How the execution of a plan ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum PlanOutcome {
     Done,
-    /// Somebody wished so: what was under way is taken back.
+    /// The user interrupted the plan, and its reassignments in progress were cancelled.
     Stopped,
 }
 
-/// Makes the moves.
+/// Executes the planned moves.
 pub(super) fn execute(
     cluster: &mut Cluster,
     survey: &ClusterSurvey,
@@ -57,7 +58,7 @@ pub(super) fn execute(
     end
 }
 
-/// One step, to its end.
+/// Executes one step of the plan and waits for it to complete.
 fn take(
     cluster: &mut Cluster,
     survey: &ClusterSurvey,
@@ -77,13 +78,13 @@ fn take(
     if until_still(cluster, stop, is_ours)? == PlanOutcome::Stopped {
         return Ok(PlanOutcome::Stopped);
     }
-    // Whoever should lead does so now, not when the cluster looks for such the next time.
+    // Elect the preferred leaders now, instead of waiting for the cluster's next leader rebalance.
     let places: Vec<NamedPartition> = wanted.into_keys().collect();
     patiently(cluster, |cluster| elect::prefer(cluster, &places))?;
     Ok(PlanOutcome::Done)
 }
 
-/// Waits until none of these is on its way.
+/// Waits until no partition that matches `is_meant` is being reassigned.
 pub(super) fn until_still(
     cluster: &mut Cluster,
     stop: &AtomicBool,
@@ -101,12 +102,12 @@ pub(super) fn until_still(
     }
 }
 
-/// Has partitions stay where they were.
+/// Cancels reassignments, so that the partitions keep their original replicas.
 pub(super) fn take_back(cluster: &mut Cluster, wanted: &ReassignmentTargets) -> Result<(), ClientError> {
     patiently(cluster, |cluster| reassign(cluster, wanted))
 }
 
-/// Asks again while brokers are out of reach or say that they will answer later.
+/// Retries `ask` while brokers are unreachable or return retriable errors.
 pub(super) fn patiently<T>(
     cluster: &mut Cluster,
     mut ask: impl FnMut(&mut Cluster) -> Result<T, ClientError>,
@@ -118,7 +119,7 @@ pub(super) fn patiently<T>(
             result => return result,
         }
         cluster.rest();
-        // It connects to whoever answers.
+        // This metadata request reconnects to any reachable broker.
         let _ = cluster.topics(Some(&[]));
     }
 }

@@ -69,7 +69,7 @@ struct MaintenanceStatus {
 #[derive(Serialize)]
 struct Leadership {
     leaders: usize,
-    /// Those without another replica, whose leadership cannot move.
+    /// The number of led partitions that have no other replica, so that their leadership cannot move.
     unreplicated: usize,
 }
 

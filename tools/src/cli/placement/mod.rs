@@ -25,7 +25,7 @@ pub(super) mod survey;
 mod throttle;
 mod voter_handover;
 
-/// What all of them take.
+/// The flags shared by all commands that reassign replicas.
 #[derive(clap::Args, Clone, Copy, Debug)]
 pub(super) struct ReassignmentArgs {
     /// Replication throttle per broker, in bytes per second; 0 means unlimited. It is removed when the command ends

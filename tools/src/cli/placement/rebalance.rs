@@ -1,4 +1,4 @@
-//! `ringlog cluster rebalance`: bytes, replicas and leaders are spread over brokers, disks and racks.
+//! `ringlog cluster rebalance`, which spreads data, replicas and leaders evenly across brokers, disks and racks.
 
 use std::sync::atomic::AtomicBool;
 
@@ -20,7 +20,7 @@ Ctrl-C cancels the reassignments in progress and removes this run's throttles.
 Rerun the command to continue. If a run was killed, the next run waits for its
 reassignments to finish and removes the throttles that it left behind.";
 
-/// `ringlog cluster rebalance`
+/// The arguments of `ringlog cluster rebalance`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = ABOUT_STOPPING)]
 pub(in crate::cli) struct RebalanceArgs {
@@ -32,7 +32,7 @@ pub(in crate::cli) struct RebalanceArgs {
     cancel: bool,
 }
 
-/// Runs the command; the exit code.
+/// Runs `ringlog cluster rebalance` and returns the exit code.
 pub(in crate::cli) fn run(
     cluster: &mut Cluster,
     args: &RebalanceArgs,
@@ -45,7 +45,7 @@ pub(in crate::cli) fn run(
     spread(cluster, args.pace, look, &stop)
 }
 
-/// Plans, shows the plan and carries it out; the exit code.
+/// Computes a rebalance plan, prints it and executes it. Returns the exit code.
 pub(super) fn spread(
     cluster: &mut Cluster,
     pace: ReassignmentArgs,
@@ -74,7 +74,7 @@ pub(super) fn spread(
     Ok(told(end))
 }
 
-/// Says that it was stopped; the exit code.
+/// Returns the exit code for `end`, and prints a message if the plan was interrupted.
 pub(super) fn told(end: PlanOutcome) -> u8 {
     match end {
         PlanOutcome::Done => 0,
@@ -85,7 +85,7 @@ pub(super) fn told(end: PlanOutcome) -> u8 {
     }
 }
 
-/// Waits for what others have set on its way, and removes limits that are left of it.
+/// Waits for reassignments that were already in progress, and removes any throttles that they left.
 pub(super) fn clean_up(cluster: &mut Cluster, stop: &AtomicBool) -> anyhow::Result<PlanOutcome> {
     let under_way = patiently(cluster, moves)?.len();
     if under_way > 0 {

@@ -1,4 +1,4 @@
-//! A plan for people and programs.
+//! Formats a reassignment plan as text or JSON.
 
 use std::fmt::Write;
 
@@ -11,18 +11,18 @@ use super::execute::numbers;
 use super::survey::ClusterSurvey;
 use crate::cli::table::{counted, table_within};
 
-/// Moves that are named for people; programs get all of them.
+/// The maximum number of moves in text output. JSON output lists all of them.
 const ROWS_MAX: usize = 20;
 
-/// What has to move.
+/// A reassignment plan, with the context needed to print it.
 pub(super) struct PlanSummary<'a> {
     pub(super) survey: &'a ClusterSurvey,
     pub(super) moves: &'a [PartitionMove],
-    /// Bytes a second; 0 is no limit.
+    /// The replication throttle in bytes per second, or 0 for unlimited.
     pub(super) rate: u64,
 }
 
-/// What a broker has.
+/// The load that is assigned to one broker.
 struct BrokerLoad {
     bytes: u64,
     replicas: usize,
@@ -34,7 +34,7 @@ impl PlanSummary<'_> {
         self.moves.iter().map(|one| one.bytes).sum()
     }
 
-    /// As far as a limit tells.
+    /// Estimates the plan's duration from the throttle. Returns `None` if there is no throttle.
     fn seconds(&self) -> Option<u64> {
         let holdings = &self.survey.holdings;
         (self.rate > 0).then(|| duration(holdings, &steps(holdings, self.moves), self.rate))
@@ -48,7 +48,7 @@ impl PlanSummary<'_> {
         after
     }
 
-    /// The keys of a plan: partitions, bytes, seconds and brokers.
+    /// Returns the plan's JSON fields: partitions, bytes, seconds and brokers.
     pub(super) fn json(&self) -> [(&'static str, Value); 4] {
         let one = |one: &PartitionMove| {
             let ((topic, partition), old) =
@@ -70,7 +70,7 @@ impl PlanSummary<'_> {
         ]
     }
 
-    /// The same for people, in so many columns.
+    /// Formats the plan as text of at most `room` terminal columns.
     pub(super) fn text(&self, room: Option<usize>) -> String {
         let change = |old: String, new: String| if old == new { old } else { format!("{old} -> {new}") };
         let after = self.after();
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_tells_what_becomes_of_each_broker() {
+    fn plan_shows_the_change_for_each_broker() {
         let member = |node| PlannerBroker {
             node: NodeId(node),
             rack: None,

@@ -1,4 +1,4 @@
-//! What a plan needs to know of the cluster: brokers with their racks and disks, partitions with their sizes.
+//! Collects the planner's input: the brokers with their racks and disks, and the partitions with their sizes.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,24 +14,24 @@ use wire::{ApiKey, describe_log_dirs};
 use crate::cli::cluster::Cluster;
 use crate::cli::reassign::{OngoingReassignment, moves};
 
-/// Topics whose number of replicas follows that of the brokers by itself.
+/// Internal topics whose replication factor adjusts automatically to the number of brokers.
 const SIZED_BY_BROKERS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
-/// What leaves the cluster.
+/// A broker that is being decommissioned.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DepartingBroker {
     pub(super) node: i32,
-    /// Whether partitions may have fewer replicas where too few brokers are left.
+    /// Whether to reduce the replication factor if too few brokers remain.
     pub(super) fewer_replicas: bool,
 }
 
-/// A cluster at one moment.
+/// A snapshot of the cluster's brokers and partitions.
 pub(super) struct ClusterSurvey {
     pub(super) members: Vec<PlannerBroker>,
     pub(super) holdings: Vec<PlannerPartition>,
-    /// The names of the partitions, in the order of `holdings`.
+    /// The partition names, in the same order as `holdings`.
     pub(super) places: Vec<NamedPartition>,
-    /// Partitions that nobody leads, by their place there.
+    /// The indexes in `holdings` of the partitions that have no leader.
     pub(super) leaderless: Vec<usize>,
 }
 
@@ -54,14 +54,14 @@ impl ClusterSurvey {
     }
 }
 
-/// A broker's disk.
+/// The state of a broker's storage.
 #[derive(Default)]
 struct Disk {
     room: Option<u64>,
     is_cordoned: bool,
 }
 
-/// Asks the brokers.
+/// Queries the brokers for a snapshot of the cluster.
 pub(super) fn survey(
     cluster: &mut Cluster,
     leaving: Option<DepartingBroker>,
@@ -121,13 +121,14 @@ pub(in crate::cli) fn uncordoned_brokers(cluster: &mut Cluster) -> Vec<i32> {
     nodes
 }
 
-/// Who shall have a partition, also while replicas are on their way.
+/// Returns a partition's target replicas, excluding those that a reassignment is removing.
 fn wanted(partition: &PartitionInfo, moving: Option<&OngoingReassignment>) -> Vec<NodeId> {
     let stays = |node: &i32| moving.is_none_or(|moves| !moves.removing.contains(node));
     partition.replicas.iter().copied().filter(stays).map(NodeId).collect()
 }
 
-/// What a broker tells of its disk. The largest replica says what a partition takes: others may not have all of it yet.
+/// Queries a broker's log directories and updates `sizes`. A partition's size is that of its largest replica, because
+/// others may still be catching up.
 fn disk(
     cluster: &mut Cluster,
     node: i32,
@@ -146,7 +147,7 @@ fn disk(
             None,
         ));
     }
-    // With several directories a broker has the room of all, and is closed if all are.
+    // A broker's capacity is the sum over its directories. It counts as cordoned only if all of them are.
     let (mut rooms, mut is_cordoned) = (Some(0), !answer.results.is_empty());
     for dir in answer.results {
         let mut held = 0;

@@ -14,7 +14,8 @@ use crate::cli::config::change::{ConfigChange, apply};
 use crate::cli::config::settings::{Resource, Setting, is_set, settings};
 use crate::printable::printable;
 
-/// Set cluster-wide, because a broker that is down when the moves end would keep a rate of its own.
+/// The throttle rate settings. They are set cluster-wide, because a broker that is down when the moves end would keep
+/// a rate of its own.
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 
 /// The topic settings that list the throttled replicas as `PARTITION:BROKER`.

@@ -1,4 +1,5 @@
-//! A broker that goes leaves nobody without a quorum: where it is needed for a majority, another one votes in its place first.
+//! Preserves the metadata quorum when a broker leaves. If the majority depends on that broker, the voter set is
+//! changed first.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
@@ -11,29 +12,30 @@ use wire::{ApiKey, ErrorCode, add_raft_voter, describe_quorum, remove_raft_voter
 use super::execute::{LOOK_EVERY, PlanOutcome, patiently};
 use crate::cli::cluster::Cluster;
 
-/// What Kafka calls the topic of the metadata, which has one partition.
+/// The name of Kafka's metadata topic, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// How long a request may take, ms.
+/// The timeout of one request.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// How long all of it may take.
+/// The timeout of the whole handover.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Who leads the quorum tells the others within this that a change of the voters is over: until then they would wait for those before.
+/// The time for the active controller to notify the other voters that a voter change is complete. Until then, they
+/// still depend on the old voter set.
 const TOLD_WITHIN: Duration = Duration::from_secs(1);
 
-/// A broker or controller with its directory.
+/// A voter's node ID and directory ID.
 type Voter = (i32, Uuid);
 
-/// The quorum as its leader knows it.
+/// The state of the quorum, as reported by the active controller.
 struct Quorum {
     leader: i32,
     voters: Vec<Voter>,
     observers: Vec<Voter>,
 }
 
-/// Waits until the cluster can decide without `node`, and has another broker vote if it takes that.
+/// Waits until the quorum has a majority without `node`, changing the voters if necessary.
 pub(super) fn hand_over(cluster: &mut Cluster, node: i32, stop: &AtomicBool) -> anyhow::Result<PlanOutcome> {
     let give_up = Instant::now() + PATIENCE;
     while !stop.load(Ordering::Relaxed) {
@@ -49,7 +51,7 @@ pub(super) fn hand_over(cluster: &mut Cluster, node: i32, stop: &AtomicBool) -> 
                 sleep(TOLD_WITHIN);
                 return Ok(PlanOutcome::Done);
             }
-            // Another change may be on its way, or a leader on its way out.
+            // Retry until the deadline, because another voter change or a leader change may be in progress.
             Err(error) if Instant::now() > give_up => return Err(error.into()),
             _ => sleep(LOOK_EVERY),
         }
@@ -57,7 +59,7 @@ pub(super) fn hand_over(cluster: &mut Cluster, node: i32, stop: &AtomicBool) -> 
     Ok(PlanOutcome::Stopped)
 }
 
-/// Whether nothing is left to do.
+/// Takes the next step of the handover. Returns true if the handover is complete.
 fn next_step(cluster: &mut Cluster, node: i32, quorum: &Quorum) -> Result<bool, ClientError> {
     let own = quorum.voters.iter().find(|(voter, _)| *voter == node);
     let controllers =
@@ -65,7 +67,7 @@ fn next_step(cluster: &mut Cluster, node: i32, quorum: &Quorum) -> Result<bool, 
     // Dedicated controllers come first, because they are the preferred replacements.
     let live: Vec<i32> =
         controllers.map(|(id, _)| id).chain(cluster.nodes()).filter(|id| *id != node).collect();
-    // A voter that is out of reach counts against whoever is left.
+    // Only reachable voters count toward the remaining majority.
     let others = quorum.voters.iter().filter(|(voter, _)| live.contains(voter));
     let (left, voters) = (others.count(), quorum.voters.len());
     match own {
@@ -110,7 +112,7 @@ fn told(
     if code.is_err() { Err(refused(what, code, message.map(std::borrow::Cow::into_owned))) } else { Ok(()) }
 }
 
-/// As any broker that reaches its leader tells it; `None` where none does.
+/// Describes the quorum through any broker that can reach the active controller. Returns `None` if none can.
 fn quorum(cluster: &mut Cluster) -> Result<Option<Quorum>, ClientError> {
     let partitions = vec![describe_quorum::Partition { partition_index: 0 }];
     let topics = vec![describe_quorum::Topic { topic_name: METADATA_TOPIC, partitions }];

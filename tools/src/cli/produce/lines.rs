@@ -1,33 +1,33 @@
-//! From bytes to lines. One line is held at a time, however long the input is.
+//! Splits the input into lines. It buffers only one line at a time, regardless of the input's size.
 
 use anyhow::bail;
 use perf::text::{TextDecoder, unmarked_utf16};
 
 use crate::cli::exit::UsageError;
 
-/// No topic takes a longer record, and no mistake (an input without a line's end) may fill the memory.
+/// The maximum line length. No topic accepts a larger record, and input without line endings must not exhaust memory.
 const LINE_BYTES_MAX: usize = 1 << 30;
 
-/// Where a line ends.
+/// The delimiter between records in the input.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum RecordTerminator {
-    /// At `\n` or `\r\n`.
+    /// Records end at `\n` or `\r\n`.
     Lines,
-    /// Behind these bytes, and nothing else goes.
+    /// Records end at exactly these bytes. Nothing else is stripped.
     Behind(Vec<u8>),
-    /// With the input.
+    /// The whole input is one record.
     Never,
 }
 
-/// Input on its way to lines.
+/// An incremental splitter of input bytes into lines.
 pub(super) struct LineSplitter {
     decoding: TextDecoder,
     ends: RecordTerminator,
-    /// What has no end yet …
+    /// The incomplete last line.
     held: Vec<u8>,
-    /// … and how much of it is known to have none.
+    /// The length of the prefix of `held` that is known to contain no terminator.
     searched: usize,
-    /// Of the last line that was handed on, from 1.
+    /// The 1-based number of the last line that was emitted.
     number: u64,
 }
 
@@ -36,10 +36,11 @@ impl LineSplitter {
         LineSplitter { decoding, ends, held: Vec::new(), searched: 0, number: 0 }
     }
 
-    /// Takes the next bytes, or the end, and hands on each line that is complete, with its number.
+    /// Consumes the next bytes, and calls `each` with every complete line and its number. `is_end` marks the end of
+    /// the input.
     ///
     /// # Errors
-    /// Those of `each`; bytes that are not the text that they should be, with the line and the way out.
+    /// If `each` fails, or the input is not valid in its encoding. That error names the line and suggests a fix.
     pub(super) fn feed(
         &mut self,
         bytes: &[u8],
@@ -76,7 +77,7 @@ impl LineSplitter {
         Ok(())
     }
 
-    /// Where the line from `begin` on ends, and where the next one begins.
+    /// Returns the end of the line that starts at `begin`, and the start of the next line.
     fn next_end(&self, begin: usize) -> Option<(usize, usize)> {
         let from = self.searched.max(begin);
         match &self.ends {
@@ -87,7 +88,7 @@ impl LineSplitter {
                 Some((at - usize::from(is_windows), at + 1))
             }
             RecordTerminator::Behind(delimiter) => {
-                // Its beginning may have come before.
+                // The delimiter may span the previous chunk of input and this one.
                 let from = from.saturating_sub(delimiter.len() - 1).max(begin);
                 let at = self.held[from..].windows(delimiter.len()).position(|bytes| bytes == delimiter)?;
                 Some((from + at, from + at + delimiter.len()))
@@ -95,7 +96,8 @@ impl LineSplitter {
         }
     }
 
-    /// UTF-16 without a mark would arrive with a zero behind each letter.
+    /// Rejects a first line that looks like UTF-16 without a byte-order mark, which would be sent with a zero byte
+    /// next to every character.
     fn check_first(&self, begin: usize, end: usize) -> anyhow::Result<()> {
         if self.number > 1 || self.ends != RecordTerminator::Lines {
             return Ok(());
@@ -110,7 +112,7 @@ impl LineSplitter {
         }
     }
 
-    /// Text whose lines end in `\r` alone is one line to everybody else.
+    /// Rejects input whose lines end in `\r` alone, which would otherwise be sent as a single record.
     fn check_old_mac(&self, last: &[u8]) -> anyhow::Result<()> {
         let inside = last.iter().take(last.len() - 1).any(|byte| *byte == b'\r');
         if self.number > 1 || !inside {
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_end_as_editors_and_options_say() {
+    fn splits_lines_at_lf_crlf_or_a_custom_terminator() {
         let cases: [(RecordTerminator, &str, &[&str]); 8] = [
             (RecordTerminator::Lines, "a\nb\n", &["a", "b"]),
             (RecordTerminator::Lines, "a\r\nb\r\n", &["a", "b"]),
@@ -162,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_not_understood_is_refused_with_the_way_out() {
+    fn undecodable_input_is_rejected_with_a_suggested_fix() {
         let says = |input: &[u8]| lines(RecordTerminator::Lines, input, 7).expect_err("no lines").to_string();
         assert!(says(b"k\x001\0:\0v\0\r\0\n\0").contains("--encoding utf-16le"));
         assert!(says(b"\0k\x001\0:\0v\0\r\0\n").contains("--encoding utf-16be"));

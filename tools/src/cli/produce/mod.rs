@@ -34,16 +34,18 @@ use super::connect::ConnectionArgs;
 use super::escape::Delimiter;
 use super::exit::{FAILED, UsageError};
 
-/// What was gathered is sent when no further input comes for this long, which the writer of a large pipe may take too …
+/// Buffered records are sent if no further input arrives for this long. It allows for the brief pauses of a bulk
+/// writer on a pipe.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// … or none is there after this long.
+/// Once records have been buffered for this long, they are sent as soon as no more input is ready.
 const GATHER_MAX: Duration = Duration::from_millis(100);
 
-/// Brokers close connections that rest, after ten minutes by default: ours are closed before.
+/// The idle time after which connections are closed. Brokers would otherwise close them, after ten minutes by
+/// default.
 const REST: Duration = Duration::from_secs(60);
 
-/// `ringlog produce`
+/// The arguments of `ringlog produce`.
 #[derive(Args, Clone, Debug)]
 pub struct ProduceArgs {
     #[command(flatten)]
@@ -51,7 +53,7 @@ pub struct ProduceArgs {
     /// Topic to produce to
     #[arg(long, short, required_unless_present = "bare", conflicts_with = "bare")]
     topic: Option<String>,
-    // As rpk has it.
+    // Accept the topic as a positional argument, like rpk.
     #[arg(value_name = "TOPIC", hide = true)]
     bare: Option<String>,
     /// Partition to produce to; -1 ignores the partitions in JSON input [default: by key hash, or round-robin per batch
@@ -94,13 +96,13 @@ pub struct ProduceArgs {
 }
 
 impl ProduceArgs {
-    /// The topic, however it was given.
+    /// Returns the topic from either the flag or the positional argument.
     fn topic(&self) -> &str {
         self.topic.as_ref().or(self.bare.as_ref()).expect("one of them is required")
     }
 }
 
-/// What the input is.
+/// The format of the input.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum InputFormat {
     /// Lines of text; handles byte-order marks, UTF-16 and Windows line endings
@@ -122,7 +124,7 @@ fn encoding(label: &str) -> Result<&'static Encoding, String> {
     found.ok_or_else(|| format!("unknown encoding {label:?}; examples: utf-16le, windows-1252, shift_jis"))
 }
 
-/// Runs the command; returns its exit code.
+/// Runs `ringlog produce` and returns the exit code.
 pub fn run(args: &ProduceArgs) -> anyhow::Result<u8> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     ask_for_topic(cluster.first(), args.topic())?;
@@ -151,7 +153,7 @@ pub fn run(args: &ProduceArgs) -> anyhow::Result<u8> {
     let mut lines = LineSplitter::new(decoding, ends);
     let read = producer.read(&mut io::stdin().lock(), &mut lines);
     let (sent, refused) = (producer.sender.sent, producer.sender.refused);
-    // A transaction that is not committed is aborted.
+    // Commit the transaction only if every record was read and accepted. Otherwise abort it.
     let ended = producer.sender.end_transaction(read.is_ok() && refused == 0);
     if let Err(e) = read {
         return Err(e.context(format!("produce failed after {sent} records sent")));
@@ -169,7 +171,8 @@ pub fn run(args: &ProduceArgs) -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// Whether input, or its end, is there within this time. What `input` has buffered does not count.
+/// Returns whether data or end of file arrives on standard input within `time`. Ignores data that `input` has already
+/// buffered.
 fn comes_within(input: &StdinLock<'_>, time: Duration) -> io::Result<bool> {
     let time = Timespec::try_from(time).map_err(io::Error::other)?;
     let mut watched = [PollFd::new(input, PollFlags::IN)];
@@ -182,8 +185,8 @@ struct Producer<'a> {
 }
 
 impl Producer<'_> {
-    /// Sends all lines. Those of a slow writer, such as `tail -f`, do not wait until a batch is full. Lines before one
-    /// that cannot be read are sent.
+    /// Reads and sends all lines. Lines from a slow writer, such as `tail -f`, are sent without waiting for a full
+    /// batch. If a line is invalid, the lines before it are still sent.
     fn read(&mut self, input: &mut StdinLock<'_>, lines: &mut LineSplitter) -> anyhow::Result<()> {
         let mut since = Instant::now();
         loop {
@@ -209,7 +212,7 @@ impl Producer<'_> {
                 None => Ok(()),
             });
             if let Err(e) = taken {
-                // The lines before one that cannot be read are as good as without it.
+                // Still send the valid lines that came before the invalid one.
                 if e.chain().any(|cause| cause.is::<UsageError>()) {
                     self.sender.flush_all()?;
                 }

@@ -1,18 +1,18 @@
-//! Which partition a record goes to.
+//! Chooses the partition for each record.
 
 use client::metadata::TopicInfo;
 
 use super::record::Record;
 use crate::cli::exit::UsageError;
 
-/// As an option says: let the key choose, whatever the lines say.
+/// The `--partition` value that partitions by key, ignoring any partition in the input.
 pub(super) const BY_KEY: i32 = -1;
 
-/// The partition of a record: the one that an option names; else the one that its line names; else by key as Kafka's
-/// default partitioner does; else whose turn it is.
+/// Returns a record's partition. In order of precedence, it comes from `option`, from the record's input line, from
+/// the key's hash as in Kafka's default partitioner, or round-robin from `turn`.
 ///
 /// # Errors
-/// The line names a partition that the topic does not have.
+/// If the input line names a partition that does not exist.
 pub(super) fn choose(
     topic: &TopicInfo,
     option: Option<i32>,
@@ -32,7 +32,7 @@ pub(super) fn choose(
     }
 }
 
-/// Kafka's hash of a key (murmur2 with its seed), so that keys go where other clients put them.
+/// Computes Kafka's murmur2 key hash, so that keys map to the same partitions as with other clients.
 fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     const SEED: u32 = 0x9747_b28c;
@@ -57,9 +57,9 @@ fn murmur2(data: &[u8]) -> u32 {
 mod tests {
     use super::murmur2;
 
-    /// The values of Kafka's own test (`UtilsTest.testMurmur2`).
+    /// The expected values come from Kafka's `UtilsTest.testMurmur2`.
     #[test]
-    fn keys_hash_as_kafkas_do() {
+    fn key_hashes_match_kafka() {
         let cases: [(&str, i32); 6] = [
             ("21", -973_932_308),
             ("foobar", -790_332_482),

@@ -1,4 +1,4 @@
-//! From a line to a record.
+//! Parses input lines into records.
 
 use std::rc::Rc;
 
@@ -12,17 +12,17 @@ use serde_json::Value;
 use super::{InputFormat, ProduceArgs};
 use crate::cli::exit::UsageError;
 
-/// Names and values; a value may be null.
+/// Record headers as names and nullable values.
 pub(super) type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// A record that waits to be sent.
+/// A record that has not been sent yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Record {
-    /// The line that it came from, from 1.
+    /// The 1-based number of the record's input line.
     pub(super) line: u64,
-    /// Where the line wants it; none leaves it to the key.
+    /// The partition given in the input line, or `None` to partition by key.
     pub(super) partition: Option<i32>,
-    /// In ms since the epoch.
+    /// The timestamp in milliseconds since the Unix epoch.
     pub(super) timestamp: i64,
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
@@ -30,14 +30,14 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// About what it takes in a batch: its bytes, and the most that its lengths take.
+    /// Estimates the record's size in a batch, assuming that each length field has its maximum size.
     pub(super) fn bytes(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len) + 5;
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + 5 + length(value)).sum();
         length(&self.key) + length(&self.value) + headers + 22
     }
 
-    /// Its bytes alone: no batch takes less.
+    /// Returns the size of the key, value and headers, which is a lower bound for the size in a batch.
     pub(super) fn payload_bytes(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + length(value)).sum();
@@ -45,22 +45,22 @@ impl Record {
     }
 }
 
-/// How lines are read.
+/// Parses input lines according to the command's options.
 pub(super) struct RecordParser<'a> {
     args: &'a ProduceArgs,
     headers: Rc<Headers>,
     lines: u64,
-    /// Lines that had a key delimiter.
+    /// The number of lines that contained the key delimiter.
     split: u64,
-    /// Whether it was said that some are no UTF-8.
+    /// Whether the warning about invalid UTF-8 has been printed.
     is_told: bool,
 }
 
-/// An object as `consume -f json` prints it.
+/// A record in the format that `consume -f json` prints.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct JsonRecord {
-    // Where it was read says nothing about where it goes.
+    // The source topic and offset are accepted but ignored.
     #[serde(rename = "topic")]
     _topic: Option<String>,
     #[serde(rename = "offset")]
@@ -72,7 +72,7 @@ struct JsonRecord {
     #[serde(default)]
     key: Value,
     key_base64: Option<String>,
-    /// None where it is left out, which is a slip; null is a tombstone.
+    /// `None` if the field is missing, which is an error. An explicit null is a tombstone.
     #[serde(default, deserialize_with = "present")]
     value: Option<Value>,
     value_base64: Option<String>,
@@ -97,7 +97,7 @@ fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<V
 
 impl<'a> RecordParser<'a> {
     pub(super) fn of(args: &'a ProduceArgs) -> anyhow::Result<RecordParser<'a>> {
-        // kcat and Kafka write NAME=VALUE, rpk NAME:VALUE.
+        // kcat and Kafka's tools use `NAME=VALUE`, while rpk uses `NAME:VALUE`.
         let split = |h: &String| {
             h.split_once('=').or_else(|| h.split_once(':')).map(|(k, v)| (k.into(), Some(v.into())))
         };
@@ -106,7 +106,7 @@ impl<'a> RecordParser<'a> {
         Ok(RecordParser { args, headers: Rc::new(headers), lines: 0, split: 0, is_told: false })
     }
 
-    /// The record of a line; none where the line is empty and no record can be.
+    /// Parses one line into a record. Returns `None` for a blank line in JSON input.
     pub(super) fn record(&mut self, number: u64, line: &[u8]) -> anyhow::Result<Option<Record>> {
         self.lines += 1;
         if self.args.format == InputFormat::Json {
@@ -116,7 +116,7 @@ impl<'a> RecordParser<'a> {
             return self.enveloped(number, line).with_context(|| format!("line {number}")).map(Some);
         }
         if self.args.format == InputFormat::Text && !self.is_told && std::str::from_utf8(line).is_err() {
-            // A value may be anything; text in a code page would be read as something else.
+            // Any bytes are a valid value, but consumers would misread text in a legacy code page.
             eprintln!(
                 "note: line {number} is not UTF-8 and is sent as raw bytes; for text, set --encoding \
                  (such as windows-1252); for binary data, use --format bytes"
@@ -146,7 +146,7 @@ impl<'a> RecordParser<'a> {
     fn enveloped(&self, number: u64, line: &[u8]) -> anyhow::Result<Record> {
         let envelope: JsonRecord = serde_json::from_slice(line).map_err(|e| {
             let reason = e.to_string();
-            // Its own line and column are of this one line.
+            // Drop serde's line and column, which are relative to this one input line.
             let reason = reason.split(" at line ").next().unwrap_or_default();
             let way_out = match line.trim_ascii_start().first() {
                 Some(b'[') => "split an array into one object per line with `jq -c '.[]'`",
@@ -182,7 +182,7 @@ impl<'a> RecordParser<'a> {
         Ok(Record {
             line: number,
             partition: envelope.partition,
-            // −1 is a record that has none.
+            // A timestamp of -1 means that the record has none.
             timestamp: envelope.timestamp.filter(|ms| *ms >= 0).unwrap_or_else(wall_ms),
             key: key.or_else(|| self.args.key.as_ref().map(|key| key.clone().into_bytes())),
             value: value.filter(|value| !value.is_empty() || !self.args.null),
@@ -190,7 +190,7 @@ impl<'a> RecordParser<'a> {
         })
     }
 
-    /// A delimiter that no line has is usually a slip.
+    /// Prints a note if no line contained the key delimiter, which is usually a mistake.
     pub(super) fn tell_if_no_key(&self) {
         if let Some(delimiter) = &self.args.key_delimiter
             && self.lines > 0
@@ -202,7 +202,8 @@ impl<'a> RecordParser<'a> {
     }
 }
 
-/// A text's bytes; none for null. What is no text is sent as it is written in JSON.
+/// Converts a JSON value to bytes. A string gives its contents, null gives `None`, and any other value gives its JSON
+/// text.
 fn bytes_of(value: Value) -> Option<Vec<u8>> {
     match value {
         Value::Null => None,
@@ -219,7 +220,7 @@ fn decoded(form: InputFormat, bytes: &[u8]) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Digits as `xxd -p`, `hexdump` and programs write them: `6869`, `68 69`, `0x6869`.
+/// Decodes hex digits as written by `xxd -p`, `hexdump` and other programs, such as `6869`, `68 69` or `0x6869`.
 fn from_hex(text: &[u8]) -> Result<Vec<u8>, String> {
     let text: Vec<u8> = text.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
     let digits = text.strip_prefix(b"0x").unwrap_or(&text);
@@ -232,7 +233,7 @@ fn from_hex(text: &[u8]) -> Result<Vec<u8>, String> {
         .ok_or_else(|| "invalid hexadecimal: expected two hex digits per byte".to_owned())
 }
 
-/// Both alphabets, padded or not: no text is in two of them with two meanings.
+/// Decodes standard or URL-safe base64, with or without padding. No input is ambiguous between these variants.
 fn from_base64(text: &[u8]) -> Result<Vec<u8>, String> {
     let text = text.trim_ascii();
     let decode = |with: GeneralPurpose| with.decode(text);
@@ -255,7 +256,7 @@ mod tests {
         args: ProduceArgs,
     }
 
-    /// What becomes of a line with these options: key and value.
+    /// Parses `line` with the given command-line options.
     fn read(options: &str, line: &[u8]) -> anyhow::Result<Option<Record>> {
         let words = ["produce", "-t", "orders"].into_iter().chain(options.split_whitespace());
         let args = Line::parse_from(words).args;
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_becomes_key_and_value() {
+    fn line_is_parsed_into_key_and_value() {
         pair("", b"k:v", None, Some(b"k:v"));
         pair("-K :", b"k:v:w", Some(b"k"), Some(b"v:w"));
         pair(r"-K \t", b"k\tv", Some(b"k"), Some(b"v"));
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_brings_all_that_a_record_has() {
+    fn json_line_sets_all_record_fields() {
         let line = br#"{"topic":"other","partition":3,"offset":17,"delivery_count":2,"timestamp":1700,"key":"k","value":null,
             "headers":[{"key":"h","value":"1"},{"key":"n","value":null},{"key":"b","value":"?","value_base64":"/w=="}]}"#;
         let record = read("-f json", line).expect("a record").expect("one");
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_is_no_record_is_refused_with_its_line() {
+    fn invalid_json_record_is_rejected_with_its_line_number() {
         for (line, says) in [
             (&br#"{"id":1}"#[..], "id"),
             (br#"{"key":"k"}"#, "no \"value\""),

@@ -1,7 +1,7 @@
-//! Batches to their partitions' leaders.
+//! Batches records and sends them to their partitions' leaders.
 //!
-//! A batch is asked for again while its leader moves or is away, as the same producer's, so that the broker knows it if
-//! it had it. Where the topic refuses a record, the batch is sent again without it.
+//! A batch is retried while its leader is changing or unavailable. Retries keep the producer ID, so that the broker
+//! can deduplicate them. If the topic rejects a record, the batch is sent again without it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::thread::sleep;
@@ -22,67 +22,67 @@ use super::record::Record;
 use crate::cli::cluster::Cluster;
 use crate::cli::exit::UsageError;
 
-/// A batch is sent when this much is in it …
+/// A batch is sent when it reaches this size.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// … or when it has this many records …
+/// A batch is sent when it reaches this number of records.
 const BATCH_RECORDS: usize = 10_000;
 
-/// … or when all partitions together have this much.
+/// All batches are sent when their total size reaches this limit.
 const GATHERED_BYTES_MAX: usize = 64 << 20;
 
-/// How long a batch is tried for while its leader is away.
+/// How long a batch is retried while its leader is unavailable.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How old the view of the topic may be: partitions that were added since get no record.
+/// The maximum age of the topic metadata. New partitions get no records until it is refreshed.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// The first version of Produce whose batches make their partition part of the transaction.
+/// The first Produce version that adds a partition to the transaction implicitly.
 const PRODUCE_THAT_ADDS: i16 = 12;
 
-/// How long the whole input may take, ms: what brokers allow at most by default.
+/// The transaction timeout, which must cover the whole input. It is the maximum that brokers allow by default.
 const TRANSACTION_TIMEOUT_MS: i32 = 900_000;
 
-/// Lines that are named before they are only counted.
+/// The number of rejected lines to report individually. Any others are only counted.
 const NAMED_MAX: u64 = 10;
 
-/// Who sends, in the broker's eyes; and the sequence number of the next record of each partition.
+/// The producer ID and epoch, and each partition's next sequence number.
 struct ProducerSession {
     id: ProducerId,
     epoch: ProducerEpoch,
     next: HashMap<i32, i32>,
 }
 
-/// Records that wait for a batch.
+/// The buffered records of one partition.
 #[derive(Default)]
 struct PendingBatch {
     records: Vec<Record>,
     bytes: usize,
 }
 
-/// What came of a batch.
+/// The result of sending a batch.
 enum BatchOutcome {
-    /// With the offset of its first record, −1 unknown.
+    /// The batch was accepted at this base offset, which is -1 if unknown.
     Taken(i64),
-    /// Nothing was written, because of these records (by their place in the batch, each with its reason) or of some that
-    /// are not told.
+    /// The batch was rejected, and nothing was written. `records` has the index and reason of each invalid record, if
+    /// the broker identified them.
     Refused { code: ErrorCode, detail: Option<String>, records: BTreeMap<usize, Option<String>> },
 }
 
-/// What is sent, and what is known for it.
+/// The producer of `ringlog produce`, which buffers records and sends them in batches.
 pub(super) struct Sender<'a> {
     args: &'a ProduceArgs,
     cluster: Cluster,
     topic: TopicInfo,
     seen_at: Instant,
     identity: Option<ProducerSession>,
-    /// The topic's `max.message.bytes`, or no limit where the broker does not tell.
+    /// The topic's `max.message.bytes`, or unlimited if the broker does not report it.
     batch_bytes_max: usize,
     open: BTreeMap<i32, PendingBatch>,
     gathered: usize,
     turn: usize,
     pub(super) sent: u64,
-    /// Records that the topic does not take.
+    /// The number of records that the topic rejected.
     pub(super) refused: u64,
 }
 
@@ -117,12 +117,12 @@ impl<'a> Sender<'a> {
 
     fn ask_for_limit(&mut self) {
         const LIMIT: &str = "max.message.bytes";
-        // Brokers that do not tell refuse what is too long, and that is enough.
+        // The limit is optional, because the broker rejects oversized batches anyway.
         let told = topic_configs(self.cluster.first(), &self.topic.name, &[LIMIT]).unwrap_or_default();
         self.batch_bytes_max = told.get(LIMIT).and_then(|value| value.parse().ok()).unwrap_or(usize::MAX);
     }
 
-    /// As whom we send. Without, a batch whose answer was lost may come twice.
+    /// Obtains a producer ID for idempotence. Without one, a batch can be duplicated if its response is lost.
     fn identify(&mut self) {
         let client = self.cluster.first();
         if self.args.acks.0 == Acks::All && client.versions().of(ApiKey::InitProducerId).is_some() {
@@ -139,10 +139,10 @@ impl<'a> Sender<'a> {
         self.args.transactional_id.is_some()
     }
 
-    /// What was sent counts from now on, or never will. Nothing without a transaction.
+    /// Commits or aborts the transaction. Does nothing for a non-transactional producer.
     pub(super) fn end_transaction(&mut self, committed: bool) -> Result<(), ClientError> {
         let (Some(id), Some(identity)) = (&self.args.transactional_id, &self.identity) else { return Ok(()) };
-        // Nothing was opened.
+        // No record was sent, so there is no transaction to commit.
         if committed && identity.next.is_empty() {
             return Ok(());
         }
@@ -164,16 +164,16 @@ impl<'a> Sender<'a> {
         self.open.is_empty()
     }
 
-    /// Closes the connections until there is something to send.
+    /// Closes the idle connections. They are reopened by the next send.
     pub(super) fn rest(&mut self) {
         self.cluster.rest();
     }
 
-    /// Takes a record into its partition's batch; sends what is full.
+    /// Adds a record to its partition's batch, and sends any batch that is full.
     pub(super) fn push(&mut self, record: Record) -> anyhow::Result<()> {
         let partition = choose(&self.topic, self.args.partition, &record, self.turn)?;
         let bytes = record.bytes();
-        // Nothing that fits alone is sent in a batch that does not.
+        // Flush first if needed, so that a record that fits by itself never ends up in an oversized batch.
         let room = BATCH_BYTES.min(self.batch_bytes_max.saturating_sub(HEADER_BYTES));
         if self.open.get(&partition).is_some_and(|open| open.bytes + bytes > room) {
             self.flush(partition)?;
@@ -191,7 +191,7 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    /// Sends all that was gathered.
+    /// Sends all buffered records.
     pub(super) fn flush_all(&mut self) -> anyhow::Result<()> {
         self.turn += 1;
         let partitions: Vec<i32> = self.open.keys().copied().collect();
@@ -205,7 +205,7 @@ impl<'a> Sender<'a> {
     fn flush(&mut self, partition: i32) -> anyhow::Result<()> {
         let Some(open) = self.open.remove(&partition) else { return Ok(()) };
         self.gathered -= open.bytes;
-        // The next one is last.
+        // This is a stack, so the next batch to send is last.
         let mut waiting = vec![open.records];
         while let Some(mut records) = waiting.pop() {
             let count = records.len();
@@ -240,7 +240,7 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    /// Says which line the topic does not take, and why.
+    /// Counts a rejected record, and reports its line and the reason.
     fn leave_out(&mut self, record: &Record, code: ErrorCode, detail: Option<&str>) {
         self.refused += 1;
         let (line, topic) = (record.line, &self.topic.name);
@@ -262,14 +262,14 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Looks at the topic anew: its leaders, and partitions that were added.
+    /// Refreshes the topic's leaders and partitions.
     fn look(&mut self) -> Result<(), ClientError> {
         self.topic = self.cluster.existing(&[self.args.topic().to_owned()])?.remove(0);
         self.seen_at = Instant::now();
         Ok(())
     }
 
-    /// Sends a batch until its leader has answered for good.
+    /// Sends a batch, retrying until its leader accepts it or returns a final error.
     fn deliver(&mut self, partition: i32, records: &[Record]) -> anyhow::Result<BatchOutcome> {
         if let [record] = records
             && self.is_too_long(record)
@@ -312,18 +312,19 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Whether no batch could take it. Compressed, it may be short enough.
+    /// Returns whether the record alone exceeds the batch size limit. This is always false with compression, which
+    /// may make it fit.
     fn is_too_long(&mut self, record: &Record) -> bool {
         let bare = |sender: &Self| record.payload_bytes() + HEADER_BYTES > sender.batch_bytes_max;
         if self.args.compression.0 != base::record::Codec::None || !bare(self) {
             return false;
         }
-        // Somebody may have given it more since.
+        // The limit may have been raised since it was last fetched.
         self.ask_for_limit();
         bare(self)
     }
 
-    /// One request.
+    /// Sends one Produce request.
     fn attempt(
         &mut self,
         leader: i32,
@@ -370,7 +371,7 @@ impl<'a> Sender<'a> {
         };
         let detail = result.error_message.map(std::borrow::Cow::into_owned);
         let answer = match result.error_code {
-            // It had the batch already: only its answer was lost.
+            // A duplicate means that an earlier attempt succeeded and only its response was lost.
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => BatchOutcome::Taken(result.base_offset),
             code if is_about_records(code) => {
                 let named = result.record_errors.into_iter().filter_map(|e| {
@@ -384,14 +385,14 @@ impl<'a> Sender<'a> {
         };
         if let Some(identity) = &mut self.identity {
             let next = identity.next.entry(partition).or_default();
-            // Behind the largest comes 0.
+            // Sequence numbers wrap around to 0 after `i32::MAX`.
             *next = (i64::from(*next) + records.len() as i64).rem_euclid(1 << 31) as i32;
         }
         Ok(answer)
     }
 }
 
-/// Takes over a transactional id: what was left open under it is aborted.
+/// Initializes the transactional ID, which aborts any transaction left open under it.
 fn begin(cluster: &mut Cluster, args: &ProduceArgs, id: &str) -> anyhow::Result<ProducerSession> {
     if args.acks.0 != Acks::All {
         return Err(UsageError::new("--transactional-id requires --acks all").into());
@@ -409,7 +410,7 @@ fn begin(cluster: &mut Cluster, args: &ProduceArgs, id: &str) -> anyhow::Result<
     Ok(ProducerSession { id: ProducerId(producer), epoch: ProducerEpoch(epoch), next: HashMap::new() })
 }
 
-/// What a broker says when a record, or their number, is the reason.
+/// Returns whether the error is caused by a record's contents or by the batch's size.
 fn is_about_records(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -420,7 +421,8 @@ fn is_about_records(code: ErrorCode) -> bool {
     )
 }
 
-/// What a broker says that no longer knows the producer: it is to come as another.
+/// Returns whether the error means that the broker has lost the producer's state, so that a new producer ID is
+/// needed.
 fn is_about_us(code: ErrorCode) -> bool {
     matches!(
         code,

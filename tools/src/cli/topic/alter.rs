@@ -1,4 +1,4 @@
-//! `ringlog topic alter`: more partitions, more or fewer replicas, other settings, a later first record.
+//! `ringlog topic alter`, which adds partitions, changes the replication factor or settings, and deletes records.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -23,10 +23,10 @@ use crate::cli::reassign::reassign;
 use crate::cli::table::table;
 use crate::cli::time_args::TimestampArg;
 
-/// How long the broker may take, ms.
+/// The timeout of an admin request.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// `ringlog topic alter`
+/// The arguments of `ringlog topic alter`.
 #[derive(Args, Clone, Debug)]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
 pub(super) struct AlterArgs {
@@ -60,16 +60,16 @@ pub(super) struct AlterArgs {
     if_exists: bool,
 }
 
-/// Below which offset records go.
+/// The point before which records are deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum DeletionBound {
-    /// Of the only partition.
+    /// An offset in a single-partition topic.
     Offset(i64),
-    /// Of this partition.
+    /// A partition and an offset in it.
     At(i32, i64),
-    /// All there are.
+    /// The end of every partition, which deletes all records.
     End,
-    /// Those written before, in every partition.
+    /// A timestamp, applied to every partition.
     Time(TimestampArg),
 }
 
@@ -93,7 +93,7 @@ impl FromStr for DeletionBound {
     }
 }
 
-/// Runs the command.
+/// Runs `ringlog topic alter`.
 pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: OutputFormat) -> anyhow::Result<()> {
     let names = super::chosen(cluster, &args.topics, args.if_exists)?;
     let topics = cluster.existing(&names)?;
@@ -120,7 +120,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: OutputFormat) -
     }
     let mut moved = Plan::new();
     if let Some(factor) = args.replication_factor {
-        // With the partitions that were just added.
+        // Fetch the metadata again, to include any partitions that were just added.
         let there = cluster.topics(None)?;
         let chosen: Vec<TopicInfo> = there.iter().filter(|t| names.contains(&t.name)).cloned().collect();
         moved = plan(&uncordoned_brokers(cluster), &there, &chosen, factor.into())?;
@@ -140,7 +140,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: OutputFormat) -
     Ok(())
 }
 
-/// Where a partition is to begin.
+/// The planned deletion in one partition, with its current and new log start offset.
 struct RecordDeletion {
     place: NamedPartition,
     start: i64,
@@ -191,8 +191,8 @@ fn cuts(
                 let (start, end) = (starts.of(&place)?, ends.of(&place)?);
                 let below = match (before, &timed) {
                     (DeletionBound::Offset(offset) | DeletionBound::At(_, offset), _) => *offset,
-                    // All are older.
-                    // What came since `end` was asked stays.
+                    // If all records are older than the timestamp, delete up to `end`. Records appended since `end`
+                    // was fetched are always kept.
                     (_, Some(timed)) => Some(timed.of(&place)?).filter(|o| *o >= 0).unwrap_or(end).min(end),
                     (_, None) => end,
                 };
@@ -204,7 +204,7 @@ fn cuts(
                     );
                     return Err(refused(what, code, None).into());
                 }
-                // Said twice, the later start holds.
+                // If a partition is given twice, the higher offset wins.
                 let cut = cuts.entry(place.clone()).or_insert(RecordDeletion { place, start, below });
                 cut.below = cut.below.max(below);
             }
@@ -227,7 +227,7 @@ fn add_partitions(cluster: &mut Cluster, topic: &str, count: i32, dry_run: bool)
     }
 }
 
-/// The new first offset of each partition, in the order of `cuts`.
+/// Deletes the records, and returns each partition's new log start offset in the order of `cuts`.
 fn delete(cluster: &mut Cluster, topics: &[TopicInfo], cuts: &[RecordDeletion]) -> anyhow::Result<Vec<i64>> {
     let places: Vec<NamedPartition> = cuts.iter().map(|c| c.place.clone()).collect();
     let mut found = std::collections::HashMap::new();
@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_is_read_as_people_write_it() {
+    fn parses_deletion_bounds() {
         let cases = [
             ("17", DeletionBound::Offset(17)),
             ("2:17", DeletionBound::At(2, 17)),

@@ -1,4 +1,4 @@
-//! A topic in full: partitions, leaders, offsets, and the settings that were made for it.
+//! Describes a topic's partitions, leaders, offsets and setting overrides.
 
 use client::metadata::NamedPartition;
 use serde_json::{Map, json};
@@ -12,7 +12,7 @@ use crate::cli::offsets::Offsets;
 use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;
 
-/// Prints topics.
+/// Prints the descriptions of the named topics.
 pub(super) fn run(cluster: &mut Cluster, names: &[String], look: OutputFormat) -> anyhow::Result<()> {
     let topics = cluster.existing(names)?;
     cluster.skip_unreachable()?;

@@ -26,7 +26,7 @@ use super::output::{OutputArgs, OutputFormat, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;
 
-/// `ringlog topic`
+/// The arguments of `ringlog topic`.
 #[derive(Args, Clone, Debug)]
 pub struct TopicArgs {
     #[command(subcommand)]
@@ -93,7 +93,7 @@ enum TopicCommand {
     },
 }
 
-/// Runs the command.
+/// Runs `ringlog topic`.
 pub fn run(args: &TopicArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let look = args.output.look();
@@ -146,7 +146,7 @@ pub fn run(args: &TopicArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The topics that a command is about; with `if_exists` without those that are not there.
+/// Resolves the topics that a command applies to. With `if_exists`, missing topics are skipped.
 fn chosen(cluster: &mut Cluster, topics: &Topics, if_exists: bool) -> anyhow::Result<Vec<String>> {
     let mut names = topics.resolve(cluster)?;
     if if_exists && !names.is_empty() {
@@ -190,7 +190,7 @@ fn list(cluster: &mut Cluster, wanted: &[Pattern], size: bool, look: OutputForma
     Ok(())
 }
 
-/// A size on disk for people; `-` where the broker does not tell.
+/// Formats a size on disk, or returns `-` if the broker did not report it.
 pub(super) fn size_word(bytes: Option<i64>) -> String {
     bytes.and_then(|n| u64::try_from(n).ok()).map_or("-".to_owned(), units::bytes)
 }

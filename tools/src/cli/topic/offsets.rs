@@ -1,4 +1,5 @@
-//! `ringlog topic offsets`: where partitions end, begin, or stood at a time, as kafka-get-offsets tells it.
+//! `ringlog topic offsets`, which shows each partition's earliest offset, latest offset or offset at a given time,
+//! like `kafka-get-offsets`.
 
 use std::str::FromStr;
 
@@ -13,7 +14,7 @@ use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;
 use crate::cli::time_args::{TimeAgoArg, TimestampArg};
 
-/// `ringlog topic offsets`
+/// The arguments of `ringlog topic offsets`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct OffsetsArgs {
     #[command(flatten)]
@@ -32,7 +33,7 @@ pub(super) struct OffsetsArgs {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum OffsetQuery {
-    /// One of the constants of [`wire::list_offsets`].
+    /// One of the special timestamps in [`wire::list_offsets`].
     Mark(i64),
     Time(TimestampArg),
     Ago(TimeAgoArg),
@@ -43,7 +44,7 @@ impl FromStr for OffsetQuery {
 
     fn from_str(text: &str) -> Result<OffsetQuery, String> {
         Ok(match text {
-            // The numbers are what Kafka's tool calls them.
+            // `kafka-get-offsets` uses the numeric forms.
             "end" | "latest" | "-1" => OffsetQuery::Mark(LATEST),
             "start" | "beginning" | "earliest" | "-2" => OffsetQuery::Mark(EARLIEST),
             "newest" | "max-timestamp" | "-3" => OffsetQuery::Mark(MAX_TIMESTAMP),
@@ -55,7 +56,7 @@ impl FromStr for OffsetQuery {
     }
 }
 
-/// Runs the command.
+/// Runs `ringlog topic offsets`.
 pub(super) fn run(cluster: &mut Cluster, args: &OffsetsArgs, look: OutputFormat) -> anyhow::Result<()> {
     let names = args.topics.resolve(cluster)?;
     let topics = cluster.existing(&names)?;
@@ -71,7 +72,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &OffsetsArgs, look: OutputFormat)
     let told = cluster.offsets(&topics, &places, timestamp)?;
     let mut found = Vec::with_capacity(places.len());
     for place in places {
-        // −1: no record is that late.
+        // An offset of -1 means that no record is at or after that time.
         let offset = Some(told.of(&place)?).filter(|offset| *offset >= 0);
         found.push((place, offset));
     }
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_read_as_people_and_as_kafkas_tool_write_it() {
+    fn parses_keywords_numbers_timestamps_and_durations() {
         let cases = [
             ("end", OffsetQuery::Mark(LATEST)),
             ("-1", OffsetQuery::Mark(LATEST)),

@@ -1,17 +1,18 @@
-//! More or fewer replicas of a topic that is there: which brokers get them.
+//! Plans the replica assignment when the replication factor of an existing topic changes.
 
 use std::collections::BTreeMap;
 
 use client::metadata::{NamedPartition, PartitionInfo, TopicInfo};
 
-/// The replicas that each partition shall have.
+/// The target replicas of each partition.
 pub(super) type Plan = BTreeMap<NamedPartition, Vec<i32>>;
 
-/// Works out who shall have the partitions of `topics`, of all `there` are, so that each has `factor` replicas. Nobody loses a
-/// replica but where there are too many, and then those go that are out of sync.
+/// Plans `factor` replicas for each partition of `topics`. New replicas go to the brokers with the fewest, counted
+/// over all topics in `there`. Replicas are removed only if a partition has too many, starting with those that are
+/// out of sync.
 ///
 /// # Errors
-/// There are too few `nodes`, which are the brokers that accept new replicas.
+/// If there are too few `nodes`, which are the brokers that accept new replicas.
 pub(super) fn plan(
     nodes: &[i32],
     there: &[TopicInfo],
@@ -43,7 +44,7 @@ pub(super) fn plan(
     Ok(plan)
 }
 
-/// Those that stay, in their order.
+/// Returns up to `factor` replicas to keep, in their original order. The leader and in-sync replicas are preferred.
 fn kept(partition: &PartitionInfo, factor: usize) -> Vec<i32> {
     let mut by_worth = partition.replicas.clone();
     by_worth.sort_by_key(|node| (*node != partition.leader, !partition.isr.contains(node)));
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn new_replicas_go_where_the_fewest_are() {
+    fn new_replicas_go_to_the_brokers_with_the_fewest() {
         let topics = [topic(&[(1, &[1], &[1]), (1, &[1], &[1]), (2, &[2, 3], &[2, 3])])];
         let plan = plan(&[1, 2, 3, 4], &topics, &topics, 2).unwrap();
         let replicas: Vec<_> = plan.into_values().collect();
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_out_of_sync_goes_first_and_the_leader_stays() {
+    fn out_of_sync_replicas_are_removed_first_and_the_leader_is_kept() {
         let topics = [topic(&[(3, &[1, 2, 3], &[2, 3])])];
         let replicas = |factor| plan(&[1, 2, 3], &topics, &topics, factor).unwrap().into_values().next();
         assert_eq!((replicas(2), replicas(1), replicas(3)), (Some(vec![2, 3]), Some(vec![3]), None));

@@ -1,4 +1,4 @@
-//! A whole data directory: what checkpoints vouch for, with the journal laid over it.
+//! Verifies a whole data directory, by replaying the journals in memory on top of the checkpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -28,17 +28,17 @@ use crate::log::checkpoints::{Checkpoints, journaled_states};
 use crate::log::files::{core_dirs, data_dirs, files, read_small};
 use crate::log::lines::LinePrinter;
 
-/// A partition as its checkpoint has it, and as the journal continues it.
+/// A partition's state from its checkpoint, updated by replaying the journal.
 pub(super) struct ReplayedPartition {
     core: u16,
     pub(super) state: PartitionState,
-    /// The log start with the journal's word: what lies below it may be gone.
+    /// The log start offset after journal replay. Files below it may have been deleted.
     log_start: Offset,
     pub(super) head: ::storage::log::Segments,
     broken: bool,
-    /// Its log ends at an extent that was not completely written.
+    /// Whether the log ends at a torn extent.
     ended: bool,
-    /// The compacted segment that counts although a crash may have left files of others in its place.
+    /// The base offset of a committed compacted segment. A crash may have left the old segment's files in its place.
     pub(super) swapped: Option<Offset>,
 }
 
@@ -117,7 +117,7 @@ fn verify_data_dir<W: Write>(
         }
     }
     for key in hosted {
-        // Created after the checkpoint: all of it is in the journal, of whichever core.
+        // A partition created after the checkpoint is entirely in the journal, which can be that of any core.
         known
             .entry(*key)
             .or_insert_with(|| ReplayedPartition::new(u16::MAX, PartitionState::new(*key, LeaderEpoch(0))));
@@ -167,7 +167,7 @@ impl ReplayedPartition {
         }
     }
 
-    /// Whether what a core's journal has of it under this generation continues it.
+    /// Returns whether journal entries from `core` with this ownership generation apply to the partition.
     fn takes(&self, core: u16, generation: u32) -> bool {
         let is_here = self.core == core || self.core == u16::MAX;
         let is_open = !self.broken && !self.ended && !self.state.quarantined;
@@ -175,7 +175,7 @@ impl ReplayedPartition {
     }
 }
 
-/// The metadata, as far as it can be read.
+/// Loads the metadata image, up to the first unreadable entry.
 pub(in crate::log) fn image<W: Write>(
     root: &Path,
     report: &mut Report,
@@ -209,7 +209,7 @@ pub(in crate::log) fn image<W: Write>(
         if let LogFileEnd::Damaged { at, .. } = scan.verdict {
             report.damage(out, &file, Some(at), "acknowledged metadata is corrupt")?;
         }
-        // A later file may replace what an earlier one ends with.
+        // A later log file can overwrite the last entries of an earlier one.
         if let Err(error) = storage::join(&mut entries, scan.entries) {
             report.damage(out, &file, None, &error.to_string())?;
         }
@@ -235,10 +235,10 @@ pub(in crate::log) fn image<W: Write>(
     Ok(image)
 }
 
-/// Reads a core's journal by the engine's own reader, as a start does, and continues its partitions with it in memory.
+/// Reads a core's journal with the engine's own reader, and applies it to the partitions in memory.
 ///
-/// A start itself ([`engine::shard::recover`]) would not do: it refuses a directory at the first thing that is wrong, where
-/// here all are to be told, and it writes what it reads, which would have to be kept in memory.
+/// This cannot use [`engine::shard::recover`]. Recovery stops at the first error, whereas verification must report
+/// all of them. Recovery also writes the data that it replays, which would have to be kept in memory.
 fn overlay<W: Write>(
     disk: &ReadOnlyDisk,
     core: u16,
@@ -250,7 +250,7 @@ fn overlay<W: Write>(
     loop {
         let replayed = replay(disk, core, &included, known, report, out).now_or_never();
         let Err(error) = replayed.expect("a disk that only reads never waits") else { return Ok(()) };
-        // What a start refuses at is left out, and the rest looked at.
+        // Report the error that would stop recovery, skip the affected part, and verify the rest.
         let (file, at, what) = match error.downcast()? {
             RecoveryError::JournalGap { core, lane, included: end, first } => {
                 included.up_to[lane] = first - 1;
@@ -301,7 +301,7 @@ async fn replay<W: Write>(
                 let what = "a flushed journal frame is corrupt";
                 report.damage(out, &disk.path(&file).display().to_string(), Some(position), what)?;
             }
-            // Those of relaxed topics that nothing had promised are no damage.
+            // Missing relaxed frames that were never flushed are not corruption.
             ReadFrame::Unflushed { .. } => unflushed[lane] = true,
         }
     }
@@ -318,8 +318,9 @@ async fn replay<W: Write>(
     Ok(())
 }
 
-/// Whether an entry may be applied: an extent only if its blocks are in its segment. Where no flush
-/// mark covers them and they are not, the partition's log ends, as recovery has it; else it is damage.
+/// Returns whether a journal entry should be applied, and verifies the segment blocks of an extent. If they are
+/// invalid and no flush mark covers them, the partition's log ends there, as in recovery. If a flush mark covers
+/// them, they are reported as corrupt.
 async fn holds<W: Write>(
     disk: &ReadOnlyDisk,
     core: u16,
@@ -353,7 +354,8 @@ async fn holds<W: Write>(
     Ok(false)
 }
 
-/// A log that ended behind where it does now has lost what a damaged frame held: a start fences it.
+/// Checks a partition against a journaled log end offset. A shorter log has lost records in a corrupt frame, and
+/// recovery would quarantine it.
 fn hear_of_end<W: Write>(
     core: u16,
     told: &LogEnd,

@@ -23,10 +23,10 @@ use super::files::is_data_dir;
 use super::lines::LinePrinter;
 pub(super) use report::Report;
 
-/// Checks a directory.
+/// Verifies a data directory or a partition directory.
 ///
 /// # Errors
-/// What is there cannot be read. Damage is not an error: it is counted.
+/// If a file cannot be read. Corruption is counted in the report rather than returned as an error.
 pub(super) fn verify<W: Write>(path: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<Report> {
     let mut report = Report::default();
     let is_list = !path.exists() && path.to_string_lossy().contains(',');

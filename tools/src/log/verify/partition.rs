@@ -1,4 +1,4 @@
-//! One partition's files.
+//! Verifies the files of one partition.
 
 use std::io::{BufReader, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
@@ -17,41 +17,40 @@ use crate::log::files::{files, read_small};
 use crate::log::indexes::ScannedBatches;
 use crate::log::lines::LinePrinter;
 
-/// The end of a file that lies elsewhere: what is at `at` and after counts, not the file's own bytes.
+/// The tail of a file that is stored elsewhere. It replaces the file's own bytes from position `at` onward.
 #[derive(Clone, Debug)]
 pub(super) struct Overlay {
-    /// Where it begins.
+    /// The file position at which the overlay starts.
     pub(super) at: u64,
-    /// The bytes.
     pub(super) bytes: Vec<u8>,
 }
 
-/// What is known of a segment from elsewhere.
+/// The expected state of a segment, according to the checkpoint and journal.
 #[derive(Clone, Debug)]
 pub(super) struct ExpectedSegment {
-    /// Its base offset.
+    /// The segment's base offset.
     pub(super) base: Offset,
-    /// Its size and the offset after its last record; `None`: whatever the file holds.
+    /// The segment's size and end offset, or `None` to accept whatever the file holds.
     pub(super) size_and_end: Option<(u64, Offset)>,
-    /// The end of the `.log`.
+    /// The overlay for the `.log` file.
     pub(super) log: Option<Overlay>,
-    /// The end of the `.index`.
+    /// The overlay for the `.index` file.
     pub(super) offsets: Option<Overlay>,
-    /// The end of the `.timeindex`.
+    /// The overlay for the `.timeindex` file.
     pub(super) times: Option<Overlay>,
-    /// Compaction wrote it, and a crash may have left some of its files under the names that they were
-    /// written under.
+    /// Whether compaction wrote the segment. After a crash, some of its files may still have their `.cleaned` names.
     pub(super) cleaned: bool,
-    /// Offsets may be missing between batches.
+    /// Whether there may be offset gaps between batches.
     pub(super) gaps: bool,
-    /// Under which leader each offset was written, if that is known.
+    /// The partition's leader epochs, if they are known.
     pub(super) epochs: Option<LeaderEpochs>,
-    /// It is closed: compaction may have taken its last batches, so that its records end before it does.
+    /// Whether the segment is closed. Compaction may have removed its last batches, so its records can stop before
+    /// its end offset.
     pub(super) closed: bool,
 }
 
 impl ExpectedSegment {
-    /// A segment of which only the file is known.
+    /// Creates the expectation for a segment of which nothing is known but its file.
     pub(super) fn file(base: Offset) -> ExpectedSegment {
         ExpectedSegment {
             base,
@@ -71,7 +70,8 @@ impl ExpectedSegment {
         if self.cleaned && cleaned.exists() { cleaned } else { dir.join(kind.name(self.base)) }
     }
 
-    /// Why a batch does not belong where `due` is the next offset, if the log knows.
+    /// Checks a batch's base offset against `due` and its leader epoch against the known epochs. Returns a
+    /// description of any mismatch.
     fn misplaced(&self, header: &BatchHeader, due: Offset) -> Option<String> {
         let epochs = self.epochs.as_ref()?;
         if !self.gaps && header.base_offset() != due {
@@ -86,7 +86,7 @@ impl ExpectedSegment {
     }
 }
 
-/// Checks every segment in a directory, and the small files beside them.
+/// Verifies every segment in a directory, and the partition's auxiliary files.
 pub(super) fn verify_directory<W: Write>(
     dir: &Path,
     report: &mut Report,
@@ -103,7 +103,8 @@ pub(super) fn verify_directory<W: Write>(
     verify_small_files(dir, report, out)
 }
 
-/// Checks the files of a directory that are rebuilt rather than replayed: they only need to be whole.
+/// Verifies the auxiliary files of a partition. They are rebuilt rather than replayed, so they only need to be
+/// well-formed.
 pub(super) fn verify_small_files<W: Write>(
     dir: &Path,
     report: &mut Report,
@@ -130,8 +131,8 @@ pub(super) fn verify_small_files<W: Write>(
     Ok(())
 }
 
-/// Checks one segment: every batch's checksum, that batches lie back to back with rising offsets and
-/// leader epochs that do not fall, and that the entries of both indexes name them.
+/// Verifies one segment. Batches must be contiguous and have valid checksums, increasing offsets and non-decreasing
+/// leader epochs. The entries of both indexes must point to them.
 pub(super) fn verify_segment<W: Write>(
     dir: &Path,
     expected: &ExpectedSegment,
@@ -164,7 +165,8 @@ pub(super) fn verify_segment<W: Write>(
                     let what = format!("the batch at offset {} fails its checksum", header.base_offset());
                     report.damage(out, &file, Some(batch.position), &what)?;
                 }
-                // Outside the checksum, like the base offset: where nothing else is known, its order is judged.
+                // The checksum does not cover the leader epoch. If the expected epochs are unknown, at least check
+                // that it never decreases.
                 if expected.epochs.is_none() && header.leader_epoch() < epoch {
                     let what =
                         format!("leader epoch decreases to {} from {}", header.leader_epoch().0, epoch.0);
@@ -201,7 +203,8 @@ pub(super) fn verify_segment<W: Write>(
     verify_index::<TimeEntry, W>(&path, times.as_ref(), check, report, out)
 }
 
-/// The segment's bytes, end laid over; `None` if the file does not hold what it should.
+/// Returns a reader for the segment with its overlay applied, and its length. Returns `None` if the file is missing
+/// or too short.
 fn open(
     path: &Path,
     expected: &ExpectedSegment,
@@ -252,8 +255,8 @@ fn verify_index<E: Entry, W: Write>(
     Ok(())
 }
 
-/// The whole index. Kafka allocates the index of an active segment: zeroes at the end of a file that
-/// nothing else describes are no entries.
+/// Reads a whole index with its overlay applied. Kafka preallocates the index of an active segment, so trailing
+/// zeroes are ignored if there is no overlay.
 fn index_bytes<E: Entry>(path: &Path, overlay: Option<&Overlay>) -> anyhow::Result<Option<Vec<u8>>> {
     let mut bytes = if path.exists() { read_small(path)? } else { Vec::new() };
     match overlay {

@@ -1,25 +1,25 @@
-//! What a verification looked at and found.
+//! The summary of a verification.
 
 use std::io::{self, Write};
 
 use crate::log::lines::LinePrinter;
 
-/// Counts of what was checked.
+/// Counts of the items that were verified and the corruptions found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Report {
-    /// Partitions.
+    /// The number of partitions checked.
     pub(crate) partitions: u64,
-    /// Segments.
+    /// The number of segments checked.
     pub(crate) segments: u64,
-    /// Batches whose checksum was computed.
+    /// The number of batches whose checksum was verified.
     pub(crate) batches: u64,
-    /// Bytes of them.
+    /// The total size of those batches.
     pub(crate) bytes: u64,
-    /// Index files.
+    /// The number of index files checked.
     pub(crate) indexes: u64,
-    /// Journal frames above the checkpoints.
+    /// The number of journal frames after the checkpoints.
     pub(crate) frames: u64,
-    /// Batches that only the journal holds.
+    /// The number of batches that exist only in the journal.
     pub(crate) batches_in_journal: u64,
     /// Verified segment bytes that were read from retained journal files.
     pub(crate) backlog_bytes: u64,
@@ -28,10 +28,10 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Shows the counts.
+    /// Prints the summary.
     ///
     /// # Errors
-    /// The sink's.
+    /// If the write fails.
     pub(crate) fn print<W: Write>(&self, out: &mut LinePrinter<W>) -> io::Result<()> {
         let lead = if self.damages == 0 { "SOUND" } else { "DAMAGED" };
         out.line(
@@ -51,10 +51,10 @@ impl Report {
         )
     }
 
-    /// Counts a damage and says it.
+    /// Counts and prints one corruption.
     ///
     /// # Errors
-    /// The sink's.
+    /// If the write fails.
     pub(crate) fn damage<W: Write>(
         &mut self,
         out: &mut LinePrinter<W>,

@@ -1,4 +1,4 @@
-//! What compaction was at when a core died, in one sentence.
+//! Reports the state of a compaction that a crash interrupted.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -14,7 +14,8 @@ use super::data_dir::ReplayedPartition;
 use crate::log::files::read_small;
 use crate::log::lines::LinePrinter;
 
-/// Reads `cores/<core>/swap`: a segment whose new files are whole counts from then on.
+/// Reads and reports `cores/<core>/swap`. If the swap is committed, the compacted segment replaces the old ones for
+/// verification.
 pub(super) fn swap<W: Write>(
     root: &Path,
     dir: &Path,

@@ -1,7 +1,7 @@
-//! A real broker on a disk that fails: nbdkit's error filter under a loop device with ext4, and files that
-//! were damaged while the broker was down.
+//! Tests a real broker with I/O errors, and with files that were corrupted while it was stopped. The errors come from
+//! nbdkit's error filter, under ext4 on a loop device.
 //!
-//! The rig needs root, loop devices, and the Debian packages nbdkit, libnbd-bin and fuse3.
+//! These tests need root, loop devices, and the Debian packages nbdkit, libnbd-bin and fuse3.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,7 +18,8 @@ fn start(data: &Path, set: &[&str]) -> Process {
     Process::start(data, "0", &[&SETTINGS, set].concat())
 }
 
-/// One batch, as an answer or as a connection that the broker closed because it could not say.
+/// Produces one batch on a new connection. The broker closes the connection if the outcome is unknown, which is
+/// returned as a storage error.
 fn try_produce(broker: &Process, topic: &str, value: &str) -> Result<i64, ErrorCode> {
     let mut line = Client::try_connect(broker.addr).expect("a connection");
     let frame = line.produce_frame(9, topic, 0, -1, &batch(&[value.as_bytes()]));
@@ -31,7 +32,7 @@ fn try_produce(broker: &Process, topic: &str, value: &str) -> Result<i64, ErrorC
 }
 
 #[test]
-fn a_disk_that_takes_no_writes_costs_no_acknowledged_record_and_service_returns() {
+fn write_errors_lose_no_acknowledged_records_and_the_broker_recovers() {
     let rig = Rig::build();
     let broker = start(&rig.data(), &[]);
     let mut client = broker.client();
@@ -80,12 +81,13 @@ fn a_disk_that_takes_no_writes_costs_no_acknowledged_record_and_service_returns(
         assert_eq!(stored[*offset as usize], (*offset, value.clone().into_bytes()));
     }
     assert_eq!((broker.text("/damage"), broker.metric("ringlog_partitions_fenced")), (String::new(), 0));
-    // What is on the disk now is the simulator's business: this file system lost names with its writes.
+    // Do not test a restart here, because the failed writes also lost directory entries. The simulator covers that
+    // case.
     broker.kill();
 }
 
 #[test]
-fn a_coordinator_whose_disk_fails_goes_by_the_log_when_it_is_back() {
+fn coordinator_reloads_its_log_after_a_disk_failure() {
     let rig = Rig::build();
     let broker = start(&rig.data(), &["offsets.topic.num.partitions=1"]);
     let mut client = broker.client();
@@ -120,7 +122,7 @@ fn a_coordinator_whose_disk_fails_goes_by_the_log_when_it_is_back() {
 }
 
 #[test]
-fn a_disk_that_cannot_read_says_so_and_is_read_again_later() {
+fn read_errors_are_reported_and_reads_recover_later() {
     let rig = Rig::build();
     let broker = start(&rig.data(), &[]);
     let mut client = broker.client();
@@ -134,7 +136,7 @@ fn a_disk_that_cannot_read_says_so_and_is_read_again_later() {
     rig.fail_reads(true);
     assert_eq!(broker.client().fetch("t", 0, 10, Want::default()).0, ErrorCode::KafkaStorageError);
     until("it is listed", || broker.text("/damage").contains("\"cause\":\"unreadable\""));
-    // Appends do not need to read.
+    // Appends still work, because they do not read from the disk.
     assert_eq!(broker.client().produce("t", 0, -1, &batch(&[b"still"])).0, ErrorCode::None);
     rig.fail_reads(false);
     until("it is read again", || broker.client().read_from("t", 0, 0).is_ok_and(|all| all.len() == 41));
@@ -142,7 +144,7 @@ fn a_disk_that_cannot_read_says_so_and_is_read_again_later() {
     broker.stop();
 }
 
-/// The only segment below a data directory.
+/// Returns the path of the only segment in a data directory.
 fn segment(data: &Path) -> PathBuf {
     let mut dirs = vec![data.join("topics")];
     while let Some(dir) = dirs.pop() {
@@ -158,7 +160,7 @@ fn segment(data: &Path) -> PathBuf {
 }
 
 #[test]
-fn a_flipped_bit_costs_one_batch_and_everybody_says_which() {
+fn bit_flip_loses_one_batch_and_is_reported_by_all_tools() {
     let dir = directory();
     let data = dir.path().join("data");
     let broker = start(&data, &[]);
@@ -199,7 +201,7 @@ fn a_flipped_bit_costs_one_batch_and_everybody_says_which() {
 }
 
 #[test]
-fn the_scrub_finds_what_nobody_reads() {
+fn scrubber_finds_corruption_that_no_consumer_reads() {
     let dir = directory();
     let data = dir.path().join("data");
     let broker = start(&data, &[]);
@@ -214,7 +216,7 @@ fn the_scrub_finds_what_nobody_reads() {
     let at = bytes.len() / 2;
     bytes[at..at + 4096].fill(0);
     std::fs::write(&path, bytes).expect("damaged");
-    // A pass began with the broker before and is over; the next one is due.
+    // The previous broker already completed a scrub pass, so shorten the interval to start another.
     let broker = start(&data, &["log.scrub.interval.ms=1"]);
     until("it is found", || broker.metric("ringlog_damaged_ranges") == 1);
     until("a pass is over", || {
@@ -230,7 +232,7 @@ fn the_scrub_finds_what_nobody_reads() {
 }
 
 #[test]
-fn a_broker_that_is_read_only_serves_and_takes_nothing() {
+fn read_only_broker_serves_reads_and_rejects_writes() {
     let dir = directory();
     let data = dir.path().join("data");
     let broker = start(&data, &[]);
@@ -252,7 +254,7 @@ fn a_broker_that_is_read_only_serves_and_takes_nothing() {
     broker.stop();
 }
 
-/// What a start says that does not happen.
+/// Starts a broker that is expected to refuse its directory, and returns its standard error.
 fn refused(data: &Path) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .args(["serve", "--listen", "127.0.0.1:0", "--cores", "0", "--data"])
@@ -266,7 +268,7 @@ fn refused(data: &Path) -> String {
 }
 
 #[test]
-fn a_directory_that_cannot_be_started_on_is_one_sentence_with_the_fix() {
+fn unusable_directory_fails_startup_with_one_sentence_and_a_fix() {
     let dir = directory();
     let data = dir.path().join("data");
     let broker = start(&data, &[]);

@@ -1,4 +1,5 @@
-//! Everything that clients do to one broker at a time, what they are told, and what must hold of it ever after.
+//! The client workload for the crash tests. It records what the broker acknowledged, and checks that after every
+//! restart.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,9 +17,9 @@ use crate::process::Process;
 
 const GROUPS: usize = 3;
 
-/// Two producers share a partition; one has batches so large that they go straight to their segment; one writes
-/// to a topic that is compacted and one to a topic that is cut from its start. One topic is relaxed, which a killed
-/// process must not lose either.
+/// The producers. Two share a partition, one writes batches large enough for extents, one writes to a compacted
+/// topic, and one to a topic that is trimmed with DeleteRecords. One writes to a relaxed topic, which must also
+/// survive a kill.
 const SHAPES: [Shape; 7] = [
     shape("log", 0, 9_000, 0, 3),
     shape("log", 0, 150, 0, 3),
@@ -33,29 +34,29 @@ const fn shape(topic: &'static str, partition: i32, bytes: usize, keys: u32, res
     Shape { topic, partition, bytes, keys, rest: Duration::from_millis(rest_ms), may_fail: false }
 }
 
-/// How long those who commit, cut and administer rest after each answer.
+/// The pause between requests for the commit, DeleteRecords and admin clients.
 const REST: Duration = Duration::from_millis(5);
 
-/// In the value of a setting: about as long as one may be.
+/// The number of `partition:broker` pairs in a setting's value, which makes it about as long as allowed.
 const PAIRS: usize = 4000;
 
-/// Six such values.
+/// The size of one config change, which sets six values of `PAIRS` pairs each.
 const CHANGE_BYTES: u64 = 6 * 4 * PAIRS as u64;
 
-/// A metadata log that is nearly full.
+/// The size at which the metadata log is nearly full.
 const METADATA_BYTES: u64 = ::metadata::LOG_BYTES_MAX - CHANGE_BYTES;
 
-/// Of the last of the producers: records that are left when it is cut.
+/// The number of records that DeleteRecords leaves in the topic `young`.
 const YOUNG: i64 = 30;
 
-/// Something that is acknowledged step by step.
+/// An increasing value, with the last one sent and the last one acknowledged.
 #[derive(Clone, Copy, Default, Debug)]
 struct Counted {
     acknowledged: i64,
     sent: i64,
 }
 
-/// Topics that come and go.
+/// The short-lived topics that the admin client has created and deleted.
 #[derive(Clone, Default, Debug)]
 struct Names {
     there: BTreeSet<String>,
@@ -63,17 +64,17 @@ struct Names {
     made: u32,
 }
 
-/// The clients of a broker, and what they know.
+/// The test's clients, and everything that the broker has acknowledged to them.
 #[derive(Clone)]
 pub(crate) struct History {
     lanes: Vec<Lane>,
     commits: [Counted; GROUPS],
-    /// Where `young` was cut.
+    /// The log start offset of `young`.
     cut: Counted,
     names: Names,
 }
 
-/// What a broker says of everything that its clients may ask, for comparison.
+/// A snapshot of the broker's client-visible state, for comparison across restarts.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Seen {
     logs: Vec<(&'static str, i32, Log)>,
@@ -82,7 +83,7 @@ pub(crate) struct Seen {
 }
 
 impl History {
-    /// Makes the topics of a new broker.
+    /// Creates the test topics on a new broker.
     pub(crate) fn begin(process: &Process) -> History {
         let mut client = process.client();
         let small = [("segment.bytes", "1048576"), ("index.interval.bytes", "8192")];
@@ -104,8 +105,8 @@ impl History {
         History { lanes, commits: Default::default(), cut: Counted::default(), names: Names::default() }
     }
 
-    /// Runs every client until the broker is gone. `meanwhile` is told how much was acknowledged, again
-    /// and again, and may end the broker.
+    /// Runs all clients until the broker dies. `meanwhile` is called repeatedly with the number of acknowledgements.
+    /// It can kill the broker, and returns true once the broker is dead.
     pub(crate) fn run(&mut self, addr: SocketAddr, mut meanwhile: impl FnMut(u64) -> bool) {
         let acknowledged = AtomicU64::new(0);
         let History { lanes, commits, cut, names } = self;
@@ -123,7 +124,7 @@ impl History {
         });
     }
 
-    /// Lets every producer go on where it was, and holds all that the broker has against what was promised.
+    /// Resumes every producer, and checks the broker's state against everything that it acknowledged.
     pub(crate) fn check(&mut self, process: &Process) -> Seen {
         for lane in &mut self.lanes {
             lane.resume(process.addr);
@@ -158,7 +159,7 @@ impl History {
 }
 
 impl Seen {
-    /// Asks a broker for all of it.
+    /// Reads the logs, committed offsets and topic list from a broker.
     pub(crate) fn of(process: &Process) -> Seen {
         let mut client = process.client();
         let mut places: Vec<_> = SHAPES.iter().map(|shape| (shape.topic, shape.partition)).collect();
@@ -170,7 +171,8 @@ impl Seen {
         Seen { logs, commits, topics: topics(&mut client) }
     }
 
-    /// What differs from another look, where nothing may: compaction and retention go on by themselves.
+    /// Returns the differences from another snapshot. Compares the records of topic `log` only, because compaction
+    /// and retention can change other topics.
     pub(crate) fn differs(&self, other: &Seen) -> Vec<String> {
         let mut found = Vec::new();
         for ((topic, partition, one), (_, _, another)) in self.logs.iter().zip(&other.logs) {
@@ -192,7 +194,7 @@ fn name(group: usize) -> String {
     format!("group-{group}")
 }
 
-/// Commits in one group after the other, each time one more.
+/// Commits increasing offsets for each group in turn, until the broker dies.
 fn commit(addr: SocketAddr, commits: &mut [Counted; GROUPS]) -> Result<(), Gone> {
     let mut line = Client::try_connect(addr)?;
     loop {
@@ -207,7 +209,7 @@ fn commit(addr: SocketAddr, commits: &mut [Counted; GROUPS]) -> Result<(), Gone>
     }
 }
 
-/// What a group has committed, −1 for nothing.
+/// Returns a group's committed offset, or -1 if there is none.
 fn committed(client: &mut Client, group: usize) -> i64 {
     let mut found = None;
     until("the coordinator", || {
@@ -217,7 +219,7 @@ fn committed(client: &mut Client, group: usize) -> i64 {
     found.expect("waited for")
 }
 
-/// Cuts `young` from its start, again and again.
+/// Repeatedly deletes the oldest records of `young`, until the broker dies.
 fn trim(addr: SocketAddr, cut: &mut Counted) -> Result<(), Gone> {
     let mut line = Client::try_connect(addr)?;
     loop {
@@ -234,7 +236,7 @@ fn trim(addr: SocketAddr, cut: &mut Counted) -> Result<(), Gone> {
         if result.error_code == ErrorCode::None {
             cut.acknowledged = cut.acknowledged.max(result.low_watermark);
         } else {
-            // Retention went further.
+            // Retention has already deleted beyond this offset.
             assert_eq!(result.error_code, ErrorCode::OffsetOutOfRange);
         }
         std::thread::sleep(REST);
@@ -248,7 +250,7 @@ fn metadata_of_end() -> wire::list_offsets::Request<'static> {
     Request { replica_id: -1, topics: vec![topic], ..Default::default() }
 }
 
-/// Makes topics, writes to each, alters one and deletes them again.
+/// Repeatedly creates, writes to, alters and deletes topics, until the broker dies.
 fn administer(addr: SocketAddr, names: &mut Names) -> Result<(), Gone> {
     let mut line = Client::try_connect(addr)?;
     loop {
@@ -288,13 +290,14 @@ fn administer(addr: SocketAddr, names: &mut Names) -> Result<(), Gone> {
     }
 }
 
-/// A value that differs from the one before: what changes nothing is not written.
+/// Returns a setting value that differs from the previous turn's, because an unchanged value is not written to the
+/// metadata log.
 fn pairs(turn: u32) -> String {
     let pairs: Vec<String> = (0..PAIRS).map(|partition| format!("{}:{}", partition % 3, turn % 2)).collect();
     pairs.join(",")
 }
 
-/// A change that takes [`CHANGE_BYTES`] of the metadata log.
+/// Makes a config change that adds [`CHANGE_BYTES`] to the metadata log.
 fn alter(line: &mut Client, pairs: &str) -> Result<(), Gone> {
     use incremental_alter_configs::{AlterableConfig, OPERATION_SET, Request, Resource, Response};
     let setting = |name| AlterableConfig { name, config_operation: OPERATION_SET, value: Some(pairs) };
@@ -322,7 +325,7 @@ fn topics(client: &mut Client) -> BTreeSet<String> {
     answer.topics.iter().filter_map(|topic| topic.name.as_ref().map(ToString::to_string)).collect()
 }
 
-/// The ids of all topics, as their directories are named.
+/// Returns all topic IDs, formatted like their directory names.
 pub(crate) fn topic_ids(client: &mut Client) -> BTreeSet<String> {
     let body = client.call(12, &metadata::Request { topics: None, ..Default::default() });
     let answer = metadata::Response::decode(12, &mut Reader::new(&body)).expect("an answer");

@@ -1,9 +1,9 @@
-//! A real broker that dies by SIGKILL at each step of its I/O, before and after it: nothing acknowledged
-//! is lost, nothing is there twice, and a second start finds what the first one found.
+//! Kills a real broker with SIGKILL before and after each of its I/O steps. No acknowledged record may be lost or
+//! duplicated, and a second restart must find the same state as the first.
 //!
-//! `cargo test -p ringlog --test faults crash_points`. The steps are those of
-//! `store::failpoint`; `steps` says which of them are tried when. A step that is never reached fails its case.
-//! `ONLY="write journal,swap"` runs the cases with either in their name.
+//! Run it with `cargo test -p ringlog --test faults crash_points`. The steps are the failpoints in
+//! `store::failpoint`, and the `steps` module selects which to try in each phase. A case fails if its step is never
+//! reached. `ONLY="write journal,swap"` runs only the cases whose name contains either string.
 
 mod history;
 pub(crate) mod steps;
@@ -23,13 +23,13 @@ use rustix::process::Signal;
 use steps::{Case, Phase, cases};
 use wire::{ApiKey, ErrorCode, create_topics, delete_topics};
 
-/// Records acknowledged before a step counts.
+/// The number of acknowledged records before the failpoint is armed.
 const WARM: u64 = 120;
 
-/// How long a step is waited for.
+/// How long to wait for the broker to reach the failpoint.
 const HIT_WITHIN: Duration = Duration::from_secs(120);
 
-/// Brokers that run at a time: they wait for their disk most of the time.
+/// The number of brokers that run concurrently. They spend most of their time waiting for the disk.
 const AT_A_TIME: usize = 6;
 
 /// A file of this size is deleted in several steps.
@@ -50,7 +50,7 @@ const SETTINGS: [&str; 10] = [
     "log.retention.check.interval.ms=200",
 ];
 
-/// A data directory, and the file whose existence lets a step count.
+/// A temporary directory with a broker's data, and the marker file that arms the failpoint.
 struct Place {
     dir: tempfile::TempDir,
 }
@@ -60,7 +60,7 @@ impl Place {
         Place { dir: directory() }
     }
 
-    /// One that holds a copy of another's data.
+    /// Creates a directory with a copy of the data in `place`.
     fn copy_of(place: &Place) -> Place {
         let copy = Place::new();
         copy_all(&place.data(), &copy.data());
@@ -106,7 +106,7 @@ impl Place {
         fs::write(counter_file, counter).expect("the start counter is restored");
     }
 
-    /// Returns the directory of the stray's topic.
+    /// Asserts that the stray replica was set aside, and returns the directory of its topic.
     fn assert_stray_is_set_aside(&self) -> PathBuf {
         const TOPIC_ID_LENGTH: usize = 36;
         let has_record = |entry: &fs::DirEntry| {
@@ -118,7 +118,7 @@ impl Place {
         self.data().join("topics").join(&name.to_string_lossy()[..TOPIC_ID_LENGTH])
     }
 
-    /// Starts a broker that dies at a step.
+    /// Starts a broker that kills itself at the failpoint of `case`.
     fn start_doomed(&self, case: &Case) -> Result<Process, Ended> {
         let mut command = self.command(case.phase);
         // A busy machine builds a backlog, and segments with deferred blocks are neither reused nor preallocated.
@@ -144,7 +144,7 @@ fn copy_all(from: &Path, to: &Path) {
     }
 }
 
-/// A broker that was killed, and what its clients know.
+/// The directory of a killed broker, and its clients' history.
 struct Killed {
     place: Place,
     history: History,
@@ -169,7 +169,7 @@ impl Killed {
     }
 }
 
-/// Kills a broker whose clients had so many acknowledgements.
+/// Kills the broker once `acknowledged` reaches `enough`. Returns whether it did.
 fn killed_after(process: &mut Process, acknowledged: u64, enough: u64) -> bool {
     if acknowledged >= enough {
         process.signal(Signal::KILL);
@@ -178,7 +178,7 @@ fn killed_after(process: &mut Process, acknowledged: u64, enough: u64) -> bool {
     acknowledged >= enough
 }
 
-/// The first things that a client does to a broker.
+/// Sends the first client requests to a new broker.
 fn touch(line: &mut Client) -> Result<(), Gone> {
     let topic = create_topics::Topic {
         name: "touched",
@@ -197,7 +197,7 @@ fn touch(line: &mut Client) -> Result<(), Gone> {
     Ok(())
 }
 
-/// Waits until a doomed broker has died at its step.
+/// Waits for the broker to die at its failpoint, and asserts that it was killed.
 #[track_caller]
 fn dies(process: &mut Process, case: &Case) {
     let status = process.ended_within(HIT_WITHIN);
@@ -205,14 +205,14 @@ fn dies(process: &mut Process, case: &Case) {
     assert_eq!(status.signal(), Some(Signal::KILL.as_raw()), "{case}: {}", process.said());
 }
 
-/// Runs one case to the death of its broker. To fill a metadata log takes longer than anything else here, so `full` is
-/// made once, for the first case that begins with it.
+/// Runs one case until its broker has died. Filling a metadata log is slow, so `full` is created once, by the first
+/// case that needs it.
 fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History) {
     match case.phase {
         Phase::First => {
             let place = Place::new();
             place.arm();
-            // It may die before it serves.
+            // The broker may reach the failpoint before it starts serving.
             if let Ok(mut process) = place.start_doomed(case) {
                 let _ = Client::try_connect(process.addr).map(|mut line| touch(&mut line));
                 dies(&mut process, case);
@@ -227,7 +227,8 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
             let place = if is_full { Place::copy_of(&full.place) } else { Place::new() };
             let mut process = place.start_doomed(case).expect("it is not armed yet");
             let mut history = if is_full { full.history.clone() } else { History::begin(&process) };
-            // A second change ends the file that is nearly full: whoever waits for more must fill another one first.
+            // Arm the failpoint immediately in this phase. The second change fills the metadata log, so waiting would
+            // require filling another one.
             let warm = if is_full { 0 } else { WARM };
             let (begun, mut armed) = (Instant::now(), false);
             history.run(process.addr, |acknowledged| {
@@ -297,7 +298,7 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
     }
 }
 
-/// What must hold after every death.
+/// Restarts the broker and checks the invariants that must hold after every crash.
 fn check(place: &Place, mut history: History, phase: Phase) {
     let process = place.start();
     let seen = history.check(&process);
@@ -305,7 +306,7 @@ fn check(place: &Place, mut history: History, phase: Phase) {
         // The topic was not deleted, so the broker keeps its directory.
         fs::remove_dir(place.assert_stray_is_set_aside()).expect("the stray topic's directory is empty");
     }
-    // A snapshot of the metadata ends the file that tells of deletions.
+    // A metadata snapshot discards the deletion records, so files of deleted topics can remain in that phase.
     if phase != Phase::Full {
         leaves_no_deleted_topics(place, &process);
     }
@@ -319,7 +320,7 @@ fn check(place: &Place, mut history: History, phase: Phase) {
     assert!(done.status.success(), "ringlog log verify: {}", String::from_utf8_lossy(&done.stdout));
 }
 
-/// Waits until there is no directory but those of topics that are there.
+/// Waits until only existing topics have directories.
 fn leaves_no_deleted_topics(place: &Place, process: &Process) {
     let mut client = process.client();
     until("deleted topics leave nothing", || {
@@ -328,14 +329,14 @@ fn leaves_no_deleted_topics(place: &Place, process: &Process) {
     });
 }
 
-/// The directories of topics.
+/// Returns the names of the topic directories.
 fn directories(place: &Place) -> Vec<String> {
     let Ok(entries) = fs::read_dir(place.data().join("topics")) else { return Vec::new() };
     entries.map(|entry| entry.expect("an entry").file_name().into_string().expect("our names")).collect()
 }
 
 #[test]
-fn a_death_between_the_record_of_a_deletion_and_its_files_leaves_nothing_behind() {
+fn topic_files_are_removed_after_a_crash_during_deletion() {
     for step in ["after flush metadata", "before remove partition-dir", "before remove topic-dir"] {
         let place = Place::new();
         let case = Case { phase: Phase::Load, step: step.to_owned(), hit: 1 };
@@ -351,7 +352,7 @@ fn a_death_between_the_record_of_a_deletion_and_its_files_leaves_nothing_behind(
             }
         }
         until("both are written", || directories(&place).len() == 2);
-        // Ours by its name, and nobody said that it was deleted.
+        // This directory has a valid topic ID as its name, but the metadata has no deletion record for it.
         let unknown = place.data().join("topics/5f0c1d9e-0d8e-4a53-9f41-2f1b6f6b6a10/0");
         fs::create_dir_all(&unknown).expect("a directory");
         fs::write(unknown.join("00000000000000000000.log"), "bytes").expect("a file");
@@ -374,7 +375,7 @@ fn a_death_between_the_record_of_a_deletion_and_its_files_leaves_nothing_behind(
 }
 
 #[test]
-fn whatever_step_a_broker_dies_at_nothing_acknowledged_is_lost_or_there_twice() {
+fn crash_at_any_io_step_loses_and_duplicates_no_acknowledged_records() {
     let begun = Instant::now();
     let killed = Killed::under_load();
     let full: LazyLock<Killed> = LazyLock::new(Killed::with_its_metadata_nearly_full);
@@ -409,9 +410,9 @@ fn whatever_step_a_broker_dies_at_nothing_acknowledged_is_lost_or_there_twice() 
     assert!(failed.is_empty(), "{} of {count}: {failed:#?}", failed.len());
 }
 
-/// A step that a broker takes and the table does not know is one that nobody tried to die at.
+/// An I/O step that is missing from the table would never be crash-tested.
 #[test]
-fn no_step_of_a_broker_is_missing_from_the_table() {
+fn step_table_covers_every_io_step_of_the_broker() {
     let place = Place::new();
     let trace = place.dir.path().join("trace");
     let traced = |phase| Process::run(place.command(phase).env("FAILPOINT_TRACE", &trace)).expect("a broker");

@@ -1,40 +1,42 @@
-//! The steps at which a broker dies, and when.
+//! The table of I/O steps at which the broker is killed, and the phases in which each is tested.
 
 use std::fmt;
 
-/// What a broker is doing when its step counts.
+/// The activity of the broker while the failpoint is armed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
-    /// It starts on an empty directory, and clients begin.
+    /// The broker starts on an empty directory and serves its first requests.
     First,
-    /// Clients write, commit, create, delete.
+    /// Clients produce, commit offsets, and create and delete topics.
     Load,
-    /// The same, and the metadata log is nearly full.
+    /// Like `Load`, with a nearly full metadata log.
     Full,
-    /// It recovers what one left that was killed.
+    /// The broker recovers from a kill.
     Start,
-    /// It was asked to stop.
+    /// The broker shuts down.
     Stop,
-    /// It recovers a directory with a half-deleted file, and with checkpoint files that were once much longer.
+    /// The broker recovers a directory with a half-deleted file, and with checkpoint files that were once much
+    /// longer.
     Leftovers,
-    /// It recovers with fewer cores.
+    /// The broker recovers with fewer cores.
     Shrink,
-    /// It recovers a partition that its metadata does not know, and sets it aside.
+    /// The broker recovers a partition that its metadata does not know, and sets it aside.
     Stray,
-    /// It deletes a topic with a segment that is too large to remove at once.
+    /// The broker deletes a topic with a segment that is too large to remove at once.
     Delete,
-    /// It copies a backlog whose maps are missing. The `backlog` tests run these cases, because they need a slow disk.
+    /// The broker copies a backlog whose maps are missing. The `backlog` tests run these cases, because they need a
+    /// slow disk.
     Backfill,
 }
 use Phase::{Backfill, Delete, First, Full, Leftovers, Load, Shrink, Start, Stop, Stray};
 
-/// One death.
+/// One crash point to test.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) phase: Phase,
-    /// As `store::failpoint` names it.
+    /// The step's name in `store::failpoint`.
     pub(crate) step: String,
-    /// The how manieth time.
+    /// The occurrence of the step at which the broker dies, starting at 1.
     pub(crate) hit: u64,
 }
 
@@ -44,7 +46,8 @@ impl fmt::Display for Case {
     }
 }
 
-/// Steps that change something, each with when it is taken and the highest of its times that is chosen.
+/// The steps that modify the disk. Each lists the phases in which it occurs, and the highest occurrence that a case
+/// may pick.
 #[rustfmt::skip]
 const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("makedir core-dir", &[(First, 2)]),
@@ -131,10 +134,10 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("replace metadata", &[(First, 1)]),
 ];
 
-/// Steps that change nothing.
+/// The steps that do not modify the disk.
 const READS: [&str; 3] = ["read", "list", "open"];
 
-/// Every death.
+/// Returns all crash points to test.
 pub(crate) fn cases() -> Vec<Case> {
     let mut cases = Vec::new();
     let mut random = 0x2545_f491_4f6c_dd1d_u64;
@@ -142,7 +145,7 @@ pub(crate) fn cases() -> Vec<Case> {
         assert!(!phases.is_empty(), "no case crashes at `{step}`");
         for &(phase, hits) in *phases {
             for moment in moments(step) {
-                // xorshift: another time for each, and the same in every run.
+                // Use xorshift to pick an occurrence that varies between cases but is the same in every run.
                 random ^= random << 13;
                 random ^= random >> 7;
                 random ^= random << 17;
@@ -153,8 +156,9 @@ pub(crate) fn cases() -> Vec<Case> {
     cases
 }
 
-/// Behind a step lies what the next one of the same job finds before it, so an ordinary run dies behind those alone on which
-/// somebody else relies at once. `EVERY_DEATH=1` is for all of them.
+/// Returns the moments of a step at which to crash. Crashing after a step usually equals crashing before the same
+/// task's next step, so by default it is tested only if other code relies on the step immediately. `EVERY_DEATH=1`
+/// tests it for all steps.
 fn moments(step: &str) -> &'static [&'static str] {
     let (action, _) = step.split_once(' ').expect("an action and a file");
     match action {
@@ -165,7 +169,7 @@ fn moments(step: &str) -> &'static [&'static str] {
     }
 }
 
-/// Whether the table has a step.
+/// Returns whether a step is in the table or is read-only.
 pub(crate) fn knows(step: &str) -> bool {
     let (_, step) = step.split_once(' ').expect("a moment and a step");
     let reads = READS.iter().any(|read| step.split(' ').next() == Some(read));

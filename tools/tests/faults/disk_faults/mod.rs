@@ -1,6 +1,6 @@
-//! A real broker on a disk that hangs, that is slow, and that loses its power.
+//! Tests a real broker on a disk that hangs, is slow, or loses power.
 //!
-//! The rig needs root, loop devices, and the Debian packages nbdkit, libnbd-bin, fuse3 and e2fsprogs.
+//! These tests need root, loop devices, and the Debian packages nbdkit, libnbd-bin, fuse3 and e2fsprogs.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +21,7 @@ const SETTINGS: [&str; 5] = [
     "log.scrub.io.max.bytes.per.second=0",
 ];
 
-/// A client that waits longer than the deadline of an operation on the disk.
+/// Returns a client whose timeout is longer than the broker's disk I/O timeout.
 fn patient(process: &Process) -> Client {
     let client = process.client();
     client.stream.set_read_timeout(Some(crate::process::PATIENCE * 2)).expect("a timeout");
@@ -72,7 +72,7 @@ fn the_first_start_after_an_unreported_write_error_succeeds() {
 }
 
 #[test]
-fn a_disk_that_hangs_is_found_by_its_deadline_and_service_returns_with_it() {
+fn hung_disk_is_detected_by_timeout_and_the_broker_recovers_with_it() {
     let rig = Rig::with(Fault::Hang);
     let process = Process::start(&rig.data(), "0,1", &SETTINGS);
     let mut client = patient(&process);
@@ -91,7 +91,7 @@ fn a_disk_that_hangs_is_found_by_its_deadline_and_service_returns_with_it() {
     for (partition, client) in (0..).zip(&mut waiting) {
         client.send_produce(9, "t", partition, -1, &batch(&[b"during"]));
     }
-    // Memory serves meanwhile.
+    // Reads are still served from memory.
     let readable = |partition| {
         let (error, _, records) = process.client().fetch("t", partition, 0, Want::default());
         assert_eq!(error, ErrorCode::None);
@@ -99,8 +99,8 @@ fn a_disk_that_hangs_is_found_by_its_deadline_and_service_returns_with_it() {
     };
     assert_eq!([readable(0), readable(1)], [20, 20]);
     for client in &mut waiting {
-        // The core of the partition closes its own clients, whose answers it has written already; another core, on
-        // which the kernel may have put the connection, is told and answers.
+        // The partition's own core closes the connection, because it has already encoded the response. A connection
+        // on another core gets an error response instead.
         if let Some(body) = client.receive_unless_closed(ApiKey::Produce, 9) {
             assert_eq!(
                 crate::harness::produced(9, &body).0,
@@ -131,7 +131,7 @@ fn a_disk_that_hangs_is_found_by_its_deadline_and_service_returns_with_it() {
 }
 
 #[test]
-fn a_stop_on_a_disk_that_hangs_ends_once_the_disk_answers_and_keeps_what_was_acknowledged() {
+fn shutdown_on_a_hung_disk_completes_once_the_disk_recovers() {
     let rig = Rig::with(Fault::Hang);
     let mut process = Process::start(&rig.data(), "0", &SETTINGS);
     let mut client = process.client();
@@ -153,7 +153,7 @@ fn a_stop_on_a_disk_that_hangs_ends_once_the_disk_answers_and_keeps_what_was_ack
 }
 
 #[test]
-fn a_slow_disk_is_served_and_not_called_broken() {
+fn slow_disk_is_not_treated_as_failed() {
     let rig = Rig::slow(Fault::Errors, 20);
     let process = Process::start(&rig.data(), "0,1", &SETTINGS);
     let mut client = process.client();
@@ -171,7 +171,7 @@ fn a_slow_disk_is_served_and_not_called_broken() {
 }
 
 #[test]
-fn a_power_cut_under_load_loses_nothing_that_was_acknowledged() {
+fn power_loss_under_load_loses_no_acknowledged_records() {
     let mut rig = Rig::with(Fault::PowerLoss);
     let process = Process::start(&rig.data(), "0,1", &SETTINGS);
     let mut client = process.client();
@@ -187,7 +187,7 @@ fn a_power_cut_under_load_loses_nothing_that_was_acknowledged() {
             scope.spawn(move || lane.run(addr, acknowledged));
         }
         let counts = || acknowledged.each_ref().map(|count| count.load(Ordering::Relaxed));
-        // A lane that failed says so when it is joined.
+        // If a producer fails, its error surfaces when its thread is joined.
         let end = Instant::now() + Duration::from_secs(120);
         while (counts().contains(&0) || counts().iter().sum::<u64>() < 300) && Instant::now() < end {
             std::thread::sleep(Duration::from_millis(1));
@@ -205,17 +205,18 @@ fn a_power_cut_under_load_loses_nothing_that_was_acknowledged() {
     process.stop();
 }
 
-/// Such batches go straight to a segment whose file was another one's, and the journal's flush stands for both. One
-/// producer on one core: anybody else's flush would empty the disk's cache for it, and hide one that is missing.
+/// These batches are written as extents to a reused segment file, and rely on the journal's flush for durability. The
+/// test uses one producer and one core, because any other flush would also flush the disk's cache and hide a missing
+/// one.
 #[test]
-fn a_power_cut_loses_nothing_that_was_written_over_a_segment_that_retention_took() {
+fn power_loss_loses_no_extents_in_a_reused_segment_file() {
     let mut rig = Rig::with(Fault::PowerLoss);
     // A segment with deferred blocks would not be reused.
     let settings =
         [&SETTINGS[..], &["log.retention.check.interval.ms=50", "journal.backlog_bytes=0"]].concat();
     let process = Process::start(&rig.data(), "0", &settings);
     let mut client = process.client();
-    // Files below 1 MiB are not kept. One of these holds 23 records.
+    // Files below 1 MiB are not kept for reuse. A segment of this size holds 23 records.
     let segments = ("segment.bytes", "1500000");
     let brief = [segments, ("retention.bytes", "1"), ("file.delete.delay.ms", "0")];
     assert_eq!(client.create_topic("old", 1, &brief), ErrorCode::None);
@@ -235,7 +236,7 @@ fn a_power_cut_loses_nothing_that_was_written_over_a_segment_that_retention_took
     until("a file is kept", || process.metric("ringlog_reusable_bytes") > 0);
     (0..8).for_each(|_| append(&mut client));
     until("the next segment has taken it", || process.metric("ringlog_reusable_bytes") == 0);
-    // Beyond the flushes of the roll.
+    // Append more records, so that the flushes from the segment roll do not cover the last ones.
     (0..10).for_each(|_| append(&mut client));
     rig.cut_power();
     process.kill();

@@ -1,4 +1,4 @@
-//! A load that asks for far more memory than there is, on a broker of 256 MiB.
+//! Tests a broker limited to 256 MiB under a load that needs far more memory.
 
 use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -14,21 +14,21 @@ use crate::harness::{Client, Want, batch, directory, until_within, values};
 use crate::lane::{Lane, Log, Shape};
 use crate::process::{PATIENCE, Process};
 
-/// The producers' records: the smallest value in bytes (some are a quarter larger), and how many must be
-/// acknowledged while all the others ask for memory.
+/// Per producer: the minimum value size in bytes (some values are 25% larger), and the number of records that must be
+/// acknowledged while the other clients compete for memory.
 const SIZES: [(usize, u64); 6] =
     [(100, 200), (3000, 200), (60_000, 60), (300_000, 6), (1 << 20, 5), (3_300_000, 4)];
 
-/// Each of these asks for all that its partition holds, again and again, and reads nothing.
+/// Number of clients that repeatedly fetch their whole partition but never read the responses.
 const DEAF_READERS: usize = 16;
 
-/// Each of these asks for long answers that are no records, a hundred times, and reads nothing.
+/// Number of clients that send 100 non-fetch requests with large responses but never read the responses.
 const DEAF_ASKERS: usize = 600;
 
-/// Each of these sends half of a request of 6 MiB, and waits.
+/// Number of clients that send half of a 6 MiB request and then stall.
 const HALF_SENDERS: usize = 4;
 
-/// How long all of it may take on a machine that others load too.
+/// Timeout for the whole test, generous enough for a busy machine.
 const SERVED_WITHIN: Duration = PATIENCE.saturating_mul(4);
 
 fn impatient(addr: SocketAddr) -> Option<TcpStream> {
@@ -38,7 +38,7 @@ fn impatient(addr: SocketAddr) -> Option<TcpStream> {
     Some(stream)
 }
 
-/// Writes as long as it is let.
+/// Writes `bytes` until they are all sent or a write fails or times out.
 fn push(stream: &mut TcpStream, mut bytes: &[u8]) {
     while !bytes.is_empty() {
         match stream.write(bytes) {
@@ -50,7 +50,7 @@ fn push(stream: &mut TcpStream, mut bytes: &[u8]) {
     }
 }
 
-/// Ends the load, also when a check fails: the clients end with their broker.
+/// Guard that stops the load, even if an assertion fails. The clients exit when the broker does.
 struct Load<'a> {
     over: &'a AtomicBool,
     process: Process,
@@ -63,7 +63,7 @@ impl Drop for Load<'_> {
     }
 }
 
-/// Whether the broker closed the connection. What it sent is not read.
+/// Returns whether the broker closed the connection, without consuming any received data.
 fn is_closed(stream: &TcpStream) -> bool {
     stream.set_nonblocking(true).expect("a socket");
     let peeked = stream.peek(&mut [0]);
@@ -74,7 +74,7 @@ fn is_closed(stream: &TcpStream) -> bool {
     }
 }
 
-/// Keeps `count` connections open that misbehave in one way; those that the broker closes come again.
+/// Keeps `count` connections open that misbehave as `begin` defines. Reopens any that the broker closes.
 fn besiege(
     addr: SocketAddr,
     over: &AtomicBool,
@@ -95,9 +95,9 @@ fn besiege(
     }
 }
 
-/// Reads what a partition holds, from its start, again and again, and misses nothing.
+/// Repeatedly reads a partition from its start, and asserts that no record is missing.
 fn read_in_order(addr: SocketAddr, over: &AtomicBool, partition: i32, passes: &AtomicU64) {
-    // Producers go on meanwhile: a pass ends where the log did when it began.
+    // Producers keep appending, so each pass stops at the end offset that the log had when the pass began.
     let (mut next, mut until) = (0, None);
     let mut client = Client::connect(addr);
     client.stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -116,7 +116,7 @@ fn read_in_order(addr: SocketAddr, over: &AtomicBool, partition: i32, passes: &A
     }
 }
 
-/// It lives, and a client that comes now is served.
+/// Asserts that the broker is alive and serves a new client.
 #[track_caller]
 fn serves(cage: &Cage, process: &mut Process, what: &str) {
     assert_eq!(process.ended_within(Duration::from_millis(50)), None, "{what}: {}", process.said());
@@ -133,7 +133,7 @@ fn serves(cage: &Cage, process: &mut Process, what: &str) {
 }
 
 #[test]
-fn requests_and_answers_larger_than_the_memory_push_back_kill_nobody_and_lose_nothing() {
+fn memory_pressure_causes_backpressure_without_oom_kill_or_data_loss() {
     let cage = Cage::build("load");
     let dir = directory();
     let data = dir.path().join("data");
@@ -160,7 +160,7 @@ fn requests_and_answers_larger_than_the_memory_push_back_kill_nobody_and_lose_no
         for (lane, count) in lanes.iter_mut().zip(&counts) {
             scope.spawn(move || {
                 while !over.load(Ordering::Relaxed) {
-                    // A connection that was closed to make room is opened again, as every client does.
+                    // Like a real client, reconnect if the broker closed the connection to free memory.
                     let _ = lane.run(addr, count);
                 }
             });

@@ -1,4 +1,4 @@
-//! 256 MiB: a broker in a memory cgroup of that size, whose clients ask for more than it has.
+//! Tests a broker in a 256 MiB memory cgroup (a `Cage`), with clients that demand more memory than that.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use crate::hardship::SMALL;
 use crate::harness::directory;
 use crate::process::{Process, serve};
 
-/// Memory of the cages, bytes.
+/// Memory limit of the test cgroups, in bytes.
 pub(crate) const LIMIT: u64 = 256 << 20;
 
 /// A cgroup that limits memory or CPU time.
@@ -37,7 +37,7 @@ impl Cage {
         }
     }
 
-    /// Moves a running process inside.
+    /// Moves a running process into the cgroup.
     pub(crate) fn admit(&self, pid: u64) {
         fs::write(self.dir.join("cgroup.procs"), pid.to_string()).expect("the process is moved");
     }
@@ -68,13 +68,13 @@ impl Cage {
         let is_v2 = cage.is_v2;
         let file = if is_v2 { "memory.max" } else { "memory.limit_in_bytes" };
         fs::write(cage.dir.join(file), LIMIT.to_string()).map_err(|e| format!("{file}: {e}"))?;
-        // No way out into swap, where there is some.
+        // Disable swap, if the machine has any, so that the limit is strict.
         let swap = if is_v2 { ("memory.swap.max", 0) } else { ("memory.memsw.limit_in_bytes", LIMIT) };
         let _ = fs::write(cage.dir.join(swap.0), swap.1.to_string());
         Ok(cage)
     }
 
-    /// A broker inside.
+    /// Starts a broker inside the cgroup.
     #[track_caller]
     pub(crate) fn start(&self, data: &Path, set: &[&str]) -> Process {
         let mut command = Command::new("sh");
@@ -84,7 +84,7 @@ impl Cage {
         Process::run(&mut command).expect("a broker")
     }
 
-    /// Bytes in use that the kernel cannot take back by dropping clean pages.
+    /// Returns the bytes in use that the kernel cannot reclaim by dropping clean pages.
     pub(crate) fn used(&self) -> u64 {
         let text = fs::read_to_string(self.dir.join("memory.stat")).expect("counts");
         let of = |name: &str| -> u64 {
@@ -98,7 +98,7 @@ impl Cage {
         of("rss") + kernel.trim().parse::<u64>().unwrap_or(0)
     }
 
-    /// How often the kernel killed somebody here.
+    /// Returns the number of OOM kills in this cgroup.
     pub(crate) fn kills(&self) -> u64 {
         let file = if self.is_v2 { "memory.events" } else { "memory.oom_control" };
         let text = fs::read_to_string(self.dir.join(file)).expect("counts");
@@ -109,7 +109,7 @@ impl Cage {
 
 impl Drop for Cage {
     fn drop(&mut self) {
-        // It can go once the last process has.
+        // A cgroup can be removed only after its last process has exited.
         for _ in 0..100 {
             if fs::remove_dir(&self.dir).is_ok() {
                 return;
@@ -120,7 +120,7 @@ impl Drop for Cage {
 }
 
 #[test]
-fn sizes_follow_the_cgroup_and_not_the_machine() {
+fn memory_is_sized_from_the_cgroup_limit_not_the_machine() {
     let cage = Cage::build("sizes");
     let dir = directory();
     let data = dir.path().join("data");

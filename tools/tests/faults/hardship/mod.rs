@@ -1,4 +1,5 @@
-//! A real broker in a bad place: it is stopped for seconds, has few descriptors, or little memory.
+//! Tests a broker process under adverse conditions: a pause of several seconds, few file descriptors or little
+//! memory.
 //!
 //! The memory tests need root and a writable memory cgroup.
 

@@ -1,4 +1,4 @@
-//! SIGSTOP: the broker stands still for longer than its members' sessions, and goes on.
+//! Tests a broker that is paused with SIGSTOP for longer than its group members' session timeout, and then resumes.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,12 +13,12 @@ use crate::process::Process;
 
 const SESSION_MS: i32 = 2500;
 
-/// Longer than a session, and than the two seconds from which on a broker takes it for a pause.
+/// Longer than the session timeout, and than the two seconds after which a broker detects a pause.
 const PAUSE: Duration = Duration::from_secs(6);
 
 const GROUPS: usize = 6;
 
-/// A member alone in its group.
+/// The only member of a group.
 struct Member {
     client: Client,
     group: String,
@@ -78,7 +78,7 @@ impl Member {
 }
 
 #[test]
-fn a_pause_under_load_loses_nothing_and_costs_no_member_its_session() {
+fn pause_under_load_loses_no_records_and_expires_no_sessions() {
     let dir = directory();
     let set =
         [&SMALL[..], &["group.min.session.timeout.ms=100", "group.initial.rebalance.delay.ms=0"]].concat();
@@ -137,7 +137,7 @@ fn a_pause_under_load_loses_nothing_and_costs_no_member_its_session() {
         goes_on("service again");
         over.store(true, Ordering::Relaxed);
         others.into_iter().for_each(|other| other.join().expect("a member or a reader"));
-        // The producers end with their broker.
+        // Killing the broker also stops the producers.
         process.kill();
     });
     let process = Process::start(&dir.path().join("data"), "0,1", &set);

@@ -1,4 +1,4 @@
-//! `ringlog log seal` after a crash.
+//! Tests `ringlog log seal` after a crash.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use crate::harness::{Want, batch, directory, values};
 use crate::process::Process;
 
 #[test]
-fn the_directory_of_a_broker_on_two_cores_is_sealed_after_a_crash() {
+fn seal_succeeds_on_a_two_core_data_directory_after_a_crash() {
     let dir = directory();
     let process = Process::start(dir.path(), "0,1", &SMALL);
     let mut client = process.client();

@@ -1,4 +1,4 @@
-//! `ringlog user`, `acl` and `quota`: what an administrator sets, and what it does to others.
+//! Tests `ringlog user`, `acl` and `quota`, and their effect on other clients.
 
 use serde_json::{Value, json};
 
@@ -25,7 +25,7 @@ impl Secured {
 }
 
 #[test]
-fn a_user_logs_in_with_the_last_password_until_deleted() {
+fn user_authenticates_with_the_latest_password_until_deleted() {
     let secured = start();
     let logs_in =
         |password, code| secured.check(&format!("topic list -X user=alice -X pass={password}"), code, "");
@@ -52,7 +52,7 @@ fn a_user_logs_in_with_the_last_password_until_deleted() {
 }
 
 #[test]
-fn entries_allow_and_deny_and_only_those_that_are_named_go() {
+fn acls_allow_and_deny_and_only_matching_acls_are_deleted() {
     let secured = start();
     let alice = |line, code, says| secured.check(&format!("{line} -X user=alice -X pass=hers"), code, says);
     let count = |line: &str, key: &str| secured.admin(line)[key].as_array().expect("a list").len();

@@ -1,4 +1,4 @@
-//! `ringlog clock`, and what a broker does whose wall clock jumped.
+//! Tests `ringlog clock` and the broker's handling of wall-clock jumps.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,7 +10,7 @@ use crate::harness::{self, until};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The timestamp of ListOffsets that means the log's start.
+/// The ListOffsets timestamp that requests the log start offset.
 const EARLIEST: i64 = -2;
 
 fn clock(world: &World, args: &[&str]) -> Said {
@@ -19,7 +19,7 @@ fn clock(world: &World, args: &[&str]) -> Said {
     said(command.arg("clock").args(args).args(["--admin", &admin]).output().expect("the binary runs"))
 }
 
-/// What `ringlog clock` says, for programs.
+/// Returns the JSON output of `ringlog clock`.
 #[track_caller]
 fn judged(world: &World) -> Value {
     let said = clock(world, &["--format", "json"]);
@@ -33,7 +33,7 @@ fn starts_at(world: &World, topic: &str) -> i64 {
     found.offset
 }
 
-/// The whole log of `topic` goes for its size: a round of retention was there.
+/// Waits for a retention pass, by producing a record to `topic` and waiting until size-based retention deletes it.
 fn await_round(world: &World, topic: &str) {
     let (code, offset) = world.broker.client().produce(topic, 0, -1, &harness::batch(&[b"x"]));
     assert_eq!(code, ErrorCode::None);
@@ -41,7 +41,7 @@ fn await_round(world: &World, topic: &str) {
 }
 
 #[test]
-fn what_is_old_by_a_jump_stays_until_an_operator_accepts_the_clock() {
+fn retention_ignores_a_clock_jump_until_an_operator_accepts_it() {
     let set = ["admin.listen=127.0.0.1:0", "log.retention.check.interval.ms=50"];
     let mut world = World::with("0", &set);
     assert_eq!(judged(&world)["held"], false);
@@ -54,7 +54,7 @@ fn what_is_old_by_a_jump_stays_until_an_operator_accepts_the_clock() {
     assert_eq!(client.produce("events", 0, -1, &old), (ErrorCode::None, 0));
     drop(client);
 
-    // As a machine leaves it whose clock jumped ten days ahead and that was restarted.
+    // Write the state that a restart after a ten-day forward jump would leave behind.
     world.broker.stop();
     let believed = now - 10 * DAY_MS;
     std::fs::write(world.broker.data().join("clock"), format!("version: 0\nbelieved: {believed}\nheld: 1\n"))
@@ -78,14 +78,14 @@ fn what_is_old_by_a_jump_stays_until_an_operator_accepts_the_clock() {
     assert_eq!(accepted.code, Some(0), "{}", accepted.err);
     until("the end of the hold", || judged(&world)["held"] == false);
     until("the deletion of what is old", || starts_at(&world, "events") == 1);
-    // A restart asks nobody again.
+    // The accepted clock stays trusted after a restart.
     world.broker.restart();
     until("the first report", || clock(&world, &[]).code == Some(0));
     assert_eq!(judged(&world)["held"], false);
 }
 
 #[test]
-fn an_endpoint_that_is_not_there_is_told_in_one_sentence() {
+fn unreachable_admin_endpoint_gives_a_one_line_error() {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ringlog"));
     let said = said(command.args(["clock", "--admin", "127.0.0.1:1"]).output().expect("the binary runs"));
     assert_eq!(said.code, Some(4));
@@ -93,7 +93,7 @@ fn an_endpoint_that_is_not_there_is_told_in_one_sentence() {
 }
 
 #[test]
-fn a_clock_behind_what_the_store_knows_refuses_nobody_who_has_the_right_time() {
+fn current_timestamps_are_accepted_when_the_clock_is_behind_the_stored_time() {
     let mut world = World::start();
     world.topic("orders", &[0]);
     world.broker.stop();

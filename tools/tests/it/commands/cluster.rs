@@ -1,11 +1,12 @@
-//! `ringlog cluster` and `broker`, and what every command understands: where the brokers are, patterns, JSON.
+//! Tests `ringlog cluster`, `ringlog broker` and the options that all commands share: broker addresses, name patterns
+//! and JSON output.
 
 use crate::brokers::ports;
 use crate::commands::World;
 use crate::harness::{page, samples, until};
 
 #[test]
-fn a_cluster_tells_its_id_its_brokers_and_whether_it_is_well() {
+fn cluster_command_reports_id_brokers_and_health() {
     let world = World::start();
     world.topic("orders", &[1, 1]);
     let cluster = world.json(&["cluster"]);
@@ -24,7 +25,7 @@ fn a_cluster_tells_its_id_its_brokers_and_whether_it_is_well() {
     assert_eq!(world.ok(&["cluster", "status"]), table, "and nothing to raise an alarm for");
 }
 
-/// Three brokers that are one cluster.
+/// Starts a cluster of three brokers.
 fn three() -> Vec<World> {
     let ports = ports::<3>();
     let voters: Vec<String> = (1..).zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
@@ -33,7 +34,7 @@ fn three() -> Vec<World> {
         let (id, listen) = (format!("node.id={id}"), format!("interbroker.listen={port}"));
         World::with("0", &[&id, &listen, &voters, "admin.listen=127.0.0.1:0"])
     };
-    // Each waits for the others.
+    // Start them concurrently, because each waits for the others.
     std::thread::scope(|scope| {
         let starting: Vec<_> = (1..).zip(ports).map(|at| scope.spawn(move || start(at))).collect();
         starting.into_iter().map(|world| world.join().expect("it starts")).collect()
@@ -41,7 +42,7 @@ fn three() -> Vec<World> {
 }
 
 #[test]
-fn a_broker_that_is_out_of_reach_is_told_to_people_scripts_and_alarms() {
+fn unreachable_broker_appears_in_status_output_metrics_and_health() {
     let mut worlds = three();
     worlds[0].ok(&["topic", "create", "orders", "-p", "3", "-r", "3", "-c", "min.insync.replicas=3"]);
     until("all replicas are in sync", || worlds[1].run(&["cluster", "status"]).code == Some(0));
@@ -71,7 +72,7 @@ fn a_broker_that_is_out_of_reach_is_told_to_people_scripts_and_alarms() {
         assert!(home.contains("Broker 3 is offline"), "{home}");
         assert!(home.contains("3 partitions are below min.insync.replicas"), "{home}");
     }
-    // One of three can change nothing, and says so.
+    // One broker out of three has no quorum, and must report that.
     drop(worlds.pop());
     until("nobody leads the metadata", || {
         let told = worlds[0].json(&["cluster"]);
@@ -80,24 +81,24 @@ fn a_broker_that_is_out_of_reach_is_told_to_people_scripts_and_alarms() {
     });
 }
 
-/// An address of ours where nobody listens: connections are refused there for as long as it lives.
+/// Binds a local address without listening, so that connections to it are refused while the socket exists.
 fn nobody_at(address: &str) -> Option<(socket2::Socket, String)> {
     let address: std::net::SocketAddr = address.parse().expect("an address");
     let socket =
         socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::STREAM, None).ok()?;
-    // A machine without IPv6 has none of its addresses.
+    // Binding an IPv6 address fails on a machine without IPv6.
     socket.bind(&address.into()).ok()?;
     let bound = socket.local_addr().expect("it is bound").as_socket().expect("of the internet").to_string();
     Some((socket, bound))
 }
 
 #[test]
-fn brokers_are_named_as_people_type_them() {
+fn broker_addresses_are_accepted_in_common_forms() {
     let world = World::start();
     let [(_one, one), (_two, two)] = [0, 1].map(|_| nobody_at("127.0.0.1:0").expect("a free port"));
     world.ok(&["topic", "create", "orders"]);
     let port = world.address.rsplit(':').next().expect("a port");
-    // `localhost` is this address first, and our broker listens on the other.
+    // `localhost` resolves to this IPv6 address first, but the broker listens on IPv4.
     let _six = nobody_at(&format!("[::1]:{port}"));
     let lists = [
         format!("{one}, {}", world.address),
@@ -122,7 +123,7 @@ fn brokers_are_named_as_people_type_them() {
 }
 
 #[test]
-fn names_may_be_there_or_not_where_that_is_said() {
+fn if_exists_and_if_not_exists_suppress_errors() {
     let world = World::start();
     world.ok(&["topic", "create", "orders", "-p", "2"]);
     world.refused(&["topic", "create", "orders"], 1, "TOPIC_ALREADY_EXISTS");
@@ -136,7 +137,7 @@ fn names_may_be_there_or_not_where_that_is_said() {
 }
 
 #[test]
-fn patterns_stand_for_the_names_that_are_there() {
+fn patterns_match_existing_topic_and_group_names() {
     let world = World::start();
     for topic in ["tmp-1", "tmp-2", "orders"] {
         world.ok(&["topic", "create", topic, "-p", "1"]);
@@ -156,7 +157,7 @@ fn patterns_stand_for_the_names_that_are_there() {
 }
 
 #[test]
-fn a_state_that_no_group_has_is_refused_with_the_known_ones() {
+fn unknown_group_state_is_rejected_with_the_valid_states() {
     let world = World::start();
     world.topic("orders", &[1]);
     world.ok(&["group", "reset-offsets", "pay", "-t", "orders", "--to-latest", "--execute"]);
@@ -168,7 +169,7 @@ fn a_state_that_no_group_has_is_refused_with_the_known_ones() {
 }
 
 #[test]
-fn a_topic_tells_its_size_and_its_offsets_at_a_time() {
+fn topic_commands_report_size_and_offsets_by_timestamp() {
     let world = World::start();
     world.topic("orders", &[5, 3]);
     let sized = world.json(&["topic", "list", "--size"]);
@@ -180,13 +181,13 @@ fn a_topic_tells_its_size_and_its_offsets_at_a_time() {
         rows.iter().map(|row| row["offset"].as_i64().unwrap_or(-1)).collect::<Vec<_>>()
     };
     assert_eq!((offsets("end"), offsets("earliest"), offsets("-1")), (vec![5, 3], vec![0, 0], vec![5, 3]));
-    // Records are at 1 s, 2 s … since the epoch.
+    // The records' timestamps are 1 s, 2 s and so on after the Unix epoch.
     assert_eq!(offsets("1970-01-01T00:00:04"), [3, -1]);
     assert_eq!(offsets("newest"), [4, 2]);
 }
 
 #[test]
-fn json_is_asked_for_in_one_way_and_in_the_old_ones() {
+fn json_output_accepts_the_format_option_and_legacy_flags() {
     let world = World::start();
     world.ok(&["topic", "create", "orders"]);
     for spelling in [&["--format", "json"][..], &["--format", "JSON"], &["--json"], &["-J"]] {

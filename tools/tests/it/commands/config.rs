@@ -1,9 +1,9 @@
-//! `ringlog config`.
+//! Tests `ringlog config`.
 
 use crate::commands::World;
 
 #[test]
-fn a_topics_setting_is_set_listed_described_and_deleted() {
+fn topic_config_is_set_listed_described_and_deleted() {
     let world = World::start();
     world.ok(&["topic", "create", "orders"]);
     let described =
@@ -22,7 +22,7 @@ fn a_topics_setting_is_set_listed_described_and_deleted() {
 }
 
 #[test]
-fn a_dry_run_checks_and_changes_nothing() {
+fn dry_run_validates_without_changing_anything() {
     let world = World::start();
     world.ok(&["topic", "create", "orders"]);
     let out = world.ok(&["config", "set", "topic/orders", "retention.ms=60000", "--dry-run"]);
@@ -32,7 +32,7 @@ fn a_dry_run_checks_and_changes_nothing() {
 }
 
 #[test]
-fn what_is_not_there_is_named() {
+fn errors_name_the_unknown_resource_or_setting() {
     let world = World::start();
     world.ok(&["topic", "create", "orders"]);
     world.refused(&["config", "describe", "topic/none"], 1, "UNKNOWN_TOPIC_OR_PARTITION");
@@ -42,7 +42,7 @@ fn what_is_not_there_is_named() {
 }
 
 #[test]
-fn a_broker_tells_its_settings_and_what_they_do() {
+fn describe_shows_broker_settings_with_documentation() {
     let world = World::start();
     let described = world.json(&["config", "describe", "broker/1", "num.partitions", "--docs"]);
     let setting = &described["configs"][0];
@@ -54,7 +54,7 @@ fn a_broker_tells_its_settings_and_what_they_do() {
 }
 
 #[test]
-fn settings_of_a_group_are_set_shown_listed_and_taken_back() {
+fn group_config_is_set_described_listed_and_deleted() {
     let world = World::start();
     let session = "consumer.session.timeout.ms";
     let described =

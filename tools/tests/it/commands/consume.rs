@@ -1,4 +1,4 @@
-//! `ringlog consume`: where it begins, and as a member of a group.
+//! Tests `ringlog consume`: start positions and group membership.
 
 use std::collections::BTreeSet;
 use std::io::BufRead;
@@ -6,7 +6,7 @@ use std::io::BufRead;
 use crate::commands::{World, committed};
 
 #[test]
-fn an_offset_counts_in_each_partition_and_none_keeps_the_others_from_being_read() {
+fn offset_out_of_range_in_one_partition_does_not_block_the_others() {
     let world = World::start();
     world.topic("orders", &[3, 7]);
     let said = world.run(&["consume", "-t", "orders", "-o", "5", "-e", "-f", "%p/%o\\n"]);
@@ -17,7 +17,7 @@ fn an_offset_counts_in_each_partition_and_none_keeps_the_others_from_being_read(
 }
 
 #[test]
-fn topics_are_named_as_with_rpk_and_kafkas_tools() {
+fn rpk_and_kafka_style_arguments_are_accepted() {
     let world = World::start();
     world.ok(&["topics", "create", "orders", "--replicas", "1"]);
     let said = world.feed(&["produce", "orders", "-H", "origin:shop"], b"one\ntwo\n");
@@ -30,7 +30,7 @@ fn topics_are_named_as_with_rpk_and_kafkas_tools() {
 }
 
 #[test]
-fn a_beginning_counts_from_the_start_from_the_end_or_from_a_time() {
+fn start_position_can_be_relative_to_start_end_or_a_timestamp() {
     let world = World::start();
     world.topic("orders", &[5]);
     let read = |from: &str| world.ok(&["consume", "-t", "orders", "-e", "-f", "%o", "-o", from]);
@@ -44,7 +44,7 @@ fn a_beginning_counts_from_the_start_from_the_end_or_from_a_time() {
 }
 
 #[test]
-fn a_group_goes_on_where_it_stopped() {
+fn group_resumes_from_its_committed_offset() {
     let world = World::start();
     world.topic("orders", &[5]);
     let read = |args: &[&str]| world.ok(&[&["consume", "-t", "orders", "-g", "pay"], args].concat());
@@ -98,7 +98,7 @@ fn two_members_share_a_topic_and_one_takes_over_from_the_other() {
 }
 
 #[test]
-fn a_number_of_seconds_is_a_time_of_today() {
+fn start_timestamp_in_unix_seconds_is_recognized() {
     let world = World::start();
     world.ok(&["topic", "create", "orders", "-p", "1"]);
     assert_eq!(world.feed(&["produce", "-t", "orders"], b"now\n").code, Some(0));
@@ -111,7 +111,7 @@ fn a_number_of_seconds_is_a_time_of_today() {
 }
 
 #[test]
-fn several_topics_and_a_pattern_are_read_by_one_consumer() {
+fn one_consumer_reads_several_topics_and_patterns() {
     let world = World::start();
     for topic in ["orders.eu", "orders.us", "returns", "other"] {
         world.topic(topic, &[1]);
@@ -136,7 +136,7 @@ fn several_topics_and_a_pattern_are_read_by_one_consumer() {
 }
 
 #[test]
-fn partitions_and_topics_that_are_added_are_read_from_their_start() {
+fn newly_added_partitions_and_topics_are_read_from_the_start() {
     let world = World::start();
     world.topic("orders", &[1]);
     let followers = [
@@ -170,7 +170,7 @@ fn partitions_and_topics_that_are_added_are_read_from_their_start() {
 }
 
 #[test]
-fn a_consumer_outlives_a_restart_of_its_broker() {
+fn consumer_survives_a_broker_restart() {
     let mut world = World::start();
     world.topic("orders", &[1]);
     let alone = world.spawn(&["consume", "-t", "orders", "-n", "2"]);

@@ -1,4 +1,4 @@
-//! `ringlog group list`, `describe`, `delete`.
+//! Tests `ringlog group list`, `describe` and `delete`.
 
 use crate::commands::{World, committed};
 
@@ -32,7 +32,7 @@ fn a_group_is_listed_described_and_deleted() {
 }
 
 #[test]
-fn lag_in_seconds_is_the_age_of_the_first_record_not_read() {
+fn lag_in_seconds_is_the_age_of_the_first_unread_record() {
     let world = World::start();
     world.topic("orders", &[3, 2]);
     world.ok(&["group", "reset-offsets", "pay", "-t", "orders:0", "--to-offset", "1", "--execute"]);
@@ -41,7 +41,7 @@ fn lag_in_seconds_is_the_age_of_the_first_record_not_read() {
     let described = world.json(&["group", "describe", "pay"]);
     let after = server::runtime::clock::now().wall.0;
     let rows = &described["groups"][0]["partitions"];
-    // The second record was written two seconds after the epoch.
+    // The second record's timestamp is 2 s after the Unix epoch.
     let seconds = rows[0]["lag_seconds"].as_f64().expect("known");
     let range = (before - 2000) as f64 / 1000.0..=(after - 2000) as f64 / 1000.0;
     assert!(range.contains(&seconds), "{seconds} is not in {range:?}");
@@ -49,7 +49,7 @@ fn lag_in_seconds_is_the_age_of_the_first_record_not_read() {
 }
 
 #[test]
-fn a_described_group_names_its_members_and_their_partitions() {
+fn describe_lists_members_and_their_assignments() {
     let world = World::start();
     world.topic("orders", &[1, 1, 1]);
     let _first = world.spawn(&["consume", "-t", "orders", "-g", "pay"]);
@@ -70,7 +70,7 @@ fn a_described_group_names_its_members_and_their_partitions() {
 }
 
 #[test]
-fn a_group_of_a_deleted_topic_is_described_without_it() {
+fn group_is_still_described_after_one_of_its_topics_is_deleted() {
     let world = World::start();
     world.topic("orders", &[1]);
     world.topic("gone", &[1]);
@@ -84,7 +84,7 @@ fn a_group_of_a_deleted_topic_is_described_without_it() {
 }
 
 #[test]
-fn the_lag_of_a_group_that_has_committed_nothing_is_unknown() {
+fn lag_is_unknown_for_a_group_without_commits() {
     let world = World::start();
     world.topic("orders", &[3]);
     let _member = world.spawn(&["consume", "-t", "orders", "-g", "pay", "-o", "end"]);
@@ -94,7 +94,7 @@ fn the_lag_of_a_group_that_has_committed_nothing_is_unknown() {
 }
 
 #[test]
-fn names_may_follow_an_option_as_with_kafkas_tools() {
+fn topic_and_group_names_can_be_passed_as_kafka_style_options() {
     let world = World::start();
     world.ok(&["topic", "create", "--topic", "orders", "--partitions", "1"]);
     let altered = world.ok(&["topic", "alter", "--topic", "orders", "-c", "retention.ms=-1"]);

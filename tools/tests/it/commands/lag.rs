@@ -1,4 +1,4 @@
-//! Group lag on the metrics page.
+//! Tests the group lag metrics.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -14,7 +14,7 @@ fn page(world: &World) -> String {
     page
 }
 
-/// The page, once the core has said for the first time that there are commits.
+/// Polls the metrics page until it contains group lag, and returns the page.
 fn page_with_lag(world: &World) -> String {
     let deadline = std::time::Instant::now() + crate::commands::PATIENCE;
     loop {
@@ -34,17 +34,17 @@ fn value(page: &str, family: &str, partition: i32) -> f64 {
     line.unwrap_or_else(|| panic!("no {start} in {page}")).parse().expect("a number")
 }
 
-/// What a record of so many seconds after the epoch has waited, on a page asked for after `before` and read by now, in
-/// seconds: no other record of the topic fits.
+/// Returns the range of possible ages, in seconds, of a record with timestamp `second`, for a scrape between `before`
+/// and now. No other record of the topic has an age in that range.
 fn waited(before: i64, second: i64) -> RangeInclusive<f64> {
     let since = |ms: i64| (ms - second * 1000) as f64 / 1000.0;
-    // A page shows three decimals.
+    // The metrics page rounds to three decimals.
     since(before) - 0.001..=since(server::runtime::clock::now().wall.0) + 0.001
 }
 
 #[test]
-fn the_metrics_page_tells_how_far_a_group_is_behind() {
-    // The group's core and those of its partitions are not all one.
+fn metrics_report_group_lag_in_records_and_seconds() {
+    // Use two cores, so that the coordinator and the partitions are not all on the same one.
     let world = World::with("0,1", &["admin.listen=127.0.0.1:0"]);
     world.topic("orders", &[5, 3]);
     assert!(page(&world).contains("ringlog_group_series_left_out{} 0\n"), "no group yet");
@@ -54,7 +54,7 @@ fn the_metrics_page_tells_how_far_a_group_is_behind() {
     let page = page_with_lag(&world);
     assert_eq!((value(&page, "group_committed_offset", 0), value(&page, "group_lag", 0)), (2.0, 3.0));
     assert_eq!((value(&page, "group_lag", 1), value(&page, "group_lag_seconds", 1)), (0.0, 0.0));
-    // The third record was written three seconds after the epoch.
+    // The third record's timestamp is 3 s after the Unix epoch.
     let seconds = value(&page, "group_lag_seconds", 0);
     assert!(waited(before, 3).contains(&seconds), "{seconds}");
 }
@@ -74,11 +74,11 @@ fn lag_in_seconds_is_read_from_disk_after_a_restart() {
 }
 
 #[test]
-fn what_lies_below_the_log_start_is_no_lag_and_has_no_age() {
+fn deleted_records_do_not_count_towards_lag() {
     let world = World::with("0", &["admin.listen=127.0.0.1:0"]);
     world.topic("orders", &[5, 5]);
     world.ok(&["group", "reset-offsets", "pay", "-t", "orders", "--to-offset", "1", "--execute"]);
-    // The page remembers the age of the first unread record as long as that is there.
+    // This scrape caches the timestamp of the first unread record, which is valid only while that record exists.
     assert_eq!(value(&page_with_lag(&world), "group_lag", 0), 4.0);
     let before = server::runtime::clock::now().wall.0;
     let below = ["--delete-records-before", "0:5", "--delete-records-before", "1:3"];

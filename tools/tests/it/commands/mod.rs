@@ -1,4 +1,4 @@
-//! The commands of every day, as a user types them, against a broker of our own.
+//! Tests the everyday `ringlog` commands against a local broker, as a user would run them.
 
 mod access;
 mod capture;
@@ -26,13 +26,13 @@ use std::time::{Duration, Instant};
 use crate::harness::{Broker, PATIENCE};
 use serde_json::Value;
 
-/// A broker, and what users do with it.
+/// Test fixture: a broker, with helpers to run commands against it.
 struct World {
     broker: Broker,
     address: String,
 }
 
-/// What a command left behind.
+/// The exit code and output of a command.
 struct Said {
     code: Option<i32>,
     out: String,
@@ -44,7 +44,7 @@ impl World {
         World::with("0", &[])
     }
 
-    /// On these CPUs, with further settings.
+    /// Starts a broker on the CPUs in `cores`, with the additional settings in `set`.
     fn with(cores: &str, set: &[&str]) -> World {
         let set = [&["group.initial.rebalance.delay.ms=0"], set].concat();
         let broker = Broker::start_on(cores, &set);
@@ -59,23 +59,24 @@ impl World {
         command
     }
 
-    /// Runs a command to its end.
+    /// Runs a command and waits for it to exit.
     fn run(&self, args: &[&str]) -> Said {
         said(self.command(args).output().expect("the binary runs"))
     }
 
-    /// Runs a command that reads this.
+    /// Runs a command with `input` on stdin.
     fn feed(&self, args: &[&str], input: &[u8]) -> Said {
         let mut child = self.command(args).stdin(Stdio::piped()).spawn().expect("the binary runs");
         let mut stdin = child.stdin.take().expect("piped");
         std::thread::scope(|scope| {
-            // It may have seen enough before the end.
+            // Ignore write errors, because the command may exit before it has read all input.
             scope.spawn(move || drop(stdin.write_all(input)));
             said(child.wait_with_output().expect("it ends"))
         })
     }
 
-    /// Sends this to a new topic of one partition, and reads all of it back, each record as `[KEY=VALUE]`.
+    /// Produces `input` to a new single-partition topic and consumes it again, formatting each record as
+    /// `[KEY=VALUE]`.
     #[track_caller]
     fn through(&self, topic: &str, options: &[&str], input: &[u8]) -> String {
         self.ok(&["topic", "create", topic, "-p", "1"]);
@@ -84,13 +85,13 @@ impl World {
         self.ok(&["consume", "-t", topic, "-e", "-f", "[%k=%v]"])
     }
 
-    /// Stops the broker and starts it again where it was.
+    /// Restarts the broker on the same address.
     fn restart(&mut self) {
         let set = format!("listeners=PLAINTEXT://{}", self.address);
         self.broker.restart_with(&set);
     }
 
-    /// Runs a command that must succeed; what it printed.
+    /// Runs a command, asserts that it succeeds, and returns its standard output.
     #[track_caller]
     fn ok(&self, args: &[&str]) -> String {
         let said = self.run(args);
@@ -98,7 +99,7 @@ impl World {
         said.out
     }
 
-    /// The same, as JSON.
+    /// Runs a command with `--format json`, asserts that it succeeds, and parses its output.
     #[track_caller]
     fn json(&self, args: &[&str]) -> Value {
         let out = self.ok(&[args, &["--format", "json"]].concat());
@@ -107,7 +108,7 @@ impl World {
         value
     }
 
-    /// Runs a command that must fail with this code and these words.
+    /// Asserts that a command exits with `code` and that its standard error contains `says`.
     #[track_caller]
     fn refused(&self, args: &[&str], code: i32, says: &str) {
         let said = self.run(args);
@@ -119,12 +120,12 @@ impl World {
         Running(Some(self.command(args).spawn().expect("the binary runs")))
     }
 
-    /// The same, with an input that is written to.
+    /// Starts a command in the background, with a pipe as its stdin.
     fn spawn_fed(&self, args: &[&str]) -> Running {
         Running(Some(self.command(args).stdin(Stdio::piped()).spawn().expect("the binary runs")))
     }
 
-    /// Waits until a command prints this.
+    /// Repeats a command until its output equals `wanted`.
     #[track_caller]
     fn until_printed(&self, args: &[&str], wanted: &str) {
         let deadline = Instant::now() + PATIENCE;
@@ -138,8 +139,8 @@ impl World {
         }
     }
 
-    /// A topic whose partitions hold this many records each, the values `PARTITION-NUMBER`, at 1 s, 2 s … since
-    /// the epoch.
+    /// Creates a topic with `records[p]` records in partition `p`. Values are `PARTITION-NUMBER`, and timestamps are
+    /// 1 s, 2 s and so on after the Unix epoch.
     fn topic(&self, name: &str, records: &[usize]) {
         let mut client = self.broker.client();
         client.create_topic(name, records.len() as i32, &[("retention.ms", "-1")]);
@@ -153,7 +154,7 @@ impl World {
         }
     }
 
-    /// Waits until the group is in this state with so many members.
+    /// Waits until the group has the given state and number of members, and returns its description.
     #[track_caller]
     fn await_group(&self, group: &str, state: &str, members: usize) -> Value {
         let deadline = Instant::now() + PATIENCE;
@@ -178,7 +179,7 @@ impl World {
     }
 }
 
-/// The committed offset of a partition of a described group.
+/// Returns a partition's committed offset from a group description.
 fn committed(group: &Value, partition: usize) -> &Value {
     &group["partitions"][partition]["committed_offset"]
 }
@@ -188,27 +189,27 @@ fn said(output: Output) -> Said {
     Said { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
 }
 
-/// A command that runs until it is told to stop.
+/// A command that runs in the background until it is stopped.
 struct Running(Option<Child>);
 
 impl Running {
-    /// Writes to it.
+    /// Writes `text` to the command's stdin.
     fn write(&mut self, text: &str) {
         let input = self.0.as_mut().and_then(|child| child.stdin.as_mut()).expect("its input is a pipe");
         input.write_all(text.as_bytes()).expect("it reads");
     }
 
-    /// What it prints, as it comes.
+    /// Returns a reader for the command's standard output.
     fn output(&mut self) -> impl BufRead {
         BufReader::new(self.0.as_mut().and_then(|child| child.stdout.take()).expect("its output is a pipe"))
     }
 
-    /// Ends its input, and what it left behind.
+    /// Closes stdin, waits for the command to exit and returns its result.
     fn finish(mut self) -> Said {
         said(self.0.take().expect("it runs").wait_with_output().expect("it ends"))
     }
 
-    /// The wish to stop, twice as `timeout` sends it, and what it left behind.
+    /// Sends SIGINT twice, as `timeout` does, and returns the command's result.
     fn interrupt(mut self) -> Said {
         let child = self.0.take().expect("it runs");
         let pid = rustix::process::Pid::from_child(&child);

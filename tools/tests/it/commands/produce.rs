@@ -1,4 +1,4 @@
-//! `ringlog produce`: whatever people feed it.
+//! Tests `ringlog produce` with various kinds of input.
 
 use crate::commands::World;
 
@@ -7,7 +7,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
-fn text_arrives_as_lines_whichever_program_saved_it() {
+fn lines_are_decoded_from_any_encoding_and_line_ending() {
     let world = World::start();
     let windows = "\u{feff}k1:Grüße\r\nk2:v2\r\n";
     let forms: [(&str, Vec<u8>); 6] = [
@@ -36,7 +36,7 @@ fn text_arrives_as_lines_whichever_program_saved_it() {
 }
 
 #[test]
-fn a_tombstone_of_a_windows_file_is_one() {
+fn empty_value_before_crlf_is_a_tombstone() {
     let world = World::start();
     world.ok(&["topic", "create", "orders", "-p", "1"]);
     assert_eq!(world.feed(&["produce", "-t", "orders", "-K", ":", "-Z"], b"k1:v1\r\nk1:\r\n").code, Some(0));
@@ -44,7 +44,7 @@ fn a_tombstone_of_a_windows_file_is_one() {
 }
 
 #[test]
-fn a_delimiter_is_typed_as_it_is_read() {
+fn delimiters_accept_escape_sequences() {
     let world = World::start();
     assert_eq!(world.through("tab", &["-K", r"\t"], b"k1\tv1\nk2\tv2\n"), "[k1=v1][k2=v2]");
     assert_eq!(
@@ -57,7 +57,7 @@ fn a_delimiter_is_typed_as_it_is_read() {
 }
 
 #[test]
-fn bytes_stay_as_they_are_where_that_is_asked_for() {
+fn binary_formats_preserve_bytes() {
     let world = World::start();
     world.ok(&["topic", "create", "bytes", "-p", "1"]);
     let input = b"\xFF\xFEa\0\r\n\xEF\xBB\xBF\0\x80\n";
@@ -67,7 +67,7 @@ fn bytes_stay_as_they_are_where_that_is_asked_for() {
     world.ok(&["topic", "create", "whole", "-p", "1"]);
     assert_eq!(world.feed(&["produce", "-t", "whole", "--format", "whole"], input).code, Some(0));
     assert_eq!(hex("whole"), "fffe61000d0aefbbbf00800a\n");
-    // And what was printed goes in again.
+    // The hex and base64 output can be produced again.
     world.ok(&["topic", "create", "again", "-p", "1"]);
     for coding in ["hex", "base64"] {
         let printed = world.ok(&["consume", "-t", "whole", "-e", "-f", coding]);
@@ -77,7 +77,7 @@ fn bytes_stay_as_they_are_where_that_is_asked_for() {
 }
 
 #[test]
-fn lines_that_fit_arrive_whatever_stands_beside_them() {
+fn lines_within_the_size_limit_are_sent_despite_large_neighbors() {
     let world = World::start();
     let line = |letter: &str, bytes: usize| format!("{}\n", letter.repeat(bytes));
     let sizes = |topic: &str| world.ok(&["consume", "-t", topic, "-e", "-f", "%V "]);
@@ -88,7 +88,7 @@ fn lines_that_fit_arrive_whatever_stands_beside_them() {
 
     world.ok(&["topic", "create", "long", "-p", "1"]);
     let input = ["first\n".to_owned(), line("b", 1_200_000), "last\n".to_owned()].concat();
-    // Compressed, even the long one is short enough.
+    // With compression, even the long line fits the size limit.
     for (options, code, arrived) in
         [(&[][..], Some(1), "5 4 "), (&["-z", "zstd"], Some(0), "5 4 5 1200000 4 ")]
     {
@@ -103,7 +103,7 @@ fn lines_that_fit_arrive_whatever_stands_beside_them() {
 }
 
 #[test]
-fn a_line_that_the_topic_refuses_goes_alone() {
+fn rejected_line_does_not_affect_other_lines() {
     let world = World::start();
     world.ok(&["topic", "create", "table", "-p", "1", "-c", "cleanup.policy=compact"]);
     let said = world.feed(&["produce", "-t", "table", "-K", ":"], b"k1:v1\nno key\nk2:v2\nnone\nk3:v3\n");
@@ -120,7 +120,7 @@ fn a_line_that_the_topic_refuses_goes_alone() {
 }
 
 #[test]
-fn what_is_consumed_as_json_is_produced_again_whole() {
+fn json_output_round_trips_through_produce() {
     let world = World::start();
     for topic in ["from", "to"] {
         world.ok(&["topic", "create", topic, "-p", "3"]);
@@ -159,7 +159,7 @@ fn what_is_consumed_as_json_is_produced_again_whole() {
 }
 
 #[test]
-fn a_producer_finds_its_leader_again_and_sends_nothing_twice() {
+fn producer_reconnects_after_a_restart_without_duplicates() {
     let mut world = World::start();
     world.ok(&["topic", "create", "log", "-p", "1"]);
     let mut producer = world.spawn_fed(&["produce", "-t", "log"]);

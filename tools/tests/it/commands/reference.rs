@@ -1,4 +1,4 @@
-//! `ringlog completions` and `ringlog man`.
+//! Tests `ringlog completions` and `ringlog man`.
 
 use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
@@ -11,7 +11,7 @@ fn ringlog(args: &[&str]) -> String {
 }
 
 #[test]
-fn every_shell_gets_completions_that_know_the_commands() {
+fn completions_for_every_shell_include_the_commands() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = ringlog(&["completions", shell]);
         assert!(script.contains("reset-offsets") && script.contains("ringlog"), "{shell}");
@@ -19,7 +19,7 @@ fn every_shell_gets_completions_that_know_the_commands() {
 }
 
 #[test]
-fn bash_takes_its_completions() {
+fn bash_completions_have_valid_syntax() {
     let mut script = tempfile::NamedTempFile::new().expect("a file");
     script.write_all(ringlog(&["completions", "bash"]).as_bytes()).expect("written");
     let status = Command::new("bash").arg("-n").arg(script.path()).status().expect("bash");
@@ -27,7 +27,7 @@ fn bash_takes_its_completions() {
 }
 
 #[test]
-fn there_is_a_manual_page_for_each_command() {
+fn every_command_has_a_man_page() {
     assert!(ringlog(&["man"]).starts_with(".ie"));
     let dir = tempfile::tempdir().expect("a directory");
     ringlog(&["man", "--dir", dir.path().to_str().expect("utf-8")]);
@@ -38,7 +38,7 @@ fn there_is_a_manual_page_for_each_command() {
 }
 
 #[test]
-fn a_reader_that_has_gone_ends_a_command_as_it_ends_any_other() {
+fn closed_stdout_ends_a_command_with_sigpipe() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     let mut child =
         command.arg("man").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");

@@ -1,8 +1,8 @@
-//! `ringlog group reset-offsets`.
+//! Tests `ringlog group reset-offsets`.
 
 use crate::commands::World;
 
-/// A group that stands at 2 of 5 in partition 0 and at 1 of 3 in partition 1.
+/// Creates a group with committed offset 2 in partition 0 (5 records) and offset 1 in partition 1 (3 records).
 fn world() -> World {
     let world = World::start();
     world.topic("orders", &[5, 3]);
@@ -11,7 +11,7 @@ fn world() -> World {
     world
 }
 
-/// Where the group stands.
+/// Returns the group's committed offsets.
 #[track_caller]
 fn stands(world: &World) -> Vec<i64> {
     let described = world.json(&["group", "describe", "pay"]);
@@ -19,7 +19,7 @@ fn stands(world: &World) -> Vec<i64> {
     rows.iter().map(|r| r["committed_offset"].as_i64().expect("committed")).collect()
 }
 
-/// Where a reset would lead.
+/// Runs `reset-offsets` with `args` and returns the new offsets that it reports.
 #[track_caller]
 fn plan(world: &World, args: &[&str]) -> Vec<i64> {
     let value = world.json(&[&["group", "reset-offsets", "pay"], args].concat());
@@ -29,7 +29,7 @@ fn plan(world: &World, args: &[&str]) -> Vec<i64> {
 }
 
 #[test]
-fn a_reset_changes_nothing_until_it_is_executed() {
+fn reset_changes_nothing_without_execute() {
     let world = world();
     assert_eq!(plan(&world, &["-t", "orders", "--to-earliest"]), [0, 0]);
     assert_eq!(plan(&world, &["-t", "orders", "--to-earliest", "--dry-run"]), [0, 0]);
@@ -41,7 +41,7 @@ fn a_reset_changes_nothing_until_it_is_executed() {
 }
 
 #[test]
-fn a_reset_leads_to_each_place_that_kafkas_tool_knows() {
+fn reset_supports_every_target_of_kafkas_tool() {
     let world = world();
     let cases: [(&[&str], [i64; 2]); 9] = [
         (&["--to-earliest"], [0, 0]),
@@ -50,7 +50,7 @@ fn a_reset_leads_to_each_place_that_kafkas_tool_knows() {
         (&["--to-offset", "1"], [1, 1]),
         (&["--shift-by", "1"], [3, 2]),
         (&["--shift-by", "-1"], [1, 0]),
-        // Records are at 1 s, 2 s … since the epoch.
+        // The records' timestamps are 1 s, 2 s and so on after the Unix epoch.
         (&["--to-datetime", "1970-01-01T00:00:02.5"], [2, 2]),
         (&["--to-datetime", "1970-01-01T01:00:03+01:00"], [2, 2]),
         (&["--by-duration", "PT1H"], [5, 3]),
@@ -61,7 +61,7 @@ fn a_reset_leads_to_each_place_that_kafkas_tool_knows() {
 }
 
 #[test]
-fn an_offset_that_a_partition_does_not_have_becomes_the_nearest() {
+fn out_of_range_offset_is_clamped() {
     let world = world();
     let said = world.run(&["group", "reset-offsets", "pay", "-t", "orders", "--to-offset", "4", "--execute"]);
     assert!(said.err.contains("offset 4 is out of range for orders:1 (0 to 3); using 3"), "{}", said.err);
@@ -69,7 +69,7 @@ fn an_offset_that_a_partition_does_not_have_becomes_the_nearest() {
 }
 
 #[test]
-fn a_reset_of_some_partitions_leaves_the_others() {
+fn resetting_some_partitions_leaves_the_others_unchanged() {
     let world = world();
     assert_eq!(plan(&world, &["-t", "orders:1", "--to-latest", "--execute"]), [3]);
     assert_eq!(stands(&world), [2, 3]);
@@ -88,7 +88,7 @@ fn a_reset_of_some_partitions_leaves_the_others() {
 }
 
 #[test]
-fn an_exported_plan_is_read_from_its_file() {
+fn exported_plan_can_be_applied_with_from_file() {
     let world = world();
     let export = world.ok(&["group", "reset-offsets", "pay", "--all-topics", "--to-current", "--export"]);
     assert_eq!(export, "orders,0,2\norders,1,1\n");
@@ -108,7 +108,7 @@ fn an_exported_plan_is_read_from_its_file() {
 }
 
 #[test]
-fn a_group_with_members_is_not_reset() {
+fn reset_is_rejected_while_the_group_has_members() {
     let world = world();
     let member = world.spawn(&["consume", "-t", "orders", "-g", "pay"]);
     world.await_group("pay", "Stable", 1);
@@ -121,7 +121,7 @@ fn a_group_with_members_is_not_reset() {
 }
 
 #[test]
-fn a_group_that_was_never_there_is_given_offsets_but_not_shifted() {
+fn new_group_can_be_given_offsets_but_not_shifted() {
     let world = world();
     let args = ["group", "reset-offsets", "new", "-t", "orders"];
     world.refused(&[&args[..], &["--shift-by", "1"]].concat(), 1, "has no committed offset to shift from");
@@ -135,7 +135,7 @@ fn a_group_that_was_never_there_is_given_offsets_but_not_shifted() {
 }
 
 #[test]
-fn a_reset_without_a_target_or_a_scope_is_wrong_usage() {
+fn reset_without_a_target_or_scope_is_a_usage_error() {
     let world = World::start();
     world.refused(&["group", "reset-offsets", "pay", "-t", "orders"], 2, "--to-earliest");
     world.refused(&["group", "reset-offsets", "pay", "--to-latest"], 2, "--all-topics");
@@ -147,7 +147,7 @@ fn a_reset_without_a_target_or_a_scope_is_wrong_usage() {
 }
 
 #[test]
-fn a_file_says_which_partitions_alone() {
+fn from_file_rejects_a_topic_option_and_an_empty_file() {
     let world = world();
     let dir = tempfile::tempdir().expect("a folder");
     let file = dir.path().join("to.csv");

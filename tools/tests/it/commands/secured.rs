@@ -1,4 +1,4 @@
-//! Commands and loads at listeners that want TLS or a login.
+//! Tests commands and benchmarks against listeners that require TLS or authentication.
 
 use std::io::BufRead;
 
@@ -12,14 +12,15 @@ use super::{World, said};
 
 const PASSWORD: &str = "open-sesame";
 
-/// A broker with one listener, and a folder with `cert.pem` and `key.pem`, which it shows and trusts.
+/// A broker with one listener, and a directory with its `cert.pem` and `key.pem`. The broker both presents and trusts
+/// that certificate.
 pub(super) struct Secured {
     pub(super) world: World,
     dir: tempfile::TempDir,
 }
 
 impl Secured {
-    /// It knows `admin` by PLAIN, and the file `token` by OAUTHBEARER.
+    /// Starts a broker that accepts the user `admin` over PLAIN, and the token in the file `token` over OAUTHBEARER.
     pub(super) fn start(protocol: &str, more: &[&str]) -> Secured {
         let dir = crate::harness::directory();
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
@@ -46,7 +47,7 @@ impl Secured {
         Secured { world: World::with("0", &set), dir }
     }
 
-    /// Runs a command line in the folder: its exit code, and all that it printed.
+    /// Runs a command line in the fixture's directory. Returns its exit code and its combined stdout and stderr.
     fn run(&self, line: &str) -> (Option<i32>, String) {
         let mut command = self.world.command(&line.split_whitespace().collect::<Vec<_>>());
         let said = said(command.current_dir(&self.dir).env("PASSWORD", PASSWORD).output().unwrap());
@@ -55,7 +56,7 @@ impl Secured {
         (said.code, all)
     }
 
-    /// Runs one that must end with this code and say this; all that it printed.
+    /// Runs a command line, asserts that it exits with `code` and prints `says`, and returns its output.
     #[track_caller]
     pub(super) fn check(&self, line: &str, code: i32, says: &str) -> String {
         let (ended, all) = self.run(line);
@@ -72,7 +73,7 @@ impl Secured {
     }
 }
 
-/// A key set, and a token that its key has signed.
+/// Generates a JSON Web Key Set and a token signed with its key.
 fn issue() -> (String, String) {
     let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_FIXED_SIGNING);
     let pkcs8 = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
@@ -89,7 +90,7 @@ fn issue() -> (String, String) {
 }
 
 #[test]
-fn settings_are_taken_as_java_librdkafka_and_rpk_have_them() {
+fn java_librdkafka_and_rpk_security_settings_are_accepted() {
     let secured = Secured::start("SASL_SSL", &[]);
     let authority = secured.read("cert.pem").trim().replace('\n', " \\\n  ");
     let java = format!(
@@ -113,7 +114,7 @@ fn settings_are_taken_as_java_librdkafka_and_rpk_have_them() {
 }
 
 #[test]
-fn who_does_not_get_in_is_told_why() {
+fn connection_and_authentication_failures_explain_the_cause() {
     let secured = Secured::start("SASL_SSL", &[]);
     secured.write("other.pem", &rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap().cert.pem());
     secured.write("typo", "security.protocoll=SSL\n");
@@ -146,7 +147,7 @@ fn who_does_not_get_in_is_told_why() {
 }
 
 #[test]
-fn a_client_shows_its_certificate() {
+fn client_presents_its_certificate_for_mutual_tls() {
     let secured = Secured::start("SSL", &["ssl.client.auth=required"]);
     secured.check("cluster -X tls.ca=cert.pem", 4, "client certificate");
     secured.check("cluster -X tls.ca=cert.pem -X tls.cert=cert.pem -X tls.key=key.pem", 0, "");
@@ -158,7 +159,7 @@ fn a_client_shows_its_certificate() {
 }
 
 #[test]
-fn a_typed_password_leaves_the_process_list() {
+fn password_argument_is_hidden_from_the_process_list() {
     let secured = Secured::start("SASL_PLAINTEXT", &[]);
     let login = ["-Xsasl.mechanism=PLAIN", "-Xuser=admin", "-X", "pass=open-sesame"];
     let with = |args: &[&'static str]| [args, &login].concat();
@@ -173,13 +174,13 @@ fn a_typed_password_leaves_the_process_list() {
 }
 
 #[test]
-fn a_load_outlasts_its_logins_and_its_report_has_no_secret() {
+fn bench_survives_reauthentication_and_its_report_has_no_secrets() {
     let secured = Secured::start("SASL_SSL", &["connections.max.reauth.ms=2500"]);
     let (code, all) = secured.run(
         "bench --rate 10 --arrivals fixed --producers 1 --record-size 100..300000 --warmup 0 --duration 3s --unpinned \
          --data . --out run -X tls.ca=cert.pem -X sasl.mechanism=PLAIN -X user=admin -X pass=open-sesame",
     );
-    // A busy machine may make the run invalid.
+    // Accept an invalid run (exit code 6), which a busy machine can cause.
     assert!(matches!(code, Some(0 | 6)), "{all}");
     let report: Value = serde_json::from_str(&secured.read("run/report.json")).unwrap();
     assert_eq!(report["check"]["read"], report["check"]["sent"], "{all}");

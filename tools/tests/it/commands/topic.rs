@@ -1,9 +1,9 @@
-//! `ringlog topic alter` and `describe`.
+//! Tests `ringlog topic alter` and `describe`.
 
 use crate::commands::World;
 
 #[test]
-fn settings_of_a_topic_are_altered_and_described() {
+fn topic_settings_are_altered_and_described() {
     let world = World::start();
     world.ok(&["topic", "create", "orders", "-p", "2", "-c", "retention.ms=1000"]);
     let out = world.ok(&["topic", "alter", "orders", "-c", "retention.ms=60000", "-c", "segment.ms=3600000"]);
@@ -22,7 +22,7 @@ fn settings_of_a_topic_are_altered_and_described() {
 }
 
 #[test]
-fn partitions_are_added_and_never_taken_away() {
+fn partition_count_can_only_increase() {
     let world = World::start();
     world.ok(&["topic", "create", "orders", "-p", "2"]);
     let count =
@@ -36,7 +36,7 @@ fn partitions_are_added_and_never_taken_away() {
 }
 
 #[test]
-fn records_are_deleted_below_an_offset_a_time_or_the_end() {
+fn records_are_deleted_before_an_offset_a_timestamp_or_the_end() {
     let world = World::start();
     world.topic("orders", &[5, 3]);
     let starts = || {
@@ -62,7 +62,7 @@ fn records_are_deleted_below_an_offset_a_time_or_the_end() {
     assert_eq!(starts(), [0, 0]);
     alter(&["0:2", "--yes"]);
     assert_eq!(starts(), [2, 0]);
-    // Records are at 1 s, 2 s … since the epoch.
+    // The records' timestamps are 1 s, 2 s and so on after the Unix epoch.
     alter(&["@1970-01-01T00:00:02", "--yes"]);
     assert_eq!(starts(), [2, 1]);
     alter(&["end", "--yes"]);
@@ -71,7 +71,7 @@ fn records_are_deleted_below_an_offset_a_time_or_the_end() {
 }
 
 #[test]
-fn of_two_starts_for_one_partition_the_later_holds() {
+fn higher_of_two_delete_offsets_for_a_partition_wins() {
     let world = World::start();
     world.topic("orders", &[5]);
     let twice =

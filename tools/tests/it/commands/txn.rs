@@ -1,4 +1,5 @@
-//! Transactions from the command line: what is sent in one, what readers see of it, and what an administrator does with those that stay open.
+//! Tests transactions from the command line: producing, visibility to consumers, and administration of open
+//! transactions.
 
 use base::record::{BatchBuilder, Codec};
 use base::{ProducerEpoch, ProducerId};
@@ -13,14 +14,14 @@ fn committed(world: &World) -> String {
 }
 
 #[test]
-fn an_input_counts_as_a_whole_or_not_at_all() {
+fn transactional_produce_commits_all_input_or_none() {
     let world = World::start();
     world.ok(&["topic", "create", "orders", "-p", "2", "-c", "cleanup.policy=compact"]);
     let produce = ["produce", "-t", "orders", "-p", "0", "-K", ":", "--transactional-id", "pay"];
     let said = world.feed(&produce, b"k1:one\nk2:two\n");
     assert_eq!(said.code, Some(0), "{}", said.err);
     assert_eq!(committed(&world), "one two ");
-    // A compacted topic takes no record without a key.
+    // A compacted topic rejects records without a key.
     let said = world.feed(&produce, b"k3:three\nfour\n");
     assert!(said.code != Some(0) && said.err.contains("no records were committed"), "{}", said.err);
     assert_eq!(committed(&world), "one two ");
@@ -33,7 +34,7 @@ fn an_input_counts_as_a_whole_or_not_at_all() {
 }
 
 #[test]
-fn what_a_producer_leaves_open_is_seen_and_aborted() {
+fn open_transaction_can_be_listed_and_aborted() {
     let world = World::start();
     world.ok(&["topic", "create", "orders", "-p", "1"]);
     let mut producer = world.spawn_fed(&["produce", "-t", "orders", "--transactional-id", "pay"]);
@@ -56,7 +57,7 @@ fn what_a_producer_leaves_open_is_seen_and_aborted() {
 }
 
 #[test]
-fn what_hangs_in_a_partition_is_found_and_ended_there() {
+fn hanging_transaction_is_found_and_aborted_in_its_partition() {
     let world = World::with("0", &["transaction.partition.verification.enable=false"]);
     world.ok(&["topic", "create", "orders", "-p", "1"]);
     let hanging = || world.json(&["txn", "hanging", "ord*", "--older-than", "0"])["hanging"].clone();
@@ -64,7 +65,7 @@ fn what_hangs_in_a_partition_is_found_and_ended_there() {
     producer.write("one\n");
     crate::harness::until("it is sent", || world.ok(&["consume", "-t", "orders", "-e"]) == "one\n");
     assert_eq!(hanging().as_array().map(Vec::len), Some(0), "its coordinator will end it");
-    // A broker that asks no coordinator lets in what none of them knows.
+    // With verification disabled, the broker accepts a transactional batch that no coordinator knows about.
     let mut builder = BatchBuilder::new(Codec::None);
     builder.set_producer(ProducerId(77), ProducerEpoch(0), 0);
     builder.set_transactional(true);
@@ -92,7 +93,7 @@ fn what_hangs_in_a_partition_is_found_and_ended_there() {
 }
 
 #[test]
-fn who_asks_for_what_is_not_there_is_told() {
+fn unknown_transactional_ids_and_states_are_rejected() {
     let world = World::start();
     world.refused(&["txn", "describe", "none"], 1, "TRANSACTIONAL_ID_NOT_FOUND");
     world.refused(&["txn", "abort", "none", "--yes"], 1, "TRANSACTIONAL_ID_NOT_FOUND");

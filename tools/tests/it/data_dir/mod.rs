@@ -1,4 +1,4 @@
-//! `ringlog log` against whole data directories, left behind by shards on the simulated disk.
+//! Tests `ringlog log` on complete data directories, written by shards on the simulated disk.
 
 mod backlog;
 mod sentences;
@@ -45,7 +45,7 @@ async fn create_topic(disk: SimDisk) {
     log.append(&records).await.expect("a fitting change");
 }
 
-/// A shard over what is there.
+/// Opens a shard on the simulated disk's current contents.
 async fn open_shard(world: &World) -> Shard<SimDisk> {
     let settings = TopicSettings { segment_bytes: 1 << 20, ..TopicSettings::default() };
     let hosted: Vec<_> = (0..PARTITIONS)
@@ -66,7 +66,7 @@ async fn open_shard(world: &World) -> Shard<SimDisk> {
     shard
 }
 
-/// Appends `BATCHES` batches of up to 9 KB over all partitions, one after another.
+/// Appends `BATCHES` batches of up to 9 KB sequentially, spread over all partitions.
 async fn run_shard(world: &World) -> Shard<SimDisk> {
     create_topic(world.disk(POOL)).await;
     let shard = open_shard(world).await;
@@ -108,7 +108,7 @@ async fn export(disk: SimDisk, to: PathBuf) {
     }
 }
 
-/// The directory that a shard leaves behind: closed, or crashed in the middle of its life.
+/// Returns the data directory of a shard that shut down cleanly or, if `clean` is false, crashed.
 fn data_dir(seed: u64, clean: bool) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let world = World::new(seed);
@@ -135,7 +135,7 @@ fn first_segment(dir: &Path) -> PathBuf {
 }
 
 #[test]
-fn a_closed_directory_is_sound_and_needs_no_journal() {
+fn cleanly_closed_directory_verifies_without_the_journal() {
     let dir = data_dir(1, true);
     let (damages, report) = verify(dir.path());
     assert_eq!(damages, 0);
@@ -145,7 +145,7 @@ fn a_closed_directory_is_sound_and_needs_no_journal() {
 }
 
 #[test]
-fn a_crashed_directory_is_sound_with_its_journal() {
+fn crashed_directory_verifies_with_its_journal() {
     for seed in 2..6 {
         let dir = data_dir(seed, false);
         let (damages, report) = verify(dir.path());
@@ -157,7 +157,7 @@ fn a_crashed_directory_is_sound_with_its_journal() {
 }
 
 #[test]
-fn damage_is_found_where_it_matters() {
+fn verify_detects_corrupt_and_missing_data() {
     let dir = data_dir(7, false);
     flip(&first_segment(dir.path()), 3_000);
     assert_eq!(verify(dir.path()).0, 1, "a batch in a segment");
@@ -202,7 +202,7 @@ fn verify_and_doctor_report_a_missing_cores_directory() {
 }
 
 #[test]
-fn a_frame_that_was_flushed_must_verify_and_the_last_need_not() {
+fn bad_flushed_frame_is_corruption_but_bad_last_frame_is_a_torn_write() {
     let dir = data_dir(8, false);
     let (_, lines) = ringlog(&["dump", dir.path().join("cores/0").to_str().expect("text")]);
     let sound = verify(dir.path()).1["batchesInJournal"].as_u64().expect("a count");
@@ -235,7 +235,7 @@ fn a_frame_that_was_flushed_must_verify_and_the_last_need_not() {
 }
 
 #[test]
-fn what_a_broker_found_damaged_is_listed_from_its_directory() {
+fn corruption_found_by_the_broker_is_listed_from_its_data_directory() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let world = World::new(11);
     world.run(|inner| async move {

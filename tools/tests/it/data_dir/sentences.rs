@@ -1,4 +1,5 @@
-//! Each kind of damage in a data directory is one line: the file, the place in it, and a sentence.
+//! Tests that `ringlog log verify` reports each kind of corruption as one line with the file, the position and a
+//! message.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ fn partition(dir: &Path, file: &str) -> PathBuf {
     dir.join(FileName::partition_dir(key(0)).as_str()).join(file)
 }
 
-/// Where the batches of a segment begin.
+/// Returns the start position of each batch in a segment.
 fn begins(bytes: &[u8]) -> Vec<usize> {
     let (mut at, mut found) = (0, Vec::new());
     while let Some(header) = BatchHeader::peek(&bytes[at..]) {
@@ -30,7 +31,7 @@ fn begins(bytes: &[u8]) -> Vec<usize> {
     found
 }
 
-/// The lines of one kind.
+/// Runs `verify` and returns the output lines of the given kind.
 fn lines(dir: &Path, kind: &str) -> Vec<Value> {
     let (damages, lines) = ringlog(&["verify", dir.to_str().expect("text")]);
     let of_damage = lines.iter().filter(|line| line["kind"] == "damage").count() as u64;
@@ -38,7 +39,8 @@ fn lines(dir: &Path, kind: &str) -> Vec<Value> {
     lines.into_iter().filter(|line| line["kind"] == kind).collect()
 }
 
-/// Exactly one line of damage, of this file, with a position, that says this.
+/// Asserts that `verify` reports exactly one corruption, in `file` at `position`, with a message that contains
+/// `words`.
 fn told(dir: &Path, file: &Path, position: Option<u64>, words: &str) {
     let damages = lines(dir, "damage");
     let [line] = &damages[..] else { panic!("{words}: {damages:?}") };
@@ -50,7 +52,7 @@ fn told(dir: &Path, file: &Path, position: Option<u64>, words: &str) {
 const LOG: &str = "00000000000000000000.log";
 
 #[test]
-fn a_segment_says_what_is_wrong_where() {
+fn segment_corruption_is_reported_with_cause_and_position() {
     type Change = fn(&mut Vec<u8>, &[usize]);
     let flip: Change = |bytes, begins| bytes[begins[4] + 70] ^= 1;
     let zero: Change = |bytes, begins| bytes[begins[4]..].fill(0);
@@ -74,7 +76,7 @@ fn a_segment_says_what_is_wrong_where() {
         assert_eq!(damages.len(), 1, "{name}: {damages:?}");
         told(dir.path(), &file, Some(begins[4] as u64), words);
     }
-    // Batches of another place: the right length would be chance, so one of the last is put over an earlier.
+    // Simulate a misplaced batch by giving one batch the wrong base offset.
     let dir = data_dir(1, true);
     let file = partition(dir.path(), LOG);
     let found = begins(&fs::read(&file).expect("there"));
@@ -92,7 +94,7 @@ fn a_segment_says_what_is_wrong_where() {
 }
 
 #[test]
-fn an_index_says_which_entry() {
+fn index_corruption_is_reported_with_the_entry() {
     let dir = data_dir(1, true);
     let file = partition(dir.path(), "00000000000000000000.index");
     change(&file, |bytes| bytes[8 * 3 + 7] ^= 1);
@@ -110,7 +112,7 @@ fn an_index_says_which_entry() {
 }
 
 #[test]
-fn a_checkpoint_says_why_it_does_not_count() {
+fn invalid_checkpoint_is_reported_with_the_reason() {
     let newest = |dir: &Path| {
         let (_, lines) = ringlog(&["dump", dir.join("cores/0").to_str().expect("text")]);
         let mut file = String::new();
@@ -134,7 +136,8 @@ fn a_checkpoint_says_why_it_does_not_count() {
         (|bytes| bytes.truncate(90), 90, "found 90 bytes, expected"),
     ];
     for (change_it, position, words) in cases {
-        // A closed directory has nothing in its journal: the older checkpoint alone would lose what it held.
+        // After a clean shutdown the journal is empty, so it cannot supply the changes that the older checkpoint
+        // lacks.
         let dir = data_dir(1, true);
         let file = newest(dir.path());
         change(&file, change_it);
@@ -166,8 +169,8 @@ fn lines_of_later(dir: &Path) -> Vec<String> {
 }
 
 #[test]
-fn a_journal_says_what_a_start_would() {
-    // Its header: the first frame stands in for it, as it does at a start.
+fn journal_corruption_is_classified_as_in_recovery() {
+    // Corrupt the file header. As in recovery, the first frame substitutes for it.
     let dir = data_dir(2, false);
     let sound = crate::data_dir::verify(dir.path()).1["batchesInJournal"].clone();
     for file in used(&dir.path().join("cores/0")) {
@@ -180,7 +183,7 @@ fn a_journal_says_what_a_start_would() {
     );
     assert_eq!(crate::data_dir::verify(dir.path()), (0, crate::data_dir::verify(dir.path()).1));
     assert_eq!(crate::data_dir::verify(dir.path()).1["batchesInJournal"], sound, "not one is lost");
-    // The first frame too: a start refuses.
+    // Also corrupt the first frame, which would make startup fail.
     let file = used(&dir.path().join("cores/0")).remove(0);
     change(&file, |bytes| bytes[4096..8192].fill(3));
     let damages = lines(dir.path(), "damage");
@@ -189,9 +192,9 @@ fn a_journal_says_what_a_start_would() {
     assert!(line["what"].as_str().expect("text").contains("header and first frame are both corrupt"));
 }
 
-/// A header of zeros is that of a file which was prepared and never used, and so these frames were passed over.
+/// An all-zero header normally marks a preallocated, unused file. `verify` must not skip the frames after it.
 #[test]
-fn a_journal_whose_header_was_lost_counts_as_it_does_at_a_start() {
+fn journal_with_a_zeroed_header_is_read_as_in_recovery() {
     let dir = data_dir(2, false);
     let sound = crate::data_dir::verify(dir.path());
     for file in used(&dir.path().join("cores/0")) {
@@ -202,7 +205,7 @@ fn a_journal_whose_header_was_lost_counts_as_it_does_at_a_start() {
     assert!(lines.iter().any(|line| line["kind"] == "frame"), "they are shown, too");
 }
 
-/// The journal files that were written to.
+/// Returns the journal files that have been written to.
 fn used(core: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(core).expect("there").map(|e| e.expect("listed").path());
     let is_used = |path: &PathBuf| {
@@ -215,7 +218,7 @@ fn used(core: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_journal_that_does_not_reach_back_to_a_checkpoint_is_damage() {
+fn gap_between_checkpoint_and_journal_is_reported_as_corruption() {
     let dir = data_dir(2, false);
     for slot in 0..2 {
         fs::remove_file(dir.path().join(format!("cores/0/checkpoint-{slot}"))).expect("there");
@@ -228,7 +231,7 @@ fn a_journal_that_does_not_reach_back_to_a_checkpoint_is_damage() {
 }
 
 #[test]
-fn small_files_say_which_byte() {
+fn corruption_in_small_partition_files_is_reported_with_the_position() {
     let dir = data_dir(1, true);
     for (name, words) in [("leader-epoch-checkpoint", "epoch"), ("partition.metadata", "metadata")] {
         let file = partition(dir.path(), name);

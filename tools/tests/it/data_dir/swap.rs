@@ -1,5 +1,4 @@
-//! `ringlog log verify` over directories of brokers that were stopped while compaction put a new segment in
-//! the place of old ones.
+//! Tests `ringlog log verify` on the directories of brokers that stopped while compaction was swapping segments.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use storage::shard::{Shard, ShardSettings};
 
 use crate::data_dir::{PARTITIONS, POOL, create_topic, export, key, ringlog};
 
-/// A shard of compacted topics with its jobs, over what is there.
+/// Opens a shard with compacted topics and its background tasks on the simulated disk's current contents.
 async fn open(world: &World, cleans: bool) -> Shard<SimDisk> {
     let settings = TopicSettings {
         cleanup: Cleanup::Compact,
@@ -45,7 +44,7 @@ async fn open(world: &World, cleans: bool) -> Shard<SimDisk> {
     shard
 }
 
-/// A closed directory of a topic with several segments to be compacted.
+/// Creates a cleanly closed directory with several segments that need compaction.
 fn dirty() -> World {
     let world = World::new(21);
     world.run(|inner| async move {
@@ -63,7 +62,7 @@ fn dirty() -> World {
     world
 }
 
-/// Compacts until the machine stops, or nothing is left to do. Whether it stopped.
+/// Runs compaction until it finishes or the simulated machine stops. Returns whether the machine stopped.
 fn compact(world: &World) -> bool {
     let inner = world.clone();
     let done = world.run_until_cut(async move {
@@ -76,7 +75,7 @@ fn compact(world: &World) -> bool {
 }
 
 #[test]
-fn a_stop_at_any_step_of_a_swap_is_told_in_one_sentence_and_is_no_damage() {
+fn swap_interrupted_at_any_step_is_reported_but_is_not_corruption() {
     let world = dirty();
     let before = world.persist_steps();
     assert!(!compact(&world));
@@ -90,7 +89,7 @@ fn a_stop_at_any_step_of_a_swap_is_told_in_one_sentence_and_is_no_damage() {
             if !compact(&world) {
                 continue;
             }
-            // Killed, and not without power: every name is as it was left.
+            // Simulate a process kill rather than a power loss, so that all directory entries stay as they were.
             world.kill();
             let dir = tempfile::tempdir().expect("a temporary directory");
             let (inner, to) = (world.clone(), dir.path().to_owned());
@@ -121,7 +120,7 @@ fn a_stop_at_any_step_of_a_swap_is_told_in_one_sentence_and_is_no_damage() {
 }
 
 #[test]
-fn a_note_of_a_swap_that_cannot_be_read_is_damage_and_the_old_segments_are_checked() {
+fn unreadable_swap_file_is_corruption_and_old_segments_are_still_verified() {
     let world = dirty();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (inner, to) = (world.clone(), dir.path().to_owned());

@@ -20,7 +20,7 @@ enum Fault {
     Over,
 }
 
-/// 80 records of the schedule, less one batch and the offset between partitions.
+/// The minimum duration of a fault: 80 records of the schedule, less one batch and the offset between partitions.
 const FAULT_MS_MIN: f64 = 750.0;
 
 fn fault(cluster: &ClusterState) -> Fault {

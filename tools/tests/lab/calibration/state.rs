@@ -51,7 +51,7 @@ struct ProducerState {
 #[derive(Debug)]
 pub(super) struct ClusterState {
     pub(super) brokers: [Broker; BROKERS],
-    /// By partition, in every topic.
+    /// The leader of each partition, which is the same in every topic.
     pub(super) leaders: [Option<usize>; BROKERS],
     /// The process of `ringlog bench`, which a script may pause.
     pub(super) generator: Option<Pid>,

@@ -1,4 +1,4 @@
-//! Compressed batches are judged as plain ones are, whatever comes out of them and however much.
+//! Tests that compressed batches are validated like uncompressed ones, whatever they decompress to.
 
 use super::super::codec::{compress, inflate_single_lz4_block, is_lz4_for_all};
 use super::super::records::bytes_of_next;
@@ -7,7 +7,7 @@ use super::*;
 
 const PACKED: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
-/// The records of a plain batch, compressed, under its header.
+/// Compresses the records of an uncompressed batch with `codec`.
 fn packed(codec: Codec, plain: &[u8]) -> Vec<u8> {
     let mut batch = plain[..HEADER_BYTES].to_vec();
     compress(codec, &plain[HEADER_BYTES..], &mut batch);
@@ -15,7 +15,7 @@ fn packed(codec: Codec, plain: &[u8]) -> Vec<u8> {
     resealed(batch)
 }
 
-/// Judges the plain batch and the same one in every codec, and demands one judgement.
+/// Validates the batch uncompressed and with every codec, and asserts that the results are equal.
 fn judged_alike(what: &str, plain: &[u8], limits: &Limits) -> Result<BatchSummary, BatchError> {
     let mut inspector = BatchValidator::default();
     let judged = inspector.validate(plain, limits);
@@ -27,7 +27,7 @@ fn judged_alike(what: &str, plain: &[u8], limits: &Limits) -> Result<BatchSummar
     judged
 }
 
-/// Records of these sizes, with a header each.
+/// Builds a batch of records with these value sizes, each with one header.
 fn of_sizes(sizes: &[usize]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     for (i, size) in (0_u32..).zip(sizes) {
@@ -38,7 +38,7 @@ fn of_sizes(sizes: &[usize]) -> Vec<u8> {
 }
 
 #[test]
-fn a_batch_that_does_not_inflate_is_refused() {
+fn batch_that_fails_to_decompress_is_rejected() {
     for codec in PACKED {
         let batch = sample(codec);
         for cut in HEADER_BYTES..batch.len() {
@@ -61,7 +61,7 @@ fn a_batch_that_does_not_inflate_is_refused() {
 }
 
 #[test]
-fn a_bomb_is_refused() {
+fn decompression_bomb_is_rejected() {
     let mut plain = BatchBuilder::new(Codec::None);
     plain.push(NOW.0, None, Some(&vec![0; 8 << 20]), &[]);
     let plain = plain.finish();
@@ -78,8 +78,8 @@ fn a_bomb_is_refused() {
 }
 
 #[test]
-fn a_record_that_inflates_beyond_the_topics_limit_is_refused_as_kafka_counts_it() {
-    // In one piece, and longer than what is seen at a time.
+fn decompressed_record_above_the_topic_limit_is_rejected_as_in_kafka() {
+    // Test a record that fits in the decompression window and one that does not.
     for size in [1_000, WINDOW_BYTES * 2] {
         let plain = of_sizes(&[10, size, 10]);
         let records = payload(&plain, INFLATE_MAX).expect("plain");
@@ -102,7 +102,7 @@ fn a_record_that_inflates_beyond_the_topics_limit_is_refused_as_kafka_counts_it(
 }
 
 #[test]
-fn a_batch_that_lies_about_its_count_is_refused() {
+fn wrong_record_count_is_rejected() {
     let batch = of_sizes(&[100; 3]);
     for count in [1, 2, 4, 1000, i32::MAX] {
         let lie = tampered(&batch, 23, &(count - 1).to_be_bytes());
@@ -117,12 +117,12 @@ fn a_batch_that_lies_about_its_count_is_refused() {
 }
 
 #[test]
-fn a_batch_that_lies_about_its_offsets_is_refused() {
+fn wrong_offset_delta_is_rejected() {
     let mut builder = BatchBuilder::new(Codec::None);
     (0..3).for_each(|_| builder.push(NOW.0, None, Some(b"x"), &[]));
     let batch = builder.finish();
     for index in 0..3 {
-        // A record is 8 bytes: length, attributes, timestamp, offset …
+        // Each record is 8 bytes, and its offset delta follows the length, attributes and timestamp delta.
         let delta = HEADER_BYTES + 8 * index + 3;
         let lie = tampered(&batch, delta, &[batch[delta] + 2]);
         let error = judged_alike("offset", &lie, &limits()).expect_err("not its place");
@@ -131,20 +131,20 @@ fn a_batch_that_lies_about_its_offsets_is_refused() {
 }
 
 #[test]
-fn timestamps_outside_the_window_are_told_and_a_header_is_not_believed() {
+fn out_of_range_timestamps_are_reported_despite_a_plausible_header() {
     let mut builder = BatchBuilder::new(Codec::None);
     for ahead in [0, -11, 3_600_001, 5] {
         builder.push(NOW.0 + ahead, None, Some(b"x"), &[]);
     }
     let tight = Limits { timestamp_before_max_ms: 10, ..limits() };
-    // It claims that all of them are of now.
+    // Make the header claim that the maximum timestamp is the current time.
     let batch = tampered(&builder.finish(), 35, &NOW.0.to_be_bytes());
     let error = judged_alike("timestamps", &batch, &tight).expect_err("two are outside");
     assert_eq!((error.blame(), error.records()), (BatchErrorKind::InvalidTimestamp, vec![1, 2]));
 }
 
 #[test]
-fn records_of_any_length_pass_through_the_window() {
+fn records_of_any_size_stream_through_the_decompression_window() {
     let long = WINDOW_BYTES;
     let sizes: &[&[usize]] = &[
         &[0],
@@ -163,11 +163,12 @@ fn records_of_any_length_pass_through_the_window() {
 }
 
 #[test]
-fn a_record_longer_than_the_window_is_taken_apart_too() {
+fn record_larger_than_the_window_is_fully_validated() {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.push(NOW.0, None, Some(&vec![7; 2 * WINDOW_BYTES]), &[(b"h", None)]);
     let batch = builder.finish();
-    // Its length is a number of 3 bytes, then attributes, timestamp, offset, key; its last bytes are the headers.
+    // The record starts with a 3-byte length, the attributes, the timestamp delta and the offset delta. Its last 4
+    // bytes are the headers.
     let (offset, headers) = (HEADER_BYTES + 5, batch.len() - 4);
     assert_eq!((batch[offset], &batch[headers..]), (0, &[2, 2, b'h', 1][..]));
     let lies: [(&str, usize, &[u8]); 7] = [
@@ -195,7 +196,7 @@ fn a_record_longer_than_the_window_is_taken_apart_too() {
 }
 
 #[test]
-fn every_codec_becomes_every_other_and_nothing_else_changes() {
+fn recompression_between_all_codecs_preserves_the_records() {
     let mut inspector = BatchValidator::default();
     for plain in [sample(Codec::None), of_sizes(&[10, 2 * WINDOW_BYTES, 900, 70_000])] {
         for from in CODECS {
@@ -216,12 +217,12 @@ fn every_codec_becomes_every_other_and_nothing_else_changes() {
 }
 
 #[test]
-fn recompression_obeys_levels_limits_and_the_brokers_time() {
+fn recompression_honors_levels_size_limit_and_log_append_time() {
     let batch = of_sizes(&[50_000; 4]);
     let mut inspector = BatchValidator::default();
     let limits = Limits { timestamp_type: TimestampType::LogAppendTime, ..limits() };
     let summary = inspector.validate(&batch, &limits).unwrap();
-    // Kafka's 9 of lz4 is the fastest.
+    // For lz4, Kafka's default level 9 is the fastest.
     let levels = [(Codec::Gzip, [0, 1, 9]), (Codec::Lz4, [9, 3, 12]), (Codec::Zstd, [-100, 1, 22])];
     for (codec, levels) in levels {
         let sizes = levels.map(|level| {

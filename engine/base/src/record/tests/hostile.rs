@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::record::records::RecordSummary;
 
-/// Every door that takes foreign bytes.
+/// Passes `bytes` to every function that parses untrusted batches.
 fn exercise(bytes: &[u8]) {
     if let Ok(summary) = validate(bytes, &limits()) {
         assert!(summary.count > 0);
@@ -23,7 +23,7 @@ fn exercise(bytes: &[u8]) {
     see_alike(header, &payload);
 }
 
-/// The check of a batch has a shorter way through its records than readers have: both meet the same records and faults.
+/// Asserts that the validator's fast parser yields the same records and errors as the `Records` iterator.
 fn see_alike(header: &BatchHeader, payload: &[u8]) {
     let mut checked = Records::of(header, payload);
     for record in Records::of(header, payload).take(header.record_count().max(0) as usize) {
@@ -36,7 +36,7 @@ proptest! {
     #![proptest_config(config(1500))]
 
     #[test]
-    fn random_bytes_are_refused_in_peace(bytes in vec(any::<u8>(), 0..300)) {
+    fn random_bytes_never_panic_or_exceed_the_output_limit(bytes in vec(any::<u8>(), 0..300)) {
         exercise(&bytes);
         exercise(&bytes[..bytes.len().min(HEADER_BYTES)]);
         for codec in CODECS {
@@ -47,7 +47,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_batches_are_refused_in_peace(
+    fn corrupted_batches_never_panic_or_exceed_the_output_limit(
         codec in 0usize..5,
         hits in vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
         cut in any::<prop::sample::Index>(),
@@ -69,7 +69,7 @@ proptest! {
 }
 
 #[test]
-fn a_bomb_stops_at_the_bound() {
+fn decompression_bomb_stops_at_the_output_limit() {
     let zeros = vec![0u8; 64 << 20];
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let mut bomb = Vec::new();
@@ -79,8 +79,8 @@ fn a_bomb_stops_at_the_bound() {
 }
 
 #[test]
-fn a_snappy_length_that_no_input_could_reach_is_refused_before_allocating() {
-    // Claims 4 GiB − 1, then 64 MiB, in a few bytes.
+fn impossible_snappy_length_is_rejected_before_allocating() {
+    // These tiny inputs declare decompressed sizes of 4 GiB − 1 and 64 MiB.
     for (claim, error) in [
         (&[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0][..], InflateError::TooLarge { max: 1 << 30 }),
         (&[0x80, 0x80, 0x80, 0x20, 0, 0][..], InflateError::Damaged),

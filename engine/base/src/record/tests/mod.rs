@@ -31,7 +31,8 @@ fn limits() -> Limits {
     }
 }
 
-/// Three records of a producer: a plain one, a tombstone with duplicate headers, an empty one.
+/// Builds an idempotent batch of three records: an ordinary one, a tombstone with duplicate headers, and one with an
+/// empty value.
 fn sample(codec: Codec) -> Vec<u8> {
     let mut builder = BatchBuilder::new(codec);
     builder.set_producer(ProducerId(7), ProducerEpoch(2), 40);
@@ -41,7 +42,7 @@ fn sample(codec: Codec) -> Vec<u8> {
     builder.finish()
 }
 
-/// Sets bytes of a batch and makes its checksum match again.
+/// Returns a copy of `batch` with `bytes` written at `at`, and the checksum recomputed.
 fn tampered(batch: &[u8], at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut out = batch.to_vec();
     out[at..at + bytes.len()].copy_from_slice(bytes);
@@ -49,12 +50,12 @@ fn tampered(batch: &[u8], at: usize, bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Failures print their input; no file is written.
+/// Configures proptest to print failing inputs instead of saving them to a file.
 fn config(cases: u32) -> ProptestConfig {
     ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(cases) }
 }
 
-/// Makes length and checksum match the bytes.
+/// Recomputes a batch's length field and checksum.
 fn resealed(mut batch: Vec<u8>) -> Vec<u8> {
     let length = (batch.len() - LOG_OVERHEAD) as i32;
     batch[8..12].copy_from_slice(&length.to_be_bytes());

@@ -29,7 +29,7 @@ proptest! {
     #![proptest_config(config(64))]
 
     #[test]
-    fn what_is_built_validates_and_reads_back(records in vec(plain_record(), 1..40), codec in 0usize..5) {
+    fn built_batch_validates_and_round_trips(records in vec(plain_record(), 1..40), codec in 0usize..5) {
         let mut builder = BatchBuilder::new(CODECS[codec]);
         for (timestamp, key, value, headers) in &records {
             let headers: Vec<(&[u8], Option<&[u8]>)> =
@@ -45,7 +45,7 @@ proptest! {
     }
 
     #[test]
-    fn varints_read_back(n in any::<i64>()) {
+    fn varints_round_trip(n in any::<i64>()) {
         let mut bytes = Vec::new();
         varint::put(&mut bytes, n);
         prop_assert_eq!(bytes.len(), varint::len(n));
@@ -57,10 +57,10 @@ proptest! {
     }
 }
 
-/// Numbers of one and two bytes are read apart from longer ones: both ways must agree. A byte that adds
-/// nothing makes a short number a long one.
+/// Varints of one or two bytes take a fast path. Padding them to three bytes forces the general path, which must give
+/// the same value.
 #[test]
-fn short_numbers_read_as_their_longer_forms_do() {
+fn varint_fast_path_matches_the_general_decoder() {
     for low in 0..=u8::MAX {
         for high in 0..=u8::MAX {
             let mut rest: &[u8] = &[low, high];
@@ -81,7 +81,7 @@ fn short_numbers_read_as_their_longer_forms_do() {
 }
 
 #[test]
-fn large_payloads_pass_through_every_codec() {
+fn large_payloads_round_trip_with_every_codec() {
     let mut bytes: Bytes = (0..700_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     bytes.extend(std::iter::repeat_n(b'a', 300_000));
     for codec in CODECS {
@@ -104,7 +104,7 @@ fn raw_snappy_and_concatenated_gzip_members_are_read() {
 }
 
 #[test]
-fn a_builder_begins_anew_after_each_batch() {
+fn builder_is_reset_after_each_batch() {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.push(NOW.0, None, Some(b"first"), &[]);
     let first = builder.finish();
@@ -117,7 +117,7 @@ fn a_builder_begins_anew_after_each_batch() {
 }
 
 #[test]
-fn offsets_follow_the_stamped_base() {
+fn record_offsets_follow_the_assigned_base_offset() {
     let mut batch = sample(Codec::Lz4);
     BatchHeader::peek_mut(&mut batch).unwrap().stamp(Offset(100), crate::LeaderEpoch(3));
     assert!(crc_matches(&batch), "offset and epoch lie outside the checksum");
@@ -128,7 +128,7 @@ fn offsets_follow_the_stamped_base() {
 }
 
 #[test]
-fn append_time_becomes_the_time_of_every_record() {
+fn log_append_time_overrides_every_record_timestamp() {
     let mut batch = sample(Codec::None);
     stamp_append_time(&mut batch, WallMs(42));
     assert!(crc_matches(&batch));
@@ -136,7 +136,7 @@ fn append_time_becomes_the_time_of_every_record() {
 }
 
 #[test]
-fn a_restamped_batch_keeps_its_records_and_their_distances() {
+fn restamp_preserves_records_and_timestamp_deltas() {
     let mut batch = sample(Codec::Zstd);
     let before = read_back(&batch);
     restamp(
@@ -155,12 +155,12 @@ fn a_restamped_batch_keeps_its_records_and_their_distances() {
 }
 
 #[test]
-fn a_batch_is_byte_for_byte_what_kafka_writes() {
+fn encoded_batch_matches_kafka_byte_for_byte() {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.push(1000, Some(b"k"), Some(b"v"), &[(b"a", Some(b"b"))]);
     let batch = builder.finish();
     let record = [22, 0, 0, 0, 2, b'k', 2, b'v', 2, 2, b'a', 2, b'b'];
-    // The length counts from the attributes on.
+    // The record's length field excludes itself.
     assert_eq!(batch[HEADER_BYTES], (record.len() as u8 - 1) * 2);
     assert_eq!(batch[HEADER_BYTES + 1..], record[1..]);
     assert_eq!(batch[8..12], (61 - 12 + 13i32).to_be_bytes());

@@ -8,7 +8,7 @@ fn refusal(batch: &[u8], limits: &Limits) -> BatchError {
 }
 
 #[test]
-fn an_honest_batch_passes_with_every_codec() {
+fn valid_batch_is_accepted_with_every_codec() {
     for codec in CODECS {
         let summary = validate(&sample(codec), &limits()).unwrap();
         assert_eq!((summary.count, summary.codec, summary.max_timestamp), (3, codec, NOW.0 + 5));
@@ -18,7 +18,7 @@ fn an_honest_batch_passes_with_every_codec() {
 }
 
 #[test]
-fn each_lie_in_the_header_has_its_refusal() {
+fn each_invalid_header_field_is_rejected_with_the_right_error() {
     let batch = sample(Codec::None);
     let cases: &[(&str, usize, &[u8], BatchErrorKind)] = &[
         ("base offset", 7, &[1], BatchErrorKind::InvalidRecord),
@@ -43,7 +43,7 @@ fn each_lie_in_the_header_has_its_refusal() {
         let bad = tampered(&batch, *at, bytes);
         assert_eq!(refusal(&bad, &limits()).blame(), *blame, "{what}");
     }
-    // A count that agrees with the last offset delta but not with the bytes.
+    // The record count matches the last offset delta, but not the actual records.
     let mut bad = tampered(&batch, 23, &0x7fff_fffei32.to_be_bytes());
     bad = tampered(&bad, 57, &0x7fff_ffffi32.to_be_bytes());
     assert!(matches!(
@@ -53,7 +53,7 @@ fn each_lie_in_the_header_has_its_refusal() {
 }
 
 #[test]
-fn an_lz4_frame_that_java_readers_refuse_is_corrupt() {
+fn lz4_frame_that_java_clients_cannot_read_is_rejected_as_corrupt() {
     let batch = sample(Codec::Lz4);
     let flags = batch[HEADER_BYTES + 4];
     let frames: [(&str, usize, &[u8]); 6] = [
@@ -71,7 +71,7 @@ fn an_lz4_frame_that_java_readers_refuse_is_corrupt() {
     for cut in HEADER_BYTES..HEADER_BYTES + 5 {
         assert_eq!(refusal(&resealed(batch[..cut].to_vec()), &limits()), BatchError::Lz4Frame);
     }
-    // The encoder of `kafkajs-lz4`'s usual plug-in links its blocks.
+    // The usual encoder of the `kafkajs-lz4` plug-in writes linked blocks.
     let mut linked = Vec::new();
     let info = lz4_flex::frame::FrameInfo::new().block_mode(lz4_flex::frame::BlockMode::Linked);
     let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, &mut linked);
@@ -82,7 +82,7 @@ fn an_lz4_frame_that_java_readers_refuse_is_corrupt() {
 }
 
 #[test]
-fn size_and_shape_are_checked_before_anything_else() {
+fn size_and_framing_are_checked_first() {
     let batch = sample(Codec::None);
     assert_eq!(refusal(&[], &limits()), BatchError::Empty);
     assert_eq!(refusal(&[], &limits()).blame(), BatchErrorKind::InvalidRecord);
@@ -109,7 +109,7 @@ fn size_and_shape_are_checked_before_anything_else() {
 }
 
 #[test]
-fn zstd_needs_a_request_that_knows_it() {
+fn zstd_requires_produce_version_7() {
     let batch = sample(Codec::Zstd);
     let old = Limits { produce_version: 6, ..limits() };
     assert_eq!(refusal(&batch, &old).blame(), BatchErrorKind::UnsupportedCompression);
@@ -118,8 +118,9 @@ fn zstd_needs_a_request_that_knows_it() {
 }
 
 #[test]
-fn each_lie_in_a_record_is_told_with_its_index() {
-    // Records of one byte of value each: length, attributes, 3 deltas and lengths, value, headers.
+fn each_invalid_record_field_is_reported_with_the_record_index() {
+    // Each record is 8 bytes: length, attributes, timestamp delta, offset delta, key length, value length, value and
+    // header count.
     let mut builder = BatchBuilder::new(Codec::None);
     builder.push(NOW.0, None, Some(b"x"), &[]);
     builder.push(NOW.0, None, Some(b"y"), &[]);
@@ -153,7 +154,7 @@ fn each_lie_in_a_record_is_told_with_its_index() {
 }
 
 #[test]
-fn records_without_a_key_are_told_one_by_one_where_keys_are_required() {
+fn records_without_a_key_are_reported_individually_if_keys_are_required() {
     for codec in CODECS {
         let mut builder = BatchBuilder::new(codec);
         for key in [Some(&b"a"[..]), None, Some(b""), None] {
@@ -172,7 +173,7 @@ fn records_without_a_key_are_told_one_by_one_where_keys_are_required() {
 }
 
 #[test]
-fn timestamps_outside_the_window_are_told_one_by_one() {
+fn out_of_range_timestamps_are_reported_individually() {
     let mut builder = BatchBuilder::new(Codec::None);
     for ahead in [0, 3_600_001, 5, -11, i64::MAX - NOW.0] {
         builder.push(NOW.0 + ahead, None, Some(b"x"), &[]);
@@ -185,7 +186,7 @@ fn timestamps_outside_the_window_are_told_one_by_one() {
 }
 
 #[test]
-fn no_timestamp_is_in_every_window() {
+fn record_without_a_timestamp_passes_any_timestamp_limits() {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.push(-1, None, Some(b"x"), &[]);
     let tight = Limits { timestamp_before_max_ms: 0, timestamp_after_max_ms: 0, ..limits() };
@@ -193,8 +194,8 @@ fn no_timestamp_is_in_every_window() {
 }
 
 #[test]
-fn a_wrong_largest_timestamp_is_corrected() {
-    // Some clients leave it out of compressed batches, and searches by time would pass them over.
+fn wrong_max_timestamp_in_the_header_is_corrected() {
+    // Some clients omit the maximum timestamp in compressed batches, and timestamp lookups would skip those batches.
     for (codec, claimed) in
         CODECS.into_iter().flat_map(|codec| [(codec, NOW.0), (codec, -1), (codec, i64::MAX)])
     {
@@ -207,7 +208,7 @@ fn a_wrong_largest_timestamp_is_corrected() {
 }
 
 #[test]
-fn an_append_time_topic_takes_any_timestamp_and_stamps_its_own() {
+fn log_append_time_topic_accepts_any_timestamp_and_overwrites_it() {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.push(i64::MAX, None, Some(b"x"), &[]);
     let mut batch = builder.finish();

@@ -28,7 +28,7 @@ fn after_plan(partitions: &[PlannerPartition], plan: &RebalancePlan) -> Vec<Plan
 const GIB: u64 = 1 << 30;
 
 #[test]
-fn new_brokers_get_their_share_and_the_plan_after_that_is_empty() {
+fn new_brokers_get_their_share_and_replanning_moves_nothing() {
     let brokers = [1, 2, 3].map(|node| broker(node, None, BrokerAvailability::Active));
     let partitions: Vec<PlannerPartition> = (1..=12).map(|size| partition(&[1], size * GIB)).collect();
     let first = plan(&brokers, &partitions);
@@ -198,7 +198,7 @@ fn skewed() -> impl Strategy<Value = (Vec<PlannerBroker>, Vec<PlannerPartition>)
 
 proptest! {
     #[test]
-    fn plans_end_never_worsen_the_goal_and_respect_racks((brokers, mut partitions) in skewed()) {
+    fn planning_converges_never_increases_cost_and_respects_racks((brokers, mut partitions) in skewed()) {
         let mut last = placement_cost(&brokers, &partitions);
         for round in 0.. {
             let plan = plan(&brokers, &partitions);

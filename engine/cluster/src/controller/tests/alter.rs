@@ -175,7 +175,7 @@ fn replacing_all_settings_removes_unlisted_overrides() {
 }
 
 #[test]
-fn validating_only_changes_nothing() {
+fn validate_only_alter_produces_no_records() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("t", 1);
     let request = of(AlterTarget::Topic("t".into()), &[set("retention.ms", "5")]);

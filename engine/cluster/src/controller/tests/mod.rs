@@ -24,7 +24,7 @@ use uuid::Uuid;
 use super::cordon::CORDONED;
 use super::*;
 
-/// A single broker with its image.
+/// A single broker's settings and metadata image.
 struct Cluster {
     image: Image,
     settings: BrokerSettings,
@@ -92,7 +92,7 @@ fn error_kind<T: std::fmt::Debug>(reply: Result<T, ControllerError>) -> Controll
 }
 
 #[test]
-fn producer_ids_come_in_blocks_that_never_overlap() {
+fn producer_id_blocks_never_overlap() {
     let mut cluster = Cluster::new(&[]);
     let mut next = 0;
     for _ in 0..3 {

@@ -52,7 +52,7 @@ fn replicas_span_racks_and_leaders_are_balanced() {
 }
 
 #[test]
-fn an_internal_topic_gets_its_replicas_in_other_racks_first() {
+fn internal_topic_prefers_other_racks_for_new_replicas() {
     let mut cluster = with_racks(&["a", "a", "b"]);
     let topic = cluster.create_one(topic_request("t", 1)).unwrap().id;
     let key = PartitionKey { topic, index: 0 };

@@ -65,7 +65,7 @@ fn partitions_spread_over_cores_that_were_added() {
 }
 
 #[test]
-fn an_unclean_start_raises_the_epochs_of_relaxed_topics_only() {
+fn unclean_start_bumps_leader_epochs_of_relaxed_topics_only() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("durable", 1);
     let configs = vec![("flush.messages".to_owned(), Some("1000".to_owned()))];

@@ -3,7 +3,7 @@ use base::LeaderEpoch;
 use super::*;
 
 #[test]
-fn a_topic_is_created_with_its_partitions_spread_and_its_settings_kept() {
+fn created_topic_spreads_its_partitions_and_stores_its_settings() {
     let mut cluster = Cluster::new(&[]);
     let request =
         CreateTopic { configs: vec![("retention.ms".into(), Some(" 5 ".into()))], ..topic_request("t", 5) };
@@ -22,7 +22,7 @@ fn a_topic_is_created_with_its_partitions_spread_and_its_settings_kept() {
 }
 
 #[test]
-fn counts_of_minus_one_are_the_brokers_defaults() {
+fn counts_of_minus_one_use_the_broker_defaults() {
     let mut cluster = Cluster::new(&[("num.partitions", "4")]);
     assert_eq!(cluster.create_one(CreateTopic::with_defaults("t")).unwrap().partitions, 4);
     let mut cluster = Cluster::new(&[("default.replication.factor", "3")]);
@@ -40,7 +40,7 @@ fn internal_topic_replication_is_capped_at_the_broker_count() {
 }
 
 #[test]
-fn names_follow_kafkas_rule() {
+fn topic_names_are_validated_as_in_kafka() {
     let mut cluster = Cluster::new(&[]);
     let long = "x".repeat(250);
     for name in ["", ".", "..", "a b", "a/b", "../../etc", "ä", "a\0", "a:b", long.as_str()] {
@@ -82,7 +82,7 @@ fn duplicate_and_colliding_topic_names_are_rejected() {
 }
 
 #[test]
-fn impossible_counts_are_refused() {
+fn invalid_partition_counts_and_replication_factors_are_rejected() {
     let mut cluster = Cluster::new(&[]);
     for partitions in [0, -2, i32::MIN, 10_001, i32::MAX] {
         assert_eq!(
@@ -109,7 +109,7 @@ fn impossible_counts_are_refused() {
 }
 
 #[test]
-fn assignments_must_name_this_broker_for_each_partition_once() {
+fn invalid_replica_assignments_are_rejected() {
     let mut cluster = Cluster::new(&[]);
     let node = NodeId(1);
     let assigned = |assignments: &[(i32, &[NodeId])]| CreateTopic {
@@ -164,7 +164,7 @@ fn validate_only_returns_the_same_responses_without_records() {
 }
 
 #[test]
-fn topics_are_deleted_by_name_or_id_once() {
+fn topics_are_deleted_by_name_or_id_and_duplicates_are_rejected() {
     let mut cluster = Cluster::new(&[]);
     let id = cluster.create_named("a", 1);
     cluster.create_named("b", 1);
@@ -218,7 +218,7 @@ fn duplicate_deletions_are_separated_and_reported_once() {
 }
 
 #[test]
-fn deleting_can_be_disabled() {
+fn topic_deletion_can_be_disabled() {
     let mut cluster = Cluster::new(&[("delete.topic.enable", "false")]);
     cluster.create_named("a", 1);
     let decision = delete_topics(cluster.cx(), &[DeleteTopic::Name("a".into())]);

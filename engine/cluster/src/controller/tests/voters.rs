@@ -33,7 +33,7 @@ fn next(cluster: &Cluster, voters: &[i32], ready: &[i32], lost: &[i32]) -> Optio
 }
 
 #[test]
-fn one_voter_becomes_three_at_once_and_never_two() {
+fn quorum_grows_from_one_voter_directly_to_three() {
     assert_eq!(next(&of(1..=2), &[1], &[2], &[]), None);
     assert_eq!(next(&of(1..=3), &[1], &[2], &[]), None, "broker 3 has not caught up");
     assert_eq!(next(&of(1..=3), &[1], &[2, 3], &[]), Some(keys(&[1, 2, 3])));

@@ -1,4 +1,4 @@
-//! A change of a consumer group, and the record of `__consumer_offsets` that it is.
+//! Changes to a consumer group, and their encoding as `__consumer_offsets` records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::member::{ClassicMemberState, CurrentAssignment, MatchedTopics, Member
 use crate::group::Protocol;
 use crate::group::managed::Record;
 
-/// A change of a group; `Gone` names what ends.
+/// A change to a consumer group. The `Gone` variants are tombstones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     Epoch {
@@ -46,13 +46,13 @@ pub(crate) enum Change {
         member: String,
         parts: PartitionSet,
     },
-    /// The consumer group of that name is none any more.
+    /// The consumer group is deleted.
     EpochGone,
     TargetEpochGone,
 }
 
 impl Change {
-    /// The record that makes the change of a group.
+    /// Encodes the change as a record for `group`, or returns `None` if it is not stored.
     pub(super) fn encode(&self, group: &str) -> Option<Record> {
         let of_member = |member| MemberKey { group, member };
         let (key, value) = match self {
@@ -99,10 +99,11 @@ impl Change {
     }
 }
 
-/// The change that a replayed record makes, and of which group; `None` for what is not kept.
+/// Decodes a replayed record into its group ID and change. Returns `None` for records that hold no consumer group
+/// state.
 ///
 /// # Errors
-/// [`DecodeError`] for a value that is none.
+/// [`DecodeError`] if the value is malformed.
 pub(crate) fn read<'a>(
     key: &Key<'a>,
     value: Option<&[u8]>,
@@ -207,7 +208,7 @@ fn number_of(phase: Phase) -> i8 {
     }
 }
 
-/// A state that is not known is as good as waiting: the next heartbeat looks again.
+/// Decodes a member's state. An unknown value is treated as `Waiting`, so that the next heartbeat reconciles it.
 fn phase_of(number: i8) -> Phase {
     match number {
         0 => Phase::Stable,

@@ -1,7 +1,8 @@
-//! Members of the classic protocol in a group of the new one, while it migrates.
+//! Serves classic protocol members of a KIP-848 consumer group during a migration.
 //!
-//! To such a member its epoch is a generation. A heartbeat tells it to join again when the group moved;
-//! the join is the step, the sync tells it what it has. Nobody is the leader: the coordinator assigns.
+//! Such a member sees its member epoch as the generation. When its assignment must change, its heartbeat returns
+//! REBALANCE_IN_PROGRESS. Its JoinGroup then reconciles the assignment, and SyncGroup returns it. There is no group
+//! leader, because the coordinator computes the assignment.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +20,11 @@ use crate::group::request::{JoinGroupRequest, LeavingMember, MemberRef, SyncGrou
 use crate::group::response::{GroupResponse, JoinGroupResponse, SyncGroupResponse};
 use crate::group::{GroupError, Protocol};
 
-/// The type of groups that can migrate.
+/// The only protocol type whose classic groups can migrate.
 pub(crate) const CONSUMER: &str = "consumer";
 
 impl ConsumerGroup {
-    /// A member of the classic protocol joins, for the first time or again.
+    /// Handles JoinGroup from a new or rejoining classic member.
     pub(crate) fn join(&self, ask: &JoinGroupRequest, place: &StepContext<'_>) -> Result<Step, GroupError> {
         let migration = &place.settings.consumer.migration;
         // Without migration in either direction, the group would mix both protocols forever.
@@ -71,7 +72,7 @@ impl ConsumerGroup {
             step.changes.push(Change::TargetGone(old.id.clone()));
             step.changes.push(Change::MemberGone(old.id.clone()));
         }
-        // What it says to own counts only for the generation that it is in.
+        // The owned partitions that the member reports are valid only if they are from its current generation.
         let owned = if subscription.generation == holding.epoch {
             parts_of(&subscription.owned, place.image)
         } else {
@@ -91,7 +92,7 @@ impl ConsumerGroup {
         Ok(step)
     }
 
-    /// The protocol of a member that every other one of the classic protocol has too.
+    /// Returns the joining member's first protocol that all other classic members also support.
     fn agreed<'a>(&self, ask: &'a JoinGroupRequest) -> Result<&'a Protocol, GroupError> {
         let others = || {
             let others = self.members.values().filter(|m| m.id != ask.who.member);
@@ -102,7 +103,7 @@ impl ConsumerGroup {
         agreed.ok_or(GroupError::InconsistentGroupProtocol)
     }
 
-    /// The member as the group knows it, or the static one that it replaces.
+    /// Returns the existing member for this request, or else the static member that it replaces.
     fn identify_classic(&self, who: &MemberRef) -> Result<(Option<&Member>, Option<&Member>), GroupError> {
         let known = self.members.get(&who.member);
         let Some(instance) = &who.instance else { return Ok((known, None)) };
@@ -115,7 +116,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether somebody is the member of the classic protocol that it says it is, in its epoch.
+    /// Validates a classic member's identity and generation, and returns the member and its assignment.
     fn check_classic(&self, who: &MemberRef) -> Result<(&Member, &CurrentAssignment), GroupError> {
         if let Some(instance) = &who.instance {
             match self.statics.get(instance) {
@@ -133,11 +134,11 @@ impl ConsumerGroup {
         Ok((member, holding))
     }
 
-    /// Whether a member of the classic protocol must join again to go on.
+    /// Returns whether a classic member must rejoin for its assignment to make progress.
     fn must_rejoin(&self, id: &str, holding: &CurrentAssignment) -> bool {
         let free = |key: &PartitionKey| !holding.assigned.contains(key) && !self.held.contains_key(key);
         match holding.phase {
-            // It joins again by itself once it has given up.
+            // The member rejoins on its own once it has revoked its partitions.
             Phase::Revoking => false,
             Phase::Stable => holding.epoch < self.epoch,
             Phase::Waiting => {
@@ -147,7 +148,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// What a member of the classic protocol has.
+    /// Handles SyncGroup from a classic member, and returns its current assignment.
     pub(crate) fn sync(
         &self,
         ask: &SyncGroupRequest,
@@ -169,7 +170,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// A member of the classic protocol is alive.
+    /// Handles Heartbeat from a classic member. Returns REBALANCE_IN_PROGRESS if the member must rejoin.
     pub(crate) fn classic_heartbeat(&self, who: &MemberRef) -> Result<(), GroupError> {
         let (member, holding) = self.check_classic(who)?;
         if self.must_rejoin(&member.id, holding) { Err(GroupError::RebalanceInProgress) } else { Ok(()) }
@@ -191,7 +192,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Partitions of topics that exist, by their names.
+/// Resolves topic names and partition indexes to partition keys, skipping those that do not exist.
 pub(crate) fn parts_of(topics: &[(&str, Vec<i32>)], image: &Image) -> PartitionSet {
     let keys = |(name, partitions): &(&str, Vec<i32>)| {
         let topic = image.topic(name).map(|t| (t.id, t.partitions.len() as i32));
@@ -204,7 +205,7 @@ pub(crate) fn parts_of(topics: &[(&str, Vec<i32>)], image: &Image) -> PartitionS
     topics.iter().flat_map(keys).collect()
 }
 
-/// Partitions as an assignment of the classic protocol, in the version of a subscription.
+/// Encodes `parts` as a classic assignment, in the version of the member's `subscription`.
 pub(crate) fn assignment_of(subscription: &[u8], parts: &PartitionSet, image: &Image) -> Bytes {
     let version = Subscription::from_bytes(subscription).map_or(0, |s| s.version.min(3));
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();

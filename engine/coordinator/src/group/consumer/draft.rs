@@ -1,4 +1,4 @@
-//! A step of a group: what one request changes, worked out against the group as it is.
+//! Computes the changes that one request makes to a consumer group, without modifying the group.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,32 +22,33 @@ use crate::group::response::GroupRejection;
 
 pub(super) type Step = managed::Step<Change>;
 
-/// What a look at the patterns came to.
+/// The result of resolving a group's regex subscriptions.
 #[derive(Default)]
 struct RegexResolution {
-    /// A pattern matches other topics than before.
+    /// Whether the matched topics of any pattern changed.
     found: bool,
-    /// Of some pattern it is not known yet.
+    /// Whether any pattern is still being matched against the topics.
     is_partial: bool,
 }
 
-/// A member that changes, and the group around it.
+/// A pending update of one member, with the group that it applies to.
 pub(super) struct Draft<'a> {
     pub(super) group: &'a ConsumerGroup,
     pub(super) place: &'a StepContext<'a>,
-    /// As the group knows it; `None` if it is new.
+    /// The member before the update, or `None` if it is new.
     pub(super) was: Option<&'a Member>,
-    /// The static member whose place it takes.
+    /// The static member that this one replaces.
     pub(super) replaces: Option<&'a Member>,
-    /// As it is from now on.
+    /// The member after the update.
     pub(super) member: Member,
-    /// What it has before the step.
+    /// The member's assignment before the update.
     pub(super) holding: CurrentAssignment,
     pub(super) step: Step,
 }
 
 impl Draft<'_> {
-    /// Takes the member in as it is now: epoch, target, and what the member has then.
+    /// Applies the member's update. Bumps the group epoch and recomputes the target assignment if necessary, and then
+    /// reconciles the member. Returns the step and the member's new assignment.
     pub(super) fn carry_on(
         mut self,
         owned: Option<&PartitionSet>,
@@ -118,7 +119,7 @@ impl Draft<'_> {
         Ok((self.step, holding))
     }
 
-    /// Everybody, the member as it is from now on.
+    /// Returns all members as they will be after the update.
     fn members(&self) -> impl Iterator<Item = &Member> {
         let gone = self.replaces.map(|m| m.id.as_str());
         let others = self
@@ -129,7 +130,7 @@ impl Draft<'_> {
         others.chain(std::iter::once(&self.member))
     }
 
-    /// Resolves patterns that are new, and all of them if the topics are others now.
+    /// Resolves newly subscribed patterns, and all patterns if the topic metadata is `stale`.
     fn look_at_patterns(
         &mut self,
         stale: bool,
@@ -184,7 +185,8 @@ impl Draft<'_> {
         Ok(looked)
     }
 
-    /// Works the target out anew: what changes, and the member's own part of `own` so far.
+    /// Recomputes the target assignment. `own` is this member's previous target. Returns the changes and this
+    /// member's new target.
     fn assign(
         &self,
         regexes: &BTreeMap<String, MatchedTopics>,
@@ -229,7 +231,7 @@ impl Draft<'_> {
 }
 
 impl ConsumerGroup {
-    /// Takes members out for good. The target is worked out when the next one calls.
+    /// Returns the step that removes these members. The target assignment is recomputed on the next heartbeat.
     pub(crate) fn without(&self, gone: &[String], place: &StepContext<'_>) -> Step {
         let mut step = Step::default();
         for id in gone {
@@ -250,7 +252,7 @@ impl ConsumerGroup {
         step
     }
 
-    /// The assignor that most want, the first of the settings if none says.
+    /// Returns the assignor that the most members request, or the first configured one if none does.
     pub(crate) fn assignor(&self, settings: &GroupSettings) -> Assignor {
         assignor(self.members.values(), settings)
     }
@@ -264,7 +266,7 @@ fn assignor<'m>(members: impl Iterator<Item = &'m Member>, settings: &GroupSetti
             votes[place] += 1;
         }
     }
-    // Of equals the first one wins.
+    // Ties go to the assignor that is configured first.
     let best = (0..votes.len()).rev().max_by_key(|&place| votes[place]).unwrap_or(0);
     allowed[best]
 }

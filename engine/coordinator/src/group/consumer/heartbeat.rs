@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: what a member asks, what it is told, and what is refused.
+//! Validates and handles ConsumerGroupHeartbeat requests.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +13,18 @@ use crate::group::managed::{StepContext, check_ids};
 use crate::group::request::ConsumerHeartbeatRequest;
 use crate::group::response::{ConsumerHeartbeatResponse, GroupRejection, GroupResponse};
 
-/// The epoch of a member that joins.
+/// The member epoch in a request to join.
 const JOINS: i32 = 0;
-/// The epoch of a member that leaves.
+/// The member epoch in a request to leave.
 pub(crate) const LEAVES: i32 = -1;
-/// The epoch of a static member that leaves and will be back.
+/// The member epoch with which a static member leaves temporarily.
 const LEAVES_FOR_A_WHILE: i32 = -2;
 
 fn refuse<T>(error: GroupError, text: impl Into<String>) -> Result<T, GroupRejection> {
     Err(GroupRejection::new(error, text.into()))
 }
 
-/// Whether a request makes sense at all.
+/// Validates a heartbeat's fields, independently of the group's state.
 pub(crate) fn check(ask: &ConsumerHeartbeatRequest, settings: &GroupSettings) -> Result<(), GroupRejection> {
     let invalid = |text: &str| refuse(GroupError::InvalidRequest, text);
     let is_blank = |text: &Option<String>| text.as_ref().is_some_and(|t| t.trim().is_empty());
@@ -66,16 +66,16 @@ pub(crate) fn check(ask: &ConsumerHeartbeatRequest, settings: &GroupSettings) ->
     Ok(())
 }
 
-/// Who sends a heartbeat.
+/// The existing members that a heartbeat refers to.
 struct Caller<'a> {
-    /// As the group knows it.
+    /// The sender, if it is already a member.
     known: Option<&'a Member>,
-    /// The static member whose place it takes.
+    /// The static member that the sender replaces.
     replaces: Option<&'a Member>,
 }
 
 impl ConsumerGroup {
-    /// What a heartbeat, checked before, comes to.
+    /// Computes the step for a heartbeat that has passed `check`.
     pub(crate) fn heartbeat(
         &self,
         ask: &ConsumerHeartbeatRequest,
@@ -101,7 +101,7 @@ impl ConsumerGroup {
             step.changes.push(Change::TargetGone(old.id.clone()));
             step.changes.push(Change::MemberGone(old.id.clone()));
         } else if ask.epoch != JOINS {
-            // Who joins anew has nothing any more.
+            // Only a continuing member keeps its assignment. A rejoining member starts with none.
             holding = self.holdings.get(&ask.member).cloned().unwrap_or_default();
         }
         let before = holding.assigned.clone();
@@ -126,7 +126,7 @@ impl ConsumerGroup {
         let joins = ask.epoch == JOINS;
         let known = self.members.get(&ask.member);
         match ask.instance.as_ref().map(|i| (i, self.statics.get(i))) {
-            // A member of the new protocol may leave its instance out once it is known.
+            // Once it has joined, a static member may omit its instance ID.
             None if known.is_none() && !joins => return self.unknown(&ask.member),
             None => {}
             Some((instance, None)) if !joins => {
@@ -162,7 +162,7 @@ impl ConsumerGroup {
         refuse(GroupError::FencedInstanceId, text)
     }
 
-    /// A member in its own epoch, or in the one before if it may just not have heard.
+    /// Accepts the member's current epoch, or its previous epoch if the last response may have been lost.
     fn check_epoch(&self, ask: &ConsumerHeartbeatRequest) -> Result<(), GroupRejection> {
         let nothing = CurrentAssignment::default();
         let holding = self.holdings.get(&ask.member).unwrap_or(&nothing);
@@ -181,7 +181,7 @@ impl ConsumerGroup {
         refuse(GroupError::FencedMemberEpoch, text)
     }
 
-    /// A member leaves, for good or, a static one, for a while.
+    /// Handles a member that leaves permanently, or a static member that leaves temporarily.
     fn leave(&self, ask: &ConsumerHeartbeatRequest, place: &StepContext<'_>) -> Result<Step, GroupRejection> {
         match &ask.instance {
             None if !self.members.contains_key(&ask.member) => return self.unknown(&ask.member),
@@ -220,7 +220,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Takes over what a member says of itself; what it leaves out is as before.
+/// Updates a member from a heartbeat. Omitted fields keep their values.
 fn update(member: &mut Member, ask: &ConsumerHeartbeatRequest) {
     fn take<T: Clone>(field: &mut Option<T>, said: &Option<T>) {
         if said.is_some() {
@@ -243,7 +243,7 @@ fn update(member: &mut Member, ask: &ConsumerHeartbeatRequest) {
         member.regex.clone_from(&ask.regex);
         member.assignor.clone_from(&ask.assignor);
     }
-    // An empty pattern ends the subscription by pattern.
+    // An empty pattern removes the regex subscription.
     member.regex = member.regex.take().filter(|r| !r.is_empty());
     member.principal = member.regex.as_ref().and(ask.principal.as_ref()).cloned();
     if let Some(rebalance) = ask.rebalance {

@@ -1,4 +1,4 @@
-//! A member of a group of the new protocol, and what it has.
+//! A member of a KIP-848 consumer group, and its assignment.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use crate::group::Protocol;
 use crate::group::reconcile::Assignment;
 pub(crate) use crate::group::reconcile::Phase;
 
-/// Partitions of any topics.
+/// A set of partitions from any topics.
 pub(crate) type PartitionSet = BTreeSet<PartitionKey>;
 
-/// What a member said of itself.
+/// A member's metadata, as reported in its heartbeats.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Member {
     pub(crate) id: String,
@@ -24,15 +24,15 @@ pub(crate) struct Member {
     pub(crate) regex: Option<String>,
     /// The principal whose ACLs limit the topics of `regex`; `None` without a regex or without ACLs.
     pub(crate) principal: Option<String>,
-    /// How long it may take to give partitions up.
+    /// The rebalance timeout: how long the member may take to revoke partitions.
     pub(crate) rebalance: Duration,
-    /// The assignor that it wants.
+    /// The member's preferred server-side assignor.
     pub(crate) assignor: Option<String>,
-    /// Set if it speaks the classic protocol.
+    /// Set if the member uses the classic protocol.
     pub(crate) classic: Option<ClassicMemberState>,
 }
 
-/// What a member of the classic protocol has beside.
+/// The additional state of a member that uses the classic protocol.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ClassicMemberState {
     pub(crate) session: Duration,
@@ -42,12 +42,12 @@ pub(crate) struct ClassicMemberState {
 /// A member's current partitions.
 pub(crate) type CurrentAssignment = Assignment<PartitionKey>;
 
-/// The topics of a pattern.
+/// The topics that a regex subscription matches.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct MatchedTopics {
     pub(crate) topics: BTreeSet<String>,
-    /// Index of the metadata that was looked through.
+    /// The metadata log index at which the pattern was resolved.
     pub(crate) version: i64,
-    /// When, ms since the epoch.
+    /// When the pattern was resolved, in milliseconds since the Unix epoch.
     pub(crate) at: i64,
 }

@@ -1,5 +1,5 @@
-//! Which topics patterns match: compiled once, looked for a bounded part at a time, and kept up to date
-//! by the names that come and go.
+//! A cache of regex subscriptions and their matching topics. Each pattern is compiled once, matched against the
+//! topics in bounded steps, and updated incrementally as topics are created and deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,18 +13,18 @@ use crate::group::limits::{
 };
 use crate::group::response::GroupRejection;
 
-/// What a compiled pattern takes for each byte that its automaton may have, with the tables for searching.
+/// The ratio of a compiled pattern's total memory, including its search tables, to its automaton's size limit.
 const BYTES_PER_COMPILED: usize = 4;
 
-/// The patterns that the groups of a coordinator have, or had lately.
+/// The patterns that a coordinator's groups use or recently used.
 #[derive(Debug, Default)]
 pub(crate) struct Patterns {
-    /// The topics that all of them were held against, as far as they have got.
+    /// The metadata image that the patterns are matched against.
     image: Image,
     known: BTreeMap<String, Pattern>,
-    /// Bytes of all of them.
+    /// The memory used by all patterns, in bytes.
     bytes: usize,
-    /// Counts the times that one was asked for.
+    /// A counter of lookups, which serves as the clock for LRU eviction.
     uses: u64,
 }
 
@@ -32,44 +32,44 @@ pub(crate) struct Patterns {
 struct Pattern {
     compiled: Compiled,
     topics: BTreeSet<String>,
-    /// Bytes of their names.
+    /// The memory used by `topics`, in bytes.
     names_bytes: usize,
     progress: Progress,
-    /// When it was last asked for.
+    /// The value of `Patterns::uses` at the last lookup.
     used: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Progress {
-    /// It was held against the names up to this one.
+    /// Topic names up to this one have been matched.
     At(String),
-    /// It was held against all of them.
+    /// All topic names have been matched.
     Done,
-    /// It matches more than may be kept.
+    /// The matching topics exceed the size limit.
     TooMany,
 }
 
 #[derive(Clone, Debug)]
 struct Compiled {
     regex: Regex,
-    /// What its automaton takes at most.
+    /// The size limit that the automaton was compiled under.
     size: usize,
 }
 
-/// What is known of a pattern's topics.
+/// The result of looking up a pattern's topics.
 #[derive(Debug)]
 pub(crate) enum RegexLookup<'a> {
-    /// These.
+    /// The topics that match the pattern.
     Found(&'a BTreeSet<String>),
-    /// Not yet: it is still looked for them.
+    /// Matching has not finished yet.
     NotYet,
-    /// More than a group may have.
+    /// The pattern matches more topics than a group may subscribe to.
     TooMany,
 }
 
 impl Patterns {
-    /// Brings all patterns up to an image, and sees that these are among them: those that are too large or
-    /// do not parse are left out.
+    /// Updates the cache to `image`, and adds any of `patterns` that are missing. Patterns that are invalid or too
+    /// large are skipped.
     pub(crate) fn look_for<'p>(&mut self, image: &Image, patterns: impl Iterator<Item = &'p String>) {
         self.follow(image);
         let mut work = REGEX_WORK_MAX;
@@ -85,12 +85,12 @@ impl Patterns {
         self.evict();
     }
 
-    /// Whether a pattern was compiled.
+    /// Returns whether the pattern is in the cache.
     pub(crate) fn has(&self, pattern: &str) -> bool {
         self.known.contains_key(pattern)
     }
 
-    /// What is known of a pattern's topics.
+    /// Returns the topics that match a pattern, if they are known yet.
     pub(crate) fn topics(&self, pattern: &str) -> RegexLookup<'_> {
         match self.known.get(pattern).map(|p| (&p.progress, &p.topics)) {
             Some((Progress::Done, topics)) => RegexLookup::Found(topics),
@@ -99,7 +99,7 @@ impl Patterns {
         }
     }
 
-    /// Looks for more topics where not all were looked at yet.
+    /// Continues matching the unfinished patterns, for a bounded amount of work.
     pub(crate) fn go_on(&mut self) {
         let mut work = REGEX_WORK_MAX;
         for pattern in self.known.values_mut() {
@@ -133,8 +133,8 @@ impl Patterns {
         }
     }
 
-    /// The names that came or went since are held against each pattern; if they are many, each pattern
-    /// begins anew.
+    /// Matches the topics created or deleted since the last image against every pattern. If that is too much work,
+    /// restarts all patterns instead.
     fn follow(&mut self, image: &Image) {
         if self.image.position() == image.position() {
             return;
@@ -170,10 +170,10 @@ impl Pattern {
         self.progress = Progress::At(String::new());
     }
 
-    /// A topic came or went.
+    /// Updates the matches for a created or deleted topic.
     fn change(&mut self, name: &str, exists: bool) {
         match &self.progress {
-            // It is looked at in its turn.
+            // The scan has not reached this name yet, and will handle it later.
             Progress::At(last) if name > last.as_str() => {}
             _ if !exists => self.take_out(name),
             Progress::At(_) | Progress::Done => self.look_at(name),
@@ -197,7 +197,7 @@ impl Pattern {
         }
     }
 
-    /// Goes through the names behind the last one, as far as there is work left to spend.
+    /// Continues the scan after the last matched name, until it finishes or `work` is used up.
     fn go_on(&mut self, image: &Image, work: &mut usize) {
         let Progress::At(last) = &self.progress else { return };
         let last = last.clone();
@@ -216,12 +216,12 @@ impl Pattern {
     }
 }
 
-/// Bytes of a name in a set of them.
+/// Returns the memory that a topic name takes in a set.
 pub(super) fn bytes_of_name(name: &str) -> usize {
     size_of::<String>() + name.len()
 }
 
-/// Names that are not in both images, and whether they are in the second one.
+/// Returns the topic names that are in only one of the images, each with whether it exists in `after`.
 fn changed(before: &Image, after: &Image) -> Vec<(String, bool)> {
     let mut list = Vec::new();
     let (mut old, mut new) = (before.topics().peekable(), after.topics().peekable());
@@ -244,13 +244,13 @@ fn changed(before: &Image, after: &Image) -> Vec<(String, bool)> {
     }
 }
 
-/// Whether a pattern may be had: it parses and is not too large.
+/// Checks that a pattern is valid and not too large.
 pub(crate) fn check(pattern: &str) -> Result<(), GroupRejection> {
     compile(pattern).map(drop)
 }
 
-/// Compiles a pattern; it has to match whole names, in time linear in their length. Names of topics are
-/// ASCII, so `\w` and its like are too, as in Kafka: their automata are small then.
+/// Compiles a pattern that must match whole topic names, in linear time. Topic names are ASCII, so classes such as
+/// `\w` are ASCII-only as in Kafka, which keeps the automaton small.
 fn compile(pattern: &str) -> Result<Compiled, GroupRejection> {
     let refuse = |reason: &str| {
         let start: String = pattern.chars().take(64).collect();
@@ -268,11 +268,11 @@ fn compile(pattern: &str) -> Result<Compiled, GroupRejection> {
     let mut refused = "it does not parse";
     for is_unicode in [false, true] {
         for size in [REGEX_SIMPLE_BYTES, REGEX_COMPILED_BYTES_MAX] {
-            // By itself first: `a)|(b` must not become one only because it is wrapped.
+            // Compile the pattern alone first, so that `a)|(b` does not become valid by being wrapped in parentheses.
             match build(pattern, is_unicode, size).and_then(|_| build(&whole, is_unicode, size)) {
                 Ok(regex) => return Ok(Compiled { regex, size }),
                 Err(regex::Error::CompiledTooBig(_)) => refused = "it is too large",
-                // Text beyond ASCII, which names no topic, needs the other kind.
+                // Retry in Unicode mode. Non-ASCII text is valid in a pattern, although it matches no topic.
                 Err(_) => break,
             }
         }

@@ -1,5 +1,5 @@
-//! What a group is made to be if its records contradict each other: a disk or another broker may have
-//! lost some of them, and no record may keep a broker from starting.
+//! Repairs a consumer group whose replayed records are inconsistent. A disk or another broker may have lost some
+//! records, and that must not keep the broker from starting.
 
 use base::PartitionKey;
 use rustc_hash::FxHashSet;
@@ -9,10 +9,11 @@ use super::state::{ConsumerGroup, bytes_of_matched, bytes_of_member, bytes_of_pa
 use crate::group::limits::EPOCH_MAX;
 
 impl ConsumerGroup {
-    /// Makes what was replayed consistent, if it is not. Says whether it had to.
+    /// Makes the replayed state consistent. Returns whether it had to change anything.
     ///
-    /// Who has what another has too, or has it in an epoch that never was, has nothing any more: its next
-    /// call is fenced, so that it gives everything up and joins anew. All are assigned anew.
+    /// A member loses its assignment if it overlaps another member's or has an impossible epoch. Its next heartbeat
+    /// is then fenced, so that it revokes everything and rejoins. The target assignment is recomputed for all
+    /// members.
     pub(crate) fn mend(&mut self) -> bool {
         let epochs = (self.epoch, self.target_epoch);
         self.target_epoch = self.target_epoch.clamp(0, EPOCH_MAX);
@@ -49,7 +50,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Takes all of these if none is taken yet. Says whether it did.
+/// Adds all `keys` to `taken`, unless any is a duplicate or already taken. Returns whether they were added.
 fn takes<'k>(
     taken: &mut FxHashSet<PartitionKey>,
     keys: impl Iterator<Item = &'k PartitionKey> + Clone,

@@ -1,4 +1,4 @@
-//! A consumer group, its members, and what each has.
+//! The state of a consumer group: its members and their assignments.
 
 use std::collections::BTreeMap;
 
@@ -13,27 +13,27 @@ use crate::group::managed::{ManagedGroup, MetadataCheck};
 use crate::group::sessions::Sessions;
 use crate::group::{DescribedConsumer, DescribedConsumerGroup};
 
-/// A group of the new protocol.
+/// A group that uses the consumer protocol (KIP-848).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConsumerGroup {
     pub(crate) epoch: i32,
-    /// Hash of the topics that the epoch was made for.
+    /// The hash of the subscribed topics' metadata at the current group epoch.
     pub(crate) hash: i64,
-    /// The group epoch that the target was made for.
+    /// The group epoch that the target assignment was computed for.
     pub(crate) target_epoch: i32,
     pub(crate) members: BTreeMap<String, Member>,
-    /// What members shall have; nothing where there is none.
+    /// The target assignment by member ID. A missing entry means an empty target.
     pub(crate) targets: BTreeMap<String, PartitionSet>,
     pub(crate) holdings: BTreeMap<String, CurrentAssignment>,
     pub(crate) regexes: BTreeMap<String, MatchedTopics>,
-    /// Member ids of static members.
+    /// The member IDs of static members, by group instance ID.
     pub(crate) statics: BTreeMap<String, String>,
-    /// What any member has or has still to give up, by how many: one, but while damaged records are
+    /// The number of members that own or are revoking each partition. It is 1, except while inconsistent records are
     /// replayed.
     pub(crate) held: FxHashMap<PartitionKey, u32>,
     pub(super) sessions: Sessions,
-    /// What members were told to have and never said that they own. Not stored: after an error, and so after a
-    /// restart, clients say anew what they own.
+    /// The partitions that each member was assigned but has never reported as owned. This is not stored, because
+    /// clients report their owned partitions again after any error, including a coordinator restart.
     pub(super) unclaimed: BTreeMap<String, PartitionSet>,
     pub(crate) metadata_check: MetadataCheck,
     /// The memory used by members, assignments and matched topics.
@@ -41,7 +41,7 @@ pub(crate) struct ConsumerGroup {
 }
 
 impl ConsumerGroup {
-    /// The group in full.
+    /// Describes the group for ConsumerGroupDescribe.
     pub(crate) fn describe(&self, group: &str, settings: &GroupSettings) -> DescribedConsumerGroup {
         let nothing = CurrentAssignment::default();
         let member = |m: &Member| {
@@ -70,7 +70,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The changes that end the group.
+    /// Returns the tombstones that delete the group.
     pub(crate) fn end(&self) -> Vec<Change> {
         let ids = |ids: Vec<&String>, gone: fn(String) -> Change| -> Vec<Change> {
             ids.into_iter().map(|id| gone(id.clone())).collect()
@@ -83,7 +83,7 @@ impl ConsumerGroup {
         changes
     }
 
-    /// Makes a change: its record is durable, or is replayed.
+    /// Applies a change whose record is durable or is being replayed.
     pub(crate) fn apply(&mut self, change: Change) {
         match change {
             Change::Epoch { epoch, hash } => (self.epoch, self.hash) = (epoch, hash),

@@ -1,7 +1,7 @@
-//! Which topics are meant by members.
+//! Resolves members' subscriptions to topics.
 //!
-//! A regular expression covers only the topics that its member may describe. Any other topic would reveal its name to the member,
-//! and the partitions assigned to the member would go unread.
+//! A regular expression covers only the topics that its member may describe. Any other topic would reveal its name to
+//! the member, and the partitions assigned to the member would go unread.
 
 use core::net::{IpAddr, Ipv4Addr};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,13 +13,13 @@ use metadata::{Image, Operation, PartitionState, ResourceType};
 
 use super::member::{MatchedTopics, Member};
 
-/// Resolves subscriptions, each kind of them once.
+/// Resolves subscriptions to topic IDs, caching the result for each distinct subscription.
 pub(super) struct Subscriptions<'a> {
     image: &'a Image,
     authorizer: Option<&'a Authorizer>,
     regexes: &'a BTreeMap<String, MatchedTopics>,
     known: BTreeMap<Subscription<'a>, Rc<[TopicId]>>,
-    /// Some member has named its rack.
+    /// Whether any member has reported a rack.
     has_racks: bool,
 }
 
@@ -46,7 +46,7 @@ impl<'a> Subscriptions<'a> {
         Subscriptions { image, authorizer, regexes, known: BTreeMap::new(), has_racks: false }
     }
 
-    /// The existing topics that a member wants, ascending.
+    /// Returns the existing topics that a member subscribes to, sorted by ID.
     pub(super) fn of(&mut self, member: &'a Member) -> Rc<[TopicId]> {
         let (image, regexes) = (self.image, self.regexes);
         self.has_racks |= member.rack.is_some();
@@ -70,8 +70,8 @@ impl<'a> Subscriptions<'a> {
         self.known.entry((&member.names, member.regex.as_deref(), identity)).or_insert_with(resolve).clone()
     }
 
-    /// A hash of all topics that were asked for, with their partitions, and the racks of those if members have any
-    /// (KIP-1101): the group is to be assigned anew when it changes. Zero if there are none.
+    /// Hashes the subscribed topics and their partition counts, and also the replicas' racks if any member has a rack
+    /// (KIP-1101). A change of this hash triggers a new assignment. Returns 0 if there are no topics.
     pub(super) fn hash(&self) -> i64 {
         let all: BTreeSet<TopicId> = self.known.values().flat_map(|ids| ids.iter().copied()).collect();
         let mut hash = hash_topics(self.image, &all, self.has_racks);
@@ -102,11 +102,11 @@ pub(crate) fn hash_topics(image: &Image, topics: &BTreeSet<TopicId>, with_racks:
     hash
 }
 
-/// The racks that have a replica of a partition.
+/// Returns the racks of a partition's replicas.
 pub(super) fn racks_of<'a>(image: &'a Image, state: &'a PartitionState) -> impl Iterator<Item = &'a str> {
     state.replicas.iter().filter_map(|node| image.broker(*node)?.rack.as_deref())
 }
 
-/// Start and factor of the FNV-1a hash: the same in every build, as it is stored.
+/// The FNV-1a parameters. The hash is stored, so it must be the same in every build.
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;

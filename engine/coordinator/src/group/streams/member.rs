@@ -43,7 +43,7 @@ impl MemberMetadata {
 pub(crate) struct MemberProgress {
     /// The member has reported exactly its assigned tasks, so responses can omit them.
     pub(super) is_confirmed: bool,
-    /// The tasks that it was assigned and has never reported.
+    /// The tasks that were assigned to the member and that it has never reported.
     pub(super) unclaimed: TaskSet,
     pub(super) offsets: TaskOffsets,
     pub(super) end_offsets: TaskOffsets,

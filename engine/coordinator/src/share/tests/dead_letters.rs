@@ -58,7 +58,7 @@ fn a_copy_has_the_original_contents_and_the_context_headers() {
 }
 
 #[test]
-fn only_a_record_that_cannot_fit_alone_loses_its_copy() {
+fn dead_letter_omits_the_original_only_if_it_cannot_fit_alone() {
     let (originals, mut sizes) = (originals(&[1_000, 1_001, 5_000, 10]), Vec::new());
     while sizes.len() < 4 {
         let batch = build(sizes.len() as i64, &originals, 2_000).unwrap();
@@ -69,7 +69,7 @@ fn only_a_record_that_cannot_fit_alone_loses_its_copy() {
 }
 
 #[test]
-fn a_batch_is_bounded() {
+fn dead_letter_batch_size_is_bounded() {
     assert!(build(0, &[], usize::MAX).unwrap().bytes.len() < 257 << 10);
     assert!(build(0, &[], 100).is_none());
 }

@@ -90,7 +90,7 @@ fn a_huge_batch_is_acquired_in_parts() {
 }
 
 #[test]
-fn a_record_that_crashes_its_consumer_is_the_only_one_given_up() {
+fn only_the_record_that_crashes_its_consumer_reaches_the_delivery_limit() {
     let mut queue = Queue::new(1, 100);
     queue.config.dead_letter_topic = Some("dlq.jobs".to_owned());
     for _ in 0..200 {

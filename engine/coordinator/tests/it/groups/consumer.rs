@@ -1,4 +1,4 @@
-//! The new protocol (KIP-848): one rule a test.
+//! Tests for the consumer group protocol of KIP-848, one rule per test.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::groups::world::*;
 
 const CONSUMER_SESSION: Duration = Duration::from_secs(45);
 
-/// Makes a request wrong.
+/// A mutation that makes a request invalid.
 type Spoil = fn(&mut ConsumerHeartbeatRequest);
 
 fn world(topics: &[(&str, i32)]) -> World {
@@ -35,7 +35,7 @@ fn member(mate: &Mate) -> MemberRef {
 }
 
 #[test]
-fn the_first_member_gets_everything_and_the_group_is_stable() {
+fn first_member_gets_all_partitions_and_the_group_is_stable() {
     let mut world = world(&[("orders", 6)]);
     let mut one = Mate::new("one", &["orders"]);
     let answer = world.beat(&mut one);
@@ -45,7 +45,7 @@ fn the_first_member_gets_everything_and_the_group_is_stable() {
 }
 
 #[test]
-fn a_partition_is_granted_only_when_its_owner_says_that_it_gave_it_up() {
+fn partition_is_reassigned_only_after_its_owner_confirms_revocation() {
     let mut world = world(&[("orders", 6)]);
     let (mut one, mut two) = (Mate::new("one", &["orders"]), Mate::new("two", &["orders"]));
     world.beat(&mut one);
@@ -59,7 +59,7 @@ fn a_partition_is_granted_only_when_its_owner_says_that_it_gave_it_up() {
     let described = world.coordinator.describe_consumer(GROUP).expect("a group");
     assert_eq!(described.members[0].assigned.len(), 6, "partitions are listed until they are revoked");
     assert_eq!(world.group_state(), Some("Reconciling"));
-    // It calls without having given up; the other gets nothing for that.
+    // The owner sends a heartbeat without revoking, so the other member still gets nothing.
     assert_eq!(world.beat_as(ask).expect("alive").assignment, None);
     world.beat(&mut two);
     assert!(two.owned.is_empty());
@@ -72,7 +72,7 @@ fn a_partition_is_granted_only_when_its_owner_says_that_it_gave_it_up() {
 }
 
 #[test]
-fn three_members_share_evenly_and_keep_what_they_have_when_one_leaves() {
+fn assignment_is_balanced_and_sticky_when_a_member_leaves() {
     let mut world = world(&[("orders", 7), ("payments", 5)]);
     let mut crew: Vec<Mate> = ["a", "b", "c"].map(|id| Mate::new(id, &["orders", "payments"])).into();
     world.settle(&mut crew);
@@ -87,7 +87,7 @@ fn three_members_share_evenly_and_keep_what_they_have_when_one_leaves() {
 }
 
 #[test]
-fn range_gives_contiguous_parts_that_meet_across_topics() {
+fn range_assignor_gives_contiguous_copartitioned_ranges() {
     let mut settings = settings();
     settings.consumer.assignors = vec![Assignor::Range];
     let mut world = World::new(settings);
@@ -99,7 +99,7 @@ fn range_gives_contiguous_parts_that_meet_across_topics() {
 }
 
 #[test]
-fn the_assignor_that_most_members_want_is_used() {
+fn assignor_preferred_by_most_members_is_used() {
     let mut world = world(&[("orders", 4)]);
     let mut crew: Vec<Mate> = ["a", "b", "c"].map(|id| Mate::new(id, &["orders"])).into();
     crew[1].ask.assignor = Some("range".to_owned());
@@ -110,7 +110,7 @@ fn the_assignor_that_most_members_want_is_used() {
 }
 
 #[test]
-fn an_assignor_that_is_not_there_is_refused() {
+fn unknown_assignor_is_rejected() {
     let mut world = world(&[("orders", 1)]);
     let mut one = Mate::new("one", &["orders"]);
     one.ask.assignor = Some("sticky".to_owned());
@@ -118,7 +118,7 @@ fn an_assignor_that_is_not_there_is_refused() {
 }
 
 #[test]
-fn members_that_want_different_topics_get_only_theirs_and_evenly() {
+fn different_subscriptions_get_a_balanced_assignment_of_subscribed_topics() {
     let mut world = world(&[("orders", 6), ("payments", 2)]);
     let mut crew = vec![Mate::new("a", &["orders"]), Mate::new("b", &["orders", "payments"])];
     world.settle(&mut crew);
@@ -127,7 +127,7 @@ fn members_that_want_different_topics_get_only_theirs_and_evenly() {
 }
 
 #[test]
-fn a_member_is_told_its_assignment_only_when_it_is_news() {
+fn assignment_is_sent_only_when_changed_or_on_a_full_heartbeat() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     assert!(world.beat(&mut one).assignment.is_some(), "it joins");
@@ -138,7 +138,7 @@ fn a_member_is_told_its_assignment_only_when_it_is_news() {
 }
 
 #[test]
-fn what_a_member_is_told_is_durable_before() {
+fn heartbeat_response_waits_until_the_change_is_durable() {
     let mut world = world(&[("orders", 2)]);
     let one = Mate::new("one", &["orders"]);
     world.hold();
@@ -150,7 +150,7 @@ fn what_a_member_is_told_is_durable_before() {
 }
 
 #[test]
-fn a_step_that_could_not_be_made_durable_changes_nothing() {
+fn failed_append_leaves_the_group_unchanged() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.hold();
@@ -162,7 +162,7 @@ fn a_step_that_could_not_be_made_durable_changes_nothing() {
 }
 
 #[test]
-fn who_calls_while_a_step_is_made_durable_is_answered_after_it_in_order() {
+fn heartbeats_during_an_append_are_queued_and_handled_in_order() {
     let mut world = world(&[("orders", 2)]);
     let (one, two) = (Mate::new("one", &["orders"]), Mate::new("two", &["orders"]));
     world.hold();
@@ -174,7 +174,7 @@ fn who_calls_while_a_step_is_made_durable_is_answered_after_it_in_order() {
 }
 
 #[test]
-fn a_restart_loses_nothing() {
+fn consumer_group_state_survives_a_restart() {
     let mut world = world(&[("orders", 6)]);
     let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
     world.settle(&mut crew);
@@ -191,7 +191,7 @@ fn a_restart_loses_nothing() {
 }
 
 #[test]
-fn a_silent_member_is_out_after_its_session_and_others_get_its_part() {
+fn silent_member_expires_and_its_partitions_are_reassigned() {
     let mut world = world(&[("orders", 4)]);
     let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
     world.settle(&mut crew);
@@ -206,7 +206,7 @@ fn a_silent_member_is_out_after_its_session_and_others_get_its_part() {
 }
 
 #[test]
-fn a_paused_broker_expires_no_member_of_the_new_protocol() {
+fn broker_pause_does_not_expire_members() {
     let mut world = world(&[("orders", 1)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -217,7 +217,7 @@ fn a_paused_broker_expires_no_member_of_the_new_protocol() {
 }
 
 #[test]
-fn sessions_begin_anew_with_a_restart_and_still_end() {
+fn restart_resets_session_timers_which_then_expire_normally() {
     let mut world = world(&[("orders", 1)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -230,7 +230,7 @@ fn sessions_begin_anew_with_a_restart_and_still_end() {
 }
 
 #[test]
-fn a_member_that_does_not_give_up_in_time_is_out() {
+fn member_that_does_not_revoke_within_the_rebalance_timeout_is_removed() {
     let mut world = world(&[("orders", 2)]);
     let (mut one, mut two) = (Mate::new("one", &["orders"]), Mate::new("two", &["orders"]));
     world.beat(&mut one);
@@ -247,7 +247,7 @@ fn a_member_that_does_not_give_up_in_time_is_out() {
 }
 
 #[test]
-fn an_epoch_ahead_or_behind_is_fenced() {
+fn future_or_stale_member_epoch_is_fenced() {
     let mut world = world(&[("orders", 2)]);
     let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
     world.settle(&mut crew);
@@ -260,7 +260,7 @@ fn an_epoch_ahead_or_behind_is_fenced() {
 }
 
 #[test]
-fn a_member_that_missed_an_answer_goes_on_from_the_epoch_before() {
+fn previous_member_epoch_is_accepted_after_a_lost_response() {
     let mut world = world(&[("orders", 2)]);
     let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
     world.settle(&mut crew);
@@ -271,7 +271,7 @@ fn a_member_that_missed_an_answer_goes_on_from_the_epoch_before() {
 }
 
 #[test]
-fn a_fenced_member_joins_again_under_its_id_and_gets_its_part_back() {
+fn fenced_member_rejoins_with_its_id_and_regains_its_partitions() {
     let mut world = world(&[("orders", 4)]);
     let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
     world.settle(&mut crew);
@@ -284,7 +284,7 @@ fn a_fenced_member_joins_again_under_its_id_and_gets_its_part_back() {
 }
 
 #[test]
-fn unknown_members_and_groups_are_refused() {
+fn unknown_members_and_groups_are_rejected() {
     let mut world = world(&[("orders", 2)]);
     let mut stranger = Mate::new("stranger", &["orders"]);
     stranger.epoch = 3;
@@ -296,7 +296,7 @@ fn unknown_members_and_groups_are_refused() {
 }
 
 #[test]
-fn requests_that_make_no_sense_are_invalid() {
+fn invalid_heartbeat_requests_are_rejected() {
     let mut world = world(&[("orders", 2)]);
     let joins = Mate::new("one", &["orders"]).asks();
     let wrong: [(&str, Spoil); 9] = [
@@ -321,7 +321,7 @@ fn requests_that_make_no_sense_are_invalid() {
 }
 
 #[test]
-fn a_full_group_takes_no_member_more_but_keeps_those_it_has() {
+fn full_group_rejects_new_members_but_lets_existing_ones_rejoin() {
     let mut settings = settings();
     settings.consumer.members_max = 1;
     let mut world = World::new(settings);
@@ -334,7 +334,7 @@ fn a_full_group_takes_no_member_more_but_keeps_those_it_has() {
 }
 
 #[test]
-fn more_partitions_and_new_topics_move_the_group() {
+fn new_partitions_and_topics_trigger_a_rebalance() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders", "payments"]);
     world.beat(&mut one);
@@ -349,7 +349,7 @@ fn more_partitions_and_new_topics_move_the_group() {
 }
 
 #[test]
-fn a_topic_that_nobody_wants_moves_no_group() {
+fn unsubscribed_topic_does_not_trigger_a_rebalance() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -361,7 +361,7 @@ fn a_topic_that_nobody_wants_moves_no_group() {
 }
 
 #[test]
-fn a_deleted_topic_is_taken_back() {
+fn partitions_of_a_deleted_topic_are_revoked() {
     let mut world = world(&[("orders", 2), ("payments", 2)]);
     let mut one = Mate::new("one", &["orders", "payments"]);
     world.beat(&mut one);
@@ -373,7 +373,7 @@ fn a_deleted_topic_is_taken_back() {
 }
 
 #[test]
-fn a_changed_subscription_moves_the_group() {
+fn subscription_change_triggers_a_rebalance() {
     let mut world = world(&[("orders", 2), ("payments", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -386,7 +386,7 @@ fn a_changed_subscription_moves_the_group() {
 }
 
 #[test]
-fn a_commit_needs_the_members_own_epoch() {
+fn offset_commit_requires_the_current_member_epoch() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -406,7 +406,7 @@ fn a_commit_needs_the_members_own_epoch() {
 }
 
 #[test]
-fn a_fetch_of_offsets_by_a_member_needs_its_epoch_too() {
+fn offset_fetch_by_a_member_requires_its_current_epoch() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -419,7 +419,7 @@ fn a_fetch_of_offsets_by_a_member_needs_its_epoch_too() {
 }
 
 #[test]
-fn a_group_with_members_is_not_deleted_and_an_empty_one_is_with_all_records() {
+fn only_an_empty_group_can_be_deleted_with_all_its_records() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -438,7 +438,7 @@ fn a_group_with_members_is_not_deleted_and_an_empty_one_is_with_all_records() {
 }
 
 #[test]
-fn somebody_who_joins_while_the_group_is_deleted_is_in_a_new_one() {
+fn member_that_joins_during_group_deletion_gets_a_new_group() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -451,7 +451,7 @@ fn somebody_who_joins_while_the_group_is_deleted_is_in_a_new_one() {
 }
 
 #[test]
-fn subscribed_offsets_are_kept_and_others_age() {
+fn only_offsets_of_unsubscribed_topics_expire() {
     let retention = Duration::from_secs(3600);
     let mut world = World::new(GroupSettings { offsets_retention: retention, ..settings() });
     world.topics(&[("orders", 1), ("payments", 1)]);
@@ -470,7 +470,7 @@ fn subscribed_offsets_are_kept_and_others_age() {
 }
 
 #[test]
-fn an_empty_classic_group_becomes_a_consumer_group_and_keeps_its_offsets() {
+fn empty_classic_group_converts_to_a_consumer_group_with_its_offsets() {
     let mut world = world(&[("orders", 2)]);
     let joined = world.stable();
     let id = world.commit(who(&joined), 7);
@@ -483,7 +483,7 @@ fn an_empty_classic_group_becomes_a_consumer_group_and_keeps_its_offsets() {
 }
 
 #[test]
-fn an_empty_consumer_group_becomes_a_classic_group_and_keeps_its_offsets() {
+fn empty_consumer_group_converts_to_a_classic_group_with_its_offsets() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -498,7 +498,7 @@ fn an_empty_consumer_group_becomes_a_classic_group_and_keeps_its_offsets() {
 }
 
 #[test]
-fn thousands_of_members_that_come_and_vanish_leave_nothing() {
+fn many_members_that_join_and_expire_leave_no_state_behind() {
     let mut world = world(&[("orders", 50)]);
     for n in 0..1_000 {
         world.beat(&mut Mate::new(&format!("m{n}"), &["orders"]));
@@ -515,7 +515,7 @@ fn thousands_of_members_that_come_and_vanish_leave_nothing() {
 }
 
 #[test]
-fn partitions_of_topics_that_nobody_knows_change_nothing() {
+fn owned_partitions_of_unknown_topics_are_ignored() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -526,7 +526,7 @@ fn partitions_of_topics_that_nobody_knows_change_nothing() {
 }
 
 #[test]
-fn a_member_that_is_to_give_up_more_has_its_whole_time_for_that_too() {
+fn rebalance_timeout_restarts_for_each_revocation() {
     let mut world = world(&[("orders", 6)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
@@ -553,7 +553,7 @@ fn a_member_that_is_to_give_up_more_has_its_whole_time_for_that_too() {
 }
 
 #[test]
-fn topics_that_could_not_be_taken_in_are_not_looked_at_by_every_call() {
+fn failed_topic_metadata_update_is_not_retried_on_every_heartbeat() {
     let mut world = world(&[("orders", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);

@@ -1,4 +1,4 @@
-//! Members of the new protocol that do what clients do, and the topics that they read.
+//! Test helpers: simulated KIP-848 group members and the topics that they consume.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::groups::world::*;
 
-/// A member as its client sees it.
+/// The client-side state of a group member.
 #[derive(Clone, Debug)]
 pub(crate) struct Mate {
     pub(crate) ask: ConsumerHeartbeatRequest,
@@ -47,7 +47,7 @@ impl Mate {
         mate
     }
 
-    /// What it asks: everything when it joins, what it owns afterwards.
+    /// Builds the member's next heartbeat: all fields when joining, and afterwards the owned partitions.
     pub(crate) fn asks(&self) -> ConsumerHeartbeatRequest {
         if self.epoch == 0 {
             return ConsumerHeartbeatRequest { owned: Some(BTreeSet::new()), ..self.ask.clone() };
@@ -64,7 +64,7 @@ impl Mate {
         }
     }
 
-    /// What it asks when it goes, for good (-1) or for a while (-2).
+    /// Builds a heartbeat that leaves the group, permanently (epoch -1) or temporarily (epoch -2).
     pub(crate) fn goes(&self, epoch: i32) -> ConsumerHeartbeatRequest {
         ConsumerHeartbeatRequest { epoch, owned: None, ..self.asks() }
     }
@@ -78,13 +78,13 @@ impl Mate {
 }
 
 impl World {
-    /// These are the topics now, with their numbers of partitions.
+    /// Replaces the cluster's topics with these names and partition counts.
     pub(crate) fn topics(&mut self, topics: &[(&str, i32)]) {
         self.next += 1;
         self.coordinator.follow(image(topics, self.next));
     }
 
-    /// A heartbeat as it is; its answer may still be to come.
+    /// Sends a heartbeat without waiting for the response, and returns the request ID.
     pub(crate) fn send(&mut self, ask: ConsumerHeartbeatRequest) -> u64 {
         self.ask(GroupRequest::ConsumerHeartbeat(ask))
     }
@@ -104,14 +104,15 @@ impl World {
         self.told(id)
     }
 
-    /// A heartbeat of a member that does what it is told.
+    /// Sends the member's next heartbeat and applies the response.
     pub(crate) fn beat(&mut self, mate: &mut Mate) -> ConsumerHeartbeatResponse {
         let answer = self.beat_as(mate.asks()).expect("a heartbeat that is right");
         mate.takes(&answer);
         answer
     }
 
-    /// Everybody calls until nobody is told anything new. Nothing is ever read by two.
+    /// Sends heartbeats from all members until the assignment is stable. Asserts that no partition ever has two
+    /// owners.
     pub(crate) fn settle(&mut self, crew: &mut [Mate]) {
         for _ in 0..20 {
             let before = crew.to_vec();
@@ -142,7 +143,7 @@ pub(crate) fn nothing_twice(crew: &[Mate]) {
     assert_eq!(all, different.len(), "a partition is read by two: {crew:?}");
 }
 
-/// The id of a topic of the tests: made of its name.
+/// Derives a topic ID from the topic name.
 pub(crate) fn topic_id(name: &str) -> TopicId {
     let mut bytes = [0; 16];
     bytes[..name.len().min(16)].copy_from_slice(&name.as_bytes()[..name.len().min(16)]);

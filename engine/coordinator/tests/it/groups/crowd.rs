@@ -1,4 +1,4 @@
-//! Groups in which very many ask, or vanish, at once.
+//! Tests for groups with very many members, requests or offsets.
 
 use std::thread;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use crate::groups::crew::*;
 use crate::groups::past::*;
 use crate::groups::world::*;
 
-/// As many as may wait for one group.
+/// The maximum number of queued requests per group.
 const WAITING: usize = 20_000;
 
 #[test]
-fn a_full_line_of_heartbeats_that_change_nothing_is_answered_on_a_small_stack() {
+fn full_queue_of_noop_heartbeats_drains_without_a_stack_overflow() {
     let crowd = || {
         let mut world = World::new(settings());
         world.topics(&[("orders", 1)]);
@@ -31,7 +31,7 @@ fn a_full_line_of_heartbeats_that_change_nothing_is_answered_on_a_small_stack() 
 }
 
 #[test]
-fn very_many_members_that_fall_silent_at_once_are_out_in_one_step() {
+fn members_that_expire_together_are_removed_in_one_append() {
     let mut world = crowd(10_000, |_| vec!["orders".to_owned()]);
     world.topics(&[("orders", 1)]);
     world.hold();
@@ -42,7 +42,7 @@ fn very_many_members_that_fall_silent_at_once_are_out_in_one_step() {
 }
 
 #[test]
-fn members_that_cling_to_what_they_have_are_out_in_one_step() {
+fn members_that_fail_to_revoke_are_removed_in_one_append() {
     let mut world = World::new(settings());
     world.topics(&[("orders", 8)]);
     let mut crew = vec![Mate::new("a", &["orders"]), Mate::new("b", &["orders"])];
@@ -68,7 +68,7 @@ fn members_that_cling_to_what_they_have_are_out_in_one_step() {
 }
 
 #[test]
-fn very_many_members_that_want_different_topics_are_assigned_evenly() {
+fn many_members_with_different_subscriptions_are_assigned_evenly() {
     const MEMBERS: usize = 3_000;
     const PARTITIONS: i32 = 20_000;
     let own = |nth: usize| format!("t{nth:05}");
@@ -86,7 +86,7 @@ fn very_many_members_that_want_different_topics_are_assigned_evenly() {
 }
 
 #[test]
-fn what_waits_for_a_group_is_bounded_in_bytes() {
+fn queued_requests_of_a_group_are_limited_in_bytes() {
     let mut world = World::new(settings());
     world.topics(&[("orders", 1)]);
     world.hold();
@@ -111,7 +111,7 @@ fn what_waits_for_a_group_is_bounded_in_bytes() {
 }
 
 #[test]
-fn assignments_of_leaders_are_bounded_in_bytes() {
+fn sync_group_assignments_are_limited_in_bytes() {
     let mut world = World::new(settings());
     let part = Bytes::from(vec![0; 1 << 20]);
     let mut refused = 0;
@@ -139,7 +139,7 @@ fn assignments_of_leaders_are_bounded_in_bytes() {
 }
 
 #[test]
-fn very_many_protocols_of_one_member_are_refused() {
+fn join_with_too_many_protocols_is_rejected() {
     let mut world = World::new(settings());
     for (count, expected) in [(65, Some(GroupError::InconsistentGroupProtocol)), (64, None)] {
         let mut ask = join("", None, "", count);
@@ -155,7 +155,7 @@ fn very_many_protocols_of_one_member_are_refused() {
 }
 
 #[test]
-fn very_many_offsets_of_a_group_of_very_many_members_are_deleted_at_once() {
+fn offset_delete_scales_to_many_offsets_and_members() {
     let mut world = crowd(5_000, |nth| vec!["read".to_owned(), format!("t{nth:05}")]);
     world.topics(&[("read", 1)]);
     let partitions: Vec<(String, i32)> =
@@ -167,7 +167,7 @@ fn very_many_offsets_of_a_group_of_very_many_members_are_deleted_at_once() {
 }
 
 #[test]
-fn a_group_with_very_many_offsets_ends_in_appends_that_fit_into_batches() {
+fn deleting_a_group_with_many_offsets_splits_its_tombstones_into_batches() {
     let mut world = World::new(settings());
     for nth in 0..10 {
         let offset = |partition| coordinator::group::CommitOffset {

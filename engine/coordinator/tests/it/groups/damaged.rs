@@ -1,4 +1,4 @@
-//! Records that contradict each other: a broker starts on them, serves, and nothing is read by two.
+//! Tests that the coordinator loads contradictory records and keeps serving, without assigning a partition twice.
 
 use coordinator::group::GroupError;
 use wire::stored::group::{GroupKey, GroupValue, Key, MemberValue};
@@ -8,7 +8,7 @@ use crate::groups::past::*;
 use crate::groups::world::*;
 
 #[test]
-fn of_two_who_have_the_same_partition_one_is_to_join_again() {
+fn partition_with_two_owners_makes_one_of_them_rejoin() {
     let [p0, p1] = [0, 1].map(|index| *keys("orders", [index]).first().expect("one"));
     let (mut world, mended) = started_on(vec![
         epoch(2),
@@ -32,7 +32,7 @@ fn of_two_who_have_the_same_partition_one_is_to_join_again() {
 }
 
 #[test]
-fn what_one_has_stays_its_own_when_another_who_had_it_too_lets_go() {
+fn partition_stays_owned_when_a_duplicate_owner_releases_it() {
     let p0 = *keys("orders", [0]).first().expect("one");
     let (mut world, mended) = started_on(vec![
         epoch(2),
@@ -52,7 +52,7 @@ fn what_one_has_stays_its_own_when_another_who_had_it_too_lets_go() {
 }
 
 #[test]
-fn what_belongs_to_nobody_or_to_no_epoch_is_left_out() {
+fn assignments_of_unknown_members_or_future_epochs_are_dropped() {
     let [p0, p1] = [0, 1].map(|index| *keys("orders", [index]).first().expect("one"));
     let (mut world, mended) = started_on(vec![
         epoch(2),
@@ -73,14 +73,14 @@ fn what_belongs_to_nobody_or_to_no_epoch_is_left_out() {
 }
 
 #[test]
-fn remains_of_a_group_without_its_epoch_are_no_group() {
+fn group_records_without_a_group_epoch_are_discarded() {
     let p0 = *keys("orders", [0]).first().expect("one");
     let (world, mended) = started_on(vec![current("a", 1, 0, &[p0], &[]), target("a", &[p0])]);
     assert_eq!(mended, [GROUP]);
     assert_eq!(world.group_state(), None);
 }
 
-/// A classic group with these members: id and instance.
+/// Builds the record of a classic group from pairs of member ID and instance ID.
 fn classic(members: &[(&'static str, &'static str)]) -> Record {
     let member = |(member_id, instance): &(&'static str, &'static str)| MemberValue {
         member_id,
@@ -103,7 +103,7 @@ fn classic(members: &[(&'static str, &'static str)]) -> Record {
 }
 
 #[test]
-fn a_member_of_two_static_names_does_not_stop_who_comes_under_either() {
+fn member_stored_with_two_instance_ids_does_not_block_joins() {
     let (mut world, _) = started_on(vec![classic(&[("a", "first"), ("a", "second")])]);
     for instance in ["first", "second", "first"] {
         world.join("", Some(instance), "x");
@@ -113,7 +113,7 @@ fn a_member_of_two_static_names_does_not_stop_who_comes_under_either() {
 }
 
 #[test]
-fn a_group_of_both_protocols_is_one_of_them() {
+fn group_stored_under_both_protocols_loads_as_one_type() {
     let (mut world, mended) =
         started_on(vec![classic(&[("old", "first")]), epoch(3), member("new", &["orders"])]);
     assert_eq!(mended, [GROUP]);
@@ -124,7 +124,7 @@ fn a_group_of_both_protocols_is_one_of_them() {
     assert_eq!((mended, world.group_type()), (vec![GROUP.to_owned()], Some("classic")));
 }
 
-/// A sequence that looks random and is the same each time.
+/// A deterministic pseudo-random number generator.
 pub(crate) struct Dice(pub(crate) u64);
 
 impl Dice {
@@ -135,7 +135,7 @@ impl Dice {
 }
 
 #[test]
-fn whatever_the_records_of_a_group_are_it_loads_and_serves_everybody_in_the_end() {
+fn group_with_random_records_loads_and_eventually_serves_all_members() {
     let ids = ["a", "b", "c"];
     let epochs = [-2, 0, 1, 2, 3, i32::MAX, i32::MIN];
     for seed in 0..3_000 {

@@ -1,4 +1,4 @@
-//! Static members and patterns of the new protocol (KIP-848).
+//! Tests for static membership and regex subscriptions in KIP-848 groups.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ fn world(topics: &[(&str, i32)]) -> World {
     world
 }
 
-/// A static member that leaves for a while, under this instance, and another.
+/// Sets up a group of two, whose static member has left temporarily. Returns that member and the other one.
 fn left_for_a_while(world: &mut World) -> (Mate, Mate) {
     let mut crew = vec![Mate::fixed("a", "first", &["orders"]), Mate::new("b", &["orders"])];
     world.settle(&mut crew);
@@ -24,7 +24,7 @@ fn left_for_a_while(world: &mut World) -> (Mate, Mate) {
 }
 
 #[test]
-fn a_static_member_that_is_back_has_its_part_and_nobody_else_moves() {
+fn returning_static_member_regains_its_partitions_without_a_rebalance() {
     let mut world = world(&[("orders", 4)]);
     let (gone, mut other) = left_for_a_while(&mut world);
     world.pass(Duration::from_secs(10));
@@ -38,7 +38,7 @@ fn a_static_member_that_is_back_has_its_part_and_nobody_else_moves() {
 }
 
 #[test]
-fn an_instance_that_is_in_use_is_not_released() {
+fn joining_with_an_instance_id_in_use_is_rejected() {
     let mut world = world(&[("orders", 4)]);
     world.beat(&mut Mate::fixed("a", "first", &["orders"]));
     let thief = Mate::fixed("b", "first", &["orders"]);
@@ -46,7 +46,7 @@ fn an_instance_that_is_in_use_is_not_released() {
 }
 
 #[test]
-fn a_static_member_that_does_not_come_back_is_out_after_its_session() {
+fn static_member_that_does_not_return_expires() {
     let mut world = world(&[("orders", 4)]);
     let (_, mut other) = left_for_a_while(&mut world);
     for _ in 0..5 {
@@ -58,7 +58,7 @@ fn a_static_member_that_does_not_come_back_is_out_after_its_session() {
 }
 
 #[test]
-fn a_static_member_that_leaves_for_good_frees_its_part_and_its_name() {
+fn static_member_leaving_permanently_frees_its_partitions_and_instance_id() {
     let mut world = world(&[("orders", 4)]);
     let mut crew = vec![Mate::fixed("a", "first", &["orders"]), Mate::new("b", &["orders"])];
     world.settle(&mut crew);
@@ -69,7 +69,7 @@ fn a_static_member_that_leaves_for_good_frees_its_part_and_its_name() {
 }
 
 #[test]
-fn a_static_member_that_is_away_is_remembered_over_a_restart() {
+fn temporarily_absent_static_member_survives_a_restart() {
     let mut world = world(&[("orders", 4)]);
     let (gone, other) = left_for_a_while(&mut world);
     let mut world = world.restart(settings());
@@ -80,7 +80,7 @@ fn a_static_member_that_is_away_is_remembered_over_a_restart() {
 }
 
 #[test]
-fn an_instance_that_nobody_has_and_one_of_somebody_else_are_told_apart() {
+fn unknown_and_fenced_instance_ids_get_different_errors() {
     let mut world = world(&[("orders", 4)]);
     let mut one = Mate::fixed("a", "first", &["orders"]);
     world.beat(&mut one);
@@ -96,7 +96,7 @@ fn an_instance_that_nobody_has_and_one_of_somebody_else_are_told_apart() {
 }
 
 #[test]
-fn a_pattern_takes_in_whole_names_and_those_that_come_later() {
+fn regex_matches_whole_topic_names_including_new_topics() {
     let mut world = world(&[("shop-a", 2), ("my-shop-a", 2), ("orders", 2)]);
     let mut one = Mate::by_pattern("a", "shop-.*");
     world.beat(&mut one);
@@ -110,7 +110,7 @@ fn a_pattern_takes_in_whole_names_and_those_that_come_later() {
 }
 
 #[test]
-fn names_and_a_pattern_go_together() {
+fn topic_names_and_a_regex_can_be_combined() {
     let mut world = world(&[("shop-a", 1), ("orders", 1)]);
     let mut one = Mate::by_pattern("a", "^shop-.*$");
     one.ask.names = Some(["orders".to_owned()].into());
@@ -119,7 +119,7 @@ fn names_and_a_pattern_go_together() {
 }
 
 #[test]
-fn a_pattern_that_is_none_too_long_or_too_large_is_refused() {
+fn invalid_overlong_or_oversized_regex_is_rejected() {
     let mut world = world(&[("orders", 1)]);
     let long = "a".repeat(5_000);
     for pattern in ["shop-(", "a)|(b", "(?=x)", r"(x)\1", r"((\w{100}){100}){100}", r"\pL{9}", &long] {
@@ -130,7 +130,7 @@ fn a_pattern_that_is_none_too_long_or_too_large_is_refused() {
 }
 
 #[test]
-fn a_pattern_that_would_explode_elsewhere_takes_linear_time() {
+fn regex_prone_to_backtracking_matches_in_linear_time() {
     let name = "a".repeat(200);
     let mut world = world(&[(&name, 1)]);
     let mut one = Mate::by_pattern("a", "(a*)*(a*)*(a*)*b");
@@ -139,7 +139,7 @@ fn a_pattern_that_would_explode_elsewhere_takes_linear_time() {
 }
 
 #[test]
-fn different_patterns_of_a_group_are_bounded() {
+fn number_of_distinct_regexes_per_group_is_limited() {
     let mut world = world(&[("orders", 1)]);
     let mut refused = 0;
     for n in 0..100 {
@@ -156,7 +156,7 @@ fn different_patterns_of_a_group_are_bounded() {
 }
 
 #[test]
-fn a_pattern_is_given_up_with_an_empty_one() {
+fn empty_regex_clears_the_regex_subscription() {
     let mut world = world(&[("shop-a", 1), ("orders", 1)]);
     let mut one = Mate::by_pattern("a", "shop-.*");
     one.ask.names = Some(["orders".to_owned()].into());
@@ -169,7 +169,7 @@ fn a_pattern_is_given_up_with_an_empty_one() {
 }
 
 #[test]
-fn patterns_are_remembered_over_a_restart() {
+fn regex_subscriptions_survive_a_restart() {
     let mut world = world(&[("shop-a", 2)]);
     let mut one = Mate::by_pattern("a", "shop-.*");
     world.beat(&mut one);
@@ -181,7 +181,7 @@ fn patterns_are_remembered_over_a_restart() {
 }
 
 #[test]
-fn a_pattern_over_very_many_topics_is_looked_for_bit_by_bit() {
+fn regex_over_many_topics_is_resolved_incrementally() {
     const TOPICS: usize = 20_000;
     let names: Vec<String> = (0..TOPICS).map(|n| format!("shop-{n:05}")).collect();
     let mut topics: Vec<(&str, i32)> = names.iter().map(|name| (name.as_str(), 1)).collect();
@@ -193,7 +193,7 @@ fn a_pattern_over_very_many_topics_is_looked_for_bit_by_bit() {
     world.beat(&mut one);
     assert_eq!(one.owned.len(), TOPICS);
     world.pass(Duration::from_secs(2));
-    // Of topics that come and go only those are looked at.
+    // After a metadata change, only the added and removed topics are matched.
     topics.pop();
     topics.extend([("shop-x", 1), ("shop-99999", 1)]);
     world.topics(&topics);
@@ -205,7 +205,7 @@ fn a_pattern_over_very_many_topics_is_looked_for_bit_by_bit() {
 }
 
 #[test]
-fn a_member_that_was_there_keeps_its_topics_while_they_are_looked_for_after_a_restart() {
+fn member_keeps_its_topics_while_its_regex_is_resolved_after_a_restart() {
     let names: Vec<String> = (0..5_000).map(|n| format!("shop-{n:05}")).collect();
     let topics: Vec<(&str, i32)> = names.iter().map(|name| (name.as_str(), 1)).collect();
     let mut world = world(&topics);
@@ -225,7 +225,7 @@ fn a_member_that_was_there_keeps_its_topics_while_they_are_looked_for_after_a_re
 }
 
 #[test]
-fn a_pattern_that_matches_more_than_a_record_holds_is_refused() {
+fn regex_whose_matches_exceed_the_record_size_is_rejected() {
     let names: Vec<String> = (0..4_000).map(|n| format!("{n:05}{}", "x".repeat(244))).collect();
     let topics: Vec<(&str, i32)> = names.iter().map(|name| (name.as_str(), 1)).collect();
     let mut world = world(&topics);
@@ -241,7 +241,7 @@ fn a_pattern_that_matches_more_than_a_record_holds_is_refused() {
 }
 
 #[test]
-fn topics_that_patterns_match_count_as_what_members_keep() {
+fn topics_matched_by_regexes_count_toward_the_member_memory_limit() {
     let names: Vec<String> = (0..1_500).map(|n| format!("{n:05}{}", "x".repeat(244))).collect();
     let topics: Vec<(&str, i32)> = names.iter().map(|name| (name.as_str(), 1)).collect();
     let mut world = world(&topics);
@@ -259,7 +259,7 @@ fn topics_that_patterns_match_count_as_what_members_keep() {
 }
 
 #[test]
-fn patterns_are_those_that_people_write() {
+fn common_regex_syntax_is_supported() {
     let mut world = world(&[("orders-eu_1", 1), ("orders.us", 1), ("Payments", 1)]);
     for (pattern, matched) in [
         (r"orders-\w+", 1),
@@ -277,7 +277,7 @@ fn patterns_are_those_that_people_write() {
 }
 
 #[test]
-fn very_many_topics_that_come_at_once_are_taken_in_when_all_are_looked_at() {
+fn many_new_topics_are_assigned_once_regex_resolution_finishes() {
     let mut world = world(&[("old-x", 1)]);
     let mut one = Mate::by_pattern("a", ".*-x+");
     world.beat(&mut one);

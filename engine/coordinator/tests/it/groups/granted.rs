@@ -1,8 +1,8 @@
-//! No partition is read by two members of the new protocol, in whatever order heartbeats, answers and what clients do
-//! about them come.
+//! Checks that no partition is ever consumed by two KIP-848 members, in any interleaving of heartbeats, responses and
+//! client actions.
 //!
-//! These clients do as Java's: one heartbeat at a time, which says what they own only where that is new, and they take
-//! up what they were told while the next one is on its way.
+//! The simulated clients behave like the Java client. Each has one heartbeat in flight, reports its owned partitions
+//! only when they change, and may apply an assignment while its next heartbeat is in flight.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,11 +20,11 @@ const PARTITIONS: i32 = 4;
 
 struct Client {
     mate: Mate,
-    /// What it was told to have; `mate` owns what it has taken of that, and reads it.
+    /// The latest assignment from the coordinator. `mate` holds the assignment that the client has applied.
     told: BTreeSet<PartitionKey>,
-    /// What it said last that it owns.
+    /// The owned partitions that the client last reported.
     said: BTreeSet<PartitionKey>,
-    /// The topics that it wants from now on, if nobody knows yet.
+    /// A new subscription that has not been sent yet.
     wants: Option<BTreeSet<String>>,
     call: Option<u64>,
 }
@@ -64,7 +64,7 @@ fn check(clients: &[Client], seed: u64) {
     }
 }
 
-/// Everybody does what is to be done, until there is nothing.
+/// Runs all clients until the assignment is stable.
 fn settle(world: &mut World, clients: &mut [Client], seed: u64) {
     for _ in 0..50 {
         let before: Vec<_> = clients.iter().map(|c| (c.mate.epoch, c.mate.owned.clone())).collect();
@@ -86,7 +86,7 @@ fn settle(world: &mut World, clients: &mut [Client], seed: u64) {
 }
 
 #[test]
-fn members_that_change_their_subscriptions_at_once_never_read_a_partition_twice() {
+fn concurrent_subscription_changes_never_assign_a_partition_twice() {
     for seed in 0..400 {
         let mut dice = Dice(seed);
         let mut world = World::new(settings());
@@ -96,7 +96,7 @@ fn members_that_change_their_subscriptions_at_once_never_read_a_partition_twice(
             let client = &mut clients[dice.roll(MEMBERS as u64)];
             match dice.roll(16) {
                 0 => {
-                    // Each topic or not; one of them at least.
+                    // Choose a random non-empty subset of the topics.
                     let some = 1 + dice.roll((1 << TOPICS.len()) - 1);
                     let chosen = TOPICS.iter().enumerate().filter(|(n, _)| some >> n & 1 == 1);
                     client.wants = Some(chosen.map(|(_, topic)| (*topic).to_owned()).collect());
@@ -104,7 +104,7 @@ fn members_that_change_their_subscriptions_at_once_never_read_a_partition_twice(
                 1..=5 if client.call.is_none() => client.calls(&mut world),
                 6..=10 => client.hears(&mut world),
                 11..=14 => client.takes(),
-                // The records of steps become durable late, and together.
+                // Delay the appends, and later make them durable together.
                 15 if world.held.is_some() => world.let_go(Ok(())),
                 15 => world.hold(),
                 _ => {}

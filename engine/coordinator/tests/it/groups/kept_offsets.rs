@@ -1,4 +1,4 @@
-//! How long a committed offset stays.
+//! Tests for the retention of committed offsets.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use metadata::config::GroupSettings;
 use crate::groups::world::*;
 
 #[test]
-fn an_offset_is_kept_for_as_long_as_its_client_said() {
+fn offset_is_kept_for_the_retention_time_of_its_commit() {
     let day = Duration::from_secs(86_400);
     let kept = GroupSettings { offsets_retention: 7 * day, ..settings() };
     for (retention, gone_after) in [(Some(30 * day), 30), (Some(day), 1), (None, 7)] {

@@ -1,4 +1,4 @@
-//! Groups that change between the classic and the new protocol while members are in them.
+//! Tests for online migration of groups between the classic and the KIP-848 protocol.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +26,7 @@ fn world_with(upgrade: bool, downgrade: bool) -> World {
     world
 }
 
-/// A cooperative consumer's subscription to `orders`.
+/// Encodes a cooperative consumer's subscription to `orders`.
 fn subscription(owned: &[i32], generation: i32) -> Bytes {
     let mut bytes = vec![0, 2, 0, 0, 0, 1, 0, 6];
     bytes.extend_from_slice(b"orders");
@@ -40,10 +40,10 @@ fn subscription(owned: &[i32], generation: i32) -> Bytes {
     Bytes::from(bytes)
 }
 
-/// Makes a request wrong.
+/// A mutation that makes a request invalid.
 type Spoil = fn(&mut JoinGroupRequest);
 
-/// A member of the classic protocol as its client sees it.
+/// The client-side state of a member that uses the classic protocol.
 struct Old {
     joined: JoinGroupResponse,
     owned: Vec<i32>,
@@ -59,7 +59,7 @@ fn join_old(world: &mut World, fresh: u64) -> u64 {
     world.ask(GroupRequest::Join(join_as("", subscription(&[], -1), fresh)))
 }
 
-/// A stable classic group of one that reads everything.
+/// Creates a stable classic group whose only member owns all partitions.
 fn classic(world: &mut World) -> Old {
     let id = join_old(world, 1);
     let joined = world.joined(id);
@@ -76,7 +76,7 @@ fn classic(world: &mut World) -> Old {
 }
 
 impl Old {
-    /// It joins again and asks what it has, as often as it has to give something up.
+    /// Rejoins and syncs, repeating as long as the member has partitions to revoke.
     fn rejoin(&mut self, world: &mut World) {
         for _ in 0..4 {
             let metadata = subscription(&self.owned, self.joined.generation);
@@ -108,7 +108,7 @@ impl Old {
     }
 }
 
-/// A group with one member of each protocol, both with their part.
+/// Creates a group with one member of each protocol, both with assigned partitions.
 fn mixed(world: &mut World) -> (Old, Mate) {
     let mut old = classic(world);
     let mut new = Mate::new("new", &["orders"]);
@@ -124,7 +124,7 @@ fn mixed(world: &mut World) -> (Old, Mate) {
 }
 
 #[test]
-fn a_classic_group_is_upgraded_when_the_first_new_member_joins() {
+fn classic_group_is_upgraded_when_a_consumer_protocol_member_joins() {
     let mut world = world();
     let old = classic(&mut world);
     let id = world.commit(who(&old.joined), 7);
@@ -143,7 +143,7 @@ fn members_of_both_protocols_share_a_group() {
 }
 
 #[test]
-fn a_mixed_group_is_the_same_after_a_restart() {
+fn mixed_group_survives_a_restart() {
     let mut world = world();
     let (mut old, mut new) = mixed(&mut world);
     let mut world = world.restart(settings());
@@ -156,7 +156,7 @@ fn a_mixed_group_is_the_same_after_a_restart() {
 }
 
 #[test]
-fn a_group_is_classic_again_when_the_last_new_member_leaves() {
+fn group_is_downgraded_when_the_last_consumer_protocol_member_leaves() {
     let mut world = world();
     let (old, new) = mixed(&mut world);
     world.beat_as(new.goes(-1)).expect("it leaves");
@@ -170,7 +170,7 @@ fn a_group_is_classic_again_when_the_last_new_member_leaves() {
 }
 
 #[test]
-fn a_group_is_classic_again_when_the_last_new_member_dies() {
+fn group_is_downgraded_when_the_last_consumer_protocol_member_expires() {
     let mut world = world();
     let (mut old, _) = mixed(&mut world);
     for _ in 0..12 {
@@ -182,7 +182,7 @@ fn a_group_is_classic_again_when_the_last_new_member_dies() {
 }
 
 #[test]
-fn an_upgrade_that_is_not_allowed_is_refused() {
+fn upgrade_is_rejected_if_the_migration_policy_forbids_it() {
     let mut world = world_with(false, true);
     let old = classic(&mut world);
     let ask = Mate::new("new", &["orders"]).asks();
@@ -191,7 +191,7 @@ fn an_upgrade_that_is_not_allowed_is_refused() {
 }
 
 #[test]
-fn a_downgrade_that_is_not_allowed_does_not_happen() {
+fn group_is_not_downgraded_if_the_migration_policy_forbids_it() {
     let mut world = world_with(true, false);
     let (mut old, new) = mixed(&mut world);
     world.beat_as(new.goes(-1)).expect("it leaves");
@@ -201,7 +201,7 @@ fn a_downgrade_that_is_not_allowed_does_not_happen() {
 }
 
 #[test]
-fn a_group_whose_subscriptions_cannot_be_read_is_not_upgraded() {
+fn group_with_unparsable_subscriptions_is_not_upgraded() {
     let mut world = world();
     let joined = world.stable();
     let ask = Mate::new("new", &["orders"]).asks();
@@ -210,7 +210,7 @@ fn a_group_whose_subscriptions_cannot_be_read_is_not_upgraded() {
 }
 
 #[test]
-fn a_group_is_not_upgraded_while_its_assignment_is_made_durable() {
+fn group_is_not_upgraded_while_its_assignment_is_being_written() {
     let mut world = world();
     let id = join_old(&mut world, 1);
     let joined = world.joined(id);
@@ -223,7 +223,7 @@ fn a_group_is_not_upgraded_while_its_assignment_is_made_durable() {
 }
 
 #[test]
-fn who_waits_to_join_when_the_group_is_upgraded_comes_again() {
+fn pending_join_must_retry_when_the_group_is_upgraded() {
     let mut world =
         World::new(GroupSettings { initial_rebalance_delay: Duration::from_secs(3), ..settings() });
     world.topics(&[("orders", 4)]);
@@ -236,7 +236,7 @@ fn who_waits_to_join_when_the_group_is_upgraded_comes_again() {
 }
 
 #[test]
-fn an_upgrade_that_could_not_be_made_durable_leaves_the_classic_group_as_it_was() {
+fn failed_upgrade_append_leaves_the_classic_group_unchanged() {
     let mut world = world();
     let old = classic(&mut world);
     world.hold();
@@ -250,7 +250,7 @@ fn an_upgrade_that_could_not_be_made_durable_leaves_the_classic_group_as_it_was(
 }
 
 #[test]
-fn a_classic_member_of_a_mixed_group_that_does_not_join_again_is_out() {
+fn classic_member_of_a_mixed_group_is_removed_if_it_does_not_rejoin() {
     let mut world = world();
     let (old, mut new) = mixed(&mut world);
     let mut third = Mate::new("third", &["orders"]);
@@ -266,7 +266,7 @@ fn a_classic_member_of_a_mixed_group_that_does_not_join_again_is_out() {
 }
 
 #[test]
-fn a_classic_member_of_a_mixed_group_is_held_to_its_generation() {
+fn generation_of_a_classic_member_is_checked_in_a_mixed_group() {
     let mut world = world();
     let (old, new) = mixed(&mut world);
     let wrong = JoinGroupResponse { generation: 99, ..old.joined.clone() };
@@ -278,7 +278,7 @@ fn a_classic_member_of_a_mixed_group_is_held_to_its_generation() {
 }
 
 #[test]
-fn a_classic_member_leaves_a_mixed_group() {
+fn classic_member_can_leave_a_mixed_group() {
     let mut world = world();
     let (old, mut new) = mixed(&mut world);
     world.ask(leave(&old.joined));
@@ -288,7 +288,7 @@ fn a_classic_member_leaves_a_mixed_group() {
 }
 
 #[test]
-fn an_assignment_that_gives_a_partition_to_two_is_not_believed_twice() {
+fn upgrade_drops_duplicate_and_unknown_partitions_from_assignments() {
     let mut world =
         World::new(GroupSettings { initial_rebalance_delay: Duration::from_secs(3), ..settings() });
     world.topics(&[("orders", 4)]);
@@ -311,7 +311,7 @@ fn an_assignment_that_gives_a_partition_to_two_is_not_believed_twice() {
 }
 
 #[test]
-fn a_classic_member_that_joins_a_group_of_the_new_protocol_is_held_to_the_same_bounds() {
+fn classic_join_to_a_consumer_group_is_validated_as_usual() {
     let mut world = world();
     mixed(&mut world);
     let spoil: [(Spoil, GroupError); 4] = [
@@ -329,7 +329,7 @@ fn a_classic_member_that_joins_a_group_of_the_new_protocol_is_held_to_the_same_b
 }
 
 #[test]
-fn a_heartbeat_that_is_refused_leaves_a_classic_group_as_it_was() {
+fn rejected_consumer_heartbeat_leaves_a_classic_group_unchanged() {
     let mut world = world();
     let old = classic(&mut world);
     let written = world.log.len();
@@ -350,7 +350,7 @@ fn a_heartbeat_that_is_refused_leaves_a_classic_group_as_it_was() {
 }
 
 #[test]
-fn a_group_whose_assignor_says_something_of_its_own_is_not_upgraded() {
+fn group_with_a_custom_assignor_is_not_upgraded() {
     let mut world = world();
     let id = join_old(&mut world, 1);
     let joined = world.joined(id);

@@ -1,4 +1,5 @@
-//! Consumer groups through their coordinator's own door: requests in, answers and records out, time given.
+//! Tests of the group coordinator through its public API. They supply requests and the time, and check the responses
+//! and records.
 
 mod assignment_epochs;
 mod consumer;
@@ -29,15 +30,15 @@ use metadata::config::GroupSettings;
 use world::*;
 
 #[test]
-fn a_group_goes_to_the_partition_that_java_clients_expect() {
-    // "a".hashCode() is 97; a text whose hash is Integer.MIN_VALUE goes to partition 0.
+fn group_maps_to_the_same_offsets_partition_as_in_kafka() {
+    // "a".hashCode() is 97. A string whose hash is Integer.MIN_VALUE maps to partition 0.
     for (group, partition) in [("a", 47), ("", 0), ("polygenelubricants", 0)] {
         assert_eq!(partition_of(group, 50), partition, "{group}");
     }
 }
 
 #[test]
-fn a_dynamic_member_is_given_an_id_first_and_joins_with_it() {
+fn dynamic_member_gets_member_id_required_and_rejoins_with_the_id() {
     let mut world = World::new(settings());
     let mut ask = join("", None, "a", 1);
     ask.known_id_required = true;
@@ -50,7 +51,7 @@ fn a_dynamic_member_is_given_an_id_first_and_joins_with_it() {
 }
 
 #[test]
-fn an_id_that_is_never_used_holds_up_a_rebalance_for_its_session_only() {
+fn unused_member_id_delays_a_rebalance_only_until_its_session_expires() {
     let mut world = World::new(settings());
     let mut ask = join("", None, "a", 1);
     ask.known_id_required = true;
@@ -63,7 +64,7 @@ fn an_id_that_is_never_used_holds_up_a_rebalance_for_its_session_only() {
 }
 
 #[test]
-fn the_first_join_waits_for_more_members_and_longer_when_they_come() {
+fn initial_rebalance_delay_is_extended_when_more_members_join() {
     let delay = Duration::from_secs(3);
     let mut world = World::new(GroupSettings { initial_rebalance_delay: delay, ..settings() });
     let first = world.join("", None, "a");
@@ -78,7 +79,7 @@ fn the_first_join_waits_for_more_members_and_longer_when_they_come() {
 }
 
 #[test]
-fn everybody_gets_its_part_once_the_assignment_is_durable() {
+fn members_get_their_assignments_once_they_are_durable() {
     let mut world = World::new(settings());
     let leader = world.stable();
     let other = world.join("", None, "b");
@@ -98,7 +99,7 @@ fn everybody_gets_its_part_once_the_assignment_is_durable() {
 }
 
 #[test]
-fn an_assignment_that_could_not_be_written_starts_another_rebalance() {
+fn failed_assignment_append_starts_another_rebalance() {
     let mut world = World::new(settings());
     let id = world.join("", None, "a");
     let joined = world.joined(id);
@@ -110,7 +111,7 @@ fn an_assignment_that_could_not_be_written_starts_another_rebalance() {
 }
 
 #[test]
-fn members_that_do_not_join_again_are_out_after_the_rebalance_time_out() {
+fn members_that_do_not_rejoin_are_removed_after_the_rebalance_timeout() {
     let mut world = World::new(settings());
     let silent = world.stable();
     let id = world.join("", None, "b");
@@ -123,7 +124,7 @@ fn members_that_do_not_join_again_are_out_after_the_rebalance_time_out() {
 }
 
 #[test]
-fn a_silent_member_is_dead_after_its_session_and_a_beating_one_lives() {
+fn member_expires_only_when_its_heartbeats_stop() {
     let mut world = World::new(settings());
     let joined = world.stable();
     for _ in 0..5 {
@@ -136,7 +137,7 @@ fn a_silent_member_is_dead_after_its_session_and_a_beating_one_lives() {
 }
 
 #[test]
-fn a_broker_that_was_paused_does_not_expire_its_members() {
+fn broker_pause_does_not_expire_members() {
     let mut world = World::new(settings());
     let joined = world.stable();
     world.pass(Duration::from_secs(1));
@@ -148,7 +149,7 @@ fn a_broker_that_was_paused_does_not_expire_its_members() {
 }
 
 #[test]
-fn a_wrong_generation_an_unknown_member_and_a_bad_session_are_refused() {
+fn wrong_generation_unknown_member_and_invalid_session_timeout_are_rejected() {
     let mut world = World::new(settings());
     let joined = world.stable();
     let old = JoinGroupResponse { generation: joined.generation - 1, ..joined.clone() };
@@ -172,7 +173,7 @@ fn a_wrong_generation_an_unknown_member_and_a_bad_session_are_refused() {
 }
 
 #[test]
-fn a_full_group_takes_nobody_more() {
+fn full_group_rejects_new_members() {
     let mut world = World::new(GroupSettings { members_max: 1, ..settings() });
     world.stable();
     let id = world.join("", None, "b");
@@ -180,7 +181,7 @@ fn a_full_group_takes_nobody_more() {
 }
 
 #[test]
-fn ids_that_are_given_away_and_never_used_are_bounded() {
+fn number_of_pending_member_ids_is_limited() {
     let mut coordinator = Coordinator::new(settings());
     let now = at(Duration::from_secs(1));
     let mut given = 0;
@@ -198,7 +199,7 @@ fn ids_that_are_given_away_and_never_used_are_bounded() {
 }
 
 #[test]
-fn a_static_member_comes_back_without_a_rebalance_and_its_old_self_is_fenced() {
+fn static_member_rejoins_without_a_rebalance_and_its_old_id_is_fenced() {
     let mut world = World::new(settings());
     let id = world.join("", Some("till-1"), "a");
     let before = world.joined(id);
@@ -218,7 +219,7 @@ fn a_static_member_comes_back_without_a_rebalance_and_its_old_self_is_fenced() {
 }
 
 #[test]
-fn leaving_hands_the_part_to_the_others_and_the_last_one_leaves_an_empty_group() {
+fn group_becomes_empty_when_its_last_member_leaves() {
     let mut world = World::new(settings());
     let joined = world.stable();
     let leaver = LeavingMember { member: joined.member.clone(), instance: None };
@@ -231,7 +232,7 @@ fn leaving_hands_the_part_to_the_others_and_the_last_one_leaves_an_empty_group()
 }
 
 #[test]
-fn a_commit_is_told_and_seen_only_when_it_is_durable() {
+fn offset_commit_is_acknowledged_and_visible_only_once_durable() {
     let mut world = World::new(settings());
     let joined = world.stable();
     world.hold();
@@ -250,7 +251,7 @@ fn a_commit_is_told_and_seen_only_when_it_is_durable() {
 }
 
 #[test]
-fn commits_are_taken_while_a_rebalance_is_prepared_and_refused_while_it_completes() {
+fn commits_are_accepted_in_preparing_rebalance_but_not_in_completing_rebalance() {
     let mut world = World::new(settings());
     let joined = world.stable();
     let other = world.join("", None, "b");
@@ -265,7 +266,7 @@ fn commits_are_taken_while_a_rebalance_is_prepared_and_refused_while_it_complete
 }
 
 #[test]
-fn an_outsider_commits_only_while_nobody_is_in() {
+fn non_member_can_commit_only_to_an_empty_group() {
     let mut world = World::new(settings());
     let id = world.commit(outsider(), 7);
     assert_eq!(world.committed(id), Ok(()));
@@ -280,7 +281,7 @@ fn an_outsider_commits_only_while_nobody_is_in() {
 }
 
 #[test]
-fn text_beside_an_offset_is_kept_and_one_that_is_too_long_is_refused() {
+fn offset_metadata_is_stored_unless_too_large() {
     let mut world = World::new(GroupSettings { metadata_bytes_max: 5, ..settings() });
     let id = world.commit(outsider(), 1);
     assert_eq!(world.committed(id), Ok(()));
@@ -293,7 +294,7 @@ fn text_beside_an_offset_is_kept_and_one_that_is_too_long_is_refused() {
 }
 
 #[test]
-fn a_restart_keeps_members_parts_and_offsets() {
+fn members_assignments_and_offsets_survive_a_restart() {
     let mut world = World::new(settings());
     let joined = world.stable();
     let id = world.commit(who(&joined), 42);
@@ -309,7 +310,7 @@ fn a_restart_keeps_members_parts_and_offsets() {
 }
 
 #[test]
-fn a_group_is_deleted_only_when_it_is_empty_and_stays_deleted() {
+fn only_an_empty_group_can_be_deleted_and_the_deletion_is_durable() {
     let mut world = World::new(settings());
     let joined = world.stable();
     let id = world.commit(who(&joined), 42);
@@ -329,7 +330,7 @@ fn a_group_is_deleted_only_when_it_is_empty_and_stays_deleted() {
 }
 
 #[test]
-fn offsets_of_a_topic_that_is_read_cannot_be_deleted() {
+fn offsets_of_a_subscribed_topic_cannot_be_deleted() {
     // A consumer's subscription: version 0, one topic, no user data.
     const SUBSCRIPTION: &str = "\0\0\0\0\0\u{1}\0\u{6}orders\0\0\0\0";
     let mut world = World::new(settings());
@@ -347,7 +348,7 @@ fn offsets_of_a_topic_that_is_read_cannot_be_deleted() {
 }
 
 #[test]
-fn offsets_outlive_their_group_for_as_long_as_they_are_kept() {
+fn offsets_expire_one_retention_period_after_the_group_becomes_empty() {
     let retention = Duration::from_secs(3600);
     let mut world = World::new(GroupSettings { offsets_retention: retention, ..settings() });
     let joined = world.stable();
@@ -372,7 +373,7 @@ fn offsets_outlive_their_group_for_as_long_as_they_are_kept() {
 }
 
 #[test]
-fn a_topic_that_is_deleted_takes_its_offsets_along() {
+fn deleting_a_topic_deletes_its_offsets() {
     let mut world = World::new(settings());
     let id = world.commit(outsider(), 7);
     world.committed(id).expect("from outside");
@@ -384,7 +385,7 @@ fn a_topic_that_is_deleted_takes_its_offsets_along() {
 }
 
 #[test]
-fn records_that_are_damaged_or_newer_are_told_apart() {
+fn replay_distinguishes_corrupt_records_from_unknown_versions() {
     let mut coordinator = Coordinator::new(settings());
     assert!(coordinator.replay(&[0, 1, 0], None).is_err());
     assert_eq!(
@@ -394,7 +395,7 @@ fn records_that_are_damaged_or_newer_are_told_apart() {
 }
 
 #[test]
-fn who_joins_by_the_new_protocol_while_an_empty_group_is_deleted_waits_for_its_end() {
+fn consumer_heartbeat_waits_for_an_ongoing_group_deletion() {
     let mut world = World::new(settings());
     world.topics(&[("orders", 4)]);
     let id = world.commit(outsider(), 7);
@@ -414,7 +415,7 @@ fn who_joins_by_the_new_protocol_while_an_empty_group_is_deleted_waits_for_its_e
 }
 
 #[test]
-fn who_joins_while_an_empty_group_expires_waits_for_its_end() {
+fn joining_member_waits_for_an_ongoing_group_expiry() {
     let mut world = World::new(settings());
     world.topics(&[("orders", 4)]);
     let id = world.commit(outsider(), 7);
@@ -430,7 +431,7 @@ fn who_joins_while_an_empty_group_expires_waits_for_its_end() {
 }
 
 #[test]
-fn a_commit_on_its_way_when_its_group_is_deleted_does_not_come_back() {
+fn group_deletion_also_removes_an_in_flight_commit() {
     let mut world = World::new(settings());
     let id = world.commit(outsider(), 1);
     world.committed(id).expect("nobody is in it");
@@ -457,7 +458,7 @@ fn a_commit_on_its_way_when_its_group_is_deleted_does_not_come_back() {
 }
 
 #[test]
-fn a_group_with_a_commit_on_its_way_does_not_expire() {
+fn group_with_an_in_flight_commit_does_not_expire() {
     let mut world = World::new(settings());
     let id = world.commit(outsider(), 1);
     world.committed(id).expect("nobody is in it");
@@ -469,14 +470,15 @@ fn a_group_with_a_commit_on_its_way_does_not_expire() {
     assert_eq!(world.offset(), Some(2));
 }
 
-/// Seed 607 of rough weather: the end of the older offset came behind the newer one and took it along.
+/// Regression test for `--rough` seed 607: the old offset's tombstone was appended after the new commit and deleted
+/// it.
 #[test]
-fn an_offset_that_is_committed_again_while_the_old_one_expires_stays() {
+fn offset_recommitted_while_the_old_one_expires_is_kept() {
     let mut world = World::new(settings());
     let id = world.commit(outsider(), 1);
     world.committed(id).expect("nobody is in it");
     world.now += settings().offsets_retention;
-    // Another one is fresh: the group stays.
+    // A recent offset of another topic keeps the group alive.
     let payments = coordinator::group::CommitOffset {
         topic: "payments".to_owned(),
         partition: 3,
@@ -503,7 +505,7 @@ fn an_offset_that_is_committed_again_while_the_old_one_expires_stays() {
 }
 
 #[test]
-fn texts_that_no_record_can_hold_are_refused_and_never_cut() {
+fn strings_too_long_for_a_record_are_rejected_not_truncated() {
     let mut world = World::new(settings());
     let long = "x".repeat(32_767);
     let spoil: [fn(&mut JoinGroupRequest, String); 5] = [
@@ -531,7 +533,7 @@ fn texts_that_no_record_can_hold_are_refused_and_never_cut() {
 }
 
 #[test]
-fn text_beside_an_offset_that_no_record_can_hold_is_refused_whatever_the_setting_says() {
+fn offset_metadata_too_long_for_a_record_is_rejected_despite_the_setting() {
     let mut world = World::new(GroupSettings { metadata_bytes_max: usize::MAX, ..settings() });
     for (length, expected) in [(32_767, Ok(())), (32_768, Err(GroupError::OffsetMetadataTooLarge))] {
         let offsets = vec![coordinator::group::CommitOffset {
@@ -554,7 +556,7 @@ fn text_beside_an_offset_that_no_record_can_hold_is_refused_whatever_the_setting
 }
 
 #[test]
-fn a_commit_on_its_way_when_its_topic_is_deleted_goes_with_it() {
+fn topic_deletion_also_removes_an_in_flight_commit() {
     let mut world = World::new(settings());
     world.hold();
     world.commit(outsider(), 7);
@@ -567,7 +569,7 @@ fn a_commit_on_its_way_when_its_topic_is_deleted_goes_with_it() {
 }
 
 #[test]
-fn of_two_assignments_for_one_member_the_later_one_counts_also_after_a_restart() {
+fn last_duplicate_assignment_of_a_member_wins_also_after_a_restart() {
     let mut world = World::new(settings());
     let id = world.join("", None, "a");
     let joined = world.joined(id);

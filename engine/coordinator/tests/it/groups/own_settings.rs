@@ -1,4 +1,4 @@
-//! What a group of the new protocol has of its own (`consumer.session.timeout.ms` and its like).
+//! Tests for per-group configs of KIP-848 groups, such as `consumer.session.timeout.ms`.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use metadata::{MetadataRecord, Position};
 use crate::groups::crew::*;
 use crate::groups::world::*;
 
-/// The topic `orders`, and what these groups have of their own.
+/// Applies metadata with the topic `orders` and these group configs, given as (group, name, value).
 fn follow(world: &mut World, settings: &[(&str, &str, &str)]) {
     world.next += 1;
     let mut image = image(&[("orders", 2)], world.next);
@@ -28,7 +28,7 @@ fn of_group(group: &str) -> Mate {
 }
 
 #[test]
-fn members_may_be_silent_for_as_long_as_their_group_says() {
+fn group_config_overrides_the_session_timeout() {
     let mut world = World::new(settings());
     follow(&mut world, &[("patient", "consumer.session.timeout.ms", "60000")]);
     let mut crew = [of_group("patient"), of_group("other")];
@@ -39,7 +39,7 @@ fn members_may_be_silent_for_as_long_as_their_group_says() {
 }
 
 #[test]
-fn members_are_told_the_interval_of_their_group_from_the_next_call_on() {
+fn group_heartbeat_interval_applies_from_the_next_heartbeat() {
     let mut world = World::new(settings());
     follow(&mut world, &[]);
     let mut mate = of_group("busy");
@@ -51,7 +51,7 @@ fn members_are_told_the_interval_of_their_group_from_the_next_call_on() {
 }
 
 #[test]
-fn what_a_group_has_keeps_to_bounds_that_became_narrower() {
+fn group_configs_are_clamped_to_narrowed_broker_bounds() {
     let mut settings = settings();
     settings.consumer.heartbeat_bounds.1 = Duration::from_secs(8);
     let mut world = World::new(settings);

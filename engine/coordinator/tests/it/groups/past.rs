@@ -1,4 +1,4 @@
-//! Records as a broker, ours or another, may have left them.
+//! Builders for group records that Ringlog or Kafka may have stored.
 
 use std::time::Duration;
 
@@ -44,7 +44,8 @@ pub(crate) fn target(id: &str, keys: &[PartitionKey]) -> Record {
     (Key::Target(MemberKey { group: GROUP, member: id }).to_bytes(), Some(to_bytes(&value)))
 }
 
-/// What a member has, in an epoch, and what it is to give up: in a state as the record numbers it.
+/// Builds a member's current assignment record. `state` is the stored state code, and `gives_up` lists the partitions
+/// pending revocation.
 pub(crate) fn current(
     id: &str,
     epoch: i32,
@@ -62,7 +63,7 @@ pub(crate) fn current(
     (Key::Current(MemberKey { group: GROUP, member: id }).to_bytes(), Some(to_bytes(&value)))
 }
 
-/// A broker that starts on these records, and the groups that it had to mend.
+/// Starts a coordinator from these records. Also returns the groups that it had to repair.
 pub(crate) fn started_on(log: Vec<Record>) -> (World, Vec<String>) {
     let mut world = World::new(settings());
     let mut coordinator = coordinator::group::Coordinator::new(settings());
@@ -76,7 +77,7 @@ pub(crate) fn started_on(log: Vec<Record>) -> (World, Vec<String>) {
     (world, mended)
 }
 
-/// A group of very many members, each of which wants these topics and has nothing yet.
+/// Creates a group of `count` members without assignments. `names` returns each member's subscribed topics.
 pub(crate) fn crowd(count: usize, names: impl Fn(usize) -> Vec<String>) -> World {
     let mut log = vec![epoch(1)];
     for nth in 0..count {
@@ -91,7 +92,7 @@ pub(crate) fn crowd(count: usize, names: impl Fn(usize) -> Vec<String>) -> World
     world
 }
 
-/// The id of a member of a crowd.
+/// Returns the ID of the `nth` member that `crowd` creates.
 pub(crate) fn id_of(nth: usize) -> String {
     format!("m{nth:05}")
 }

@@ -1,4 +1,4 @@
-//! Groups that know racks (KIP-881).
+//! Tests for rack-aware assignment (KIP-881).
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::groups::world::*;
 
 const TOPICS: [&str; 2] = ["orders", "payments"];
 
-/// Both topics have their partitions in these racks, `a` or `b`, each with one replica.
+/// Builds metadata in which partition `i` of both topics has one replica, in the rack named by character `i` of
+/// `racks`.
 fn placed(racks: &str, version: u64) -> Image {
     let mut image = image(&TOPICS.map(|name| (name, racks.len() as i32)), version);
     for rack in ['a', 'b'] {
@@ -29,7 +30,7 @@ fn placed(racks: &str, version: u64) -> Image {
 }
 
 #[test]
-fn members_get_the_partitions_of_their_racks_and_others_when_replicas_move() {
+fn assignment_follows_the_racks_of_replicas_when_they_move() {
     for assignor in [Assignor::Uniform, Assignor::Range] {
         let mut settings = settings();
         settings.consumer.assignors = vec![assignor];

@@ -1,4 +1,4 @@
-//! Members that come back, leave or never come: what is timed for them ends with them.
+//! Tests that members' timers fire on time and do not leak when members rejoin, leave or never join.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use coordinator::group::{GroupError, GroupRequest, GroupResponse, JoinGroupReque
 use crate::groups::crew::Mate;
 use crate::groups::world::*;
 
-/// Timers that a coordinator has before it takes nobody new.
+/// The number of timers at which the coordinator rejects new members.
 const TIMERS_MAX: u64 = 200_000;
 
-/// How many more fit in these tests, and how often members do there what may leave one behind.
+/// The number of spare timers in these tests, and how often they repeat an action that could leak one.
 const ROOM: u64 = 8;
 
-/// A coordinator that is almost full: of ids that were given away, and nobody has come yet.
+/// Creates a coordinator whose timers are almost exhausted by pending member IDs.
 fn almost_full() -> World {
     let mut world = World::new(settings());
     let now = at(world.now);
@@ -27,7 +27,7 @@ fn almost_full() -> World {
     world
 }
 
-/// Somebody new still gets in.
+/// Asserts that a new member can still join.
 fn has_room(mut world: World) {
     let mut ask = join("", None, "a", 0);
     ask.who.group = "new".to_owned();
@@ -36,7 +36,7 @@ fn has_room(mut world: World) {
 }
 
 #[test]
-fn a_static_member_that_came_back_is_dead_after_its_session_too() {
+fn rejoined_static_member_still_expires() {
     let mut world = World::new(settings());
     for _ in 0..2 {
         let id = world.join("", Some("till-1"), "a");
@@ -49,7 +49,7 @@ fn a_static_member_that_came_back_is_dead_after_its_session_too() {
 }
 
 #[test]
-fn a_static_member_that_came_back_may_wait_for_the_others_longer_than_its_session() {
+fn rejoined_static_member_does_not_expire_while_awaiting_a_rebalance() {
     let mut world = World::new(settings());
     let other = world.stable();
     world.join("", Some("till-1"), "a");
@@ -64,7 +64,7 @@ fn a_static_member_that_came_back_may_wait_for_the_others_longer_than_its_sessio
 }
 
 #[test]
-fn a_member_that_joins_again_and_again_leaves_room_for_others() {
+fn repeated_rejoins_do_not_leak_timers() {
     let mut world = almost_full();
     let mut ask = join("", None, "a", 0);
     ask.rebalance = Duration::from_millis(i32::MAX as u64);
@@ -77,7 +77,7 @@ fn a_member_that_joins_again_and_again_leaves_room_for_others() {
 }
 
 #[test]
-fn a_static_member_that_comes_back_again_and_again_leaves_room_for_others() {
+fn repeated_static_rejoins_do_not_leak_timers() {
     let mut world = almost_full();
     for _ in 0..=ROOM {
         let id = world.join("", Some("till-1"), "a");
@@ -89,7 +89,7 @@ fn a_static_member_that_comes_back_again_and_again_leaves_room_for_others() {
 }
 
 #[test]
-fn members_that_join_and_leave_again_and_again_leave_room_for_others() {
+fn repeated_joins_and_leaves_do_not_leak_timers() {
     let mut world = almost_full();
     for _ in 0..=ROOM {
         let id = world.join("", None, "a");
@@ -100,7 +100,7 @@ fn members_that_join_and_leave_again_and_again_leave_room_for_others() {
 }
 
 #[test]
-fn a_member_that_gives_partitions_up_again_and_again_leaves_room_for_others() {
+fn repeated_revocations_do_not_leak_timers() {
     let mut world = almost_full();
     world.topics(&[("orders", 2)]);
     let mut stays = Mate::new("stays", &["orders"]);
@@ -119,7 +119,7 @@ fn a_member_that_gives_partitions_up_again_and_again_leaves_room_for_others() {
 }
 
 #[test]
-fn a_group_that_nobody_came_to_with_the_id_given_is_empty() {
+fn group_with_only_pending_member_ids_counts_as_empty() {
     let mut world = World::new(settings());
     world.topics(&[("orders", 2)]);
     let give_an_id = |world: &mut World| {
@@ -140,7 +140,7 @@ fn a_group_that_nobody_came_to_with_the_id_given_is_empty() {
 }
 
 #[test]
-fn a_session_is_over_when_its_deadline_says_and_not_before() {
+fn session_expires_exactly_at_its_deadline() {
     let mut world = World::new(settings());
     assert_eq!(world.coordinator.next_deadline(), None);
     world.stable();

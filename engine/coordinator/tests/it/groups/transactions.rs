@@ -1,4 +1,4 @@
-//! Offsets that are committed in transactions.
+//! Tests for transactional offset commits.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use coordinator::group::{
 
 use crate::groups::world::{GROUP, Record, at, settings};
 
-/// What lies in the partition.
+/// An entry in the `__consumer_offsets` partition.
 #[derive(Clone)]
 enum Entry {
     Records(Option<ProducerId>, Vec<Record>),
     End(ProducerId, bool),
 }
 
-/// A coordinator whose records are durable at once.
+/// A test coordinator whose appends are durable immediately.
 struct Desk {
     coordinator: Coordinator,
     log: Vec<Entry>,
@@ -102,7 +102,8 @@ impl Desk {
         assert_eq!(self.ask(GroupRequest::EndTransaction(end)), GroupResponse::EndTransaction(Ok(())));
     }
 
-    /// What is committed, and whether that may change with a transaction. The next start knows the same.
+    /// Returns the committed offset and whether a transaction is pending on it. Asserts that a restarted coordinator
+    /// agrees.
     fn offset(&self) -> (Option<i64>, bool) {
         let place = ("orders".to_owned(), 0);
         let told = |coordinator: &Coordinator| {
@@ -116,7 +117,7 @@ impl Desk {
 }
 
 #[test]
-fn an_offset_counts_once_its_transaction_is_committed_and_never_if_it_is_aborted() {
+fn transactional_offset_is_visible_only_after_the_transaction_commits() {
     let mut desk = Desk::of(Vec::new());
     desk.commit(Some(7), 5);
     assert_eq!(desk.offset(), (None, true));
@@ -130,7 +131,7 @@ fn an_offset_counts_once_its_transaction_is_committed_and_never_if_it_is_aborted
 }
 
 #[test]
-fn what_is_committed_later_stands_above_a_transaction_that_ends_after_it() {
+fn later_plain_commit_wins_over_an_earlier_transactional_commit() {
     let mut desk = Desk::of(Vec::new());
     desk.commit(Some(7), 5);
     desk.commit(None, 6);
@@ -140,7 +141,7 @@ fn what_is_committed_later_stands_above_a_transaction_that_ends_after_it() {
 }
 
 #[test]
-fn a_group_that_is_deleted_takes_the_offsets_of_open_transactions_along() {
+fn group_deletion_removes_pending_transactional_offsets() {
     let mut desk = Desk::of(Vec::new());
     desk.commit(None, 1);
     desk.commit(Some(7), 5);

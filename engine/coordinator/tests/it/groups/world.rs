@@ -1,4 +1,4 @@
-//! A coordinator with its log, its clients and its clock.
+//! A test harness for the group coordinator.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,13 +18,13 @@ pub(crate) const REBALANCE: Duration = Duration::from_secs(60);
 
 pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
 
-/// A coordinator, its log and its clients.
+/// A group coordinator with a simulated log, clients and clock.
 pub(crate) struct World {
     pub(crate) coordinator: Coordinator,
     pub(crate) now: Duration,
     pub(crate) next: u64,
     pub(crate) answers: BTreeMap<u64, GroupResponse>,
-    /// Appends that are not durable yet, if they are held back.
+    /// The pending appends, while the test delays their completion.
     pub(crate) held: Option<Vec<(AppendId, Vec<Record>)>>,
     pub(crate) log: Vec<Record>,
 }
@@ -47,7 +47,7 @@ impl World {
         }
     }
 
-    /// The broker is killed and starts again from what was durable.
+    /// Simulates a crash and restarts the coordinator from the durable records.
     pub(crate) fn restart(self, settings: GroupSettings) -> World {
         let mut world = World::new(settings);
         world.coordinator = replayed(&self.log, self.now);
@@ -72,7 +72,7 @@ impl World {
         id
     }
 
-    /// Lets the coordinator look at its clock.
+    /// Runs the coordinator's expiry of offsets and groups.
     pub(crate) fn expire(&mut self) {
         let mut out = Vec::new();
         self.coordinator.expire(at(self.now), &mut out);
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// Time passes, looked at ten times a second.
+    /// Advances the clock, polling the coordinator every 100 ms.
     pub(crate) fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
@@ -218,7 +218,7 @@ impl World {
         self.coordinator.describe(GROUP).map(|d| d.state)
     }
 
-    /// A stable group of one.
+    /// Creates a stable classic group with one member.
     pub(crate) fn stable(&mut self) -> JoinGroupResponse {
         let id = self.join("", None, "a");
         let joined = self.joined(id);
@@ -228,7 +228,7 @@ impl World {
     }
 }
 
-/// A coordinator that has loaded this log.
+/// Creates a coordinator that has loaded `log`.
 fn replayed(log: &[Record], now: Duration) -> Coordinator {
     let mut coordinator = Coordinator::new(settings());
     for (key, value) in log {
@@ -238,8 +238,8 @@ fn replayed(log: &[Record], now: Duration) -> Coordinator {
     coordinator
 }
 
-/// What compaction leaves of a log whose first part is in closed segments: of each key its last record
-/// there, and its tombstone only until its time has come.
+/// Simulates compaction of the first `closed` records. It keeps the last record of each key, and keeps tombstones
+/// only if `tombstones` is set.
 fn compacted(log: &[Record], closed: usize, tombstones: bool) -> Vec<Record> {
     let (clean, rest) = log.split_at(closed);
     let last: BTreeMap<&[u8], usize> = clean.iter().enumerate().map(|(i, (key, _))| (&key[..], i)).collect();
@@ -249,7 +249,7 @@ fn compacted(log: &[Record], closed: usize, tombstones: bool) -> Vec<Record> {
     clean.chain(rest.iter().cloned()).collect()
 }
 
-/// Everything that a coordinator tells of its groups.
+/// Returns all observable state of the coordinator's groups, for comparison.
 fn told(coordinator: &Coordinator) -> Vec<String> {
     let of = |group: &str| {
         let consumer = coordinator.describe_consumer(group);

@@ -3,7 +3,7 @@
 use super::broker;
 
 #[test]
-fn bad_listeners_are_refused_with_the_fix() {
+fn invalid_listener_settings_are_rejected_with_a_helpful_message() {
     let cases: &[(&[(&str, &str)], &str)] = &[
         (&[("listeners", "0.0.0.0:9092")], "set advertised.listeners=PLAINTEXT://"),
         (

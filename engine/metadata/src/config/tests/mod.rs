@@ -32,7 +32,7 @@ fn described(list: &[DescribedSetting], name: &str) -> DescribedSetting {
 }
 
 #[test]
-fn tables_are_sorted_and_their_defaults_pass_their_own_checks() {
+fn tables_are_sorted_and_their_defaults_are_valid() {
     let (topics, groups) =
         (topic::DEFS.iter().collect::<Vec<_>>(), group_overrides::DEFS.iter().collect::<Vec<_>>());
     for defs in [&*topics, &*groups, broker::defs()] {
@@ -47,7 +47,7 @@ fn tables_are_sorted_and_their_defaults_pass_their_own_checks() {
 }
 
 #[test]
-fn what_has_no_effect_on_a_broker_says_so_and_is_altered_while_it_runs_where_kafka_allows_it() {
+fn ignored_broker_settings_are_documented_and_keep_kafkas_dynamic_mode() {
     let told = BrokerSettings::default().describe();
     for def in broker::defs().iter().filter(|def| def.support != Support::Works) {
         let described = described(&told, def.name);
@@ -65,9 +65,9 @@ fn what_has_no_effect_on_a_broker_says_so_and_is_altered_while_it_runs_where_kaf
 }
 
 #[test]
-fn a_topic_default_equals_the_default_of_its_weakest_broker_name() {
+fn topic_and_group_defaults_match_their_broker_synonyms() {
     let none = BrokerSettings::default();
-    // The assignor of a streams group is the first of the broker's list.
+    // `streams.assignor.name` is excluded, because it inherits only the first item of the broker's list.
     for def in
         topic::DEFS.iter().chain(group_overrides::DEFS).filter(|def| def.name != "streams.assignor.name")
     {
@@ -81,7 +81,7 @@ fn a_topic_default_equals_the_default_of_its_weakest_broker_name() {
 }
 
 #[test]
-fn defaults_are_kafkas_except_that_acknowledged_means_flushed() {
+fn topic_defaults_match_kafka_except_flush_messages() {
     let settings = TopicSettings::default();
     assert_eq!(settings, topic(&[]).unwrap());
     assert_eq!(settings, BrokerSettings::default().topic_defaults());
@@ -96,7 +96,7 @@ fn defaults_are_kafkas_except_that_acknowledged_means_flushed() {
 }
 
 #[test]
-fn relaxed_needs_more_than_one_message_between_flushes_and_time() {
+fn topic_is_relaxed_only_with_flush_messages_above_one_and_nonzero_flush_ms() {
     let cases: &[(&[(&str, &str)], bool)] = &[
         (&[("flush.messages", "2")], true),
         (&[("flush.messages", "9223372036854775807")], true),
@@ -116,7 +116,7 @@ fn relaxed_needs_more_than_one_message_between_flushes_and_time() {
 }
 
 #[test]
-fn refused_topic_settings_say_why() {
+fn invalid_topic_settings_are_rejected_with_a_reason() {
     let cases: &[(&str, &str, &str)] = &[
         ("retention.mss", "1", "did you mean retention.ms?"),
         ("Retention_Ms", "1", "did you mean retention.ms?"),
@@ -145,14 +145,14 @@ fn refused_topic_settings_say_why() {
 }
 
 #[test]
-fn a_compaction_lag_whose_lowest_is_above_its_highest_is_refused() {
+fn min_compaction_lag_above_max_compaction_lag_is_rejected() {
     let error = topic(&[("min.compaction.lag.ms", "9"), ("max.compaction.lag.ms", "8")]).unwrap_err();
     assert_eq!(error.name, "min.compaction.lag.ms");
     topic(&[("min.compaction.lag.ms", "8"), ("max.compaction.lag.ms", "8")]).unwrap();
 }
 
 #[test]
-fn a_topic_is_compacted_deleted_from_or_both() {
+fn cleanup_policy_and_compaction_settings_are_parsed() {
     let of = |policy| topic(&[("cleanup.policy", policy)]).map(|s| s.cleanup).unwrap();
     assert_eq!(topic(&[]).unwrap().cleanup, Cleanup::Delete);
     assert_eq!((of("delete"), of("compact")), (Cleanup::Delete, Cleanup::Compact));
@@ -170,7 +170,7 @@ fn a_topic_is_compacted_deleted_from_or_both() {
 }
 
 #[test]
-fn compaction_is_set_for_all_cores_together() {
+fn cleaner_limits_are_divided_among_the_cores() {
     assert_eq!(broker(&[]).unwrap().cleaner, CleanerSettings::default());
     let set = [("log.cleaner.io.max.bytes.per.second", "1e6"), ("log.cleaner.dedupe.buffer.size", "4194304")];
     let share = broker(&[set[0], set[1]]).map(|b| b.cleaner.share(4)).unwrap();
@@ -179,7 +179,7 @@ fn compaction_is_set_for_all_cores_together() {
 }
 
 #[test]
-fn what_cannot_be_honoured_is_refused_at_the_start() {
+fn unsupported_settings_are_rejected_at_startup() {
     let cases: &[(&str, &str)] = &[
         ("log.dirs", ","),
         ("ssl.engine.factory.class", "org.example.Factory"),
@@ -205,7 +205,7 @@ fn what_cannot_be_honoured_is_refused_at_the_start() {
 }
 
 #[test]
-fn a_value_too_long_to_keep_is_refused() {
+fn overlong_value_is_rejected() {
     let value = "a,".repeat(VALUE_BYTES_MAX);
     let error = topic(&[("leader.replication.throttled.replicas", &value)]).unwrap_err();
     assert!(error.reason.contains("more than"), "{error}");
@@ -213,7 +213,7 @@ fn a_value_too_long_to_keep_is_refused() {
 }
 
 #[test]
-fn settings_that_old_tools_send_are_kept_without_effect() {
+fn obsolete_topic_settings_are_stored_without_effect() {
     let overrides = map(&[("message.format.version", "2.8"), ("message.downconversion.enable", "false")]);
     assert_eq!(topic::parse(&overrides, &BrokerSettings::default()).unwrap(), TopicSettings::default());
     let list = topic::describe(&overrides, &BrokerSettings::default());
@@ -223,7 +223,7 @@ fn settings_that_old_tools_send_are_kept_without_effect() {
 }
 
 #[test]
-fn retention_comes_from_the_finest_broker_unit_that_is_set() {
+fn retention_prefers_ms_over_minutes_over_hours() {
     let cases: &[(Pairs, Option<u64>)] = &[
         (&[("log.retention.hours", "2")], Some(7_200_000)),
         (&[("log.retention.hours", "2"), ("log.retention.minutes", "3")], Some(180_000)),
@@ -236,7 +236,7 @@ fn retention_comes_from_the_finest_broker_unit_that_is_set() {
 }
 
 #[test]
-fn describe_names_the_value_its_source_and_every_level_below() {
+fn describe_reports_the_value_its_source_and_all_synonyms() {
     let broker = broker(&[("log.retention.minutes", "3")]).unwrap();
     let inherited = described(&topic::describe(&BTreeMap::new(), &broker), "retention.ms");
     assert_eq!((inherited.value.as_deref(), inherited.source), (Some("180000"), Source::StaticBroker));
@@ -262,7 +262,7 @@ fn describe_names_the_value_its_source_and_every_level_below() {
 }
 
 #[test]
-fn a_value_is_told_in_one_spelling_however_it_was_typed() {
+fn describe_reports_values_in_canonical_form() {
     let cases = [
         ("preallocate", "TRUE", "true"),
         ("retention.ms", "+5", "5"),
@@ -286,7 +286,7 @@ fn a_value_is_told_in_one_spelling_however_it_was_typed() {
 }
 
 #[test]
-fn replicas_to_throttle_are_all_or_named() {
+fn throttled_replicas_must_be_a_wildcard_or_partition_broker_pairs() {
     let name = "leader.replication.throttled.replicas";
     for value in ["*", "", "0:1", "0:1, 2:3"] {
         assert!(topic(&[(name, value)]).is_ok(), "{value:?}");
@@ -297,7 +297,7 @@ fn replicas_to_throttle_are_all_or_named() {
 }
 
 #[test]
-fn an_address_to_listen_on_is_read_as_people_type_it() {
+fn listen_address_accepts_a_bare_host_or_port() {
     let cases = [
         ("localhost", "PLAINTEXT://localhost:9092"),
         ("9093", "PLAINTEXT://127.0.0.1:9093"),
@@ -317,7 +317,7 @@ fn an_address_to_listen_on_is_read_as_people_type_it() {
 }
 
 #[test]
-fn alterations_apply_in_order_and_all_or_none() {
+fn alter_operations_apply_in_order_and_atomically() {
     let broker = BrokerSettings::default();
     let start = map(&[("retention.ms", "7"), ("segment.ms", "9")]);
     let ops = [
@@ -342,10 +342,10 @@ fn alterations_apply_in_order_and_all_or_none() {
 }
 
 #[test]
-fn a_list_too_long_to_keep_is_refused_before_any_work_on_it() {
+fn overlong_list_operand_is_rejected_before_it_is_applied() {
     let name = "leader.replication.throttled.replicas";
     let start = map(&[(name, "0:1,0:2")]);
-    // Either would leave a short list.
+    // Both operations would produce a short list, so only the check of the operand can reject them.
     let words = "0:1,".repeat(VALUE_BYTES_MAX);
     for op in [AlterOp::Append(words.clone()), AlterOp::Subtract(words)] {
         let error = topic::alter(&start, &[(name.to_owned(), op)], &BrokerSettings::default()).unwrap_err();
@@ -354,7 +354,7 @@ fn a_list_too_long_to_keep_is_refused_before_any_work_on_it() {
 }
 
 #[test]
-fn a_broker_value_no_topic_could_have_is_refused_under_its_own_name() {
+fn invalid_topic_default_is_reported_under_the_broker_setting_name() {
     let error = broker(&[("log.segment.bytes", "4096")]).unwrap_err();
     assert_eq!(error.name, "log.segment.bytes");
     let error = broker(&[("compression.type", "brotli")]).unwrap_err();
@@ -362,7 +362,7 @@ fn a_broker_value_no_topic_could_have_is_refused_under_its_own_name() {
 }
 
 #[test]
-fn a_topic_is_compressed_as_it_asks_or_else_as_the_broker_does() {
+fn topic_compression_overrides_the_broker_default() {
     let stored = |set: &[(&str, &str)]| topic(set).unwrap().compression.map(|c| (c.codec, c.level));
     assert_eq!(stored(&[]), None);
     assert_eq!(stored(&[("compression.type", "uncompressed")]), Some((Codec::None, -1)));
@@ -377,7 +377,7 @@ fn a_topic_is_compressed_as_it_asks_or_else_as_the_broker_does() {
 }
 
 #[test]
-fn later_origins_win_and_are_remembered() {
+fn higher_precedence_origin_wins_and_all_origins_are_described() {
     let layer = |origin, value: &str| Layer { origin, values: map(&[("num.partitions", value)]) };
     let settings = BrokerSettings::parse(&[
         layer(Origin::Flag, "9"),
@@ -394,7 +394,7 @@ fn later_origins_win_and_are_remembered() {
 }
 
 #[test]
-fn dynamic_settings_stand_above_the_files_and_fall_back_when_removed() {
+fn dynamic_settings_override_static_ones_until_removed() {
     let start = broker(&[("log.retention.ms", "10")]).unwrap();
     let altered =
         start.alter(&BTreeMap::new(), &[("log.retention.ms".into(), AlterOp::Set("20".into()))]).unwrap();
@@ -435,7 +435,7 @@ fn the_documentation_page_lists_each_setting() {
 }
 
 #[test]
-fn one_stored_override_that_is_not_valid_any_more_leaves_the_others_in_force() {
+fn invalid_stored_topic_override_is_skipped_and_the_others_apply() {
     let lag = broker(&[("log.cleaner.max.compaction.lag.ms", "50")]).unwrap();
     let set = map(&[
         ("retention.ms", "86400000000"),
@@ -458,7 +458,7 @@ fn one_stored_override_that_is_not_valid_any_more_leaves_the_others_in_force() {
 }
 
 #[test]
-fn one_stored_setting_of_a_broker_that_is_not_valid_any_more_leaves_the_others_in_force() {
+fn invalid_stored_broker_setting_is_skipped_and_the_others_apply() {
     let start = BrokerSettings::default();
     let all = map(&[
         ("log.retention.ms", "86400000000"),
@@ -475,7 +475,7 @@ fn one_stored_setting_of_a_broker_that_is_not_valid_any_more_leaves_the_others_i
 }
 
 #[test]
-fn unset_of_an_unknown_name_is_taken_and_what_stands_beside_it_applies() {
+fn deleting_an_unknown_setting_succeeds_along_with_other_changes() {
     let start = BrokerSettings::default();
     let ops = |kept: &str| {
         let unset = ["a.setting.of.tomorrow", "ringlog.durability", "node.id"];
@@ -492,7 +492,7 @@ fn unset_of_an_unknown_name_is_taken_and_what_stands_beside_it_applies() {
 }
 
 #[test]
-fn a_stored_override_that_is_not_valid_any_more_keeps_nobody_from_altering_the_rest() {
+fn invalid_stored_override_does_not_block_altering_other_settings() {
     let start = BrokerSettings::default();
     let set = |name: &str| [(name.to_owned(), AlterOp::Set("5".to_owned()))];
     let old = map(&[("gone.in.this.version", "1"), ("segment.bytes", "7")]);
@@ -503,7 +503,7 @@ fn a_stored_override_that_is_not_valid_any_more_keeps_nobody_from_altering_the_r
 }
 
 #[test]
-fn a_running_broker_keeps_unknown_settings_for_whoever_knows_them_but_not_slips() {
+fn unknown_dynamic_settings_are_stored_but_likely_typos_are_rejected() {
     let start = BrokerSettings::default();
     let set = |name: &str| [(name.to_owned(), AlterOp::Set("secret".to_owned()))];
     let altered = start.alter(&BTreeMap::new(), &set("a.setting.of.tomorrow")).unwrap();
@@ -524,7 +524,7 @@ fn a_running_broker_keeps_unknown_settings_for_whoever_knows_them_but_not_slips(
 }
 
 #[test]
-fn older_names_stand_for_the_newer_and_lose_to_them() {
+fn legacy_aliases_apply_unless_the_current_name_is_set() {
     let settings = broker(&[("broker.id", "7"), ("log.dir", "/older")]).unwrap();
     assert_eq!((settings.node_id.0, settings.log_dirs[0].as_str()), (7, "/older"));
     let told = described(&settings.describe(), "broker.id");
@@ -536,7 +536,7 @@ fn older_names_stand_for_the_newer_and_lose_to_them() {
 }
 
 #[test]
-fn listeners_of_controllers_are_left_out_and_one_without_a_host_is_every_interface() {
+fn controller_listeners_are_excluded_and_an_empty_host_is_accepted() {
     let settings = broker(&[
         ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
         ("advertised.listeners", "PLAINTEXT://:9092,CONTROLLER://localhost:9093"),
@@ -550,7 +550,7 @@ fn listeners_of_controllers_are_left_out_and_one_without_a_host_is_every_interfa
 }
 
 #[test]
-fn a_broker_talks_to_others_only_where_it_is_told_to_and_to_strangers_never() {
+fn inter_broker_settings_are_parsed_and_need_a_secret_beyond_loopback() {
     const VOTERS: (&str, &str) = ("controller.quorum.voters", "1@one:9094, 2@[::1]:9095");
     let joined = broker(&[VOTERS, ("interbroker.listen", "9094")]).unwrap();
     assert_eq!(joined.without_effect(), Vec::<&str>::new());

@@ -1,9 +1,9 @@
-//! Settings of listeners, ports and who may do what.
+//! Tests of listener, port and authorization settings.
 
 use super::*;
 
 #[test]
-fn each_listener_has_its_own_security() {
+fn security_settings_are_resolved_per_listener() {
     const PLAIN: &str =
         "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"hush\";";
     let settings = broker(&[
@@ -38,7 +38,7 @@ fn each_listener_has_its_own_security() {
 }
 
 #[test]
-fn kerberos_is_refused_by_name_where_clients_log_in() {
+fn gssapi_is_rejected_only_on_a_sasl_listener() {
     let kerberos = ("sasl.enabled.mechanisms", "GSSAPI");
     let refused = broker(&[kerberos, ("listeners", "SASL_PLAINTEXT://h:1")]).unwrap_err().to_string();
     assert!(refused.contains("Kerberos is not supported"), "{refused}");
@@ -46,7 +46,7 @@ fn kerberos_is_refused_by_name_where_clients_log_in() {
 }
 
 #[test]
-fn ports_beyond_this_machine_say_what_they_lack() {
+fn non_loopback_listeners_report_missing_authentication_or_encryption() {
     let lacks = |listener| {
         let set = [
             ("listeners", listener),

@@ -29,7 +29,7 @@ const PREFIX: PatternType = PatternType::Prefixed;
 const LITERAL: PatternType = PatternType::Literal;
 
 #[test]
-fn denials_win_and_changing_implies_seeing() {
+fn deny_overrides_allow_and_write_implies_describe() {
     use Operation::{All, Describe, DescribeConfigs, Read, Write};
     let rules = authorizer(&[
         acl("orders-", PREFIX, "User:alice", Write, true),
@@ -48,7 +48,7 @@ fn denials_win_and_changing_implies_seeing() {
 }
 
 #[test]
-fn what_no_entry_names_is_open_only_if_it_was_said() {
+fn allow_everyone_applies_only_to_resources_without_acls() {
     let acls = [acl("named", LITERAL, "User:alice", Operation::Read, true)];
     let open = Authorizer::new(&acls, BTreeSet::new(), true);
     let may = |topic: &str| open.allows(&who("bob"), Operation::Read, ResourceType::Topic, topic);
@@ -56,7 +56,7 @@ fn what_no_entry_names_is_open_only_if_it_was_said() {
 }
 
 #[test]
-fn entries_hold_at_addresses_and_blocks_of_them() {
+fn acl_hosts_match_addresses_and_cidr_blocks() {
     let address = |text: &str| text.parse().unwrap();
     for (hosts, inside, outside) in [
         ("10.0.0.7", "10.0.0.7", "10.0.0.8"),
@@ -74,7 +74,7 @@ fn entries_hold_at_addresses_and_blocks_of_them() {
 }
 
 #[test]
-fn who_may_write_anywhere_may_have_a_producer_id() {
+fn allows_any_requires_an_allowed_topic_that_is_not_denied() {
     let any =
         |acls: &[Acl]| authorizer(acls).allows_any(&who("alice"), Operation::Write, ResourceType::Topic);
     let allowed = |name, pattern| acl(name, pattern, "User:alice", Operation::Write, true);
@@ -87,7 +87,7 @@ fn who_may_write_anywhere_may_have_a_producer_id() {
     assert!(!any(&[allowed("a", LITERAL), denied("*", LITERAL)]));
 }
 
-/// The same rules, read one after the other.
+/// A reference implementation of the authorizer that scans all ACLs.
 fn plainly(acls: &[Acl], who: &ClientIdentity, wanted: Operation, topic: &str, is_open: bool) -> bool {
     use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     let named = |acl: &&Acl| match acl.pattern {
@@ -115,7 +115,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_block_of_addresses_has_those_that_begin_alike(own: u32, flipped in 0..32u32, bits in 0..40u32, noise in "[/:.*a1 ]{0,3}") {
+    fn cidr_block_contains_addresses_with_the_same_prefix(own: u32, flipped in 0..32u32, bits in 0..40u32, noise in "[/:.*a1 ]{0,3}") {
         let [address, other] = [own, own ^ (1 << (31 - flipped))].map(std::net::Ipv4Addr::from_bits);
         let hosts = Hosts::parse(&format!("{address}/{bits}"));
         prop_assert_eq!(hosts.contains(address.to_ipv6_mapped().into()), bits <= 32);
@@ -124,7 +124,7 @@ proptest! {
     }
 
     #[test]
-    fn the_index_decides_as_a_plain_reading_does(
+    fn authorizer_matches_the_reference_implementation(
         entries in prop::collection::vec(("[ab]{1,3}|\\*", any::<bool>(), 0..3usize, 0..14usize, any::<bool>()), 0..12),
         topic in "[ab]{1,4}|\\*",
         wanted in 0..14usize,

@@ -41,7 +41,7 @@ fn an_over_quota_client_is_throttled_until_it_is_within_quota() {
 }
 
 #[test]
-fn all_of_its_connections_share_a_limit_and_the_most_exact_one_counts() {
+fn most_specific_quota_applies_and_is_shared_by_connections() {
     let default = || Some(QuotaEntityName::Default);
     let quotas = quotas(&[
         (name("alice"), name("app"), 1.0),
@@ -62,7 +62,7 @@ fn all_of_its_connections_share_a_limit_and_the_most_exact_one_counts() {
 }
 
 #[test]
-fn limits_are_checked_when_they_are_set() {
+fn quota_keys_and_values_are_validated() {
     let (user, ip) = (
         QuotaEntity { user: name("a"), ..QuotaEntity::default() },
         QuotaEntity { ip: name("::1"), ..QuotaEntity::default() },
@@ -82,7 +82,7 @@ fn limits_are_checked_when_they_are_set() {
 }
 
 #[test]
-fn an_address_opens_so_many_connections_a_second() {
+fn connection_creation_rate_is_limited_per_address() {
     let entity = QuotaEntity { ip: Some(QuotaEntityName::Default), ..QuotaEntity::default() };
     let amounts = [(Quota::Connections.name().to_owned(), QuotaValue::new(2.0))];
     let (quotas, meters) = (Quotas::from([(entity, amounts.into())]), Meters::default());

@@ -4,7 +4,7 @@ use auth::token::{Claims, TokenError};
 
 use crate::security::{CompletedLogin, CredentialStore, Login, LoginError};
 
-/// alice's password is "secret", and "good" is a token of bob's.
+/// A credential store in which alice's password is "secret", and "good" is a valid token for bob.
 struct Friends;
 
 impl CredentialStore for Friends {
@@ -37,7 +37,7 @@ fn password(user: &str, password: &str, is_token: bool) -> Secret {
     Secret::Password { user: user.to_owned(), password: password.to_owned(), is_token }
 }
 
-/// Lets a client of ours speak until one of both has said all.
+/// Runs Ringlog's SASL client against `login` until the exchange ends.
 fn log_in(login: &mut Login, mechanism: Mechanism, secret: &Secret) -> Result<CompletedLogin, LoginError> {
     login.choose(mechanism, false)?;
     assert!(login.is_under_way());
@@ -70,7 +70,7 @@ fn every_mechanism_authenticates_its_principal() {
 }
 
 #[test]
-fn a_delegation_token_stands_for_its_owner() {
+fn delegation_token_authenticates_as_its_owner() {
     let scram = Mechanism::Scram(Hash::Sha256);
     let done = log_in(&mut Login::default(), scram, &password("token-7", "secret", true)).unwrap();
     assert_eq!((done.user.as_str(), done.by_token, done.expires_ms), ("carol", true, Some(88)));
@@ -78,7 +78,7 @@ fn a_delegation_token_stands_for_its_owner() {
 }
 
 #[test]
-fn who_is_logged_in_may_do_so_again_as_the_same() {
+fn reauthentication_requires_the_same_mechanism_and_user() {
     let mut login = Login::default();
     let alice = password("alice", "secret", false);
     log_in(&mut login, Mechanism::Plain, &alice).unwrap();
@@ -92,7 +92,7 @@ fn who_is_logged_in_may_do_so_again_as_the_same() {
 }
 
 #[test]
-fn words_out_of_turn_are_refused() {
+fn out_of_order_and_malformed_messages_are_rejected() {
     assert_eq!(Login::default().hear(b"\0alice\0secret", &Friends, "n"), Err(LoginError::NoMechanism));
     for wrong in
         [&b""[..], b"alice", b"\0alice", b"\0alice\0secret\0more", b"bob\0alice\0secret", b"\xff\0a\0b"]
@@ -106,7 +106,7 @@ fn words_out_of_turn_are_refused() {
 
 proptest::proptest! {
     #[test]
-    fn no_words_without_a_secret_log_anybody_in(
+    fn random_messages_never_authenticate(
         words in proptest::collection::vec("(n,,|n,a=|n=alice|,r=x|c=biws|,p=|=2C|auth=Bearer |\\x00|\\x01|,|.){0,9}", 1..3),
     ) {
         for mechanism in Mechanism::ALL {

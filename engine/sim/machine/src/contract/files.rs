@@ -1,4 +1,4 @@
-//! Contents: write, read, allocate, truncate, flush.
+//! Contract scenarios for file contents: write, read, allocate, truncate and flush.
 
 use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 
@@ -77,7 +77,7 @@ pub(super) async fn truncated_bytes_are_gone_and_read_as_zero_when_they_return<D
 pub(super) async fn flushing_one_or_many_files_keeps_their_bytes<D: Disk>(disk: &D) {
     disk.flush_all(&[]).await.unwrap();
     let mut files = Vec::new();
-    // Enough for whatever way a disk has for many files.
+    // Use enough files to trigger any special handling of large flushes.
     for n in 0..70_u8 {
         let file = create(disk, &format!("f{n}")).await;
         disk.write(&file, 0, blocks(disk, n, 1)).await.unwrap();

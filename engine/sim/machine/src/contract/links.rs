@@ -1,5 +1,6 @@
-//! Every rule of [`engine::io::Network`], each a named scenario over any two places of one: `engine/sim/tests/it/contract.rs`
-//! runs them on the simulated network, `server/tests/it/peers.rs` on sockets.
+//! The contract of [`engine::io::Network`], as named scenarios between two endpoints.
+//! `engine/sim/tests/it/contract.rs` runs them on the simulated network, and `server/tests/it/peers.rs` on real
+//! sockets.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -9,19 +10,19 @@ use base::io::{Address, Link, LinkError, Network};
 
 use crate::world::both;
 
-/// Two places of a network.
+/// Two endpoints of a network.
 pub struct EndpointPair<N> {
-    /// Who dials.
+    /// The connecting endpoint.
     pub here: N,
-    /// Who is dialled.
+    /// The accepting endpoint.
     pub there: N,
-    /// Where that is.
+    /// The address of the accepting endpoint.
     pub address: Address,
-    /// Where nobody takes connections.
+    /// An address without a listener.
     pub nowhere: Address,
 }
 
-/// Larger than any frame here.
+/// A receive limit above the size of any frame in these scenarios.
 const BYTES_MAX: usize = 8 << 20;
 
 /// Calls a macro with the list of all scenarios.
@@ -45,10 +46,10 @@ macro_rules! for_each_link_scenario {
 
 macro_rules! dispatch {
     ($($name:ident,)*) => {
-        /// Runs the scenario of this name.
+        /// Runs the scenario called `name`.
         ///
         /// # Panics
-        /// If the network breaks the rule, or there is no such scenario.
+        /// If the network violates the contract, or the scenario does not exist.
         pub async fn run<N: Network>(name: &str, ends: EndpointPair<N>) {
             match name {
                 $(stringify!($name) => $name(&ends).await,)*
@@ -61,14 +62,14 @@ macro_rules! dispatch {
 for_each_link_scenario!(dispatch);
 
 impl<N: Network> EndpointPair<N> {
-    /// Both ends of a connection: who dialled, and who was dialled.
+    /// Opens a connection, and returns its connecting and accepting ends.
     async fn connect(&self) -> (N::Link, N::Link) {
         let (ours, theirs) = both(self.here.dial(&self.address), self.there.accept()).await;
         (ours.expect("somebody listens"), theirs)
     }
 }
 
-/// A frame of so many bytes, each number another one.
+/// Returns a frame of `len` bytes whose contents depend on `number`.
 fn frame(number: usize, len: usize) -> Vec<u8> {
     (0..len).map(|at| (at % 251) as u8 ^ (number % 241) as u8).collect()
 }
@@ -81,7 +82,7 @@ async fn receive<L: Link>(link: &L) -> Vec<u8> {
     link.receive(BYTES_MAX).await.expect("a frame")
 }
 
-/// Whichever ends first; the other is given up.
+/// Returns the output of the future that completes first, and drops the other.
 async fn first<A, B>(a: impl Future<Output = A>, b: impl Future<Output = B>) -> Result<A, B> {
     let (mut a, mut b) = (pin!(a), pin!(b));
     poll_fn(|cx| match a.as_mut().poll(cx) {
@@ -91,12 +92,12 @@ async fn first<A, B>(a: impl Future<Output = A>, b: impl Future<Output = B>) -> 
     .await
 }
 
-/// Its value if it need not wait; else it is given up.
+/// Polls `job` once and returns its output. Drops it if it is not ready.
 async fn at_once<T>(job: impl Future<Output = T>) -> Option<T> {
     first(job, async {}).await.ok()
 }
 
-/// Sends frames of this size until one must wait, which is given up: how many there were before it.
+/// Sends frames of `len` bytes until a send blocks, and cancels that send. Returns the number of completed sends.
 async fn fill<L: Link>(link: &L, len: usize) -> usize {
     for number in 0.. {
         match at_once(link.send(&[&frame(number, len)])).await {
@@ -115,7 +116,7 @@ async fn frames_arrive_whole_and_in_order_both_ways<N: Network>(ends: &EndpointP
         let sends = async {
             for (number, len) in sizes.into_iter().enumerate() {
                 let bytes = frame(number, len);
-                // More parts than a kernel takes at once.
+                // Use more parts than the kernel accepts in one vectored write.
                 let parts: Vec<&[u8]> = bytes.chunks(1 + len / 2_000).collect();
                 from.send(&parts).await.expect("a connection");
             }
@@ -189,7 +190,7 @@ async fn who_takes_nothing_holds_up_who_sends<N: Network>(ends: &EndpointPair<N>
         waits = poll_fn(|cx| Poll::Ready(sends.as_mut().poll(cx).is_pending())).await;
         sent += 1;
         if waits {
-            // It goes on once the other side takes what there is.
+            // The blocked send resumes once the receiver drains the connection.
             let receives = async {
                 for number in 0..sent {
                     assert!(receive(&theirs).await == frame(number, LEN), "frame {number}");
@@ -215,7 +216,7 @@ async fn giving_up_to_send_ends_the_connection_and_no_frame_is_torn<N: Network>(
 async fn who_sends_to_nobody_learns_it<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     drop(theirs);
-    // It hears the end, and what it sends after that goes nowhere.
+    // The remaining end sees the connection close, and its later sends are lost.
     assert_eq!(ours.receive(BYTES_MAX).await, Err(LinkError::Ended));
     let (other, signals) = ends.connect().await;
     for _ in 0..100 {

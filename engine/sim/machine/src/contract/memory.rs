@@ -1,4 +1,4 @@
-//! Memory: what buffers cost, who waits for them.
+//! Contract scenarios for the buffer pool: the cost of buffers and waiting for memory.
 
 use std::future::Future;
 use std::pin::pin;
@@ -40,7 +40,7 @@ pub(super) async fn a_read_waits_for_memory<D: Disk>(disk: &D) {
     let mut read = pin!(bytes(disk, &file, 0, BLOCK));
     let early = std::future::poll_fn(|cx| Poll::Ready(read.as_mut().poll(cx).is_ready())).await;
     assert!(!early, "a read without memory");
-    // One buffer alone is the writer's.
+    // Release two buffers, because the last free one is reserved for the segment writer.
     let (read, ()) = both(read, async { held.truncate(held.len() - 2) }).await;
     assert_eq!(read, [1; BLOCK]);
 }
@@ -66,7 +66,7 @@ pub(super) async fn a_read_that_is_dropped_gives_its_memory_back<D: Disk>(disk: 
         let mut read = Box::pin(bytes(disk, &file, 0, BLOCK));
         let _ = std::future::poll_fn(|cx| Poll::Ready(read.as_mut().poll(cx).is_ready())).await;
     }
-    // The kernel may need a while with what it was given; another operation lets it pass.
+    // The kernel may still hold the buffers. Run other operations until it releases them.
     for _ in 0..1000 {
         if disk.pool_free() == POOL_BYTES {
             return;

@@ -11,7 +11,7 @@ mod names;
 
 use base::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
 
-/// The pool that a scenario's disk must have, in bytes.
+/// The buffer pool size that the scenarios require, in bytes.
 pub const POOL_BYTES: usize = 8 * IO_BYTES_MAX;
 
 /// Calls a macro with the list of all scenarios.
@@ -51,10 +51,10 @@ macro_rules! for_each_scenario {
 
 macro_rules! dispatch {
     ($($name:ident,)*) => {
-        /// Runs the scenario of this name on a disk with an empty tree and a pool of [`POOL_BYTES`].
+        /// Runs the scenario called `name`. The disk must be empty and have a pool of [`POOL_BYTES`].
         ///
         /// # Panics
-        /// If the disk breaks the rule, or there is no such scenario.
+        /// If the disk violates the contract, or the scenario does not exist.
         pub async fn run<D: Disk>(name: &str, disk: D) {
             use {files::*, memory::*, names::*};
             match name {
@@ -67,7 +67,7 @@ macro_rules! dispatch {
 
 for_each_scenario!(dispatch);
 
-/// One `#[test]` for every scenario, each of which calls a `fn(&'static str)` with its name.
+/// Generates a `#[test]` for every scenario, which calls a `fn(&'static str)` with the scenario's name.
 #[macro_export]
 macro_rules! contract_tests {
     ($harness:path; $($name:ident,)*) => {
@@ -78,12 +78,11 @@ macro_rules! contract_tests {
     };
 }
 
-/// A file name.
 fn name(path: &str) -> FileName {
     FileName::new(path)
 }
 
-/// A chunk of `blocks` blocks, each full of its own byte: `first`, `first + 1` …
+/// Returns a chunk of `blocks` blocks, filled with the bytes `first`, `first + 1` and so on.
 fn blocks<D: Disk>(disk: &D, first: u8, blocks: usize) -> D::Chunk {
     let mut buf = disk.take(blocks * BLOCK).expect("the pool has room");
     for i in 0..blocks {
@@ -96,7 +95,7 @@ async fn create<D: Disk>(disk: &D, path: &str) -> D::File {
     disk.open(&name(path), Open::OrCreate).await.expect("a file can be created")
 }
 
-/// The bytes `from..from + len`.
+/// Reads the range `from..from + len` of a file.
 async fn bytes<D: Disk>(disk: &D, file: &D::File, from: u64, len: usize) -> Vec<u8> {
     disk.read(file, from, len).await.expect("a file can be read").to_vec()
 }

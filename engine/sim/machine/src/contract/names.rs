@@ -1,4 +1,4 @@
-//! Names: open, rename, remove, directories, small files.
+//! Contract scenarios for the namespace: open, rename, remove, directories and small files.
 
 use base::io::{BLOCK, Disk, DiskFault, DiskOp, Open};
 

@@ -1,42 +1,41 @@
-//! What goes wrong between machines, and how often it did.
+//! Network faults between machines, and counters of their occurrences.
 
-/// The faults of a network. Everything is off by default; each is looked at when somebody dials or sends, so many times in a
-/// million.
+/// The probabilities of network faults, in parts per million per connection attempt or send. All are 0 by default.
 #[derive(Clone, Debug, Default)]
 pub struct NetFaults {
-    /// A connection is refused.
+    /// A connection attempt is refused.
     pub refused_ppm: u32,
-    /// What dials hears nothing.
+    /// A connection attempt gets no response.
     pub unheard_ppm: u32,
-    /// A frame takes up to 300 ms, and those behind it with it.
+    /// A frame is delayed by up to 300 ms, which also delays the frames after it.
     pub slow_ppm: u32,
-    /// One direction of a connection stands still for up to 5 s.
+    /// One direction of a connection stalls for up to 5 s.
     pub stalled_ppm: u32,
-    /// A connection breaks with what was under way. Each end is told by itself, or not.
+    /// A connection breaks and loses in-flight frames. Each end may or may not be notified.
     pub cut_ppm: u32,
 }
 
-/// How often what happened.
+/// Counts the network faults that were injected.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NetFaultCounts {
     /// Connections that were refused.
     pub refused: u64,
-    /// Dials that nobody heard.
+    /// Connection attempts that got no response.
     pub unheard: u64,
-    /// Slow frames.
+    /// The number of delayed frames.
     pub slow: u64,
-    /// Directions that stood still.
+    /// Stalls of one direction of a connection.
     pub stalled: u64,
     /// Connections that broke.
     pub cut: u64,
     /// Frames that never arrived.
     pub lost: u64,
-    /// Connections that began while an older one between the same machines still had frames to deliver.
+    /// Connections opened while an older one between the same machines still had frames in flight.
     pub overtaken: u64,
 }
 
 impl NetFaultCounts {
-    /// Kinds of trouble that never were: a run that has some has tested little.
+    /// Returns the fault types that never occurred, which indicates insufficient coverage.
     #[must_use]
     pub fn missing(&self) -> Vec<&'static str> {
         let all = [

@@ -1,4 +1,4 @@
-//! `engine::io::Network` between simulated machines.
+//! The implementation of `engine::io::Network` for simulated machines.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use base::io::{Address, Link, LinkError, Network};
 
 use super::Net;
 
-/// What a core reaches other machines through.
+/// A core's handle to the simulated network.
 #[derive(Clone)]
 pub struct SimNetwork(Arc<ListenerGuard>);
 
@@ -53,7 +53,7 @@ impl Network for SimNetwork {
     }
 }
 
-/// Hangs up if nobody waits any more.
+/// Cancels a connection attempt when its future is dropped.
 struct DialGuard<'a> {
     net: &'a Net,
     number: Option<u64>,
@@ -71,7 +71,7 @@ impl Drop for DialGuard<'_> {
 pub struct SimLink {
     net: Net,
     connection: u64,
-    /// 0 dialled, 1 was dialled.
+    /// 0 for the connecting side, 1 for the accepting side.
     side: usize,
 }
 
@@ -112,7 +112,7 @@ impl Link for SimLink {
     }
 }
 
-/// Ends the connection if whoever sends gives up: a part of the frame may have left.
+/// Closes the connection if a send is cancelled, because part of the frame may have been sent.
 struct PartialSendGuard<'a> {
     link: &'a SimLink,
     waits: bool,

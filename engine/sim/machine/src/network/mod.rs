@@ -26,15 +26,15 @@ use state::State;
 
 use crate::random::Random;
 
-/// The port on which machines take connections of brokers.
+/// The inter-broker port of every machine.
 pub const PEER_PORT: u16 = 9094;
 
-/// The network between machines. Cloning shares it.
+/// The simulated network between machines. Clones share the same network.
 #[derive(Clone)]
 pub struct Net(Arc<Mutex<State>>);
 
 impl Net {
-    /// One without connections, on which nothing goes wrong yet.
+    /// Creates a network without connections or faults.
     #[must_use]
     pub fn new(random: Random) -> Net {
         Net(Arc::new(Mutex::new(State::new(random))))
@@ -44,31 +44,31 @@ impl Net {
         self.0.lock().expect("one thread cannot poison a lock")
     }
 
-    /// What a core of a machine reaches others through. Until all clones of it are gone it takes its share of the
-    /// connections that are dialled to that machine.
+    /// Returns a network handle for one core of `machine`. It accepts a share of the machine's incoming connections
+    /// until all its clones are dropped.
     #[must_use]
     pub fn of(&self, machine: usize) -> SimNetwork {
         SimNetwork::new(self.clone(), machine)
     }
 
-    /// Where a machine takes connections.
+    /// Returns the address on which a machine accepts connections.
     #[must_use]
     pub fn address(machine: usize) -> Address {
         Address { host: format!("machine-{machine}"), port: PEER_PORT }
     }
 
-    /// Changes what goes wrong from now on.
+    /// Changes the fault probabilities.
     pub fn faults(&self, change: impl FnOnce(&mut NetFaults)) {
         change(&mut self.state().faults);
     }
 
-    /// What went wrong so far.
+    /// Returns the counts of the faults injected so far.
     #[must_use]
     pub fn broken(&self) -> NetFaultCounts {
         self.state().broken.clone()
     }
 
-    /// Nothing gets from one machine to the other any more, or again. The way back is another one.
+    /// Blocks or unblocks the traffic from one machine to another. The reverse direction is not affected.
     pub fn block(&self, from: usize, to: usize, blocked: bool) {
         self.state().block(from, to, blocked);
     }
@@ -78,22 +78,22 @@ impl Net {
         self.state().close_port(machine, closed);
     }
 
-    /// Nothing goes wrong from now on, and what stood still moves. Connections that broke in silence stay as they are.
+    /// Stops injecting faults and resumes stalled connections. Connections that broke silently stay broken.
     pub fn heal(&self) {
         self.state().heal();
     }
 
-    /// A machine loses its power: nobody is told.
+    /// Simulates a machine's power loss: its connections go silent, and its peers are not notified.
     pub(crate) fn silence(&self, machine: usize) {
         self.state().silence(machine);
     }
 
-    /// When something happens next, in nanoseconds.
+    /// Returns the time of the next event, in nanoseconds.
     pub(crate) fn next_event(&self) -> Option<u64> {
         self.state().next_event()
     }
 
-    /// It is so late now: whatever is due happens.
+    /// Advances the time to `now` and processes all due events.
     pub(crate) fn advance(&self, now: u64) {
         self.state().advance(now);
     }

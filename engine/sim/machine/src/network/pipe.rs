@@ -3,37 +3,38 @@
 use std::collections::VecDeque;
 use std::task::{Context, Waker};
 
-/// What a kernel holds of one direction, at both ends together, in bytes. A larger frame goes alone.
+/// The combined size of the send and receive buffers of one direction, in bytes. A larger frame is accepted only when
+/// they are empty.
 const HELD_BYTES: usize = 256 * 1024;
 
-/// What travels.
+/// An item in flight on a connection.
 pub(super) enum PipeItem {
     Frame(Vec<u8>),
     End,
 }
 
-/// What became of a frame that somebody sends.
+/// Whether a pipe can accept a frame.
 pub(super) enum SendOutcome {
     Yes,
-    /// There is no room now.
+    /// The buffers are full.
     Later,
-    /// Nobody takes any more.
+    /// The pipe is closed.
     Never,
 }
 
-/// One direction.
+/// One direction of a connection.
 pub(super) struct SimPipe {
     pub(super) from: usize,
     pub(super) to: usize,
-    /// With the time at which each arrives.
+    /// The in-flight items with their arrival times.
     under_way: VecDeque<(u64, PipeItem)>,
     arrived: VecDeque<Vec<u8>>,
     held: usize,
-    /// Its end has arrived.
+    /// Whether the end of the stream has reached the receiver.
     has_ended: bool,
-    /// Its sender sends no more, or knows that nobody receives.
+    /// Whether the sender has closed the pipe or has learned that the receiver is gone.
     is_closed: bool,
-    /// Its receiver is gone.
+    /// Whether the receiver is gone.
     is_unheard: bool,
     /// Nothing arrives before this time.
     pub(super) stalled_until: u64,
@@ -68,12 +69,12 @@ impl SimPipe {
         self.is_unheard
     }
 
-    /// Whether it still has frames to deliver.
+    /// Returns whether any frames are in flight.
     pub(super) fn is_busy(&self) -> bool {
         self.under_way.iter().any(|(_, parcel)| matches!(parcel, PipeItem::Frame(_)))
     }
 
-    /// When the last that is under way arrives.
+    /// Returns the arrival time of the last in-flight item.
     pub(super) fn last_due(&self) -> u64 {
         self.under_way.back().map_or(0, |(due, _)| *due)
     }
@@ -91,7 +92,7 @@ impl SimPipe {
         self.under_way.push_back((due, PipeItem::Frame(frame)));
     }
 
-    /// Its sender sends no more.
+    /// Closes the sending side. The end of the stream arrives at `due`.
     pub(super) fn end(&mut self, due: u64) {
         if !self.is_closed {
             self.is_closed = true;
@@ -100,7 +101,7 @@ impl SimPipe {
         self.wake();
     }
 
-    /// Its receiver goes. Whether frames came that it did not take.
+    /// Closes the receiving side. Returns whether any frames were unread or still in flight.
     pub(super) fn leave_unheard(&mut self) -> bool {
         self.is_unheard = true;
         let unread = !self.arrived.is_empty() || self.is_busy();
@@ -108,13 +109,13 @@ impl SimPipe {
         unread
     }
 
-    /// Its sender learns that nobody receives.
+    /// Notifies the sender that the receiver is gone.
     pub(super) fn close(&mut self) {
         self.is_closed = true;
         self.wake();
     }
 
-    /// Loses what is under way behind the first `kept`: how many frames.
+    /// Drops all in-flight items except the first `kept`. Returns the number of lost frames.
     pub(super) fn lose(&mut self, kept: usize) -> u64 {
         let lost = self.under_way.drain(kept.min(self.under_way.len())..);
         let frames = lost.filter(|(_, parcel)| matches!(parcel, PipeItem::Frame(_))).count();
@@ -125,7 +126,7 @@ impl SimPipe {
         self.under_way.len()
     }
 
-    /// Lets arrive what is due. Whether a frame came that nobody takes.
+    /// Delivers the items that are due. Returns whether a frame arrived after the receiver was gone.
     pub(super) fn deliver(&mut self, now: u64) -> bool {
         let mut unheard = false;
         while self.stalled_until <= now && self.under_way.front().is_some_and(|(due, _)| *due <= now) {
@@ -142,7 +143,8 @@ impl SimPipe {
         unheard
     }
 
-    /// The next frame, unless it is too long; `None` while there is none.
+    /// Takes the next frame, or returns an error if it exceeds `bytes_max`. Returns `None` if nothing has arrived
+    /// yet.
     pub(super) fn receive(&mut self, bytes_max: usize) -> Option<Result<Vec<u8>, ReceiveOutcome>> {
         match self.arrived.front().map(Vec::len) {
             Some(bytes) if bytes > bytes_max => Some(Err(ReceiveOutcome::TooLong(bytes))),
@@ -156,7 +158,7 @@ impl SimPipe {
     }
 }
 
-/// Why nothing was received.
+/// The reason that a receive failed.
 pub(super) enum ReceiveOutcome {
     End,
     TooLong(usize),

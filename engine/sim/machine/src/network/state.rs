@@ -1,4 +1,4 @@
-//! All connections between machines, what is due when, and what goes wrong.
+//! The state of the simulated network: its connections, scheduled events and faults.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -13,27 +13,27 @@ use crate::random::Random;
 const US: u64 = 1_000;
 const MS: u64 = 1_000 * US;
 
-/// How long a frame is under way, and a slow one.
+/// The range of latencies of a normal frame.
 const LATENCY: std::ops::Range<u64> = 30 * US..500 * US;
 const SLOW: std::ops::Range<u64> = MS..300 * MS;
 
-/// For how long one direction stands still.
+/// The range of durations for which one direction stalls.
 const STALL: std::ops::Range<u64> = MS..5_000 * MS;
 
-/// A dial that nobody hears is tried again after this, as kernels do.
+/// The interval at which a connection attempt without a response is retried, like a kernel's SYN retransmission.
 const DIAL_AGAIN: u64 = 1_000 * MS;
 
-/// What silence never ends.
+/// The deadline of a stall that never ends.
 const FOR_EVER: u64 = u64::MAX;
 
-/// A connection; the first way is that of who dialled.
+/// The two directions of a connection. The first leads from the connecting side to the accepting side.
 type PipePair = [SimPipe; 2];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
-    /// Something may arrive on this way of a connection.
+    /// An item may be due in this direction of this connection.
     Look(u64, usize),
-    /// A dial reaches its machine.
+    /// A connection attempt reaches its target machine.
     Connect(u64),
 }
 
@@ -44,7 +44,7 @@ struct Dial {
     waker: Option<Waker>,
 }
 
-/// A core that takes connections.
+/// A core that accepts connections.
 struct SimListener {
     machine: usize,
     came: VecDeque<u64>,
@@ -119,13 +119,13 @@ impl State {
         if self.blocked.contains(&(this.from, this.to)) || way == 0 && self.closed_ports.contains(&this.to) {
             return;
         }
-        // The kernel of a machine that nobody listens on any more says so.
+        // Like a kernel, reset the connection if data arrives for a closed socket.
         if this.deliver(now) {
             this.close();
         }
     }
 
-    /// Looks at every way again, now that something stands in the way of none or of fewer.
+    /// Schedules a delivery check for every pipe, after a block or stall was lifted.
     fn look_at_all(&mut self) {
         let all: Vec<u64> = self.connections.keys().copied().collect();
         for (connection, way) in all.into_iter().flat_map(|connection| [(connection, 0), (connection, 1)]) {
@@ -171,7 +171,7 @@ impl State {
         }
     }
 
-    // Dialling.
+    // Outgoing connections.
 
     pub(super) fn dial(&mut self, from: usize, to: &Address) -> u64 {
         let number = self.number();
@@ -236,14 +236,14 @@ impl State {
         }
     }
 
-    /// Whoever dialled does not wait any more.
+    /// Cancels a connection attempt, and closes its connection if it had already succeeded.
     pub(super) fn hang_up(&mut self, number: u64) {
         if let Some(Dial { result: Some(Ok(connection)), .. }) = self.dials.remove(&number) {
             self.leave(connection, 0);
         }
     }
 
-    // Accepting.
+    // Incoming connections.
 
     pub(super) fn open_door(&mut self, machine: usize) -> u64 {
         let number = self.number();
@@ -267,13 +267,13 @@ impl State {
         }
     }
 
-    // A connection, seen from the side that dialled (0) or was dialled (1).
+    // The following methods take a connection and a side: 0 for the connecting side, 1 for the accepting side.
 
     pub(super) fn peer(&self, connection: u64, side: usize) -> usize {
         self.connections[&connection][side].to
     }
 
-    /// Takes a frame out of `frame` and sends it, once there is room.
+    /// Sends the contents of `frame` once the pipe has capacity, leaving `frame` empty.
     pub(super) fn poll_send(
         &mut self,
         (connection, side): (u64, usize),
@@ -307,7 +307,7 @@ impl State {
         Poll::Ready(Ok(()))
     }
 
-    /// Breaks a connection: what was under way is lost from some frame on, and each end hears of it or does not.
+    /// Breaks a connection. A random suffix of the in-flight frames is lost, and each end may or may not be notified.
     fn cut(&mut self, connection: u64) {
         self.broken.cut += 1;
         for side in [0, 1] {
@@ -342,7 +342,7 @@ impl State {
         }
     }
 
-    /// Sends no more. What was sent arrives.
+    /// Closes one side for sending. Frames that were already sent are still delivered.
     pub(super) fn end(&mut self, connection: u64, side: usize) {
         let Some(ways) = self.connections.get_mut(&connection) else { return };
         let due = ways[side].last_due().max(self.now + self.random.within(LATENCY));
@@ -350,10 +350,10 @@ impl State {
         self.at(due, Event::Look(connection, side));
     }
 
-    /// One end goes away.
+    /// Closes one end of a connection.
     pub(super) fn leave(&mut self, connection: u64, side: usize) {
         let Some(ways) = self.connections.get_mut(&connection) else { return };
-        // A kernel that has unread bytes when its socket is closed forgets what it had to send, too.
+        // A kernel that closes a socket with unread data also discards its unsent data.
         if ways[1 - side].leave_unheard() && self.random.coin() {
             let kept = self.random.index(ways[side].under_way() + 1);
             self.broken.lost += ways[side].lose(kept);

@@ -11,7 +11,7 @@ use crate::run::Op;
 use crate::run::durability::NEVER_FLUSHED;
 use crate::run::plan::{CorruptionTarget, Crash, FaultProfile, Rot, StopKind};
 
-/// A script is repeated this often, with other draws.
+/// How often a script is repeated, each time with different random values.
 const ROUNDS: usize = 3;
 
 /// The produce requests before each round.

@@ -1,4 +1,4 @@
-//! How clients reach the broker, in one life of it.
+//! The clients' access to one incarnation of the broker.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,23 +12,23 @@ use super::corruption::InjectedCorruption;
 use crate::node::{Connection, SimNode};
 use crate::run::topic::CheckResult;
 
-/// The first thing that was wrong.
+/// The first failure that a client detected.
 pub(super) type Verdict = Rc<RefCell<Option<String>>>;
 
 type PendingRequests = Rc<RefCell<BTreeMap<u64, ApiKey>>>;
 
-/// Everybody who talks to one life of the broker.
+/// The state shared by all clients of one broker incarnation.
 pub(super) struct Clients {
     pub(super) world: World,
     pub(super) node: SimNode,
-    /// Its disk may fail.
+    /// Whether this run injects disk faults.
     pub(super) is_rough: bool,
-    /// What was done to it while the broker was down.
+    /// The corruption that was injected while the broker was down.
     pub(super) damage: Rc<InjectedCorruption>,
     verdict: Verdict,
-    /// Requests without an answer.
+    /// The requests that await a response.
     waiting: PendingRequests,
-    /// All that were sent.
+    /// The number of requests sent.
     pub(super) sent: Cell<u64>,
 }
 
@@ -59,13 +59,13 @@ impl Clients {
         Rc::new(Clients { world, node, is_rough, damage, verdict, waiting, sent })
     }
 
-    /// A new connection, to whichever core.
+    /// Opens a connection to a random core.
     pub(super) fn connect(&self) -> Connection {
         let cores = self.node.cores.len();
         self.node.connect(self.world.random(|r| r.index(cores)))
     }
 
-    /// Sends a request. Its answer is what [`Clients::hear`] hears next on this connection.
+    /// Sends a request. Call [`Clients::hear`] on the same connection to receive the response.
     pub(super) fn ask<'a, M: Message<'a>>(
         &self,
         connection: &mut Connection,
@@ -85,13 +85,13 @@ impl Clients {
         }
     }
 
-    /// The body of the answer; `None` if the broker closed the connection, for a reason that it may have.
+    /// Receives a response body. Returns `None` if the broker closed the connection for a legitimate reason.
     pub(super) async fn hear(&self, connection: &mut Connection, asked: InFlightRequest) -> Option<Vec<u8>> {
         let InFlightRequest { key, version, correlation, .. } = asked;
         let answer = connection.receive(key, version, correlation).await;
         match answer {
             Ok(body) => Some(body),
-            // A producer that wants no answer is refused like that.
+            // The broker closes the connection to report an error to an `acks=0` producer.
             Err(CloseReason::Stopping | CloseReason::Client | CloseReason::SilentError) => None,
             Err(CloseReason::Offline) if self.is_rough => None,
             Err(reason) => {
@@ -101,7 +101,7 @@ impl Clients {
         }
     }
 
-    /// Sends a request and waits for the body of its answer.
+    /// Sends a request and waits for the response body.
     pub(super) async fn call<'a, M: Message<'a>>(
         &self,
         connection: &mut Connection,
@@ -112,17 +112,18 @@ impl Clients {
         self.hear(connection, asked).await
     }
 
-    /// Whether an error passes: a partition is on its way to another core, or the disk fails, which it may in this run.
+    /// Returns whether an error is expected: the partition is moving to another core, or this run injects disk
+    /// faults.
     pub(super) fn excuses(&self, error: ErrorCode) -> bool {
         error == ErrorCode::NotLeaderOrFollower || self.is_rough && error == ErrorCode::KafkaStorageError
     }
 
-    /// Something is wrong.
+    /// Records a failure, unless an earlier one is already recorded.
     pub(super) fn fail(&self, what: String) {
         self.verdict.borrow_mut().get_or_insert(what);
     }
 
-    /// Lets a client act beside the others.
+    /// Spawns a client task, and records its error as a failure.
     pub(super) fn run(&self, client: impl Future<Output = CheckResult> + 'static) {
         let verdict = self.verdict.clone();
         self.world.spawn(async move {
@@ -132,7 +133,7 @@ impl Clients {
         });
     }
 
-    /// Requests that are neither answered nor refused, but for those that wait for other members of their group.
+    /// Returns the API keys of the pending requests, except those that wait for other group members.
     pub(super) fn unanswered(&self) -> Vec<ApiKey> {
         let waits = |key: &ApiKey| matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup);
         self.waiting.borrow().values().copied().filter(|key| !waits(key)).collect()

@@ -1,47 +1,48 @@
-//! What groups committed, and what was promised about it.
+//! A model of the groups' committed offsets, against which the coordinator's responses are checked.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::run::topic::CheckResult;
 
-/// A group and one of the partitions that it reads.
+/// The indexes of a group and of a topic that it consumes.
 pub(super) type GroupPartition = (usize, usize);
 
-/// What groups committed, in the order in which they asked. Each value is told from every other; the end of
-/// what was committed is a value too, a negative one.
+/// The offset commits of all groups, in request order. Every commit has a unique value, and a deletion is recorded as
+/// a negative value.
 pub(super) struct Commits {
     values: BTreeMap<GroupPartition, Committed>,
     next: i64,
-    /// When each was asked for, wall clock, ms.
+    /// The wall clock time of each commit request in ms, by value.
     times: BTreeMap<i64, i64>,
-    /// How long they are kept, ms.
+    /// The offset retention time, in ms.
     retention_ms: i64,
-    /// The latest time that the machine may ever have believed, ms.
+    /// The latest time that the broker may ever have trusted, in ms.
     time_max: i64,
-    /// Those that were found to have ended because nobody used them.
+    /// The number of offsets that were found to have expired.
     pub(super) expired: u64,
     pub(super) acknowledged: u64,
-    /// Of these, ends.
+    /// The number of acknowledged requests that were deletions.
     pub(super) ended: u64,
-    /// Those that were refused and stood in the same life: a coordinator in doubt had read its log again.
+    /// The number of failed commits that took effect within the same incarnation, after the coordinator reloaded its
+    /// log.
     pub(super) settled: u64,
 }
 
 #[derive(Default)]
 struct Committed {
-    /// Asked for and not known to be gone.
+    /// The requested values that are not known to be lost.
     asked: Vec<i64>,
-    /// The first so many of them were acknowledged, or overtaken by one that was.
+    /// The length of the prefix of `asked` that was acknowledged or superseded by an acknowledged value.
     promised: usize,
-    /// How many of them wait for an answer.
+    /// The number of requests that await a response.
     waiting: usize,
-    /// These were answered with an error in this life: what they asked for may come yet.
+    /// The values that got an error in this incarnation, and may still take effect.
     refused: Vec<i64>,
 }
 
 impl Commits {
-    /// Nothing is committed yet; what will be is kept for so long.
+    /// Creates an empty model with the given offset retention time.
     pub(super) fn new(retention: Duration) -> Commits {
         Commits {
             values: BTreeMap::new(),
@@ -56,12 +57,13 @@ impl Commits {
         }
     }
 
-    /// The latest time that the machine may believe.
+    /// Records the latest time that the broker may trust.
     pub(super) fn told_time(&mut self, latest: i64) {
         self.time_max = self.time_max.max(latest);
     }
 
-    /// The clock was set back to that time. A commit on its way gets its time from the machine, before or behind that.
+    /// Records that the clock was set back to `time`. The broker may stamp an in-flight commit before or after that
+    /// jump.
     pub(super) fn set_back(&mut self, time: i64) {
         for committed in self.values.values().filter(|committed| committed.waiting > 0) {
             for value in &committed.asked[committed.promised..] {
@@ -70,7 +72,7 @@ impl Commits {
         }
     }
 
-    /// Somebody commits at that time: this.
+    /// Records a commit request at `time`, and returns the unique value to commit.
     pub(super) fn ask(&mut self, place: GroupPartition, time: i64) -> i64 {
         self.next += 1;
         self.times.insert(self.next, time);
@@ -80,7 +82,8 @@ impl Commits {
         self.next
     }
 
-    /// Somebody ends what was committed. `None` while a commit is under way, or may be: it may come behind the end.
+    /// Records an offset deletion request. Returns `None` if a commit may be in flight, because it could be applied
+    /// after the deletion.
     pub(super) fn ask_end(&mut self, place: GroupPartition) -> Option<i64> {
         let committed = self.values.entry(place).or_default();
         (committed.waiting == 0 && committed.refused.is_empty()).then(|| {
@@ -91,7 +94,7 @@ impl Commits {
         })
     }
 
-    /// It was refused, or may have been.
+    /// Records that a request failed, or that its outcome is unknown.
     pub(super) fn refused(&mut self, place: GroupPartition, value: i64) {
         let committed = self.values.entry(place).or_default();
         committed.waiting -= 1;
@@ -108,17 +111,17 @@ impl Commits {
         }
     }
 
-    /// Whether somebody commits there and is not answered yet.
+    /// Returns whether a request for this group and topic awaits a response.
     pub(super) fn is_waited_for(&self, place: GroupPartition) -> bool {
         self.values.get(&place).is_some_and(|committed| committed.waiting > 0)
     }
 
-    /// How much of it was promised so far: it rises with every answer.
+    /// Returns the length of the acknowledged prefix, which grows with each acknowledgement.
     pub(super) fn promised(&self, place: GroupPartition) -> usize {
         self.values.get(&place).map_or(0, |committed| committed.promised)
     }
 
-    /// The machine stopped: nobody is answered any more.
+    /// Forgets the pending requests after the broker has stopped.
     pub(super) fn stopped(&mut self) {
         for committed in self.values.values_mut() {
             committed.waiting = 0;
@@ -126,12 +129,12 @@ impl Commits {
         }
     }
 
-    /// Of which groups and partitions something was committed.
+    /// Returns the groups and topics that have commits.
     pub(super) fn places(&self) -> Vec<GroupPartition> {
         self.values.keys().copied().collect()
     }
 
-    /// Nothing is committed any more: if what was promised last is as old as it is kept, it has ended for that.
+    /// Handles a missing offset: records an expiry if the last acknowledged commit is older than the retention time.
     fn end_old(&mut self, place: GroupPartition) {
         let committed = self.values.entry(place).or_default();
         let Some(last) = committed.promised.checked_sub(1) else { return };
@@ -139,7 +142,7 @@ impl Commits {
             let time = self.times.get(value);
             time.is_some_and(|time| self.time_max.saturating_sub(*time) >= self.retention_ms)
         };
-        // A later one may have been kept, and have ended too.
+        // A later, unacknowledged commit may have been applied and expired too.
         let Some(at) = committed.asked[last..].iter().rposition(is_old) else { return };
         if committed.asked[last..].iter().any(|value| *value < 0) {
             return;
@@ -149,8 +152,8 @@ impl Commits {
         committed.asked.insert(last + at + 1, -self.next);
     }
 
-    /// What a coordinator says is committed. It may not be older than what was promised; after a restart
-    /// it is also all that there is.
+    /// Checks the offset that a coordinator reports. It must not be older than the last acknowledged commit. After a
+    /// restart, any later requests are known to be lost.
     pub(super) fn see(&mut self, place: GroupPartition, value: Option<i64>, restarted: bool) -> CheckResult {
         if value.is_none() {
             self.end_old(place);
@@ -162,7 +165,7 @@ impl Commits {
         let index = match value {
             Some(value) => told(&|asked| asked == value, 0),
             None if committed.promised == 0 => Some(0),
-            // As good as any end that is not older than what was promised.
+            // A missing offset matches any deletion that is not older than the last acknowledged request.
             None => told(&|asked| asked < 0, committed.promised - 1),
         };
         let (group, topic) = place;

@@ -1,4 +1,4 @@
-//! Consumers: each follows some partitions for a while, in a fetch session (KIP-227), from wherever it likes.
+//! Simulated consumers. Each reads some partitions from a random offset for a while, in a fetch session (KIP-227).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -14,38 +14,38 @@ use super::topics::Topics;
 use crate::node::Connection;
 use crate::run::topic::CheckResult;
 
-/// By topic id.
+/// The Fetch version, which identifies topics by ID.
 const VERSION: i16 = 16;
 
-/// Partitions that one consumer follows at most.
+/// The maximum number of partitions per consumer.
 const PLACES_MAX: u64 = 8;
 
-/// Fetches of one visit at most.
+/// The maximum number of fetches per consumer.
 const FETCHES_MAX: u64 = 12;
 
-/// An epoch that asks for no session, and one that ends it.
+/// The session epochs that open a fetch session (`FULL`) and close it (`LAST`).
 const FULL: i32 = 0;
 const LAST: i32 = -1;
 
-/// A partition that is followed.
+/// A partition that the consumer reads.
 struct FollowedPartition {
     partition: Rc<Partition>,
     position: i64,
     high_watermark: i64,
 }
 
-/// What a consumer has, and what its session knows of that.
+/// A consumer's positions and the state of its fetch session.
 struct Session {
     id: i32,
     epoch: i32,
     followed: BTreeMap<PartitionKey, FollowedPartition>,
-    /// These have a position that the session does not know.
+    /// The partitions whose position has changed since the last request.
     changed: BTreeSet<PartitionKey>,
-    /// These are followed no more.
+    /// The partitions to remove from the session.
     forgotten: Vec<PartitionKey>,
 }
 
-/// One visit of a consumer. How many fetches had something new.
+/// Runs one short-lived consumer.
 pub(super) async fn consume(clients: Rc<Clients>, topics: Rc<Topics>, draw: u64) -> CheckResult {
     let random = &mut Random::new(draw);
     let mut connection = clients.connect();
@@ -85,7 +85,8 @@ pub(super) async fn consume(clients: Rc<Clients>, topics: Rc<Topics>, draw: u64)
     Ok(())
 }
 
-/// `auto.offset.reset=latest`: the end is not before what was seen. False if nobody answers.
+/// Looks up the log end offset, as for `auto.offset.reset=latest`, and checks that it is not below any offset seen so
+/// far. Returns false if the lookup fails.
 async fn look_at_end(
     clients: &Clients,
     connection: &mut Connection,
@@ -99,7 +100,7 @@ async fn look_at_end(
             Err(partition.told(&format!("it ends at {end}, and {known} was seen")))
         }
         Ok(_) => Ok(true),
-        // Its topic may go meanwhile, and so may the broker.
+        // The topic may have been deleted, or the broker may have stopped.
         Err(_) => Ok(false),
     }
 }
@@ -157,7 +158,7 @@ impl Session {
         let response = fetch::Response::decode(VERSION, &mut Reader::new(body)).map_err(|e| e.to_string())?;
         match response.error_code {
             ErrorCode::None => {}
-            // Its slot went to another: everything is asked for anew.
+            // The session was evicted, so start over with a full fetch.
             ErrorCode::FetchSessionIdNotFound => {
                 self.begin_anew();
                 return Ok(());
@@ -223,7 +224,7 @@ impl Session {
                 }
                 Ok(())
             }
-            // Somebody deleted what it wanted.
+            // A client has deleted the records at this position.
             ErrorCode::OffsetOutOfRange if followed.position < partition.ledger.borrow().start_asked() => {
                 followed.position = partition.ledger.borrow().start_asked();
                 self.changed.insert(key);
@@ -241,11 +242,11 @@ impl Session {
     }
 }
 
-/// A client deletes records of a partition, up to somewhere in what was seen.
+/// Sends a DeleteRecords request for a random known offset of a partition.
 pub(super) async fn delete_records(clients: Rc<Clients>, topics: Rc<Topics>, draw: u64) -> CheckResult {
     const VERSION: i16 = 2;
     let random = &mut Random::new(draw);
-    // By name: another topic may have that of one that was deleted.
+    // Use only permanent topics. The request identifies topics by name, and a deleted topic's name may be reused.
     let lasting = topics.lasting();
     let partition = lasting[random.index(lasting.len())].clone();
     let (start, end) = partition.ledger.borrow().known();

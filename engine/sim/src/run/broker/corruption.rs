@@ -1,11 +1,11 @@
-//! What is damaged on a broker's disk, what that may cost its clients, and how they must be told.
+//! The corruption injected into a broker's disk, the losses that it may cause, and how the broker must report them.
 //!
-//! | damaged | what it may cost |
+//! | corrupt file | allowed consequence |
 //! |---|---|
-//! | a journal, a checkpoint | the start; or what lay there of partitions, which are listed then and take no more appends |
-//! | a segment | the batches in and around the page: a read of them is refused, and their range is listed |
-//! | a segment with what groups store | by the same list: what was committed last, and who was in a group |
-//! | an index | nothing |
+//! | journal or checkpoint | startup fails; or the affected partitions lose records, are reported and reject appends |
+//! | segment | reads of the batches in and around the page fail, and their range is reported |
+//! | segment of `__consumer_offsets` | the same, which may lose the latest commits and the group membership |
+//! | index | none |
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -27,27 +27,27 @@ use crate::run::fault_atlas::{FaultAtlas, dir_of, judge};
 use crate::run::plan::Rot;
 use crate::run::topic::CheckResult;
 
-/// What was damaged, over all lives of the broker.
+/// The corruption injected over all incarnations of the broker.
 #[derive(Default)]
 pub(super) struct InjectedCorruption {
     atlas: RefCell<FaultAtlas>,
-    /// Groups that may have lost what they stored: nothing is promised of them any more.
+    /// The groups that may have lost stored state, and are therefore no longer checked.
     groups: RefCell<BTreeSet<usize>>,
-    /// Reads that were refused for it.
+    /// The number of reads that failed at a quarantined range.
     pub(super) fenced: Cell<u64>,
-    /// Starts that were refused for it, or told of a journal's.
+    /// The number of starts that failed because of corruption or reported a corrupt journal.
     pub(super) told: Cell<u64>,
 }
 
 impl InjectedCorruption {
-    /// Damages a page while the broker is down.
+    /// Corrupts a page while the broker is down.
     pub(super) fn harm(&self, world: &World, rot: &Rot) {
         if let Some(place) = self.atlas.borrow_mut().damage(world, rot) {
             world.note(&[8], || format!("{place} is damaged: {:?}", rot.harm));
         }
     }
 
-    /// Whether a start may be refused for it.
+    /// Returns whether the injected corruption may make startup fail.
     pub(super) fn may_refuse(&self) -> bool {
         self.atlas.borrow().has_any()
     }
@@ -63,18 +63,19 @@ impl InjectedCorruption {
 }
 
 impl Clients {
-    /// What `GET /damage` lists.
+    /// Returns the corruption that `GET /damage` would list.
     fn damages(&self) -> impl Iterator<Item = KnownCorruption> {
         self.node.cores.iter().flat_map(|core| core.shard.known_corruptions())
     }
 
-    /// Whether a file of a partition was ever damaged.
+    /// Returns whether any file of the partition was ever corrupted.
     pub(super) fn is_damaged(&self, partition: &Partition) -> bool {
         let dir = dir_of(&partition.key);
         self.world.is_damaged(|name| name.starts_with(&dir))
     }
 
-    /// A read at an offset was refused: where it can go on if that is for damage, which must be there and be listed.
+    /// Handles a failed read at offset `at`. If the cause is a reported corrupt range, checks that it really is
+    /// corrupt and returns the offset after it.
     pub(super) fn pass_over(
         &self,
         partition: &Partition,
@@ -89,7 +90,7 @@ impl Clients {
             KnownCorruption::Range(key, range) if key == partition.key && holds(&range) => Some(range),
             _ => None,
         });
-        // What the disk only failed to read once is read again.
+        // A range with only a transient read error is read again.
         let is_passing = |range: &CorruptRange| !range.cause.is_lasting() && !self.is_damaged(partition);
         let Some(range) = listed.filter(|range| !is_passing(range)) else { return Ok(None) };
         self.damage.fenced.set(self.damage.fenced.get() + 1);
@@ -102,8 +103,8 @@ impl Clients {
         Ok(Some(range.end.0))
     }
 
-    /// A start has recovered the journals. Partitions that it fenced take no more appends, and only those may be fenced that
-    /// lay in what was damaged.
+    /// Checks the result of journal recovery. Only partitions with data in corrupt files may be quarantined, and
+    /// those reject appends from now on.
     pub(super) fn hear_of_journals(&self, partitions: &[Rc<Partition>]) -> CheckResult {
         let fenced: Vec<PartitionKey> = self
             .damages()
@@ -121,23 +122,24 @@ impl Clients {
         Ok(())
     }
 
-    /// Whether people are told that a journal is damaged.
+    /// Returns whether the broker reports a corrupt journal to the operator.
     fn is_told(&self) -> bool {
         self.world.has_file(|name| name.contains("/damaged-journal-"))
             || self.damages().any(|part| matches!(part, KnownCorruption::Journal(..)))
     }
 
-    /// Whether a partition may have lost something with a journal or a checkpoint, and people are told.
+    /// Returns whether the partition may have lost data to a corrupt journal or checkpoint that the broker has
+    /// reported.
     pub(super) fn may_have_lost(&self, key: &PartitionKey) -> bool {
         self.damage.atlas.borrow().is_suspect(key) && self.is_told()
     }
 
-    /// Whether a partition that is not fenced may go on below what was promised of it.
+    /// Returns whether a partition that is not quarantined may reuse acknowledged offsets.
     pub(super) fn may_give_again(&self) -> bool {
         self.damage.atlas.borrow().may_give_again()
     }
 
-    /// Whether damage is, or was, listed of what a group stores.
+    /// Returns whether corruption was ever reported for the group's `__consumer_offsets` partition.
     pub(super) fn may_have_lost_group(&self, group: usize) -> bool {
         let catalog = self.node.cores[0].catalog();
         let Some(entry) = catalog.topic(OFFSETS_TOPIC) else { return false };
@@ -153,7 +155,7 @@ impl Clients {
         lost.contains(&group)
     }
 
-    /// What somebody found who asked for a group: nothing is wrong with one that may have lost what it stored.
+    /// Passes on the result of a group check, ignoring failures of groups that may have lost stored state.
     pub(super) fn judge_group(&self, group: usize, found: CheckResult) -> CheckResult {
         found.or_else(|wrong| if self.may_have_lost_group(group) { Ok(()) } else { Err(wrong) })
     }

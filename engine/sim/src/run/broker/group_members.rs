@@ -1,14 +1,16 @@
-//! Members of groups: clients that outlive the broker and remember what they were told.
+//! Simulated group members, which outlive broker restarts and remember the responses that they received.
 //!
-//! | group | its members speak |
+//! | group | requests |
 //! |---|---|
 //! | [`CLASSIC`] | JoinGroup, SyncGroup, Heartbeat, LeaveGroup |
 //! | [`NEW`] | ConsumerGroupHeartbeat (KIP-848) |
 //!
-//! A generation that a member was synced into never comes again with other parts or with a lower number, and
-//! nobody of an older one commits any more, as long as somebody is in the group: one without members and offsets ends,
-//! and begins again with its first generation. Two members of the new protocol never have a partition at once,
-//! no epoch goes back, and nobody is put out who had its answers: no session ends within a run.
+//! In the classic group, once a member has synced a generation, its assignments never change, the generation never
+//! decreases, and members of older generations cannot commit. This holds while the group has members. A group without
+//! members and offsets is deleted and starts again at its first generation.
+//!
+//! In the KIP-848 group, two members never own a partition at once, and epochs never decrease. A member that received
+//! all its responses is never removed, because no session expires during a run.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,59 +29,59 @@ use super::plan::GROUPS;
 use super::topics::topic_name;
 use crate::run::topic::CheckResult;
 
-/// The group of the classic protocol.
+/// The index of the group that uses the classic protocol.
 pub(super) const CLASSIC: usize = GROUPS;
-/// The group of the new one.
+/// The index of the group that uses the KIP-848 protocol.
 pub(super) const NEW: usize = GROUPS + 1;
-/// Members of each.
+/// The number of members in each group.
 pub(super) const MEMBERS: usize = 3;
 
-/// Topics that the members of the new group read: what they commit for the others may end.
+/// The number of topics that the KIP-848 group subscribes to. Its offsets for other topics may expire.
 const TOPICS: usize = 2;
 
-/// Members may be silent for longer than a run lasts: who is out was told so.
+/// A session and rebalance timeout that is longer than any run, so that members are never removed silently.
 const FOR_EVER: Duration = Duration::from_secs(20 * 86_400);
 
-/// The answers to so many heartbeats were lost, one after the other, when a member may be put out: the
-/// coordinator believes it of the epoch before.
+/// The number of consecutive lost heartbeat responses after which a member may be fenced. The coordinator tolerates
+/// only the previous epoch.
 const LOST_MAX: u32 = 2;
 
-/// All members.
+/// The members of the run's consumer groups.
 pub(super) struct GroupClients {
     classic: Vec<RefCell<Member>>,
     new: Vec<RefCell<ConsumerProtocolMember>>,
     told: RefCell<ClassicGroupHistory>,
-    /// Made of it: ids that nobody had.
+    /// A counter for generating unique member IDs and assignments.
     fresh: Cell<u64>,
     pub(super) synced: Cell<u64>,
     pub(super) beats: Cell<u64>,
 }
 
-/// What was told to members of the classic group.
+/// The responses that the members of the classic group have received.
 #[derive(Default)]
 struct ClassicGroupHistory {
-    /// The highest generation that anybody was synced into, since the group surely had members.
+    /// The highest generation that any member has synced, since the group was last possibly empty.
     generation: i32,
-    /// By generation, the parts that leaders sent; of those that were told, the ones that agree with it.
+    /// The assignments that leaders sent in each generation, narrowed to those that match what the members received.
     parts: BTreeMap<i32, Vec<BTreeMap<String, Bytes>>>,
 }
 
-/// Of the classic protocol.
+/// A member that uses the classic protocol.
 #[derive(Clone, Default)]
 struct Member {
     is_busy: bool,
     id: String,
-    /// It was synced into this generation.
+    /// The generation that the member has synced.
     generation: Option<i32>,
 }
 
-/// Of the new protocol.
+/// A member that uses the KIP-848 protocol.
 #[derive(Clone, Default)]
 struct ConsumerProtocolMember {
     is_busy: bool,
     epoch: i32,
     owned: BTreeSet<PartitionKey>,
-    /// Heartbeats in a row whose answers it did not hear.
+    /// The number of consecutive heartbeats whose responses were lost.
     lost: u32,
 }
 
@@ -95,7 +97,7 @@ impl GroupClients {
         }
     }
 
-    /// The machine stopped: nobody is answered any more.
+    /// Abandons the in-flight requests after the broker has stopped.
     pub(super) fn stopped(&self) {
         self.classic.iter().for_each(|member| member.borrow_mut().is_busy = false);
         for mate in &self.new {
@@ -104,7 +106,7 @@ impl GroupClients {
         }
     }
 
-    /// A member of the classic group calls: it joins, or shows that it is there and commits, or leaves.
+    /// Runs one step of a classic member: it joins, sends a heartbeat and commits, or leaves.
     pub(super) async fn call(self: Rc<Self>, groups: Rc<Groups>, number: usize, leaves: bool) -> CheckResult {
         if std::mem::replace(&mut self.classic[number].borrow_mut().is_busy, true) {
             return Ok(());
@@ -124,7 +126,7 @@ impl GroupClients {
         called
     }
 
-    /// A member leaves. If nobody else is surely there, the group may end.
+    /// Records that a member leaves. If no other member is known to remain, the group's generation may restart.
     fn go_from_classic(&self, number: usize) {
         self.classic[number].borrow_mut().generation = None;
         if self.classic.iter().all(|member| member.borrow().generation.is_none()) {
@@ -225,7 +227,7 @@ impl GroupClients {
         }
     }
 
-    /// A member of the new group calls, or leaves.
+    /// Runs one step of a KIP-848 member: it sends a heartbeat or leaves.
     pub(super) async fn beat(self: Rc<Self>, groups: Rc<Groups>, number: usize, leaves: bool) -> CheckResult {
         if std::mem::replace(&mut self.new[number].borrow_mut().is_busy, true) {
             return Ok(());
@@ -274,7 +276,7 @@ impl GroupClients {
                 if is_out {
                     *mate = ConsumerProtocolMember { is_busy: true, ..ConsumerProtocolMember::default() };
                 } else {
-                    // The step may be durable, or not.
+                    // The heartbeat's change may or may not have become durable.
                     mate.lost += 1;
                 }
                 Ok(())
@@ -313,7 +315,7 @@ impl GroupClients {
 }
 
 impl Member {
-    /// The coordinator does not know it: it begins anew.
+    /// Clears the member ID if the coordinator does not know it, so that the member joins as a new one.
     fn forget_if(&mut self, error: GroupError) {
         if error == GroupError::UnknownMemberId {
             self.id.clear();
@@ -334,7 +336,7 @@ fn who(group: usize, generation: i32, member: &str) -> MemberRef {
     MemberRef { group: group_name(group), generation, member: member.to_owned(), instance: None }
 }
 
-/// What a mate asks: everything when it joins, what it has afterwards.
+/// Builds a member's next heartbeat: all fields when joining, and afterwards the owned partitions.
 fn heartbeat(number: usize, mate: &ConsumerProtocolMember) -> ConsumerHeartbeatRequest {
     let joins = mate.epoch == 0;
     ConsumerHeartbeatRequest {
@@ -350,7 +352,6 @@ fn heartbeat(number: usize, mate: &ConsumerProtocolMember) -> ConsumerHeartbeatR
     }
 }
 
-/// The name of a group.
 pub(super) fn group_name(group: usize) -> String {
     format!("group-{group}")
 }

@@ -1,4 +1,4 @@
-//! Who asks coordinators of groups, by frames, and compares what is committed with what was promised.
+//! Sends group requests over the Kafka protocol, and checks the committed offsets against the acknowledged commits.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -23,17 +23,17 @@ use super::group_members::group_name;
 use super::topics::topic_name;
 use crate::run::topic::CheckResult;
 
-/// How long somebody waits whose coordinator is not ready, and how often.
+/// The retry interval and the maximum number of retries while a coordinator is not ready.
 const AGAIN: Duration = Duration::from_millis(100);
 const AGAIN_MAX: u32 = 600;
 
-/// Clients of coordinators in one life of the broker.
+/// The group clients of one broker incarnation.
 pub(super) struct Groups {
     clients: Rc<Clients>,
     commits: Rc<RefCell<Commits>>,
 }
 
-/// Kafka's code as the coordinator's refusal: what members tell apart.
+/// Converts a Kafka error code to the `GroupError` that the members distinguish.
 fn refusal(error: ErrorCode) -> GroupError {
     match error {
         ErrorCode::UnknownMemberId => GroupError::UnknownMemberId,
@@ -59,8 +59,8 @@ fn millis(time: Duration) -> i32 {
 }
 
 impl Groups {
-    /// When this returns, there is a coordinator for every group, and it says what was promised; but of those that may have
-    /// lost it.
+    /// Waits until every group has a coordinator, and checks its offsets against the acknowledged commits. Groups
+    /// that may have lost state to corruption are exempt.
     pub(super) async fn start(
         clients: Rc<Clients>,
         commits: Rc<RefCell<Commits>>,
@@ -81,13 +81,13 @@ impl Groups {
         self.see(place, value, true)
     }
 
-    /// Lets somebody ask for a group beside the others.
+    /// Spawns a client task for a group. Its failure is ignored if the group may have lost state to corruption.
     pub(super) fn run(&self, group: usize, client: impl Future<Output = CheckResult> + 'static) {
         let clients = self.clients.clone();
         self.clients.run(async move { clients.judge_group(group, client.await) });
     }
 
-    /// Who looks for a coordinator first has the topic created that keeps what groups store.
+    /// Finds a coordinator. The first such request creates `__consumer_offsets`.
     async fn find_coordinator(&self) -> CheckResult {
         const VERSION: i16 = 4;
         let keys = vec!["group-0"];
@@ -114,7 +114,7 @@ impl Groups {
         answer
     }
 
-    /// What a group has committed; `None` if nobody answers.
+    /// Fetches a group's committed offset. The outer `None` means that there was no response.
     async fn committed(&self, (group, topic): GroupPartition) -> Result<Option<Option<i64>>, String> {
         const VERSION: i16 = 8;
         let (group, topic) = (group_name(group), topic_name(topic));
@@ -145,14 +145,14 @@ impl Groups {
         Err(format!("what {group} committed is refused: {last:?}"))
     }
 
-    /// Compares what is committed now, unless somebody was answered meanwhile.
+    /// Checks the current committed offset, unless another commit is acknowledged during the fetch.
     async fn look(&self, place: GroupPartition) -> CheckResult {
         let before = self.commits.borrow().promised(place);
         let Some(value) = self.committed(place).await? else { return Ok(()) };
         if self.commits.borrow().promised(place) == before { self.see(place, value, false) } else { Ok(()) }
     }
 
-    /// A coordinator has said what is committed.
+    /// Checks an offset that the coordinator reported against the model.
     fn see(&self, place: GroupPartition, value: Option<i64>, restarted: bool) -> CheckResult {
         let (_, latest) = self.clients.world.believable();
         let mut commits = self.commits.borrow_mut();
@@ -160,13 +160,13 @@ impl Groups {
         commits.see(place, value, restarted)
     }
 
-    /// One commit from outside of the group.
+    /// Commits an offset from a client that is not a group member.
     pub(super) async fn commit_from_outside(self: Rc<Self>, place: GroupPartition) -> CheckResult {
         let who = MemberRef { group: group_name(place.0), generation: -1, ..MemberRef::default() };
         self.commit(who, place).await.map(drop)
     }
 
-    /// What a group without members has committed ends.
+    /// Deletes a committed offset of a group without members.
     pub(super) async fn end(self: Rc<Self>, place: GroupPartition) -> CheckResult {
         let Some(value) = self.commits.borrow_mut().ask_end(place) else { return Ok(()) };
         let (group, partitions) = (group_name(place.0), vec![(topic_name(place.1), 0)]);
@@ -183,7 +183,7 @@ impl Groups {
         }
     }
 
-    /// The answer, or `None` if the connection was closed or makes no sense.
+    /// Sends a request and returns its response, or `None` if the connection was closed or the response is invalid.
     async fn answer(&self, ask: &GroupRequest) -> Option<GroupResponse> {
         match ask {
             GroupRequest::Join(ask) => self.join(ask).await,
@@ -198,7 +198,7 @@ impl Groups {
     }
 
     async fn join(&self, ask: &JoinGroupRequest) -> Option<GroupResponse> {
-        // The last version that gives a new member its id at once.
+        // The last version that assigns a member ID without a MEMBER_ID_REQUIRED round trip.
         const VERSION: i16 = 3;
         let protocols = ask.protocols.iter();
         let request = join_group::Request {
@@ -364,14 +364,14 @@ impl Groups {
         Some(GroupResponse::DeleteOffsets(told(response.error_code).map(|()| results)))
     }
 
-    /// One request of a member, and its answer.
+    /// Sends a member's request and returns the response, or NOT_COORDINATOR if there is none.
     pub(super) async fn ask(&self, ask: GroupRequest) -> GroupResponse {
         self.answer(&ask).await.unwrap_or_else(|| sent_away(&ask))
     }
 
-    /// One commit of somebody, and its answer: whether it stands.
+    /// Commits an offset, and returns whether the commit was acknowledged.
     pub(super) async fn commit(&self, who: MemberRef, place: GroupPartition) -> Result<bool, String> {
-        // Two that are on their way at once may overtake each other.
+        // Two concurrent commits could be reordered.
         if self.commits.borrow().is_waited_for(place) {
             return Ok(false);
         }
@@ -402,7 +402,7 @@ impl Groups {
             }
             GroupResponse::Commit(_) => {
                 self.commits.borrow_mut().refused(place, value);
-                // It may be durable all the same: the coordinator knows when it has read its log again.
+                // The commit may still be durable. The coordinator finds out when it reloads its log.
                 self.look(place).await?;
                 Ok(false)
             }
@@ -411,7 +411,8 @@ impl Groups {
     }
 }
 
-/// What somebody goes by who is not answered: as of a machine that does not know what the log holds.
+/// Returns the NOT_COORDINATOR response that stands in for a missing response, because the request's outcome is
+/// unknown.
 fn sent_away(ask: &GroupRequest) -> GroupResponse {
     const AWAY: GroupError = GroupError::NotCoordinator;
     match ask {

@@ -1,5 +1,5 @@
-//! Carries out a plan: starts the broker, lets its clients act, stops it, and compares what is left with what was
-//! promised.
+//! Executes a single-broker plan: starts the broker, runs its clients, crashes it, and checks that all acknowledged
+//! state survives.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -30,25 +30,25 @@ use crate::run::story::Story;
 use crate::run::topic::CheckResult;
 use crate::run::{Op, Outcome, maintenance};
 
-/// A broker that was told to stop at a step and does not come there stops after this.
+/// A broker that does not reach its scheduled crash step within this time is stopped anyway.
 const STOP_WITHIN: Duration = Duration::from_millis(60);
 
-/// On a disk that works, everybody is answered within this.
+/// The time within which every request must get a response on a healthy disk.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(90);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// What is sent last is acknowledged within this.
+/// The time within which the final batches must be acknowledged.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Starts that may fail on a disk with errors before it has none.
+/// The number of starts that may fail before disk errors are turned off.
 const STARTS_MAX: u32 = 3;
 
-/// A clock that jumped is there for so long for all to see who count age.
+/// The time to wait after a clock jump, so that all retention and expiry tasks observe it.
 const SEEN_WITHIN: Duration = Duration::from_millis(300);
 
-/// What a broker is started with beside its defaults and what its scene says: members may be silent, and producers
-/// remembered, for longer than a run lasts, records may have any time, and what waits does not wait for long. Segments
-/// are left soon, so that those with the commits of groups are compacted.
+/// The broker settings for all runs, in addition to those of the plan. Sessions and producer IDs outlast the run, any
+/// record timestamp is accepted, and background intervals are short. Segments roll quickly, so that
+/// `__consumer_offsets` gets compacted.
 const SETTINGS: [(&str, &str); 13] = [
     ("group.initial.rebalance.delay.ms", "2"),
     ("group.max.session.timeout.ms", "2000000000"),
@@ -69,7 +69,7 @@ pub(super) struct Machine {
     world: World,
     scene: BrokerSetup,
     cores: u16,
-    /// The last broker did not stop cleanly.
+    /// Whether the previous incarnation shut down uncleanly.
     is_unclean: bool,
     /// The backlog limit of the last start.
     backlog_limit: Option<u64>,
@@ -85,7 +85,7 @@ pub(super) struct Machine {
     story: Story,
 }
 
-/// A broker that is up, and who talks to it.
+/// A running broker and its clients.
 struct BrokerIncarnation {
     clients: Rc<Clients>,
     groups: Rc<Groups>,
@@ -95,7 +95,7 @@ pub(super) const NO_WRITES: disk::Act =
     disk::Act::Errors { eio_ppm: 1_000_000, stall_ppm: 0, only: Some(DiskOp::Write) };
 const NO_ERRORS: disk::Act = disk::Act::Errors { eio_ppm: 0, stall_ppm: 0, only: None };
 
-/// Runs a plan, or those of its acts that are kept.
+/// Runs a plan, or only the acts that `keep` selects.
 pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let scene = if keep.is_some_and(|k| k.calm) { plan.scene.calm() } else { plan.scene.clone() };
     let mut machine = Machine::new(scene);
@@ -156,7 +156,8 @@ impl Machine {
         self.verdict.borrow_mut().take().map_or(Ok(()), Err)
     }
 
-    /// The disk works: everybody is answered, and what is there after another start is what was promised.
+    /// The final phase: ends all disk faults, waits for all responses, and checks the acknowledged state after
+    /// another restart.
     fn at_last(&mut self, life: BrokerIncarnation) -> CheckResult {
         self.heal();
         let mut waited = Duration::ZERO;
@@ -206,7 +207,7 @@ impl Machine {
         }
     }
 
-    /// Lets one act happen.
+    /// Performs one act.
     fn act(&mut self, life: &BrokerIncarnation, act: &Act) {
         let BrokerIncarnation { clients, groups } = life;
         let topics = || self.topics.clone();
@@ -266,12 +267,12 @@ impl Machine {
         }
     }
 
-    /// Commits hear how late it may be.
+    /// Passes the latest time that the broker may trust to the commit model.
     fn tell_time(&self) {
         self.commits.borrow_mut().told_time(self.world.believable().1);
     }
 
-    /// Ends a life.
+    /// Stops the running broker in the way that `crash` specifies.
     fn stop(&mut self, life: BrokerIncarnation, crash: &Crash) -> CheckResult {
         if let Some((steps, side)) = crash.stop {
             let step = self.world.persist_steps() + steps;
@@ -322,7 +323,8 @@ impl Machine {
         })
     }
 
-    /// The machine is down, after a clean stop or without.
+    /// Takes the machine down, by a power loss or by killing the process. `is_closed` means that it shut down cleanly
+    /// first.
     fn down(&mut self, power: bool, is_closed: bool) {
         let what = if power { "the power goes" } else { "the process is killed" };
         self.world.note(&[7, u64::from(power)], || what.to_owned());
@@ -347,8 +349,8 @@ impl Machine {
         self.topics.all().iter().map(|partition| partition.ledger.borrow().acknowledged).sum()
     }
 
-    /// Starts the broker, through starts that are cut short and such that fail, and compares what it has. `None` if it refuses
-    /// to for damage, which it may.
+    /// Starts the broker, retrying interrupted and failed starts, and verifies its state. Returns `None` if injected
+    /// corruption legitimately prevents startup.
     fn start(&mut self, crash: Option<&Crash>) -> Result<Option<BrokerIncarnation>, String> {
         for (steps, side) in crash.iter().flat_map(|crash| &crash.recoveries) {
             let step = self.world.persist_steps() + steps;
@@ -381,7 +383,7 @@ impl Machine {
                 }
             }
         };
-        // What is there is compared on a disk that works.
+        // Turn off disk faults during verification.
         self.set_errors(&NO_ERRORS);
         let capacity = self.world.capacity(None);
         let is_rough = self.scene.weather != FaultProfile::Fair;
@@ -405,11 +407,11 @@ impl Machine {
     }
 
     fn boot(&mut self) -> Option<Result<SimNode, String>> {
-        // Who is refused memory in a start would wait for ever.
+        // An injected allocation failure during startup would wait forever.
         self.world.faults(|f| f.buggify = Buggify { refuse_memory: false, ..self.scene.buggify });
         self.backlog_limit = self.scene.backlog.draw_limit(&self.world);
         let (world, setup) = (self.world.clone(), self.setup());
-        // Something keeps the clock of a `SimNode` right.
+        // A `SimNode` always has a synchronized clock.
         self.story.holds_recalled += u64::from(self.world.begin_life(true));
         let started = self.world.run_until_cut(async move { SimNode::start(&world, setup).await });
         self.world.read_clock(true);
@@ -466,7 +468,7 @@ impl Machine {
     }
 }
 
-/// Some partition is to go to some core.
+/// Requests the move of a random partition to a random core.
 fn move_one(clients: &Clients, draw: u64) {
     let (random, cores) = (&mut Random::new(draw), &clients.node.cores);
     let catalog = cores[0].catalog();
@@ -478,7 +480,7 @@ fn move_one(clients: &Clients, draw: u64) {
     }
 }
 
-/// Everything that a broker has which has just started, with what was promised.
+/// Checks the whole state of a newly started broker against the acknowledged state.
 async fn compare(
     clients: Rc<Clients>,
     topics: Rc<Topics>,

@@ -1,9 +1,10 @@
-//! What was sent to a partition, and what its clients were promised.
+//! A model of one partition: the batches sent to it and the offsets that clients have observed.
 //!
-//! Nobody tells a client of every offset that was given. A batch has its place as soon as its producer is answered or
-//! a consumer reads it, and the two must agree. The [`Ledger`] is filled by whoever reads on at its end.
+//! Clients do not learn every assigned offset. A batch's offset becomes known when its producer gets a response or a
+//! consumer reads it, and the two must agree. The [`Ledger`] is extended by any read at its end.
 //!
-//! Of one that is *given up* anything may be gone, for damage that was told; what is there still is what somebody sent.
+//! A partition is *given up* once the broker has reported corruption of it. Any of its records may then be lost, but
+//! those that remain must have been sent by a producer.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -21,41 +22,42 @@ use crate::run::durability::flushed_end;
 use crate::run::ledger::Ledger;
 use crate::run::topic::CheckResult;
 
-/// Where the part of a batch begins that a broker leaves as it is: base offset, length, epoch and format lie before.
+/// The position from which the broker leaves a batch unchanged. It follows the base offset, length, leader epoch and
+/// magic.
 const KEPT_FROM: usize = 17;
 
-/// Bytes that a look at the whole log asks for at a time.
+/// The fetch size for reading the whole log, in bytes.
 const LOOK_BYTES: i32 = 100_000;
 
-/// A disk that failed a moment ago is tried again after a while, and no more than so often.
+/// The retry interval and the maximum number of retries after a disk error.
 const AGAIN: Duration = Duration::from_millis(100);
 const AGAIN_MAX: u32 = 300;
 
-/// Whether a topic is there, as far as its clients know.
+/// Whether a topic exists, as far as the clients know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Presence {
     There,
-    /// Somebody asked for its deletion.
+    /// A client has requested the topic's deletion, and the outcome is unknown.
     Doubtful,
     Gone,
 }
 
-/// A batch that somebody sent.
+/// A batch that a producer has sent.
 struct SentBatch {
     records: i64,
     time: i64,
     base: Option<i64>,
-    /// The highest `flush.messages` under which it may be appended.
+    /// The highest `flush.messages` that may be in effect when the batch is appended.
     flush_messages: u64,
 }
 
-/// A partition's truth, over all lives of the broker.
+/// The expected state of a partition, across all broker incarnations.
 pub(super) struct Partition {
     pub(super) key: PartitionKey,
     pub(super) name: String,
-    /// Of its topic.
+    /// Whether the partition's topic exists.
     pub(super) presence: Rc<Cell<Presence>>,
-    /// Its topic was created as relaxed. Only such topics change their durability.
+    /// Whether the partition's topic was created as relaxed. Only such topics change their durability.
     pub(super) may_be_relaxed: bool,
     /// The highest `flush.messages` that may be in effect.
     flush_messages: Cell<u64>,
@@ -63,19 +65,20 @@ pub(super) struct Partition {
     acknowledged: RefCell<Vec<(i64, u64)>>,
     pub(super) ledger: RefCell<Ledger>,
     sent: RefCell<BTreeMap<Vec<u8>, SentBatch>>,
-    /// Acknowledged behind the ledger's end: how many records, by their first offset.
+    /// The record counts of the batches acknowledged beyond the ledger's end, by base offset.
     ahead: RefCell<BTreeMap<i64, i64>>,
-    /// What it lies in was damaged, and people were told.
+    /// Whether the broker has reported corruption that may have destroyed any of this partition's records.
     pub(super) is_given_up: Cell<bool>,
-    /// It was damaged when its deletion was asked for: a read may be refused for what is listed no more when the answer comes.
+    /// Whether the partition was corrupt when its deletion was requested. A read may then fail for a range that is no
+    /// longer listed when the response arrives.
     pub(super) left_damaged: Cell<bool>,
 }
 
-/// What a look at the log brings.
+/// The result of one fetch from the log.
 enum LogObservation {
-    /// The high watermark, and batches.
+    /// The high watermark and the fetched batches.
     Batches(i64, Vec<u8>),
-    /// Nothing below this offset can be read any more.
+    /// The fetch hit a corrupt range that ends at this offset.
     Damaged(i64),
 }
 
@@ -101,7 +104,8 @@ impl Partition {
         }
     }
 
-    /// Whether an error means that its topic is deleted, or may be; or that it is given up.
+    /// Returns whether an error is expected, because the topic may be deleted or the partition is given up as
+    /// corrupt.
     pub(super) fn excuses(&self, error: ErrorCode) -> bool {
         let unknown = [ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition];
         let given_up = [
@@ -115,13 +119,13 @@ impl Partition {
             || error == ErrorCode::CorruptMessage && self.left_damaged.get()
     }
 
-    /// The longest batch that anybody sent, bytes.
+    /// Returns the size of the largest batch sent, in bytes.
     pub(super) fn largest(&self) -> u64 {
         let largest = self.sent.borrow().keys().map(|kept| KEPT_FROM + kept.len()).max();
         largest.unwrap_or(0) as u64
     }
 
-    /// What lies below this offset and nobody has read yet is damaged.
+    /// Skips the unread records below `end`, because they are corrupt.
     pub(super) fn pass_over(&self, end: i64) {
         self.ledger.borrow_mut().pass_over(end);
         self.ahead.borrow_mut().retain(|at, _| *at >= end);
@@ -135,18 +139,18 @@ impl Partition {
         }
     }
 
-    /// Somebody will send this batch.
+    /// Records a batch that a producer is about to send.
     pub(super) fn send(&self, batch: &[u8], records: i64, time: i64) {
         let sent = SentBatch { records, time, base: None, flush_messages: self.flush_messages.get() };
         self.sent.borrow_mut().insert(batch[KEPT_FROM..].to_vec(), sent);
     }
 
-    /// Whether anybody was told where a batch stands.
+    /// Returns whether any client has learned the batch's offset.
     pub(super) fn has_placed(&self, batch: &[u8]) -> bool {
         self.sent.borrow().get(&batch[KEPT_FROM..]).is_some_and(|sent| sent.base.is_some())
     }
 
-    /// Its producer was told where it stands.
+    /// Records that a batch was acknowledged at offset `base`.
     pub(super) fn acknowledge(&self, batch: &[u8], base: i64) -> CheckResult {
         self.ledger.borrow_mut().acknowledge(Offset(base));
         if self.is_given_up.get() {
@@ -175,7 +179,7 @@ impl Partition {
         Ok(())
     }
 
-    /// A consumer that asked for `from` was given these batches. Where it goes on.
+    /// Checks the batches that a fetch at offset `from` returned. Returns the next offset to fetch.
     pub(super) fn read(&self, from: i64, high_watermark: i64, bytes: &[u8]) -> Result<i64, String> {
         let mut ledger = self.ledger.borrow_mut();
         let (mut rest, mut next) = (bytes, from);
@@ -200,7 +204,7 @@ impl Partition {
         ledger.show(began, from, high_watermark, bytes).map_err(|e| self.told(&e))
     }
 
-    /// The batch at the end of what is known.
+    /// Adds a fetched batch at the end of the ledger, after checking that a producer sent it.
     fn learn(&self, ledger: &mut Ledger, batch: &[u8]) -> CheckResult {
         let header = BatchHeader::peek(batch).expect("peeked before");
         let (base, epoch) = (header.base_offset(), header.leader_epoch());
@@ -224,7 +228,7 @@ impl Partition {
         }
     }
 
-    /// The broker stopped.
+    /// Updates the model after the broker has stopped.
     pub(super) fn stopped(&self, power: bool, awaits_checkpoint: bool) {
         let mut ledger = self.ledger.borrow_mut();
         ledger.begin_life();
@@ -236,7 +240,7 @@ impl Partition {
         }
     }
 
-    /// Reads all of it and compares it with what was promised, before anybody else lives.
+    /// Reads the whole log and checks it against the acknowledged batches, before any other client runs.
     pub(super) async fn verify(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         let acknowledged = self.ahead.borrow().last_key_value().map_or(0, |(base, records)| base + records);
         let promised = self.ledger.borrow().promised_end().max(acknowledged);
@@ -292,10 +296,10 @@ impl Partition {
         self.ledger.borrow_mut().ends_at(Offset(start), Offset(end)).map(drop).map_err(|e| self.told(&e))
     }
 
-    /// A record is found by its time.
+    /// Checks an offset lookup by timestamp.
     async fn verify_time(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         let times = self.ledger.borrow().times();
-        // Who asks for a time is not told of what is fenced.
+        // Timestamp lookups do not report quarantined ranges, so skip corrupt partitions.
         if times.is_empty() || clients.is_damaged(self) {
             return Ok(());
         }
@@ -308,7 +312,7 @@ impl Partition {
         Err(self.told(&format!("the first offset of time {time} is told as {found}, it is {expected}")))
     }
 
-    /// Asks for an offset by its time, or for an end.
+    /// Sends a ListOffsets request for `timestamp`, retrying expected errors.
     pub(super) async fn offset_at(
         &self,
         clients: &Clients,
@@ -339,7 +343,7 @@ impl Partition {
         unreachable!("it is answered or refused")
     }
 
-    /// Reads without waiting.
+    /// Sends a fetch that does not wait for records.
     async fn fetch(
         &self,
         clients: &Clients,
@@ -384,7 +388,7 @@ impl Partition {
         unreachable!("it is answered or refused")
     }
 
-    /// What is wrong, and where.
+    /// Prefixes a failure message with the partition's name.
     pub(super) fn told(&self, what: &str) -> String {
         format!("{}-{}: {what}", self.name, self.key.index)
     }

@@ -1,4 +1,5 @@
-//! What a seed wants to happen to a broker, as data: so that a failing run can be made smaller by leaving things out.
+//! The plan of a single-broker run, generated from a seed. It is plain data, so a failing run can be shrunk by
+//! removing acts.
 
 use std::time::Duration;
 
@@ -12,28 +13,28 @@ use crate::run::backlog::BacklogPlan;
 use crate::run::durability::{draw_flush_messages, insert_changes};
 use crate::run::plan::{self, Crash, FaultProfile, JUMP_MS_MAX};
 
-/// Producers, of four kinds.
+/// The number of producers. There are four combinations of `acks` and idempotence.
 pub(super) const PRODUCERS: usize = 4;
 
-/// Groups that somebody commits for from outside.
+/// The number of groups whose offsets are committed by non-members.
 pub(super) const GROUPS: usize = 2;
 
-/// How long nothing happens at once, minutes: less than this.
+/// The exclusive upper bound on a time skip, in minutes.
 const SKIP_MINUTES_MAX: u64 = 180;
 
-/// No write works for less than this, ms.
+/// The exclusive upper bound on a write outage, in ms.
 const OUTAGE_MS_MAX: u64 = 200;
 
-/// Offsets of groups are kept for an hour, or for longer than a run lasts, minutes.
+/// The choices for `offsets.retention.minutes`: an hour, or longer than any run.
 const OFFSETS_KEPT: [u64; 2] = [60, 7 * 24 * 60];
 
-/// Partitions that are to go to another core are fewer than this.
+/// The exclusive upper bound on the number of partition moves between cores.
 const MOVES_MAX: u64 = 12;
 
-/// Cores at most.
+/// The maximum number of cores.
 const CORES_MAX: u64 = 3;
 
-/// How the broker is set up.
+/// The broker's configuration for a run.
 #[derive(Clone, Debug)]
 pub struct BrokerSetup {
     pub(super) world_seed: u64,
@@ -45,7 +46,7 @@ pub struct BrokerSetup {
     pub(super) offsets_retention_minutes: u64,
     /// `log.cleaner.delete.retention.ms`.
     pub(super) delete_retention_ms: u64,
-    /// Memory for the keys of a compaction, of each core, bytes.
+    /// The size of each core's key map for compaction, in bytes.
     pub(super) dedupe_bytes: u64,
     /// Whether the plan has [`Act::SetDurability`].
     pub(super) changes_durability: bool,
@@ -54,44 +55,44 @@ pub struct BrokerSetup {
     pub(super) buggify: Buggify,
 }
 
-/// One thing that happens.
+/// One workload step or fault.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the fields are what their names say")]
 pub enum Act {
     /// A producer sends some batches to some partitions.
     Produce { producer: usize, draw: u64 },
-    /// A consumer follows some partitions for a while.
+    /// A consumer reads some partitions for a while.
     Consume { draw: u64 },
-    /// A topic is created, altered, grown or deleted.
+    /// A topic is created, reconfigured, given more partitions or deleted.
     Change { topic: usize, draw: u64 },
     /// An operator changes `flush.messages` of a lasting topic.
     SetDurability { flush_messages: u64 },
     /// A client deletes records.
     DeleteRecords { draw: u64 },
-    /// A consumer commits.
+    /// A consumer commits an offset.
     Commit { group: usize, topic: usize },
-    /// What a group has committed of a topic ends.
+    /// A group's committed offset for a topic is deleted.
     End { group: usize, topic: usize },
-    /// A member of a group calls the coordinator, or leaves: one of the new protocol, or of the classic one.
+    /// A group member sends its next request or leaves. `new` selects the KIP-848 group instead of the classic one.
     Member { number: usize, new: bool, leaves: bool },
-    /// A partition is to go to another core, one of those that groups live in too.
+    /// A partition, possibly of `__consumer_offsets`, moves to another core.
     Move { draw: u64 },
-    /// Time passes.
+    /// Advances the virtual time by `ms` milliseconds.
     Wait { ms: u64 },
-    /// Much of it passes at once: what was due meanwhile is late.
+    /// Time skips ahead, so that all timers due in between fire late.
     Skip { minutes: u64 },
     /// The wall clock jumps.
     Jump { ms: i64 },
-    /// The disk fails, hangs, fills or puts writes elsewhere from now on, or no longer.
+    /// Disk faults start or stop: errors, hangs, a full disk or misdirected writes.
     Trouble(plan::Act),
-    /// No write works for a moment, and somebody commits: nobody knows then whether that will stand.
+    /// All writes fail briefly while a client commits an offset, which leaves the commit's outcome unknown.
     Outage { ms: u64, group: usize, topic: usize },
-    /// The broker stops and starts again.
+    /// The broker stops and restarts.
     Crash(Crash),
 }
 
 impl Act {
-    /// The group that it is about.
+    /// Returns the group that this act involves, if any.
     pub(super) fn group(&self) -> Option<usize> {
         match self {
             Act::Commit { group, .. } | Act::End { group, .. } | Act::Outage { group, .. } => Some(*group),
@@ -101,22 +102,22 @@ impl Act {
     }
 }
 
-/// Everything that a seed decides before anything runs.
+/// The setup and acts of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(super) scene: BrokerSetup,
-    /// In order.
+    /// The actions, in execution order.
     pub ops: Vec<Op<Act>>,
 }
 
 impl Plan {
-    /// The plan of a seed on a disk that works.
+    /// Generates the plan for a seed, without disk faults.
     #[must_use]
     pub fn of(seed: u64) -> Plan {
         Plan::draw(seed, false)
     }
 
-    /// The plan of a seed on a disk that fails, hangs, fills or rots.
+    /// Generates the plan for a seed, with a disk that fails, hangs, fills up or corrupts data.
     #[must_use]
     pub fn rough(seed: u64) -> Plan {
         Plan::draw(seed, true)
@@ -143,7 +144,7 @@ impl Plan {
             let after = Duration::from_micros(random.within(0..4_000));
             ops.push(Op { after, act: Act::Crash(Crash::draw(scene.weather, &mut random)) });
         }
-        // A stream of its own: what else a seed means does not depend on it.
+        // Use a separate generator, so that moves do not change the rest of the seed's plan.
         let mut moves = Random::new(!seed);
         for _ in 0..moves.within(0..MOVES_MAX) {
             let act = Act::Move { draw: moves.bits() };
@@ -163,12 +164,12 @@ impl Plan {
 }
 
 impl BrokerSetup {
-    /// How long offsets of groups are kept.
+    /// Returns the retention time of committed offsets.
     pub(super) fn offsets_retention(&self) -> Duration {
         Duration::from_secs(self.offsets_retention_minutes * 60)
     }
 
-    /// The same with nothing rare made usual.
+    /// Returns this setup with all `Buggify` behaviours disabled.
     pub(super) fn calm(&self) -> BrokerSetup {
         BrokerSetup { buggify: Buggify::default(), ..self.clone() }
     }
@@ -188,7 +189,7 @@ impl BrokerSetup {
             journal_files: random.within(2..5) as usize,
             offsets_retention_minutes: OFFSETS_KEPT[random.index(2)],
             delete_retention_ms: [0, 20, 1_000, 86_400_000][random.index(4)],
-            // Room for three keys makes every round a partial one.
+            // A key map with space for only three keys makes every compaction round partial.
             dedupe_bytes: [72, 512, 1 << 20][random.index(3)],
             weather: if rough { weather } else { FaultProfile::Fair },
             buggify: Buggify::draw(random),
@@ -198,7 +199,7 @@ impl BrokerSetup {
     }
 }
 
-/// Another number of cores.
+/// Returns a random number of cores.
 pub(super) fn cores(draw: u64) -> u16 {
     Random::new(draw).within(1..CORES_MAX + 1) as u16
 }

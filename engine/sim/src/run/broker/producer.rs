@@ -1,4 +1,4 @@
-//! Producers: they outlive the broker, and an idempotent one sends again what was not answered.
+//! Simulated producers. They outlive broker restarts, and idempotent ones resend their unacknowledged batches.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,23 +16,23 @@ use super::topics::Topics;
 use crate::node::Connection;
 use crate::run::topic::CheckResult;
 
-/// By topic id.
+/// The Produce version, which identifies topics by ID.
 const VERSION: i16 = 13;
 
-/// Partitions of one request at most.
+/// The maximum number of partitions per request.
 const PLACES_MAX: u64 = 5;
 
-/// Requests under way at a time, as Kafka's clients have them.
+/// The maximum number of in-flight requests, as in Kafka's clients.
 const IN_FLIGHT_MAX: u64 = 5;
 
-/// How long somebody waits whose batch was refused, and how often.
+/// The retry interval and the maximum number of retries for a rejected batch.
 const AGAIN: Duration = Duration::from_millis(50);
 const AGAIN_MAX: u32 = 40;
 
-/// Values are shorter than this, bytes: usually, now and then, and seldom.
+/// The exclusive upper bounds on value sizes in bytes: usual, occasional and rare.
 const VALUE_BYTES: [u64; 3] = [300, 2_500, 60_000];
 
-/// A batch, and where it goes.
+/// A batch and its target partition.
 type OutgoingBatch = (Rc<Partition>, Vec<u8>);
 
 pub(super) struct Producer {
@@ -41,18 +41,18 @@ pub(super) struct Producer {
     is_busy: Cell<bool>,
     id: Cell<Option<(ProducerId, ProducerEpoch)>>,
     sequences: RefCell<BTreeMap<PartitionKey, i32>>,
-    /// Partitions that have taken a batch of it.
+    /// The partitions that have acknowledged a batch from this producer.
     known: RefCell<BTreeSet<PartitionKey>>,
-    /// In order, by partition.
+    /// The unacknowledged batches of each partition, in order.
     unanswered: RefCell<BTreeMap<PartitionKey, VecDeque<OutgoingBatch>>>,
-    /// Makes every batch another.
+    /// A counter that makes every batch unique.
     next: Cell<u64>,
-    /// Batches that were sent again and known.
+    /// The number of resent batches that the broker recognized as duplicates.
     pub(super) duplicates: Cell<u64>,
 }
 
 impl Producer {
-    /// Every fourth wants no answer, every fourth that of the leader; half of them are idempotent.
+    /// Creates a producer. Of every four, two are idempotent, one uses `acks=1` and one uses `acks=0`.
     pub(super) fn new(number: usize) -> Producer {
         let (acks, is_idempotent) = [(-1, true), (1, false), (-1, true), (0, false)][number % 4];
         Producer {
@@ -68,7 +68,7 @@ impl Producer {
         }
     }
 
-    /// The broker stopped: nobody is answered any more.
+    /// Abandons the in-flight requests after the broker has stopped.
     pub(super) fn stopped(&self) {
         self.is_busy.set(false);
         if !self.is_idempotent {
@@ -76,7 +76,7 @@ impl Producer {
         }
     }
 
-    /// Sends what is left of before, and some new batches.
+    /// Sends the remaining unacknowledged batches and some new ones.
     pub(super) async fn produce(
         self: Rc<Self>,
         clients: Rc<Clients>,
@@ -116,10 +116,10 @@ impl Producer {
         }
     }
 
-    /// Some new batches, in the order in which they are to stand.
+    /// Creates new batches and queues them in order.
     fn make(&self, clients: &Clients, topics: &Topics, random: &mut Random) {
         for partition in topics.draw(random, PLACES_MAX) {
-            // One that loses its sequences with the power cannot tell what is known.
+            // A relaxed partition can lose its sequence numbers in a power loss, so it cannot detect duplicates.
             if partition.may_be_relaxed && self.is_idempotent {
                 continue;
             }
@@ -154,7 +154,7 @@ impl Producer {
         bytes
     }
 
-    /// Sends until all is answered, or nobody answers.
+    /// Sends until all batches are acknowledged or the broker stops responding.
     async fn send_all(
         &self,
         clients: &Clients,
@@ -174,7 +174,7 @@ impl Producer {
                 self.forget(&requests);
             }
             if self.acks == 0 {
-                // The broker has taken them when it answers what comes behind.
+                // With `acks=0`, the response to a later request shows that the broker has processed the batches.
                 let last = api_versions::Request::default();
                 if clients.call(connection, 0, &last).await.is_none() {
                     return Ok(());
@@ -190,7 +190,7 @@ impl Producer {
                 clients.world.sleep(AGAIN).await;
             } else if self.is_idempotent && random.within(0..4) == 0 {
                 let mut last = requests.last().expect("there is one").clone();
-                // What came too late is not known.
+                // Resend only batches that were appended, not those dropped as out of order.
                 last.retain(|(partition, batch)| partition.has_placed(batch));
                 self.send_again(clients, connection, &last).await?;
             }
@@ -198,7 +198,7 @@ impl Producer {
         Ok(())
     }
 
-    /// The next batch of each partition is a request, and the one behind it the next.
+    /// Builds up to `most` requests. The n-th request holds the n-th pending batch of each partition.
     fn next_requests(&self, most: usize) -> Vec<Vec<OutgoingBatch>> {
         let mut unanswered = self.unanswered.borrow_mut();
         unanswered.retain(|_, list| !list.is_empty());
@@ -206,7 +206,7 @@ impl Producer {
         (0..most).map(level).take_while(|request: &Vec<OutgoingBatch>| !request.is_empty()).collect()
     }
 
-    /// Of these nobody asks any more.
+    /// Removes the batches of these requests from the queue, so that they are not resent.
     fn forget(&self, requests: &[Vec<OutgoingBatch>]) {
         let mut unanswered = self.unanswered.borrow_mut();
         for (partition, _) in requests.iter().flatten() {
@@ -214,7 +214,7 @@ impl Producer {
         }
     }
 
-    /// Hears what became of a request. Whether something of it has to be sent again.
+    /// Processes a produce response. Returns whether any of its batches must be resent.
     fn answered(
         &self,
         clients: &Clients,
@@ -235,8 +235,8 @@ impl Producer {
                     let is_first = self.known.borrow_mut().insert(partition.key);
                     if let Some(list) = unanswered.get_mut(&partition.key) {
                         let at = list.iter().position(|(_, other)| other == batch);
-                        // Any sequence may be the first that a partition sees of a producer, as in Kafka: what was
-                        // refused ahead of it comes too late.
+                        // As in Kafka, a partition accepts any sequence number in a producer's first batch. Earlier
+                        // batches that were rejected can then never be appended.
                         if let Some(at) = at.filter(|_| is_first) {
                             list.drain(..at);
                         }
@@ -247,9 +247,9 @@ impl Producer {
                     self.unanswered.borrow_mut().remove(&partition.key);
                 }
                 error if clients.excuses(error) => again = true,
-                // One before it was refused.
+                // An earlier batch was rejected.
                 ErrorCode::OutOfOrderSequenceNumber if is_refused && self.is_idempotent => again = true,
-                // One behind it was the first that the partition has seen, and the answer to that was lost.
+                // A later batch was the first that the partition saw from this producer, and its response was lost.
                 ErrorCode::OutOfOrderSequenceNumber if self.may_be_late(partition) => {
                     if let Some(list) = self.unanswered.borrow_mut().get_mut(&partition.key) {
                         list.retain(|(_, other)| other != batch);
@@ -261,12 +261,13 @@ impl Producer {
         Ok(again)
     }
 
-    /// Whether nobody has told it yet that the partition knows it.
+    /// Returns whether this is an idempotent producer that the partition has not yet acknowledged.
     fn may_be_late(&self, partition: &Partition) -> bool {
         self.is_idempotent && !self.known.borrow().contains(&partition.key)
     }
 
-    /// A client that lost its answers sends the same once more: all of it is known.
+    /// Resends acknowledged batches as if their responses were lost, and checks that all are recognized as
+    /// duplicates.
     async fn send_again(
         &self,
         clients: &Clients,
@@ -289,7 +290,7 @@ impl Producer {
     }
 }
 
-/// One request with a batch for each of some partitions, which are in order.
+/// Sends one Produce request with one batch per partition. `sendings` must be sorted by partition.
 fn send(
     clients: &Clients,
     connection: &mut Connection,
@@ -327,7 +328,7 @@ fn data(sendings: &[OutgoingBatch]) -> Vec<produce::PartitionData<'_>> {
         .collect()
 }
 
-/// What became of each batch, in the order of the request: an error, and where it stands.
+/// Returns the error code and base offset of each batch, in request order.
 fn results(sendings: &[OutgoingBatch], body: &[u8]) -> Result<Vec<(ErrorCode, i64)>, String> {
     let response = produce::Response::decode(VERSION, &mut Reader::new(body)).map_err(|e| e.to_string())?;
     let mut results = Vec::new();

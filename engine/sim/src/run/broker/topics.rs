@@ -1,6 +1,7 @@
-//! The topics that there are, over all lives of the broker, and who creates, alters, grows and deletes them.
+//! A model of the topics across broker incarnations, and the admin client that creates, alters, expands and deletes
+//! them.
 //!
-//! What was asked for and not answered may have happened: the next start shows.
+//! A request without a response may or may not have taken effect. The next start resolves that.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ use crate::node::Connection;
 use crate::run::durability::draw_flush_messages;
 use crate::run::topic::CheckResult;
 
-/// Topics that groups read: they stay.
+/// The number of permanent topics, which the groups consume.
 pub(super) const LASTING: usize = 3;
 const LASTING_PARTITIONS: i32 = 2;
 
@@ -30,23 +31,23 @@ const LASTING_PARTITIONS: i32 = 2;
 const SWITCHING: usize = LASTING - 1;
 const SWITCHING_FLUSH_MESSAGES: u64 = 20;
 
-/// Names of topics that come and go.
+/// The number of topic names that are repeatedly created and deleted.
 pub(super) const PASSING: usize = 3;
 
-/// Partitions of a topic at most.
+/// The maximum number of partitions per topic.
 const PARTITIONS_MAX: u64 = 5;
 
-/// `index.interval.bytes` is altered to less than this.
+/// The exclusive upper bound on the `index.interval.bytes` that is set.
 pub(super) const INDEX_INTERVAL_BYTES_MAX: u64 = 5_000;
 
-/// How long somebody waits who was told that the disk fails.
+/// The retry interval and the maximum number of retries after a disk error.
 const AGAIN: Duration = Duration::from_millis(100);
 const AGAIN_MAX: u32 = 300;
 
 /// `resource_type` of a topic.
 const OF_TOPIC: i8 = 2;
 
-/// The name of a topic that groups read.
+/// Returns the name of a permanent topic.
 pub(super) fn topic_name(topic: usize) -> String {
     format!("topic-{topic}")
 }
@@ -68,11 +69,11 @@ pub(super) struct Topic {
     /// The highest `flush.messages` that may be in effect.
     flush_messages: Cell<u64>,
     partitions: RefCell<Vec<Rc<Partition>>>,
-    /// It was asked to grow to so many.
+    /// The highest partition count that was requested.
     grown_max: Cell<i32>,
 }
 
-/// A creation without an answer.
+/// A topic whose creation has not been confirmed.
 #[derive(Clone)]
 struct UnconfirmedTopic {
     partitions: i32,
@@ -81,14 +82,14 @@ struct UnconfirmedTopic {
 
 #[derive(Default)]
 pub(super) struct Topics {
-    /// All that ever were.
+    /// All topics that were ever created.
     list: RefCell<Vec<Rc<Topic>>>,
     wanted: RefCell<BTreeMap<String, UnconfirmedTopic>>,
-    /// Names that somebody is at work on, or of which nobody knows before the next start.
+    /// Whether each temporary name has a request in progress, or an unknown state until the next start.
     taken: [Cell<bool>; PASSING],
     /// Whether [`SWITCHING`] changes its durability in this run.
     changes_durability: bool,
-    /// Such a change is in flight, or its outcome is unknown until the next start.
+    /// Whether a durability change is in flight, or has an outcome that is unknown until the next start.
     is_switching: Cell<bool>,
     pub(super) created: Cell<u64>,
     pub(super) altered: Cell<u64>,
@@ -137,25 +138,25 @@ impl Topics {
         Topics { changes_durability, ..Topics::default() }
     }
 
-    /// Partitions of topics that nobody deletes now.
+    /// Returns the partitions of the topics that exist and are not being deleted.
     pub(super) fn there(&self) -> Vec<Rc<Partition>> {
         let list = self.list.borrow();
         let there = list.iter().filter(|topic| topic.presence.get() == Presence::There);
         there.flat_map(|topic| topic.partitions.borrow().clone()).collect()
     }
 
-    /// Partitions of the topics that stay.
+    /// Returns the partitions of the permanent topics.
     pub(super) fn lasting(&self) -> Vec<Rc<Partition>> {
         let list = self.list.borrow();
         list.iter().take(LASTING).flat_map(|topic| topic.partitions.borrow().clone()).collect()
     }
 
-    /// Every partition that ever was.
+    /// Returns all partitions that ever existed.
     pub(super) fn all(&self) -> Vec<Rc<Partition>> {
         self.list.borrow().iter().flat_map(|topic| topic.partitions.borrow().clone()).collect()
     }
 
-    /// Some partitions that are there, each once.
+    /// Picks up to `most` distinct existing partitions at random.
     pub(super) fn draw(&self, random: &mut Random, most: u64) -> Vec<Rc<Partition>> {
         let mut there = self.there();
         let count = random.within(1..most + 1);
@@ -172,7 +173,7 @@ impl Topics {
         list.iter().find(|t| t.name == name && t.presence.get() != Presence::Gone).cloned()
     }
 
-    /// Creates the topics that stay, where they are not there yet.
+    /// Creates the permanent topics that do not exist yet.
     pub(super) async fn create_lasting(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         for name in (0..LASTING).map(topic_name) {
             let switches = self.changes_durability && name == topic_name(SWITCHING);
@@ -191,7 +192,7 @@ impl Topics {
         Ok(())
     }
 
-    /// Creates a topic that is not there. False if nobody knows whether it is now.
+    /// Creates a topic. Returns false if the outcome is unknown.
     async fn create(
         &self,
         clients: &Clients,
@@ -232,7 +233,7 @@ impl Topics {
         }
     }
 
-    /// Somebody creates the topic of a name, or alters, grows or deletes it.
+    /// Creates, alters, expands or deletes the temporary topic with this number.
     pub(super) async fn change(
         self: Rc<Self>,
         clients: Rc<Clients>,
@@ -384,7 +385,8 @@ impl Topics {
         }
     }
 
-    /// The broker has started: what is there of what was asked for, and is what was answered?
+    /// After a start, checks that all acknowledged topic changes took effect, and resolves those with an unknown
+    /// outcome.
     pub(super) async fn compare(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         const VERSION: i16 = 12;
         self.taken.iter().for_each(|name| name.set(false));

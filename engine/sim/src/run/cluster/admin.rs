@@ -1,4 +1,4 @@
-//! Administrators: the topics of the beginning, one for whoever joins, and records that are deleted.
+//! Admin clients that create the initial topics and a topic for a joining broker, and delete records.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,13 +19,13 @@ use super::transactor;
 use crate::node::Connection;
 use crate::run::topic::CheckResult;
 
-/// How often somebody looks whether there is one who joins.
+/// The interval at which to check whether the new broker has joined.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// The topic that whoever is left may lead.
+/// The name of the topic that allows unclean leader election.
 pub(super) const LOSSY: &str = "lossy";
 
-/// `min.insync.replicas` and `segment.ms`.
+/// Returns the values of `min.insync.replicas` and `segment.ms`.
 fn settings(topic: &Topic) -> [String; 2] {
     [topic.in_sync_min.to_string(), topic.segment_ms.to_string()]
 }
@@ -55,7 +55,7 @@ fn assigned(name: &str, partitions: impl IntoIterator<Item = Vec<usize>>) -> cre
     }
 }
 
-/// Creates these topics, and those that the plan needs beside them.
+/// Creates `topics` and the additional topics that the plan needs.
 pub(super) async fn create_first(
     brokers: &Brokers,
     plan: &Plan,
@@ -113,7 +113,8 @@ pub(super) async fn create(
     }
 }
 
-/// Creates a topic of which the broker that joins has a replica, as soon as it is there. The other replicas may be down.
+/// Waits until the joining broker is live, then creates a topic with a replica on that broker. The other replicas may
+/// be down.
 pub(super) async fn create_late(brokers: &Brokers, name: &str, topic: Topic, mut random: Random) {
     const VERSION: i16 = 7;
     loop {
@@ -124,7 +125,7 @@ pub(super) async fn create_late(brokers: &Brokers, name: &str, topic: Topic, mut
         let Some(mut connection) = brokers.connect(random.index(brokers.count), &mut random) else {
             continue;
         };
-        // It is the last one. Two of the others have replicas too.
+        // The joining broker is the last one. Two other brokers also get replicas.
         let (joiner, first) = (brokers.count - 1, random.index(brokers.count - 1));
         let mut replicas = [first, (first + 1) % joiner, joiner];
         replicas.rotate_left(random.index(3));
@@ -133,7 +134,7 @@ pub(super) async fn create_late(brokers: &Brokers, name: &str, topic: Topic, mut
             create_topics::Topic { configs: configs(&settings), ..assigned(name, [replicas.to_vec()]) };
         let request =
             create_topics::Request { topics: vec![asked], timeout_ms: 30_000, ..Default::default() };
-        // Whether it was made is seen in the metadata.
+        // Ignore the response, because the metadata shows whether the topic was created.
         let _ = brokers.call(&mut connection, VERSION, &request).await;
         connection.close();
         if brokers.newest().is_some_and(|image| image.topic(name).is_some()) {
@@ -169,7 +170,7 @@ pub(super) async fn check_creation_without(
     }
 }
 
-/// Has the coordinators' topics created by looking up a coordinator of each kind.
+/// Triggers the creation of the coordinators' internal topics by looking up a coordinator of each kind.
 pub(super) async fn create_internal(brokers: &Brokers, partitions: &[Rc<Partition>], mut random: Random) {
     for partition in partitions {
         let key_type = match partition.topic == OFFSETS_TOPIC {
@@ -273,7 +274,7 @@ pub(super) async fn delete(
             ledger.gone = ledger.gone.max(offset.0);
             Ok(())
         }
-        // A new leader does not know yet what an older one has shown.
+        // A new leader's high watermark may still be below that of the previous leader.
         ErrorCode::OffsetOutOfRange => Ok(()),
         error if error.is_retriable() => Ok(()),
         error => Err(format!("records below {offset} are not deleted: {error:?}, {}", told.low_watermark)),

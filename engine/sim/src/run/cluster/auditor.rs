@@ -161,7 +161,8 @@ impl Auditor {
     }
 }
 
-/// What the producers have committed with their records: of each the number of its last transaction that counts and has an offset.
+/// Fetches the offsets that the transactional producers committed. Each is the number of the producer's last
+/// committed transaction that included an offset.
 async fn offsets(brokers: &Brokers, random: &mut Random) -> Option<Vec<i64>> {
     const VERSION: i16 = 8;
     for _ in 0..AGAIN_MAX {

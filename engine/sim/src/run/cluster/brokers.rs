@@ -1,4 +1,4 @@
-//! The brokers that run, and how clients reach them. Clients have a machine of their own, which nothing happens to.
+//! The running brokers and the clients' access to them. Clients run on their own machine, which has no faults.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -19,27 +19,27 @@ use super::ledger::Partition;
 use crate::node::{Connection, SimNode};
 use crate::run::story::Story;
 
-/// How many there are at most.
+/// The maximum number of brokers.
 pub(super) const BROKERS: usize = 5;
 
-/// A client that was not answered for so long asks somebody else.
+/// The request timeout, after which a client tries another broker.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
 
 /// The brokers and their clients.
 pub(super) struct Brokers {
-    /// Those that serve.
+    /// The brokers that are currently serving.
     nodes: RefCell<[Option<SimNode>; BROKERS]>,
-    /// The newest metadata when the last one stopped: it may have been the only one that had heard of them.
+    /// The latest metadata at the time that a broker last stopped, because no other broker may have had it.
     remembered: RefCell<Option<Image>>,
-    /// How many there are in this run, or will be.
+    /// The number of brokers in this run, including any that joins later.
     pub(super) count: usize,
-    /// The machine of the clients.
+    /// The clients' machine.
     pub(super) world: World,
-    /// The first thing that was wrong.
+    /// The first failure that was detected.
     failure: RefCell<Option<String>>,
-    /// Counts of what happened.
+    /// The run's coverage counters.
     pub(super) story: RefCell<Story>,
-    /// The broker whose files were corrupted or rolled back, until the cluster has come to rest.
+    /// The broker whose files were corrupted or rolled back. It stays set until the cluster has converged.
     pub(super) tampered: Cell<Option<usize>>,
     /// Set once the plan's acts are over. Group members then stop leaving, so that assignments can converge.
     pub(super) is_healed: Cell<bool>,
@@ -50,7 +50,7 @@ pub(super) struct Brokers {
     is_traced: bool,
 }
 
-/// The id of a machine's broker.
+/// Returns the node ID of the broker on a machine.
 pub(super) fn id(broker: usize) -> NodeId {
     NodeId(broker as i32 + 1)
 }
@@ -79,12 +79,12 @@ impl Brokers {
         }
     }
 
-    /// One serves from now on.
+    /// Registers a broker that has started serving.
     pub(super) fn put(&self, broker: usize, node: SimNode) {
         self.nodes.borrow_mut()[broker] = Some(node);
     }
 
-    /// One serves no more.
+    /// Removes a broker that stops serving.
     pub(super) fn take(&self, broker: usize) -> Option<SimNode> {
         self.remembered.replace(self.newest());
         self.nodes.borrow_mut()[broker].take()
@@ -94,7 +94,7 @@ impl Brokers {
         self.nodes.borrow()[broker].is_some()
     }
 
-    /// Segments that those who serve have got file to file since they started.
+    /// Returns the number of closed segments that the running brokers have copied from leaders since they started.
     pub(super) fn adopted(&self) -> u64 {
         let nodes = self.nodes.borrow();
         nodes
@@ -105,7 +105,7 @@ impl Brokers {
             .sum()
     }
 
-    /// Adds a broker's journal counters to the story, before it stops or the run ends.
+    /// Adds a broker's journal counters to the run's coverage counters, before the broker stops or the run ends.
     pub(super) fn count_journal(&self, broker: usize, crashes: bool) {
         for core in self.nodes.borrow()[broker].iter().flat_map(|node| &node.cores) {
             self.story.borrow_mut().count_journal(&core.shard.stats(), crashes);
@@ -113,18 +113,18 @@ impl Brokers {
         }
     }
 
-    /// Something is wrong.
+    /// Records a failure, unless an earlier one is already recorded.
     pub(super) fn fail(&self, what: String) {
         self.trace(|| what.clone());
         self.failure.borrow_mut().get_or_insert(what);
     }
 
-    /// What was wrong first.
+    /// Returns the first failure.
     pub(super) fn failure(&self) -> Option<String> {
         self.failure.borrow().clone()
     }
 
-    /// The cluster as a broker knows it; `None` if it does not serve.
+    /// Returns a broker's metadata image, or `None` if it is not serving.
     pub(super) fn image(&self, broker: usize) -> Option<Image> {
         self.nodes.borrow()[broker].as_ref().map(|node| node.cores[0].catalog().image().clone())
     }
@@ -141,7 +141,7 @@ impl Brokers {
         self.nodes.borrow()[broker].as_ref().map(|node| node.cores[0].node.telemetry.clone())
     }
 
-    /// The cluster as any broker knows it, or knew it.
+    /// Returns the latest metadata image that any broker has or had.
     pub(super) fn newest(&self) -> Option<Image> {
         (0..BROKERS)
             .filter_map(|broker| self.image(broker))
@@ -149,7 +149,7 @@ impl Brokers {
             .max_by_key(Image::position)
     }
 
-    /// Who leads a partition and under which epoch, as some broker tells.
+    /// Returns a partition's leader and leader epoch, according to a random broker.
     pub(super) fn leader(&self, topic: &str, index: i32, random: &mut Random) -> Option<(usize, i32)> {
         let image = self.image(random.index(self.count))?;
         let state = image.topic(topic)?.partitions.get(index as usize)?;
@@ -157,24 +157,25 @@ impl Brokers {
         Some((leader.0 as usize - 1, state.leader_epoch.0))
     }
 
-    /// A partition as the newest metadata have it.
+    /// Returns a partition's state in the latest metadata.
     pub(super) fn partition(&self, partition: &Partition) -> Option<(PartitionKey, PartitionState)> {
         let (image, index) = (self.newest()?, partition.index);
         let topic = image.topic(&partition.topic)?;
         Some((PartitionKey { topic: topic.id, index }, topic.partitions.get(index as usize)?.clone()))
     }
 
-    /// Whether a partition had an unclean election.
+    /// Returns whether a partition has had an unclean leader election.
     pub(super) fn has_lost(&self, partition: &Partition) -> bool {
         self.partition(partition).is_some_and(|(_, state)| state.unclean_epoch.is_some())
     }
 
-    /// Its newest leader epoch; −1 while nobody serves.
+    /// Returns a partition's latest leader epoch, or −1 if no broker knows the partition.
     pub(super) fn leader_epoch(&self, partition: &Partition) -> i32 {
         self.partition(partition).map_or(-1, |(_, state)| state.leader_epoch.0)
     }
 
-    /// The newest unclean election that the leader of a partition knew of when it said something, at least.
+    /// Returns a lower bound on the epoch of the last unclean election that `broker` knew of when it responded as the
+    /// leader.
     pub(super) fn known_losses(&self, broker: usize, partition: &Partition) -> i32 {
         if !partition.may_lose {
             return -1;
@@ -182,12 +183,12 @@ impl Brokers {
         let (image, index) = (self.image(broker), partition.index as usize);
         let state = image.as_ref().and_then(|image| image.topic(&partition.topic)?.partitions.get(index));
         let epoch = state.and_then(|state| state.unclean_epoch).map_or(-1, |epoch| epoch.0);
-        // One that has heard of it since then did not know it before.
+        // A broker that no longer leads may have learned of the election only after it responded.
         let leads = state.is_some_and(|state| state.leader == Some(id(broker)));
         if leads { epoch } else { epoch - 1 }
     }
 
-    /// The shard that has a broker's replica.
+    /// Returns the shard that hosts a broker's replica.
     pub(super) fn shard(&self, broker: usize, state: &PartitionState) -> Option<Shard<SimDisk>> {
         let nodes = self.nodes.borrow();
         let cores = &nodes[broker].as_ref()?.cores;
@@ -201,7 +202,7 @@ impl Brokers {
         Some(cores[usize::from(cores[0].node.core_of(state).0)].catalog().image().clone())
     }
 
-    /// How far a broker's replica is.
+    /// Returns the log offsets of a broker's replica.
     pub(super) fn ends(
         &self,
         broker: usize,
@@ -211,14 +212,14 @@ impl Brokers {
         self.shard(broker, state)?.replica_log().replica_offsets(key)
     }
 
-    /// A new connection to one of them, to whichever core.
+    /// Opens a connection to a random core of a broker.
     pub(super) fn connect(&self, broker: usize, random: &mut Random) -> Option<Connection> {
         let nodes = self.nodes.borrow();
         let node = nodes[broker].as_ref()?;
         Some(node.connect(random.index(node.cores.len())))
     }
 
-    /// Sends a request and reads its answer; `None` if nobody answers.
+    /// Sends a request and returns the response body, or `None` on a timeout or disconnect.
     pub(super) async fn call<'a, M: Message<'a>>(
         &self,
         connection: &mut Connection,
@@ -241,7 +242,7 @@ impl Brokers {
         response
     }
 
-    /// What comes of something, if it does not take too long for a client.
+    /// Runs `job` with the client's request timeout.
     pub(super) async fn limited<T>(&self, job: impl Future<Output = T>) -> Option<T> {
         SimRuntime::new(self.world.clone(), true).limited(ANSWERED_WITHIN, job).await
     }

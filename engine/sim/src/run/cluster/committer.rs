@@ -1,4 +1,5 @@
-//! A consumer group that commits one offset after another. What it was told to be committed every later coordinator knows.
+//! A consumer group that commits increasing offsets, and checks that every later coordinator has the acknowledged
+//! ones.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -11,14 +12,14 @@ use wire::{ErrorCode, Message, Reader, find_coordinator, offset_commit, offset_f
 use super::brokers::Brokers;
 use crate::run::topic::CheckResult;
 
-/// The group, and a partition that is there in any world.
+/// The group, and a partition that exists in every run.
 const GROUP: &str = "group";
 const TOPIC: &str = "t0";
 
-/// How long it rests between two commits, ms: less than this.
+/// The exclusive upper bound on the pause between commits, in ms.
 const REST_MS: u64 = 400;
 
-/// How long somebody waits who is sent away, and how often at the end.
+/// The retry interval after an error, and the maximum number of retries in the final check.
 const AGAIN: Duration = Duration::from_millis(100);
 const AGAIN_MAX: u32 = 300;
 
@@ -26,12 +27,12 @@ const AGAIN_MAX: u32 = 300;
 pub(super) struct Committer {
     asked: Cell<i64>,
     promised: Cell<i64>,
-    /// The metadata that somebody knew then.
+    /// The latest metadata position at the time of the last acknowledged commit.
     position: Cell<Position>,
 }
 
 impl Committer {
-    /// Commits for as long as the world stands.
+    /// Commits offsets until the run ends.
     pub(super) async fn run(&self, brokers: &Brokers, mut random: Random) {
         loop {
             brokers.world.sleep(Duration::from_millis(random.within(1..REST_MS))).await;
@@ -50,7 +51,8 @@ impl Committer {
         }
     }
 
-    /// Asks the coordinator. What an older one says that nobody has told of it yet does not count.
+    /// Checks the offset that the coordinator reports. Responses that may come from a deposed coordinator are
+    /// ignored.
     async fn look(&self, brokers: &Brokers, random: &mut Random) -> CheckResult {
         let promised = self.promised.get();
         let offsets = || Some(brokers.newest()?.topic(OFFSETS_TOPIC)?.clone());
@@ -68,7 +70,7 @@ impl Committer {
         }
     }
 
-    /// Compares what is committed, of a cluster at rest, with what was promised.
+    /// Checks the committed offset against the acknowledged one, after the cluster has stabilized.
     pub(super) async fn check(&self, brokers: &Brokers, mut random: Random) -> CheckResult {
         let promised = self.promised.get();
         for _ in 0..AGAIN_MAX {
@@ -86,7 +88,7 @@ impl Committer {
     }
 }
 
-/// The broker that coordinates the group, as another one tells.
+/// Asks the broker `teller` for the group's coordinator.
 async fn coordinator(brokers: &Brokers, teller: usize, random: &mut Random) -> Option<usize> {
     const VERSION: i16 = 4;
     let mut connection = brokers.connect(teller, random)?;

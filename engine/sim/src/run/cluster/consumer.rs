@@ -1,4 +1,4 @@
-//! A consumer that follows all partitions, goes back to their beginnings now and then, and remembers what it saw.
+//! A consumer that reads all partitions, occasionally rewinds to the start, and records every batch that it sees.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,32 +9,33 @@ use wire::{ErrorCode, List, Message, Reader, fetch};
 use super::brokers::Brokers;
 use super::ledger::{Partition, batches};
 
-/// By name.
+/// The Fetch version, which identifies topics by name.
 const VERSION: i16 = 12;
 
-/// How long it rests between two requests, ms: less than this.
+/// The exclusive upper bound on the pause between requests, in ms.
 const REST_MS: u64 = 80;
 
-/// How long a broker may wait for records, ms: less than this.
+/// The exclusive upper bound on a fetch's `max_wait_ms`.
 const WAIT_MS: u64 = 300;
 
-/// One time in so many it begins again where the log does.
+/// One in this many fetches rewinds to the log start.
 const AGAIN: usize = 25;
 
-/// One time in so many it asks any broker: each replica serves what all in sync have (KIP-392).
+/// One in this many fetches goes to a random broker, because any replica serves records below the high watermark
+/// (KIP-392).
 const ANYWHERE: usize = 4;
 
-/// Where it stands in a partition.
+/// The consumer's position in a partition.
 #[derive(Clone, Copy)]
 struct ConsumerPosition {
     next: i64,
-    /// The newest leader epoch that it was told of: it goes back to no older leader.
+    /// The highest leader epoch seen. The consumer never returns to an older leader.
     epoch: i32,
-    /// Of the record before, −1 unknown: the leader says if that is gone (KIP-320).
+    /// The leader epoch of the previous record, or −1 if unknown. The leader uses it to detect truncation (KIP-320).
     last_epoch: i32,
 }
 
-/// Reads for as long as the world stands.
+/// Consumes until the run ends.
 pub(super) async fn consume(brokers: Rc<Brokers>, partitions: Vec<Rc<Partition>>, mut random: Random) {
     let mut places = vec![ConsumerPosition { next: 0, epoch: 0, last_epoch: -1 }; partitions.len()];
     loop {
@@ -59,7 +60,7 @@ async fn read(
     let leader = brokers.leader(&partition.topic, partition.index, random);
     let Some((leader, epoch)) = leader.filter(|(_, epoch)| *epoch >= place.epoch) else { return Ok(()) };
     place.epoch = epoch;
-    // Of what an unclean election took a follower may hear last.
+    // A follower may still serve records that an unclean election has lost.
     let is_anywhere = !partition.may_lose && random.index(ANYWHERE) == 0;
     let broker = if is_anywhere { random.index(brokers.count) } else { leader };
     let Some(mut connection) = brokers.connect(broker, random) else { return Ok(()) };
@@ -89,12 +90,12 @@ async fn read(
         ErrorCode::None => {}
         error if error.is_retriable() => return Ok(()),
         ErrorCode::FencedLeaderEpoch => return Ok(()),
-        // What it wanted was deleted meanwhile.
+        // The records at this position were deleted meanwhile.
         ErrorCode::OffsetOutOfRange if place.next < partition.ledger.borrow().deleted => {
             (place.next, place.last_epoch) = (partition.ledger.borrow().deleted, -1);
             return Ok(());
         }
-        // It starts again, as after any loss.
+        // An unclean election truncated the log, so restart from the beginning.
         ErrorCode::OffsetOutOfRange if brokers.has_lost(partition) => {
             (place.next, place.last_epoch) = (0, -1);
             return Ok(());
@@ -113,7 +114,7 @@ async fn read(
         ));
     }
     for batch in batches(told.records.as_bytes().unwrap_or_default()) {
-        // The first may begin before what was asked for.
+        // The first batch may begin before the requested offset.
         if batch.next <= place.next || batch.first > place.next {
             return Err(format!("a consumer asks for offset {} and gets {batch:?}", place.next));
         }

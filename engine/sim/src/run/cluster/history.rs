@@ -41,9 +41,9 @@ struct SentRecord {
     partition: i32,
     key: String,
     is_tombstone: bool,
-    /// Where it was first read.
+    /// The offset at which the record was first read.
     offset: Option<i64>,
-    /// The consumer that tails the partition has received it.
+    /// Whether the tailing consumer has received the record.
     was_tailed: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What must hold of all replicas: at any time, and once the cluster is at rest.
+//! The replication invariants that must hold at all times, and those that must hold once the cluster has stabilized.
 
 use base::{LeaderEpoch, NodeId};
 
@@ -6,7 +6,8 @@ use super::brokers::{BROKERS, Brokers, id};
 use super::ledger::Partition;
 use crate::run::topic::CheckResult;
 
-/// What any replica shows, all that are in sync have durably. What was deleted none of them has.
+/// Checks that all in-sync replicas durably have the records below every replica's high watermark, and that none of
+/// them has deleted records.
 pub(super) fn check_shown(brokers: &Brokers, partition: &Partition) -> CheckResult {
     let Some((key, state)) = brokers.partition(partition) else { return Ok(()) };
     if !state.isr.iter().chain(&state.leader).all(|node| state.replicas.contains(node)) {
@@ -16,7 +17,7 @@ pub(super) fn check_shown(brokers: &Brokers, partition: &Partition) -> CheckResu
     if state.unclean_epoch.is_some() && !partition.may_lose {
         return Err(partition.told("a replica led that was not in sync, and nobody has allowed that"));
     }
-    // Whoever has not heard of an unclean election shows what is lost.
+    // Skip replicas that have not learned of an unclean election, because they still expose lost records.
     let ends = |broker| {
         brokers.ends(broker, key, &state).filter(|_| unclean_epoch(broker) == Some(state.unclean_epoch))
     };
@@ -42,7 +43,7 @@ pub(super) fn check_shown(brokers: &Brokers, partition: &Partition) -> CheckResu
     }
 }
 
-/// Takes note of unclean elections, and of where the logs of their leaders ended. How many are new.
+/// Records unclean elections and the log ends of their winners. Returns the number of new elections.
 pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
     let Some((key, state)) = brokers.partition(partition) else { return 0 };
     let Some((epoch, leader)) = state.unclean_epoch.zip(state.leader) else { return 0 };
@@ -57,7 +58,8 @@ pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
     1
 }
 
-/// Whether a partition is at rest where all brokers but `absent` run: who can be in sync is, and all that there is can be read.
+/// Checks that a partition has stabilized with all brokers but `absent` running: every available replica is in sync,
+/// and all records are readable.
 pub(super) fn check_rest(brokers: &Brokers, partition: &Partition, absent: Option<usize>) -> CheckResult {
     let told = |what: String| Err(partition.told(&what));
     let Some((key, state)) = brokers.partition(partition) else { return told("nobody knows it".to_owned()) };
@@ -74,7 +76,7 @@ pub(super) fn check_rest(brokers: &Brokers, partition: &Partition, absent: Optio
     let is_absent = |node: &NodeId| Some(*node) == absent;
     let is_awaited = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr).any(is_absent);
     if is_awaited && state.isr.iter().chain(&state.elr).all(is_absent) {
-        // Nobody else has all of it.
+        // No other replica has all committed records.
         return if partition.may_lose { told("nobody who is left leads it".to_owned()) } else { Ok(()) };
     }
     let mut wanted: Vec<NodeId> =
@@ -88,7 +90,7 @@ pub(super) fn check_rest(brokers: &Brokers, partition: &Partition, absent: Optio
     let Some(leader) = state.leader else { return told("nobody leads it".to_owned()) };
     let ends = |node: NodeId| brokers.ends(node.0 as usize - 1, key, &state);
     let Some(led) = ends(leader) else { return told(format!("{leader:?} leads it and has none")) };
-    // Too few are in sync for anybody to be told that it is safe.
+    // The high watermark cannot advance while the ISR is below `min.insync.replicas`.
     let stands_still = wanted.len() < partition.in_sync_min.min(state.replication_factor());
     if led.high_watermark != led.log_end && !stands_still {
         return told(format!(

@@ -1,4 +1,4 @@
-//! What was sent to a partition, and what its clients were told.
+//! A model of a replicated partition: the batches that were sent, acknowledged and consumed.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,16 +8,16 @@ use base::record::BatchHeader;
 
 use crate::run::topic::CheckResult;
 
-/// Where the bytes of a batch begin that a leader does not write.
+/// The position from which a leader leaves a batch unchanged.
 const CLIENTS_BYTES: usize = 16;
 
 /// A partition that clients use.
 pub(super) struct Partition {
     pub(super) topic: String,
     pub(super) index: i32,
-    /// As many replicas must have what is acknowledged.
+    /// The topic's `min.insync.replicas`.
     pub(super) in_sync_min: usize,
-    /// Whoever is left may lead it (`unclean.leader.election.enable`).
+    /// Whether `unclean.leader.election.enable` is set.
     pub(super) may_lose: bool,
     pub(super) ledger: RefCell<Ledger>,
 }
@@ -32,53 +32,54 @@ impl Partition {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Batch {
     pub(super) first: i64,
-    /// The offset behind it.
+    /// The offset after the batch.
     pub(super) next: i64,
-    /// Of the leader that took it.
+    /// The epoch of the leader that appended the batch.
     pub(super) epoch: i32,
-    /// Stands for its bytes, but for place and epoch.
+    /// A hash of the batch's bytes, excluding its offset and leader epoch.
     pub(super) content: u64,
 }
 
-/// Who sent a batch, and as which of his.
+/// The producer of a batch, and the batch's number within that producer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct BatchOrigin {
     producer: usize,
     number: u64,
-    /// It may be there once only.
+    /// Whether the producer is idempotent, so that the batch may appear only once.
     is_idempotent: bool,
 }
 
-/// The newest unclean election that somebody knew of, by its leader epoch; −1 before any.
+/// The leader epoch of the latest known unclean election, or −1 if there was none.
 pub(super) type UncleanEpoch = i32;
 
-/// What was sent, and what of it must stay where it is.
+/// The batches sent to a partition, and those that must keep their offsets.
 #[derive(Default)]
 pub(super) struct Ledger {
     sent: BTreeMap<u64, BatchOrigin>,
-    /// By their first offsets, and by what the leader knew who acknowledged them; with his leader epoch, or a later one.
+    /// The acknowledged batches, keyed by base offset and by the last unclean election that the leader knew of. Each
+    /// value is the content hash and an upper bound on the leader's epoch.
     acknowledged: BTreeMap<(i64, UncleanEpoch), (u64, i32)>,
-    /// Their producers were told that they are there, and not where.
+    /// The batches that are known to be in the log, but at an unknown offset.
     kept: BTreeSet<u64>,
-    /// By their first offsets and epochs.
+    /// The consumed batches, by base offset and leader epoch.
     seen: BTreeMap<(i64, i32), Batch>,
-    /// Unclean elections by leader epoch, and under which epoch and where the log of each new leader ended. What was acknowledged or
-    /// seen before, behind that or under a later epoch, may be gone, and nothing else.
+    /// For each unclean election, by leader epoch: the last epoch and the end offset of the winner's log. Earlier
+    /// batches may be lost only if they lie beyond that offset or have a later epoch.
     pub(super) losses: BTreeMap<i32, (i32, i64)>,
-    /// Somebody wanted the records below it deleted.
+    /// The highest offset below which a client requested deletion.
     pub(super) deleted: i64,
-    /// Somebody was told that they are.
+    /// The highest offset below which deletion was acknowledged.
     pub(super) gone: i64,
 }
 
-/// Stands for the bytes of a batch that its producer wrote.
+/// Returns a hash of the part of a batch that only its producer writes.
 pub(super) fn content(batch: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(&batch[CLIENTS_BYTES..]);
     hasher.finish()
 }
 
-/// The batches in some bytes, which are whole.
+/// Parses the complete batches in `bytes`.
 pub(super) fn batches(mut bytes: &[u8]) -> Vec<Batch> {
     let mut found = Vec::new();
     while let Some(header) = BatchHeader::peek(bytes) {
@@ -100,7 +101,8 @@ impl Ledger {
         self.sent.insert(content(batch), BatchOrigin { producer, number, is_idempotent });
     }
 
-    /// All in-sync replicas have it there. Whether that was known.
+    /// Records an `acks=all` acknowledgement of a batch at offset `first`. Returns whether it was acknowledged
+    /// before.
     pub(super) fn acknowledge(
         &mut self,
         batch: &[u8],
@@ -123,23 +125,23 @@ impl Ledger {
         }
     }
 
-    /// Whether its producer was told where it stands.
+    /// Returns whether the batch was acknowledged with an offset.
     pub(super) fn is_acknowledged(&self, batch: &[u8]) -> bool {
         let content = content(batch);
         self.acknowledged.values().any(|(other, _)| *other == content)
     }
 
-    /// All in-sync replicas have it somewhere.
+    /// Records that the batch is committed at an unknown offset.
     pub(super) fn keep(&mut self, batch: &[u8]) {
         self.kept.insert(content(batch));
     }
 
-    /// A consumer got it.
+    /// Records that a consumer received the batch.
     pub(super) fn see(&mut self, batch: Batch, may_lose: bool) -> CheckResult {
         self.check_sent(&batch)?;
         let (first, epoch) = (batch.first, batch.epoch);
         let mut before = self.seen.range((first, i32::MIN)..=(first, i32::MAX)).map(|(_, before)| before);
-        // After an unclean election both may have been there: the log tells in the end.
+        // After an unclean election, both batches may have had this offset. The final log check decides.
         if let Some(before) = before.find(|b| **b != batch && !(may_lose && b.epoch != epoch)) {
             return Err(format!("a consumer saw {before:?} and then {batch:?}"));
         }
@@ -147,8 +149,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether what stood at an offset under a leader epoch may be gone: a leader was elected later that did not have it. One
-    /// that never heard of that epoch may have had something else there.
+    /// Returns whether the batch at this offset and epoch may be lost, because a later unclean leader lacked it. A
+    /// leader that never saw the epoch may have had other records at that offset.
     fn may_be_gone(&self, first: i64, since: UncleanEpoch, epoch: i32) -> bool {
         self.losses.range(since + 1..).any(|(_, (last, end))| first >= *end || epoch > *last)
     }
@@ -188,7 +190,7 @@ impl Ledger {
         if known { Ok(()) } else { Err(format!("{batch:?} was never sent")) }
     }
 
-    /// Whether a log that begins at `start` may be the one that clients were told of.
+    /// Checks that a log that begins at `start` is consistent with everything that clients have observed.
     pub(super) fn check(&self, start: i64, log: &[Batch]) -> CheckResult {
         self.check_log_start(start)?;
         let (mut next, mut epoch, mut places) = (start, -1, BTreeMap::new());

@@ -40,7 +40,7 @@ struct Machine {
     disks: Vec<usize>,
     /// The highest disk number used so far.
     last_disk: usize,
-    /// A disk that fails at every start until all is healed.
+    /// A disk that fails at every start until the faults are healed.
     missing_disk: Option<usize>,
     /// A snapshot of each disk by number, with the value of `unclean` at that time.
     backup: Option<(BTreeMap<usize, DiskSnapshot>, bool)>,

@@ -1,4 +1,5 @@
-//! What a seed wants to happen to a cluster, as data: so that a failing run can be made smaller by leaving things out.
+//! The plan of a cluster run, generated from a seed. It is plain data, so a failing run can be shrunk by removing
+//! acts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,16 +16,16 @@ use super::transactor;
 use crate::run::Op;
 use crate::run::backlog::BacklogPlan;
 
-/// Producers, of which each has a partition of its own or shares one.
+/// The number of producers. Each writes to one partition, which it may share with others.
 pub(super) const PRODUCERS: usize = 4;
 
-/// Acts of a run: less than this, and half of it at least.
+/// The exclusive upper bound on the number of acts per run. A run has at least half as many.
 const ACTS_MAX: u64 = 50;
 
-/// How many brokers are there from the beginning, by chance: most clusters have three.
+/// The distribution of the initial number of brokers. Most clusters have three.
 const FIRST: [usize; 12] = [1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5];
 
-/// Topics and partitions at most.
+/// The maximum number of topics, and of partitions per topic.
 const TOPICS_MAX: u64 = 3;
 const PARTITIONS_MAX: u64 = 2;
 
@@ -48,32 +49,33 @@ const FLAKY_NETWORK: NetFaults = NetFaults {
     cut_ppm: 1_000,
 };
 
-/// A topic that is there from the beginning.
+/// A topic that is created at the start of the run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Topic {
     pub(super) partitions: i32,
     pub(super) replicas: i16,
     /// `min.insync.replicas`.
     pub(super) in_sync_min: u16,
-    /// `segment.ms`: where that is short, replicas that were away get closed segments.
+    /// `segment.ms`. With a short time, lagging replicas catch up by copying closed segments.
     pub(super) segment_ms: u64,
 }
 
-/// One thing that happens.
+/// One workload step or fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the fields are what their names say")]
 pub enum Act {
-    /// A producer has some more batches to send.
+    /// A producer sends more batches.
     Send { producer: usize, batches: u64 },
-    /// A client deletes the first records of a partition.
+    /// A client deletes a prefix of a partition's records.
     Delete { draw: u64 },
-    /// A partition shall have other replicas.
+    /// A partition is reassigned to other replicas.
     Reassign { draw: u64 },
     /// A partition's replicas move to other log directories.
     MoveReplicas { draw: u64 },
     /// A broker restarts with one more log directory.
     AddDisk { broker: usize, how: Shutdown },
-    /// A disk without metadata fails until all is healed. With `restarts`, the broker also starts without it.
+    /// A disk without metadata fails until the faults are healed. With `restarts`, the broker also restarts without
+    /// that disk.
     FailDisk { broker: usize, restarts: bool },
     /// Preferred elections pass a partition's leadership from replica to replica.
     RotateLeader { draw: u64 },
@@ -85,29 +87,30 @@ pub enum Act {
     SetDurability { flush_messages: u64, draw: u64 },
     /// A group member leaves and joins again.
     Rejoin { member: usize },
-    /// Nothing gets from one broker to another any more.
+    /// The traffic from one broker to another is blocked, in one direction.
     Block { from: usize, to: usize },
-    /// Two brokers do not hear each other any more; the third hears both.
+    /// Two brokers are partitioned from each other, but both still reach the rest.
     Part { a: usize, b: usize },
     /// A broker can dial the others, but they cannot dial it.
     ClosePort { broker: usize },
-    /// No broker hears one of them, and it hears none.
+    /// A broker is partitioned from all other brokers.
     Isolate { broker: usize },
-    /// All ways are open again, and all disks well.
+    /// All network and disk faults end.
     Heal,
     /// A broker's process ends, and starts again later.
     Stop { broker: usize, how: Shutdown, down_ms: u64 },
     /// All brokers stop, and start again in any order.
     Outage { how: Shutdown, down_ms: u64 },
-    /// A broker's process stands still.
+    /// A broker's process is paused.
     Freeze { broker: usize, ms: u64 },
-    /// So many of a million operations of its disk fail, and each flush is late, until it stops or all is healed.
+    /// A broker's disk fails `eio_ppm` per million operations and delays each flush, until the broker stops or the
+    /// faults end.
     Ail { broker: usize, eio_ppm: u32, late_ms: u64 },
-    /// Its wall clock jumps, by minutes: records from an hour ahead would be refused.
+    /// A broker's wall clock jumps by some minutes. Records stamped an hour ahead would be rejected.
     Jump { broker: usize, ms: i64 },
-    /// Its disk has only this much space left, until the broker stops or all is healed.
+    /// The broker's disk has only `free_bytes` left, until the broker stops or the faults are healed.
     Fill { broker: usize, free_bytes: u64 },
-    /// A snapshot of its disk is taken, while it runs or after a clean shutdown.
+    /// Takes a snapshot of the broker's disk, either while the broker runs or after a clean shutdown.
     BackUp { broker: usize, stops: bool },
     /// A partition's file is corrupted without stopping the broker.
     Rot { broker: usize, how: Corruption, draw: u64 },
@@ -142,28 +145,28 @@ pub enum Tampering {
     },
 }
 
-/// How a disk is exchanged.
+/// The circumstances in which a broker's disk is replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskReplacement {
-    /// While the other brokers go on.
+    /// The other brokers keep running.
     Alone,
-    /// While all of them are without power, so that nobody has taken the broker out of the in-sync replicas.
+    /// All brokers are powered off, so that the broker is still in the ISRs.
     InTheDark,
 }
 
-/// How a replica is gone that alone is in sync.
+/// The way in which the last in-sync replica is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LastReplicaLoss {
-    /// With its broker.
+    /// Its broker loses power.
     Dead,
-    /// No other broker hears it, and it goes on to serve its clients.
+    /// Its broker is isolated from the other brokers, but keeps serving clients.
     Unheard,
 }
 
-/// Everything that a seed decides before anything runs.
+/// The setup and acts of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The seed of everything that the plan leaves open.
+    /// The seed for all random choices during the run.
     pub seed: u64,
     pub(super) features: BTreeSet<Feature>,
     /// The only broker that may lose acknowledged data. If there is one, partitions need two in-sync replicas.
@@ -179,28 +182,28 @@ pub struct Plan {
     pub(super) uptime: Duration,
     pub(super) backlog: BacklogPlan,
     pub(super) faults: NetFaults,
-    /// Brokers that are there from the beginning.
+    /// The number of initial brokers.
     pub(super) first: usize,
-    /// So many of them found the cluster: 1, 3 or 5. The others join it at once.
+    /// The number of initial voters: 1, 3 or 5. The other initial brokers join immediately.
     pub(super) founders: usize,
-    /// This broker comes back only when the others have come to rest without it.
+    /// A broker that stays down until the others have stabilized without it.
     pub(super) absent: Option<usize>,
-    /// Another broker joins before this act, and gets replicas of the last topic.
+    /// The act before which another broker joins and gets replicas of the last topic.
     pub(super) joins_at: Option<usize>,
-    /// In the end its disk is exchanged for an empty one.
+    /// Whether and how the joining broker's disk is replaced with an empty one at the end.
     pub(super) exchange: Option<DiskReplacement>,
-    /// In the end this broker starts once before its disks are mounted.
+    /// At the end of the run, this broker starts once with its disks unmounted.
     pub(super) unmounted: Option<usize>,
-    /// There is one more partition, which whoever is left may lead, and in the end its only replica in sync is gone.
+    /// If set, an extra partition allows unclean election, and loses its last in-sync replica at the end.
     pub(super) ruin: Option<LastReplicaLoss>,
     /// The longest time that a transaction stays open after its last write, ms.
     pub(super) linger_ms_max: u64,
-    /// In order.
+    /// The actions, in execution order.
     pub ops: Vec<Op<Act>>,
 }
 
 impl Plan {
-    /// The plan of a seed.
+    /// Generates the plan for a seed.
     #[must_use]
     pub fn of(seed: u64) -> Plan {
         Plan::with(seed, &FeatureOverrides::default())
@@ -214,7 +217,7 @@ impl Plan {
         let first_min = if overrides.on.iter().any(|feature| feature.needs_quorum()) { 3 } else { 1 };
         let first_max = BROKERS - usize::from(overrides.on.contains(&Feature::Growth));
         let first = FIRST[random.index(FIRST.len())].clamp(first_min, first_max);
-        // Fewer have one voter, and nothing goes on without that one.
+        // Smaller clusters have a single voter, whose failure stops all metadata changes.
         let has_quorum = first >= 3;
         features.retain(|feature| has_quorum || !feature.needs_quorum());
         let has = |feature| features.contains(&feature);
@@ -321,7 +324,7 @@ impl Plan {
 
     fn draw_ops(&self, random: &mut Random, brokers: usize) -> Vec<Op<Act>> {
         let ops = (0..random.within(ACTS_MAX / 2..ACTS_MAX)).map(|_| {
-            // Batches come in bursts; the rest leaves time for another leader now and then.
+            // Batches come in bursts. The longer pauses before other acts sometimes leave time for a failover.
             let (act, ms) = match random.coin() {
                 true => (Act::Send { producer: random.index(PRODUCERS), batches: random.within(1..6) }, 60),
                 false => (self.draw_act(random, brokers), 1_200),

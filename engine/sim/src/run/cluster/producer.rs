@@ -1,4 +1,4 @@
-//! Producers: an idempotent one sends again what was not answered, until it is.
+//! Simulated producers. Idempotent ones resend each batch until it is acknowledged.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
@@ -15,25 +15,25 @@ use super::invariants::check_shown;
 use super::ledger::Partition;
 use crate::node::Connection;
 
-/// By name.
+/// The Produce version, which identifies topics by name.
 const VERSION: i16 = 9;
 
-/// Requests under way at a time, as many as Kafka lets an idempotent producer have.
+/// The maximum number of in-flight requests, which is Kafka's limit for idempotent producers.
 const IN_FLIGHT_MAX: usize = 5;
 
-/// One time in so many an idempotent producer loses its answers, and asks again.
+/// In one of this many rounds, an idempotent producer discards its responses and resends.
 const LOSES_ANSWERS: usize = 6;
 
-/// One time in so many a producer asks again for what it had gone on without.
+/// In one of this many rounds, a producer resends the unacknowledged batches that it had skipped.
 const GOES_ON: usize = 4;
 
-/// How long one waits who was refused, ms: less than this.
+/// The exclusive upper bound on the retry backoff, in ms.
 const AGAIN_MS: u64 = 150;
 
-/// How long a leader may wait for its followers, ms: less than this.
+/// The exclusive upper bound on a produce request's `timeout_ms`.
 const TIMEOUT_MS: u64 = 2_000;
 
-/// Values are shorter than this, bytes, and now and then longer.
+/// The exclusive upper bounds on the usual and the occasional long value size, in bytes.
 const VALUE_BYTES: u64 = 200;
 const LONG_BYTES: u64 = 9_000;
 
@@ -43,34 +43,35 @@ pub(super) struct Producer {
     acks: i16,
     is_idempotent: bool,
     first_sequence: i32,
-    /// Batches that it has yet to make.
+    /// The number of batches still to be created.
     wanted: Cell<u64>,
     changed: Signal,
-    /// Batches that it has made and that count for it.
+    /// The number of created batches that are not yet acknowledged.
     unanswered: Cell<usize>,
-    /// The newest leader epoch that it was told of: it goes back to no older leader.
+    /// The highest leader epoch seen. The producer never returns to an older leader.
     epoch: Cell<i32>,
-    /// It has to take another id, for what it sent under this one was lost.
+    /// Whether the producer needs a new producer ID, because batches sent under the current one were lost.
     begins_anew: Cell<bool>,
-    /// The sequence numbers at which its batches begin that were taken under this id, counted from `first_sequence`.
+    /// The base sequence numbers of the batches that the leader has accepted, or may have accepted, under the current
+    /// producer ID. They are relative to `first_sequence`.
     taken: RefCell<BTreeSet<i32>>,
 }
 
-/// What a request came to.
+/// The outcome of sending a batch.
 enum SendResult {
-    /// It stands there.
+    /// The batch was appended at this offset.
     At(i64),
-    /// It stands somewhere.
+    /// The batch is in the log at an unknown offset.
     There,
     Again,
-    /// It comes too late for ever.
+    /// The batch's sequence number is too old, so retries can never succeed.
     Never,
-    /// The leader lacks what came before it, for good: who sent it begins anew.
+    /// The leader has permanently lost the preceding batches, so the producer needs a new ID.
     Lost,
 }
 
 impl Producer {
-    /// Every other one is idempotent; every fourth waits for the leader alone.
+    /// Creates a producer. Every second one is idempotent, and every fourth uses `acks=1`.
     pub(super) fn new(number: usize, partition: Rc<Partition>, first_sequence: i32) -> Producer {
         let (acks, is_idempotent) = [(-1, true), (-1, false), (-1, true), (1, false)][number % 4];
         let (wanted, changed, unanswered) = (Cell::new(0), Signal::new(), Cell::new(0));
@@ -91,19 +92,19 @@ impl Producer {
         }
     }
 
-    /// It has more to send.
+    /// Makes the producer send more batches.
     pub(super) fn ask(&self, batches: u64) {
         self.wanted.set(self.wanted.get() + batches);
         self.changed.notify();
     }
 
-    /// What it has still to send, in words.
+    /// Describes the remaining work, or returns `None` if the producer is done.
     pub(super) fn is_behind(&self) -> Option<String> {
         let left = self.wanted.get() + self.unanswered.get() as u64;
         (left > 0).then(|| self.partition.told(&format!("producer {} has {left} batches left", self.number)))
     }
 
-    /// Sends for as long as the world stands.
+    /// Produces until the run ends.
     pub(super) async fn run(self: Rc<Self>, brokers: Rc<Brokers>, mut random: Random) {
         if let Err(error) = self.send_all(&brokers, &mut random).await {
             brokers.fail(self.partition.told(&error));
@@ -152,7 +153,8 @@ impl Producer {
                 unanswered.drain(..most);
             }
             is_known |= answered > 0;
-            // Kafka's producer goes on with the next leader before it gives up on what the last one has not answered.
+            // Like Kafka's producer, send later batches to the new leader before retrying those that the old leader
+            // left without a response.
             if self.is_idempotent && is_known && answered == 0 && !goes_on && random.coin() {
                 aside.extend(unanswered.drain(..most.min(IN_FLIGHT_MAX - 1)));
             } else if goes_on && (unanswered.is_empty() || random.index(GOES_ON) == 0) {
@@ -169,7 +171,8 @@ impl Producer {
         brokers.world.sleep(Duration::from_millis(random.within(1..AGAIN_MS))).await;
     }
 
-    /// Sends them at once, though the answers to others may be missing if it `goes_on` without. Which of them need not be sent again.
+    /// Sends `batches` without waiting in between. `goes_on` means that earlier batches are still unacknowledged.
+    /// Returns for each batch whether it needs no retry.
     async fn send<'a>(
         &self,
         brokers: &Brokers,
@@ -201,7 +204,7 @@ impl Producer {
             match told {
                 SendResult::At(first) => {
                     brokers.story.borrow_mut().acknowledged += 1;
-                    // What only its leader had may go with it.
+                    // A batch acknowledged with `acks=1` may be lost with its leader.
                     if self.acks == -1 {
                         let since = brokers.known_losses(leader, &self.partition);
                         let epoch = brokers.leader_epoch(&self.partition);
@@ -258,19 +261,22 @@ impl Producer {
             ErrorCode::DuplicateSequenceNumber if self.is_idempotent => Ok(SendResult::There),
             error if error.is_retriable() => Ok(SendResult::Again),
             ErrorCode::OutOfOrderSequenceNumber if brokers.has_lost(&self.partition) => Ok(SendResult::Lost),
-            // One before it was refused, or is missing.
+            // An earlier batch was rejected or is missing.
             ErrorCode::OutOfOrderSequenceNumber if is_refused => Ok(SendResult::Again),
-            // It was there, the answer was lost, and five came behind it: a leader that does not know all of the epoch knows no more of it.
+            // The batch was appended, but five more followed before its retry. A leader that lacks the producer
+            // epoch's full history no longer recognizes it.
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().is_acknowledged(batch) => {
                 Ok(SendResult::Never)
             }
-            // The same where no answer ever came: those behind it say that it is there. A cut of five of its batches is enough to forget.
+            // The same case without any response: the later batches prove that it is in the log. Truncating five of
+            // the producer's batches is enough to lose its history.
             ErrorCode::OutOfOrderSequenceNumber
                 if is_old() && self.partition.ledger.borrow().deleted == 0 =>
             {
                 Ok(SendResult::There)
             }
-            // A replica that came when its records were deleted knows nothing of a producer, and takes whichever batch is first.
+            // A replica that was added after the producer's records were deleted has no state for it, and accepts
+            // whichever batch arrives first.
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().deleted > 0 => {
                 Ok(SendResult::Never)
             }
@@ -306,7 +312,7 @@ impl Producer {
     }
 }
 
-/// An id from whichever broker.
+/// Requests a producer ID from a random broker.
 pub(super) async fn init(brokers: &Brokers, random: &mut Random) -> Option<(ProducerId, ProducerEpoch)> {
     const VERSION: i16 = 4;
     let mut connection = brokers.connect(random.index(brokers.count), random)?;

@@ -1,4 +1,4 @@
-//! An administrator who gives partitions other replicas, more or fewer, and takes that back now and then.
+//! An admin client that reassigns partitions, changes their replication factor and sometimes cancels a reassignment.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::brokers::{Brokers, id};
 use super::ledger::Partition;
 use crate::run::topic::CheckResult;
 
-/// One time in so many he takes back what is under way.
+/// One in this many requests cancels the ongoing reassignment.
 const TAKEN_BACK: usize = 6;
 
 /// Shorter than the time that the client waits, so that the broker does not retry an abandoned request.
@@ -150,7 +150,7 @@ async fn assign(
     let response = Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
     let told = response.responses.first().and_then(|topic| topic.partitions.first());
     match told.ok_or("a move is answered without its partition")?.error_code {
-        // Nothing was under way, or only those would be left that lack something.
+        // A cancellation fails if no reassignment is in progress, or if only incomplete replicas would remain.
         ErrorCode::None | ErrorCode::NoReassignmentInProgress | ErrorCode::InvalidReplicaAssignment => Ok(()),
         error if error.is_retriable() => Ok(()),
         error => Err(format!("{replicas:?} are refused as replicas: {error:?}")),

@@ -25,19 +25,19 @@ use crate::run::Outcome;
 use crate::run::keep::ActSelection;
 use crate::run::topic::CheckResult;
 
-/// A healed cluster has come to rest within this.
+/// The time within which a cluster must stabilize after all faults end.
 pub const REST: Duration = Duration::from_secs(30);
 
 /// How often a condition is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Batches that each producer sends once all is healed.
+/// The number of batches that each producer sends after all faults end.
 const LAST_BATCHES: u64 = 30;
 
-/// A follower that does not hear its leader is out of sync by then.
+/// The time after which a follower that is cut off from its leader has left the ISR.
 const OUT_OF_SYNC: Duration = Duration::from_secs(7);
 
-/// The machine of the clients.
+/// The index of the clients' machine.
 const CLIENTS: usize = BROKERS;
 
 pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
@@ -162,7 +162,7 @@ impl Run<'_> {
             self.come_to_rest(None)?;
         }
         self.verify()?;
-        // The faults of a victim destroy last copies themselves.
+        // The faults injected into the victim broker can themselves destroy the last copy of a record.
         if plan.victim.is_none() {
             self.verify_last_copies()?;
         }
@@ -197,7 +197,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// One of two replicas misses what the other one has, which is gone then: it leads, and the other comes back.
+    /// Forces an unclean election. The follower is cut off and falls behind, and the leader then fails. After the
+    /// follower takes over, the old leader returns.
     fn ruin(&mut self, how: LastReplicaLoss) -> CheckResult {
         let newest = self.brokers.newest().ok_or("nobody serves")?;
         let state = &newest.topic(LOSSY).ok_or("a topic is gone")?.partitions[0];
@@ -271,7 +272,7 @@ impl Run<'_> {
         })
     }
 
-    /// The broker that joined loses its disk, and gets an empty one.
+    /// Replaces the disk of the broker that joined with an empty one.
     fn exchange(&mut self, how: DiskReplacement) {
         let joiner = self.plan.first;
         self.brokers.trace(|| format!("machine {joiner} gets an empty disk: {how:?}"));

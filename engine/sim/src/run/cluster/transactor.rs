@@ -1,5 +1,6 @@
-//! Producers with transactional ids: each writes to partitions that different brokers lead, commits an offset with that, and ends it one
-//! way or the other. Every other one speaks as clients did before KIP-890: it says which partitions it is about to write to.
+//! Transactional producers. Each transaction writes to partitions with different leaders, may commit an offset, and
+//! then commits or aborts. Every second producer uses the protocol from before KIP-890, and adds its partitions
+//! explicitly.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -17,30 +18,31 @@ use wire::{
 use super::brokers::Brokers;
 use super::history::{History, Txn, TxnOutcome};
 
-/// Where they write, and its partitions: one for each of them, whose offset it commits.
+/// The target topic and its partition count. Each producer commits offsets for one of the partitions.
 pub(super) const TOPIC: &str = "keyed";
 pub(super) const PARTITIONS: i32 = 2;
 pub(super) const TRANSACTORS: usize = PARTITIONS as usize;
 
-/// Whose offsets they commit.
+/// The consumer group whose offsets the producers commit.
 pub(super) const GROUP: &str = "transactors";
 
-/// One time in so many it is forgotten what is open, and a new life begins; it is aborted; an offset is committed.
+/// The inverse probabilities that a transaction is abandoned by a producer restart, is aborted, and commits an
+/// offset.
 const FORGETS: usize = 10;
 const ABORTS: usize = 4;
 const COMMITS_OFFSET: usize = 2;
 
-/// Batches of a transaction: less than this.
+/// The exclusive upper bound on the number of batches per transaction.
 const BATCHES_MAX: u64 = 5;
 
-/// How often a producer asks for one thing before it gives up, and how long it rests between, ms: less than this.
+/// The maximum number of attempts per request, and the exclusive upper bound on the backoff in ms.
 const TRIES: usize = 20;
 const AGAIN_MS: u64 = 150;
 
-/// Longer than any run: no coordinator ends a transaction by itself.
+/// A transaction timeout that is longer than any run, so that no coordinator aborts a transaction on its own.
 pub(super) const TIMEOUT_MS: i32 = 900_000;
 
-/// An answer, or nothing where nobody gave any for long.
+/// A response, or `None` if the producer gave up.
 type ResponseOrTimeout<T> = Result<Option<T>, String>;
 
 pub(super) struct Transactor {
@@ -49,22 +51,23 @@ pub(super) struct Transactor {
     history: Rc<History>,
     /// The longest time that a transaction stays open after its last write, ms.
     linger_ms_max: u64,
-    /// Transactions that it has yet to make.
+    /// The number of transactions still to run.
     wanted: Cell<u64>,
     changed: Signal,
     is_busy: Cell<bool>,
-    /// It gave up on an InitProducerId when it last began. That may be carried out behind the one that was answered, and fences it then.
+    /// Whether an InitProducerId timed out during the last initialization. It may still be executed after the
+    /// successful one, and fence the producer.
     may_be_fenced: Cell<bool>,
-    /// The newest leader epoch of each partition that it was told of: it goes back to no older leader.
+    /// The highest leader epoch seen for each partition. The producer never returns to an older leader.
     epochs: [Cell<i32>; PARTITIONS as usize],
 }
 
-/// As its coordinator knows it.
+/// The producer's ID, epoch and sequence numbers.
 #[derive(Clone)]
 struct Producer {
     id: i64,
     epoch: i16,
-    /// The next of each partition.
+    /// The next sequence number for each partition.
     sequences: [i32; PARTITIONS as usize],
 }
 
@@ -85,24 +88,25 @@ impl Transactor {
         }
     }
 
-    /// Each end gives it another epoch, and what it writes to is part of its transaction by that.
+    /// Returns whether the producer uses KIP-890: ending a transaction bumps its epoch, and partitions are added
+    /// implicitly.
     fn is_new(&self) -> bool {
         self.number.is_multiple_of(2)
     }
 
-    /// It has more to do.
+    /// Makes the producer run more transactions.
     pub(super) fn ask(&self, transactions: u64) {
         self.wanted.set(self.wanted.get() + transactions);
         self.is_busy.set(true);
         self.changed.notify();
     }
 
-    /// What it has still to do, in words.
+    /// Describes the remaining work, or returns `None` if the producer is done.
     pub(super) fn is_behind(&self) -> Option<String> {
         self.is_busy.get().then(|| format!("{} has {} transactions left", self.id, self.wanted.get()))
     }
 
-    /// Works for as long as the world stands.
+    /// Runs transactions until the run ends.
     pub(super) async fn run(self: Rc<Self>, brokers: Rc<Brokers>, mut random: Random) {
         if let Err(error) = self.transact_all(&brokers, &mut random).await {
             brokers.fail(format!("{}: {error}", self.id));
@@ -112,7 +116,7 @@ impl Transactor {
     async fn transact_all(&self, brokers: &Brokers, random: &mut Random) -> Result<(), String> {
         let (mut known, mut number) = (None, 0);
         loop {
-            // Who gave up does not know what it has left open.
+            // After giving up, the producer does not know which transaction is open, so it initializes again.
             let Some(producer) = known.take() else {
                 self.may_be_fenced.set(false);
                 while known.is_none() {
@@ -148,7 +152,7 @@ impl Transactor {
         Ok(began.map(|(id, epoch)| Producer { id, epoch, sequences: Default::default() }))
     }
 
-    /// One transaction. Who it is afterwards, if it knows.
+    /// Runs one transaction. Returns the producer's state afterwards, or `None` if it must initialize again.
     async fn transact(
         &self,
         brokers: &Brokers,
@@ -174,7 +178,7 @@ impl Transactor {
             is_whole = self.commit_offset(brokers, &producer, txn.1 as i64, random).await?.is_some();
         }
         brokers.world.sleep(Duration::from_millis(random.within(0..self.linger_ms_max))).await;
-        // Who has not heard that a partition is part of it has nothing to end.
+        // Before KIP-890, a producer that is unsure whether any partition was added may have no transaction to end.
         if random.index(FORGETS) == 0 || !self.is_new() && !is_whole {
             self.history.end(txn, TxnOutcome::Aborted);
             return Ok(None);
@@ -189,7 +193,7 @@ impl Transactor {
             self.history.end(txn, TxnOutcome::Committed);
             brokers.story.borrow_mut().transactions += 1;
         }
-        // A batch that nobody answered for may still come, and nobody knows its place.
+        // A batch without a response may still arrive, so the sequence numbers are unknown.
         Ok(ended.filter(|_| is_whole).map(|(id, epoch)| match self.is_new() {
             true => Producer { id, epoch, sequences: Default::default() },
             false => producer,
@@ -352,8 +356,8 @@ impl Transactor {
         self.coordinated_at(brokers, place, request, told, random).await
     }
 
-    /// Asks whoever coordinates something until that answers. Nobody else has this id, and nothing takes too long: so there is no reason
-    /// to refuse it.
+    /// Sends a request to a coordinator, with a limited number of retries. No other producer uses this ID and
+    /// transactions never time out, so a fatal error fails the run unless the producer has fenced itself.
     async fn coordinated_at<'a, M: Message<'a>, T>(
         &self,
         brokers: &Brokers,
@@ -405,7 +409,7 @@ fn may_ask_again(code: ErrorCode) -> bool {
     code.is_retriable() || code == ErrorCode::ConcurrentTransactions
 }
 
-/// The broker that coordinates something, as another one tells.
+/// Asks a random broker for the coordinator of a key.
 pub(super) async fn coordinator(
     brokers: &Brokers,
     (key_type, key): (i8, &str),

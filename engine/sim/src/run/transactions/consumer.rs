@@ -1,5 +1,5 @@
-//! A consumer with `isolation.level=read_committed`, as Kafka's clients are: the answer names aborted transactions, and the client
-//! leaves their records out.
+//! A `read_committed` consumer that works like Kafka's clients: the response lists the aborted transactions, and the
+//! client filters out their records.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -7,10 +7,10 @@ use std::collections::{BTreeSet, BinaryHeap};
 use base::record::{BatchHeader, EndMarker, HEADER_BYTES, crc_matches};
 use storage::log::AbortedTxn;
 
-/// A batch that counts: its first offset and its checksum.
+/// The base offset and checksum of a batch that the consumer delivers.
 pub(in crate::run) type Seen = (i64, u32);
 
-/// What an answer holds: the batches that count, and the offset behind the last one.
+/// Filters a fetch response. Returns the batches to deliver, and the offset after the last batch.
 pub(in crate::run) fn committed(
     bytes: &[u8],
     aborted: &[AbortedTxn],

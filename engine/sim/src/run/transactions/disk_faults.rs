@@ -1,4 +1,5 @@
-//! What a rough disk does to a machine with transactions. What is refused must be there in the end, but for what `is_lasting`.
+//! The disk faults of transaction runs. Reads that fail must succeed once the faults end, unless `is_lasting`
+//! applies.
 
 use base::PartitionKey;
 use base::io::{BLOCK, DiskOp, FileName};
@@ -11,22 +12,22 @@ use super::partitions::{draw_uncompacted, key_of};
 use crate::run::fault_atlas::dir_of;
 use crate::run::plan::OPERATIONS;
 
-/// Files that say nothing but what the segments do.
+/// The extensions of auxiliary files, whose contents are derived from the segments.
 const BESIDE: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
 
-/// One change of the disk.
+/// A change in the disk's faults.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the fields are what their names say")]
 pub enum DiskFaultEvent {
-    /// Operations fail, so often in a million.
+    /// Operations fail with this probability, in parts per million.
     Errors { ppm: u32, only: Option<DiskOp> },
-    /// So many blocks of partitions' files cannot be read.
+    /// This many blocks of partition files become temporarily unreadable.
     Hide { blocks: usize, draw: u64 },
-    /// A block of a file beside a segment is damaged for good.
+    /// A block of an index or snapshot file is permanently corrupted.
     Rot { harm: PageCorruption, draw: u64 },
-    /// One of a closed segment is.
+    /// A block of a closed segment is permanently corrupted.
     RotSegment { partition: usize, harm: PageCorruption, draw: u64 },
-    /// Every operation succeeds, and what was hidden can be read.
+    /// Operations stop failing, and the temporarily unreadable blocks become readable.
     Heal,
 }
 
@@ -86,8 +87,8 @@ impl DiskFaultEvent {
     }
 }
 
-/// Whether a reader may be refused for good: a segment of the partition is damaged, or the snapshot of its first one is, which
-/// nothing stands in for.
+/// Returns whether a read may fail permanently, because a segment of the partition is corrupt, or the first segment's
+/// snapshot, which cannot be rebuilt.
 pub(super) fn is_lasting(world: &World, key: &PartitionKey, error: &FetchError) -> bool {
     let dir = dir_of(key);
     let is_segment = |name: &str| name.starts_with(&dir) && name.ends_with(".log");

@@ -1,4 +1,4 @@
-//! What a partition holds, as its clients know it, and what must hold of what it says.
+//! A model of a partition with transactions, against which its offsets and reads are checked.
 
 use std::collections::BTreeMap;
 
@@ -8,58 +8,58 @@ use storage::shard::LogBounds;
 use super::consumer::Seen;
 use crate::run::durability::flushed_end;
 
-/// What a batch is to its producer's transactions.
+/// The role of a batch in its producer's transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum BatchRole {
-    /// It is in none.
+    /// A non-transactional batch.
     Alone,
-    /// It is in one.
+    /// A data batch of a transaction.
     Data,
-    /// It ends one.
+    /// A transaction marker, which commits or aborts a transaction.
     End(EndMarker),
 }
 
-/// A batch that the engine took and gave a place.
+/// A batch that the engine accepted and assigned offsets to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AcceptedBatch {
     pub(super) end: i64,
     pub(super) crc: u32,
     pub(super) producer: i64,
-    /// The producer's epoch from then on.
+    /// The producer's epoch after this batch.
     pub(super) epoch: i16,
     pub(super) next_sequence: i32,
     pub(super) what: BatchRole,
-    /// Its acknowledgement left, or a consumer saw it: it may never go away again.
+    /// Whether the batch was acknowledged or consumed, and therefore must not be lost.
     pub(super) promised: bool,
     /// The `flush.messages` under which it was appended. It is always 1 for transactional batches and markers.
     pub(super) flush_messages: u64,
 }
 
-/// A producer as the log has it.
+/// A producer's state, as derived from the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Client {
     pub(super) epoch: i16,
     pub(super) next_sequence: i32,
-    /// Where its open transaction began.
+    /// The first offset of the producer's open transaction.
     pub(super) open: Option<i64>,
 }
 
-/// What became of a transaction, or of a batch that is in none.
+/// The outcome of a transaction, or of a non-transactional batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum TxnOutcome {
     Open,
-    /// By a marker at this offset.
+    /// The transaction was ended by the marker at this offset, and committed if the flag is true.
     Ended(i64, bool),
     Alone,
 }
 
-/// One partition's truth, over all lives of the machine.
+/// The expected state of one partition, across all incarnations of the machine.
 #[derive(Debug, Default)]
 pub(super) struct Model {
     given: BTreeMap<i64, AcceptedBatch>,
-    /// The highest last stable offset that was told.
+    /// The highest last stable offset that was reported.
     stable: i64,
-    /// Where the log is being cut: it may end there or where it did.
+    /// The target of the truncation in progress. The log may end there or at its previous end.
     pub(super) cutting: Option<i64>,
 }
 
@@ -80,13 +80,13 @@ impl Model {
         self.given.get_mut(&base).into_iter().for_each(|given| given.promised = true);
     }
 
-    /// A place by this part of the log: the first offset of a batch.
+    /// Returns the base offset of the batch that lies `ppm` millionths into the log from `from`.
     pub(super) fn place(&self, from: i64, ppm: u64) -> i64 {
         let bases: Vec<i64> = self.given.range(from..).map(|(base, _)| *base).collect();
         bases.get((bases.len() as u64 * ppm / 1_000_000) as usize).copied().unwrap_or(from)
     }
 
-    /// What a producer is to do next.
+    /// Derives a producer's epoch, next sequence number and open transaction from the log.
     pub(super) fn client(&self, producer: i64) -> Client {
         let mut client = Client::default();
         for (base, given) in self.given.iter().filter(|(_, given)| given.producer == producer) {
@@ -100,10 +100,10 @@ impl Model {
         client
     }
 
-    /// The log was cut.
+    /// Truncates the model to offset `to`.
     pub(super) fn cut(&mut self, to: i64) {
         self.given.split_off(&to);
-        // A transaction whose end was cut is open again, wherever it began.
+        // Truncating a marker reopens its transaction, so the last stable offset may fall to any earlier offset.
         (self.stable, self.cutting) = (0, None);
     }
 
@@ -117,7 +117,7 @@ impl Model {
         }
     }
 
-    /// After a start the log ends here: what was promised is there.
+    /// Checks that the log, which ends at `end` after recovery, has all acknowledged and consumed batches.
     pub(super) fn ends_at(&mut self, end: i64) -> Result<(), String> {
         if let Some(to) = self.cutting.take().filter(|to| *to == end) {
             self.cut(to);
@@ -132,7 +132,7 @@ impl Model {
         Ok(())
     }
 
-    /// What became of each batch, by its first offset.
+    /// Returns the outcome of each batch, by base offset.
     fn fates(&self) -> BTreeMap<i64, TxnOutcome> {
         let mut fates: BTreeMap<i64, TxnOutcome> = BTreeMap::new();
         let mut open: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
@@ -153,7 +153,7 @@ impl Model {
         fates
     }
 
-    /// Holds what the partition says of its ends against what it was given.
+    /// Checks the log bounds that the partition reports against the model.
     pub(super) fn judge(&mut self, bounds: &LogBounds) -> Result<(), String> {
         let (start, high_watermark) = (bounds.log_start.0, bounds.high_watermark.0);
         let undecided = |fate: &TxnOutcome| match fate {
@@ -173,7 +173,7 @@ impl Model {
         Ok(())
     }
 
-    /// Holds what a reader of committed records found in `from..next` against what was given.
+    /// Checks the batches that a `read_committed` consumer received in `from..next` against the model.
     pub(super) fn judge_read(
         &mut self,
         from: i64,

@@ -1,14 +1,15 @@
-//! The partitions of a run.
+//! The partitions of a transaction run.
 
 use base::{PartitionKey, TopicId};
 use metadata::config::{Cleanup, TopicSettings};
 use sim_machine::random::Random;
 use uuid::Uuid;
 
-/// How many there are.
+/// The number of partitions.
 pub(super) const PARTITIONS: usize = 3;
 
-/// The one that is compacted. Its log is never cut: what is aborted where compaction has been was shown by every replica, and stays so.
+/// The index of the compacted partition. It is never truncated, because compaction removes only aborted records that
+/// are committed on every replica.
 pub(super) const COMPACTED: usize = 1;
 
 /// The partition that has a retention limit.
@@ -19,12 +20,13 @@ pub(super) fn draw_uncompacted(random: &mut Random) -> usize {
     (COMPACTED + 1 + random.index(PARTITIONS - 1)) % PARTITIONS
 }
 
-/// The `n`-th.
+/// Returns the key of the run's `n`-th partition.
 pub(super) fn key_of(n: usize) -> PartitionKey {
     PartitionKey { topic: TopicId(Uuid::from_u128(n as u128 + 1)), index: 0 }
 }
 
-/// The settings of the `n`-th partition: small segments, one of them compacted, one that is deleted by size.
+/// Returns the settings of the `n`-th partition. All have small segments; one is compacted, and one has size-based
+/// retention.
 pub(super) fn settings(n: usize, scale: u32, random: &mut Random) -> TopicSettings {
     let segment_bytes = [2, 4, 16][random.index(3)] * 1024 * scale;
     TopicSettings {

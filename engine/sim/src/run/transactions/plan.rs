@@ -1,4 +1,4 @@
-//! What a seed wants to happen, as data.
+//! The plan of a transaction run, generated from a seed.
 
 use std::time::Duration;
 
@@ -14,42 +14,44 @@ use crate::run::keep::ActSelection;
 use crate::run::plan::StopKind;
 use crate::run::{Op, Outcome, SimulationPlan};
 
-/// Transactional producers of each partition.
+/// The number of transactional producers per partition.
 pub(super) const PRODUCERS: usize = 4;
 
-/// One thing that happens. Places are given in a million parts of the log as it is then.
+/// One workload step or fault. Log positions are given in parts per million of the log's length at that time.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the fields are what their names say")]
 pub enum Act {
-    /// A producer sends some batches: of its open transaction, of a new one, or of none.
+    /// A producer sends batches in its open transaction, in a new one, or with `alone` outside any transaction.
     Send { partition: usize, producer: usize, batches: usize, alone: bool, draw: u64 },
-    /// Its transaction ends, under a `transaction.version` whose ends raise the epoch, or an older one.
+    /// A producer's transaction commits or aborts. With `raises`, it uses a `transaction.version` that bumps the
+    /// producer epoch.
     Commit { partition: usize, producer: usize, committed: bool, raises: bool },
     /// A consumer reads committed records.
     Read { partition: usize, at_ppm: u64, bytes: usize },
-    /// The log ends earlier, on the word of a new leader.
+    /// The log is truncated as if by a new leader.
     Cut { partition: usize, at_ppm: u64 },
     /// An operator changes `flush.messages`.
     SetDurability { partition: usize, flush_messages: u64 },
-    /// Nothing happens for a while.
+    /// An idle period.
     Wait { ms: u64 },
-    /// The disk changes.
+    /// The disk's faults change.
     Trouble(DiskFaultEvent),
-    /// The machine stops, at once or at a step that changes its disk, and starts again with its partitions on other cores.
+    /// The machine crashes, immediately or at a disk modification, and restarts with its partitions redistributed
+    /// over the cores.
     Crash { end: StopKind, stop: Option<(u64, StepSide)>, spread: u64 },
 }
 
-/// Everything that a seed decides before anything runs.
+/// The setup and acts of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(super) world_seed: u64,
     pub(super) backlog: BacklogPlan,
-    /// In order.
+    /// The actions, in execution order.
     pub ops: Vec<Op<Act>>,
 }
 
 impl Plan {
-    /// The plan of a seed.
+    /// Generates the plan for a seed.
     #[must_use]
     pub fn of(seed: u64) -> Plan {
         let mut random = Random::new(seed);
@@ -75,7 +77,7 @@ impl Plan {
         Plan { world_seed, backlog: BacklogPlan::draw(&mut random), ops }
     }
 
-    /// The same on a disk that fails, hides blocks for a while, and damages files.
+    /// Generates the plan for a seed, with disk errors, temporarily unreadable blocks and corruption.
     #[must_use]
     pub fn rough(seed: u64) -> Plan {
         let Plan { world_seed, backlog, ops: calm } = Plan::of(seed);

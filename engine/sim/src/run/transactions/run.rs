@@ -1,4 +1,4 @@
-//! Carries out a plan.
+//! Executes the plan of a transaction run.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -30,20 +30,20 @@ use crate::run::story::Story;
 
 const POOL_BYTES: usize = 16 * IO_BYTES_MAX;
 
-/// The clock of every shard.
+/// The tick interval of every shard.
 const BEAT: Duration = Duration::from_millis(20);
 
-/// Appends that find no room are tried so often, this long apart.
+/// The maximum number of attempts and the retry interval for an append under backpressure.
 const TRIES: usize = 50;
 const TRY_AGAIN: Duration = Duration::from_millis(1);
 
-/// A machine that was told to stop at a step and does not come there stops after this.
+/// A machine that does not reach its scheduled crash step within this time is stopped anyway.
 const STOP_WITHIN: Duration = Duration::from_millis(60);
 
-/// A start that the disk fails is tried so often before the disk is healed.
+/// The number of starts that may fail before disk errors are turned off.
 const STARTS_MAX: u32 = 3;
 
-/// Longer than a reader is kept from a range that could not be read.
+/// A wait that is longer than the engine's retry delay for unreadable ranges.
 const ASKED_AGAIN: Duration = Duration::from_secs(11);
 
 /// The epoch of the coordinator that writes markers.
@@ -62,7 +62,7 @@ struct Run {
     /// The backlog limit of the last start.
     backlog_limit: Option<u64>,
     story: Story,
-    /// The disk has had trouble: what it does may be refused.
+    /// Whether disk faults were injected, so that operations may fail.
     is_troubled: bool,
 }
 
@@ -169,7 +169,7 @@ impl Run {
         }
     }
 
-    /// Appends as soon as there is room. `None` if the machine takes nothing now.
+    /// Appends a batch, retrying under backpressure. Returns `None` if the shard does not accept appends.
     fn append(
         &self,
         append: impl Fn(&Shard<SimDisk>) -> Result<Appended, AppendError>,
@@ -187,7 +187,7 @@ impl Run {
         Ok(None)
     }
 
-    /// Notes a batch, and its acknowledgement once that comes.
+    /// Records an appended batch in the model, and later its acknowledgement.
     fn give(&mut self, partition: usize, appended: Appended, given: AcceptedBatch) -> Result<(), String> {
         let (shard, key) = self.shard(partition);
         let base = appended.base_offset.0;
@@ -217,7 +217,7 @@ impl Run {
         builder.set_transactional(!alone);
         let records = random.within(1..4) as i32;
         for _ in 0..records {
-            // No key comes twice: compaction takes nothing but what was aborted.
+            // Keys are unique, so compaction removes only aborted records.
             let len = random.index(300 * size_scale(&self.backlog) as usize);
             let (key, value) = (random.bits().to_be_bytes(), vec![7; len]);
             builder.push(self.world.now().wall.0, Some(&key), Some(&value), &[]);
@@ -276,7 +276,7 @@ impl Run {
         self.give(partition, appended, given)
     }
 
-    /// A consumer reads committed records from somewhere in the log.
+    /// Performs a `read_committed` read at a position in the log.
     fn read(&mut self, partition: usize, at_ppm: u64, bytes: usize) -> Result<(), String> {
         let (shard, key) = self.shard(partition);
         let bounds = shard.bounds(key).map_err(|error| error.to_string())?;
@@ -287,13 +287,13 @@ impl Run {
         self.read_at(partition, from, bytes).map(drop)
     }
 
-    /// One answer; where the next read begins.
+    /// Performs and checks one read, and returns the next offset to read.
     fn read_at(&mut self, partition: usize, from: i64, bytes: usize) -> Result<i64, String> {
         let (shard, key) = self.shard(partition);
         let read = async move { shard.read_committed(key, Offset(from), bytes, true).await };
         let fetched = match self.world.run_until_cut(read) {
             Some(Ok(fetched)) => fetched,
-            // Retention was faster.
+            // Retention has deleted this offset meanwhile.
             Some(Err(FetchError::OutOfRange(now))) if now.log_start.0 > from => return Ok(now.log_start.0),
             Some(Err(error @ (FetchError::Quarantined(_) | FetchError::Disk(_))))
                 if self.is_troubled || is_lasting(&self.world, &key, &error) =>
@@ -339,12 +339,12 @@ impl Run {
                 model.borrow_mut().cut(to);
                 self.story.cuts += 1;
             }
-            // Retention was faster, or compaction took what began there.
+            // Retention has deleted this offset, or compaction has removed the batch that began there.
             Some(Err(TruncateError::OutOfRange { .. } | TruncateError::NotBatchBoundary(_))) => {
                 model.borrow_mut().cutting = None
             }
             Some(Err(TruncateError::Quarantined(_))) if self.is_troubled => model.borrow_mut().cutting = None,
-            // Only a start tells what became of it.
+            // Only a restart reveals whether the truncation took effect.
             Some(Err(TruncateError::Offline | TruncateError::Disk(_))) if self.is_troubled => {
                 self.stop(StopKind::Kill, false)?;
                 self.start(at_ppm)?;
@@ -386,7 +386,8 @@ impl Run {
         Ok(())
     }
 
-    /// Starts the machine, with its partitions on cores by this draw, and compares all that it says with what it was given.
+    /// Starts the machine with its partitions distributed by the seed `spread`, and checks every partition against
+    /// its model.
     fn start(&mut self, spread: u64) -> Result<(), String> {
         let mut random = Random::new(spread);
         let cores = random.within(1..3) as u16;

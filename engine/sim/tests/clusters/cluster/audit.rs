@@ -1,11 +1,11 @@
-//! What each broker has to tell comes to the one that leads the audit topic.
+//! Tests that every broker's audit events reach the leader of the audit topic.
 
 use wire::ErrorCode;
 
 use super::{BROKERS, Cluster, SETTLED};
 
 #[test]
-fn events_are_kept_that_reach_the_leader_of_a_new_audit_topic_before_it_knows_of_that() {
+fn audit_events_are_kept_if_they_arrive_before_the_leader_knows_the_topic() {
     for seed in 0..6 {
         let cluster = Cluster::found_with(seed, (BROKERS, BROKERS), &[("ringlog.audit.topic", "audit")]);
         let names = ["first", "second", "third"];

@@ -1,11 +1,11 @@
-//! Who leads, and who is in sync, while brokers fail in the moments that are hard to meet.
+//! Tests leader elections and ISR changes when brokers fail at critical moments.
 
 use base::io::DiskOp;
 
 use super::*;
 
 #[test]
-fn replicas_on_a_broker_that_is_gone_are_told_to_be_offline() {
+fn metadata_lists_replicas_on_a_dead_broker_as_offline() {
     let mut cluster = Cluster::start(4);
     cluster.create_replicated("orders", 2, 3);
     cluster.kill(2);
@@ -21,7 +21,7 @@ fn replicas_on_a_broker_that_is_gone_are_told_to_be_offline() {
 }
 
 #[test]
-fn a_disk_that_fails_for_a_moment_costs_its_broker_one_turn_as_leader() {
+fn transient_disk_failure_causes_at_most_one_leadership_loss() {
     for seed in 0..3 {
         let cluster = Cluster::start(seed);
         let own = create_topics::ReplicaAssignment { partition_index: 0, broker_ids: vec![2] };
@@ -39,17 +39,17 @@ fn a_disk_that_fails_for_a_moment_costs_its_broker_one_turn_as_leader() {
         let state =
             node.cores[0].catalog().image().topic("own").expect("it was created").partitions[0].clone();
         assert_eq!(state.leader, Some(NodeId(2)), "seed {seed}: it is back");
-        // It lost its partition once at most, and got it once.
+        // The broker lost and regained leadership at most once.
         assert!(state.leader_epoch.0 <= 2, "seed {seed}: {state:?}");
     }
 }
 
 #[test]
-fn a_broker_that_cannot_write_down_what_is_committed_leads_nothing() {
+fn broker_that_cannot_persist_the_commit_index_loses_leadership() {
     for seed in 0..6 {
         let cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 3, 3);
-        // Journals and logs are there already; only whole new files fail.
+        // Only atomic file replacements fail. Writes to the existing journals and logs still succeed.
         let failing = cluster.universe.machine(1);
         failing.faults(|faults| (faults.eio_ppm, faults.eio_ops) = (1_000_000, vec![DiskOp::Replace]));
         assert_eq!(cluster.create(0, "news", 1), ErrorCode::None, "seed {seed}");
@@ -63,7 +63,7 @@ fn a_broker_that_cannot_write_down_what_is_committed_leads_nothing() {
 }
 
 #[test]
-fn a_change_that_others_may_still_make_is_not_said_to_be_not_made() {
+fn metadata_change_with_an_unknown_outcome_returns_request_timed_out() {
     let mut in_doubt = 0;
     // With a long timeout the broker retries until it knows the outcome. A short one ends the request before that.
     for (seed, timeout_ms) in (0..9).flat_map(|seed| [(seed, 40), (seed, 30_000)]) {
@@ -94,7 +94,7 @@ fn a_change_that_others_may_still_make_is_not_said_to_be_not_made() {
 }
 
 #[test]
-fn every_broker_has_its_turn_while_the_quorums_leader_changes_the_cluster_all_the_time() {
+fn busy_active_controller_does_not_starve_other_brokers_metadata_changes() {
     for seed in 0..3 {
         let cluster = Cluster::start(seed);
         let leads = |machine: &usize| {
@@ -118,7 +118,7 @@ fn every_broker_has_its_turn_while_the_quorums_leader_changes_the_cluster_all_th
             });
         }
         for other in (0..BROKERS).filter(|other| *other != busy) {
-            // It knows of each change later than the next one is made: the two others are enough to commit that.
+            // This broker is always at least one change behind, because the other two can commit without it.
             for machine in 0..BROKERS {
                 let late = Duration::from_millis(if machine == other { 12 } else { 2 });
                 cluster.universe.machine(machine).faults(|faults| faults.flushes_late = late);
@@ -129,7 +129,7 @@ fn every_broker_has_its_turn_while_the_quorums_leader_changes_the_cluster_all_th
 }
 
 #[test]
-fn a_leader_that_is_back_at_once_and_may_lack_records_leaves_its_partition_to_others() {
+fn quickly_restarted_leader_that_may_have_lost_records_is_not_reelected() {
     for seed in 0..6 {
         let mut cluster = Cluster::start(seed);
         let configs = vec![TopicConfig { name: "flush.messages", value: Some("1000") }];
@@ -148,7 +148,7 @@ fn a_leader_that_is_back_at_once_and_may_lack_records_leaves_its_partition_to_ot
 }
 
 #[test]
-fn a_leader_that_is_cut_off_waits_for_a_replica_that_may_be_in_sync() {
+fn isolated_leader_waits_for_a_follower_that_may_have_joined_the_isr() {
     let mut tried = 0;
     for seed in 0..12 {
         let mut cluster = Cluster::start(seed);
@@ -178,7 +178,8 @@ fn a_leader_that_is_cut_off_waits_for_a_replica_that_may_be_in_sync() {
             step(&cluster);
             knows(&cluster, leader)
         }));
-        // Where the third leads the quorum, the leader asks it to have the follower in sync, and hears no answer.
+        // If the third broker is the active controller, it receives the leader's ISR expansion, but its response is
+        // lost.
         cluster.universe.net().block(third, leader, true);
         let is_asked = (0..30_000).any(|_| {
             step(&cluster);
@@ -192,7 +193,7 @@ fn a_leader_that_is_cut_off_waits_for_a_replica_that_may_be_in_sync() {
             cluster.universe.net().block(leader, other, true);
             cluster.universe.net().block(other, leader, true);
         }
-        // It has given up on an answer by then.
+        // By now the leader's request has timed out.
         cluster.universe.pass(Duration::from_secs(7));
         assert_eq!(cluster.produce_at(leader, "pair", 0, "alone"), None, "seed {seed}: the other one leads");
         assert!(cluster.produce_at(follower, "pair", 0, "there").is_some(), "seed {seed}");
@@ -201,8 +202,9 @@ fn a_leader_that_is_cut_off_waits_for_a_replica_that_may_be_in_sync() {
 }
 
 #[test]
-fn a_broker_whose_journal_is_damaged_gets_back_from_others_what_it_lost_though_it_is_up_first() {
-    // Behind the one frame the gap shows; behind the other its partition got nothing more.
+fn broker_with_a_corrupt_journal_recovers_from_peers_even_if_it_starts_first() {
+    // Losing "order 15" leaves a gap before later records. "order 19" is the partition's last record, so losing it
+    // leaves no gap.
     for (seed, lost) in [(0, "order 15"), (1, "order 19")] {
         let mut cluster = Cluster::start(seed);
         let on =
@@ -217,7 +219,7 @@ fn a_broker_whose_journal_is_damaged_gets_back_from_others_what_it_lost_though_i
         for number in 0..20 {
             assert!(cluster.produce("orders", &format!("order {number}")).is_some());
         }
-        // One of them is on the same core.
+        // At least one of these partitions shares a core, and therefore a journal, with `orders`.
         (0..4).for_each(|partition| {
             assert!(cluster.produce_to("others", partition, "behind").is_some());
         });
@@ -243,13 +245,13 @@ fn a_broker_whose_journal_is_damaged_gets_back_from_others_what_it_lost_though_i
 }
 
 #[test]
-fn another_broker_leads_a_partition_whose_file_cannot_be_written() {
+fn leadership_moves_when_a_segment_cannot_be_written() {
     for seed in 0..3 {
         let cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
         let leader = cluster.leader("orders").expect("somebody leads");
         cluster.universe.machine(leader).faults(|faults| faults.eio_writes_of = Some(".log"));
-        // So much goes to its file at once.
+        // Records of this size are written to the segment immediately.
         let large = "x".repeat(100_000);
         (0..4).for_each(|_| {
             let _ = cluster.produce("orders", &large);

@@ -1,31 +1,33 @@
-//! How long a partition takes nothing once its leader is gone, in the simulator's time.
+//! Measures how long a partition is unavailable for writes after its leader fails, in virtual time.
 
 use std::time::Duration;
 
 use super::{BROKERS, Cluster};
 
-/// In all runs but one of a hundred.
+/// The failover time that 99 of 100 runs must meet.
 const WITHIN: Duration = Duration::from_secs(3);
 
-/// In all.
+/// The limit on the failover time in every run.
 const AT_LAST: Duration = Duration::from_secs(10);
 
 #[test]
-fn a_new_leader_takes_records_within_three_seconds_however_the_old_one_went() {
+fn failover_takes_at_most_three_seconds_for_every_kind_of_failure() {
     let mut pauses: Vec<(Duration, u64)> = (0..100).map(|seed| (pause(seed), seed)).collect();
     pauses.sort_unstable();
     println!("shortest {:.2?}, longest {:.2?}", pauses[0].0, pauses[99].0);
     assert!(pauses[98].0 <= WITHIN, "the longest, with their seeds: {:?}", &pauses[90..]);
 }
 
-/// Each broker is killed, loses its power, hangs, has its disk hang and is cut off, the one that leads the quorum among them, at any moment between two signs of life.
+/// Returns how long a partition is unavailable after its leader fails. The seed selects the broker, which may be the
+/// active controller, the time between two heartbeats, and the failure: a kill, a power loss, a paused process, a
+/// hung disk or a network partition.
 fn pause(seed: u64) -> Duration {
     let (mut cluster, gone) = (Cluster::start(seed), seed as usize % BROKERS);
     cluster.create_replicated("orders", 3, 3);
     cluster.universe.pass(Duration::from_millis(1000 + seed * 7));
     let partition = cluster.led("orders").iter().position(|leader| *leader == gone).expect("each leads one");
     let began = cluster.universe.now();
-    // One that is cut off or stands still is there, and no client finds it.
+    // Keeps an isolated or paused broker alive while hiding it from the test's clients.
     let mut _unheard = None;
     match seed / 3 % 5 {
         0 => cluster.kill(gone),
@@ -36,7 +38,7 @@ fn pause(seed: u64) -> Duration {
         }
         3 => {
             cluster.universe.machine(gone).faults(|faults| faults.flushes_late = AT_LAST);
-            // Nobody knows before somebody writes.
+            // The broker detects the hung disk only when it writes.
             cluster.send("orders", partition as i32, "hangs", 1);
             _unheard = cluster.nodes[gone].take();
         }

@@ -7,7 +7,7 @@ use wire::{ErrorCode, Message, Reader};
 use super::{BROKERS, Cluster, SETTLED, id};
 
 #[test]
-fn a_cluster_goes_on_without_one_broker_and_takes_it_back() {
+fn cluster_survives_a_broker_failure_and_readmits_the_broker() {
     for seed in 0..6 {
         let mut cluster = Cluster::start(seed);
         assert_eq!(cluster.create(0, "before", 3), ErrorCode::None);
@@ -28,7 +28,7 @@ fn a_cluster_goes_on_without_one_broker_and_takes_it_back() {
 }
 
 #[test]
-fn a_broker_that_is_out_of_reach_is_told_as_fenced_to_who_asks_for_those() {
+fn describe_cluster_lists_a_fenced_broker_only_on_request() {
     let mut cluster = Cluster::start(2);
     cluster.kill(2);
     cluster.universe.pass(SETTLED);

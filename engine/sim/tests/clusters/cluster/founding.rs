@@ -1,4 +1,4 @@
-//! Clusters are founded while their brokers die.
+//! Tests broker failures during cluster bootstrap.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use wire::ErrorCode;
 use super::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
 #[test]
-fn a_founder_that_died_when_others_counted_on_it_votes_once_it_is_back() {
+fn initial_voter_killed_during_bootstrap_votes_after_restart() {
     let mut counted = 0;
     for step in 0..40 {
         let universe = Universe::new(step, BROKERS);
@@ -37,7 +37,7 @@ fn a_founder_that_died_when_others_counted_on_it_votes_once_it_is_back() {
             cluster.nodes[machine] = Some(node.expect("it starts"));
         }
         cluster.universe.pass(WHOLE);
-        // The other one could not decide alone.
+        // The other remaining voter has no majority without the restarted one.
         cluster.kill(0);
         cluster.universe.pass(SETTLED);
         assert_eq!(cluster.create(1, "with-its-vote", 1), ErrorCode::None, "killed at step {step}");

@@ -102,22 +102,22 @@ fn the_workload_leaves_every_kind_of_file() {
 }
 
 #[test]
-fn on_a_standalone_broker() {
+fn mistakes_on_a_standalone_broker_can_be_undone() {
     for_each_mistake(STANDALONE, |_| true, make_and_undo);
 }
 
 #[test]
-fn on_a_broker_with_several_disks() {
+fn mistakes_on_a_broker_with_several_disks_can_be_undone() {
     for_each_mistake(Layout { roles: &[COMBINED], disks: 2, cores: 1 }, |_| true, make_and_undo);
 }
 
 #[test]
-fn on_a_cluster_member() {
+fn mistakes_on_a_cluster_member_can_be_undone() {
     for_each_mistake(CLUSTER, |_| true, make_and_undo);
 }
 
 #[test]
-fn on_a_broker_with_a_dedicated_controller() {
+fn mistakes_on_a_broker_with_a_dedicated_controller_can_be_undone() {
     for_each_mistake(
         Layout { roles: &["broker", "broker", "controller"], disks: 1, cores: 1 },
         |_| true,
@@ -126,7 +126,7 @@ fn on_a_broker_with_a_dedicated_controller() {
 }
 
 #[test]
-fn on_the_only_dedicated_controller() {
+fn mistakes_on_the_only_dedicated_controller_can_be_undone() {
     for_each_mistake(
         Layout { roles: &["controller", "broker", "broker"], disks: 1, cores: 1 },
         |_| true,
@@ -135,17 +135,17 @@ fn on_the_only_dedicated_controller() {
 }
 
 #[test]
-fn on_one_of_three_dedicated_controllers() {
+fn mistakes_on_one_of_three_dedicated_controllers_can_be_undone() {
     let roles = &["controller", "controller", "controller", "broker"];
     for_each_mistake(Layout { roles, disks: 1, cores: 1 }, |_| true, make_and_undo);
 }
 
 #[test]
-fn salvaged_on_a_standalone_broker() {
+fn salvage_recovers_from_mistakes_on_a_standalone_broker() {
     for_each_mistake(STANDALONE, salvage::applies, salvage::make_and_salvage);
 }
 
 #[test]
-fn salvaged_on_a_cluster_member() {
+fn salvage_recovers_from_mistakes_on_a_cluster_member() {
     for_each_mistake(CLUSTER, salvage::applies, salvage::make_and_salvage);
 }

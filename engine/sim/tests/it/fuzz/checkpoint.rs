@@ -1,4 +1,4 @@
-//! Checkpoints: the seeds are those that a shard leaves on a simulated disk.
+//! Fuzzes the checkpoint decoder, starting from checkpoints that a simulated shard wrote.
 
 use base::io::{Disk, FileName};
 use base::{CoreId, LeaderEpoch, PartitionKey, TopicId};
@@ -13,7 +13,7 @@ use crate::fuzz::{BRIEF, Input, batches};
 
 const POOL: usize = 8 << 20;
 
-/// What a shard of three partitions leaves after a few batches and a clean stop.
+/// Returns the checkpoint files of a shard with three partitions, after a few batches and a clean shutdown.
 fn checkpoints() -> Vec<Vec<u8>> {
     let world = World::new(1);
     world.run(|inner| async move {
@@ -48,7 +48,7 @@ fn checkpoints() -> Vec<Vec<u8>> {
     })
 }
 
-/// Makes the header's length and checksum match a body that reaches to the end.
+/// Fixes the header's length and checksum, treating all remaining bytes as the body.
 fn mend(bytes: &mut [u8]) {
     if bytes.len() >= HEADER_BYTES {
         let body = (bytes.len() - HEADER_BYTES) as u64;
@@ -61,7 +61,7 @@ fn mend(bytes: &mut [u8]) {
 const HEADER_BYTES: usize = 58;
 const CRC_AT: usize = 54;
 
-/// The file as long as its checkpoint: what lies behind is of an older, longer one.
+/// Truncates a file to the length of its checkpoint. Any remaining bytes belong to an older, longer checkpoint.
 fn trimmed(mut file: Vec<u8>) -> Vec<u8> {
     let body = u64::from_be_bytes(file[42..50].try_into().expect("eight bytes")) as usize;
     file.truncate(HEADER_BYTES + body);
@@ -69,7 +69,7 @@ fn trimmed(mut file: Vec<u8>) -> Vec<u8> {
 }
 
 #[test]
-fn checkpoint_files() {
+fn fuzz_checkpoint_files() {
     let sound: Vec<Vec<u8>> = checkpoints().into_iter().map(trimmed).collect();
     assert!(sound.iter().any(|s| Checkpoint::decode(s).is_some_and(|c| c.partitions.len() == 3)));
     check!().with_iterations(BRIEF).with_type::<Input>().for_each(|input| {
@@ -81,8 +81,8 @@ fn checkpoint_files() {
 }
 
 #[test]
-fn a_body_length_near_the_largest_number_is_refused() {
-    // Found by `checkpoint_files`: the header's bytes were added to it before it was checked.
+fn checkpoint_with_an_overflowing_body_length_is_rejected() {
+    // Found by fuzzing: the decoder added the header size to the body length before validating it.
     let mut bytes = checkpoints().remove(0);
     bytes[42..50].fill(0xff);
     assert!(Checkpoint::decode(&bytes).is_none());

@@ -1,4 +1,4 @@
-//! Journal files.
+//! Fuzzes the decoders of journal frames and file headers.
 
 use std::hint::black_box;
 
@@ -15,7 +15,7 @@ use crate::fuzz::{BRIEF, Input, batches};
 const INCARNATION: u64 = 9;
 const SEQUENCE: u64 = 17;
 
-/// Frames of one batch, of many, and with an entry that has none.
+/// Returns valid frames: one with a single batch, one with many, and one with an entry that has no batch.
 fn frames() -> Vec<Vec<u8>> {
     let place = |i: i64, records: i32| BatchPlacement {
         key: PartitionKey { topic: TopicId(uuid::Uuid::from_u128(5)), index: 3 },
@@ -42,7 +42,7 @@ fn frames() -> Vec<Vec<u8>> {
         .into()
 }
 
-/// Makes the header's checksum and count match the entries, as far as they can be walked.
+/// Fixes the header's checksum and entry count to match the entries that can be parsed.
 fn mend(frame: &mut [u8]) {
     let Some(header) = FrameHeader::peek(frame) else { return };
     let Some(entries) = frame.get(FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + header.payload_bytes()) else {
@@ -62,7 +62,7 @@ fn mend(frame: &mut [u8]) {
 }
 
 #[test]
-fn journal_frames() {
+fn fuzz_journal_frames() {
     let sound = frames();
     for frame in &sound {
         FrameView::verify(frame, INCARNATION, SEQUENCE).expect("a sound frame");
@@ -78,7 +78,7 @@ fn journal_frames() {
 }
 
 #[test]
-fn journal_file_headers() {
+fn fuzz_journal_file_headers() {
     let sound =
         [zerocopy::IntoBytes::as_bytes(&FileHeader::new(1, INCARNATION, SEQUENCE, SEQUENCE - 1)).to_vec()];
     check!().with_iterations(BRIEF / 4).with_type::<Input>().for_each(|input| {

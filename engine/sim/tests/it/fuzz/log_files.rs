@@ -1,4 +1,4 @@
-//! The small files beside a segment, in Kafka's formats, and the names of all of them.
+//! Fuzzes the parsers of file names, and of the Kafka-format files that accompany a segment.
 
 use std::hint::black_box;
 
@@ -12,7 +12,7 @@ use storage::log::{IndexSearch, LeaderEpochs, ProducerTable, Segment};
 
 use crate::fuzz::{BRIEF, Input, batches, mend_crc};
 
-/// Looks `target` up in `file`. Whatever it holds, the search asks for blocks of it only, and ends.
+/// Searches an index for `target`. For any contents, the search must terminate and request only blocks within `file`.
 fn search<E: Entry>(file: &[u8], target: E::Key) {
     let mut search = IndexSearch::<E>::new(target, file.len() / E::BYTES);
     for _ in 0..40 {
@@ -31,7 +31,7 @@ fn search<E: Entry>(file: &[u8], target: E::Key) {
 }
 
 #[test]
-fn index_files() {
+fn fuzz_index_files() {
     let (mut offsets, mut times) = (Vec::new(), Vec::new());
     for i in 0..3_000_u32 {
         OffsetEntry { relative: 3 * i, position: 100 * i }.write(&mut offsets);
@@ -46,7 +46,7 @@ fn index_files() {
 }
 
 #[test]
-fn producer_snapshots() {
+fn fuzz_producer_snapshots() {
     let mut table = ProducerTable::new();
     let mut sound = vec![table.encode_snapshot()];
     for batch in batches() {
@@ -64,7 +64,7 @@ fn producer_snapshots() {
 }
 
 #[test]
-fn swap_files() {
+fn fuzz_swap_files() {
     let key = PartitionKey { topic: TopicId(uuid::Uuid::from_u128(7)), index: 3 };
     let segment = Segment {
         base: Offset(10),
@@ -82,7 +82,7 @@ fn swap_files() {
 }
 
 #[test]
-fn leader_epoch_checkpoints() {
+fn fuzz_leader_epoch_checkpoints() {
     let mut epochs = LeaderEpochs::new();
     let mut sound = vec![epochs.encode().into_bytes()];
     for i in 0..20 {
@@ -97,7 +97,7 @@ fn leader_epoch_checkpoints() {
 }
 
 #[test]
-fn names_and_partition_metadata() {
+fn fuzz_file_names_and_partition_metadata() {
     let topic = TopicId(uuid::Uuid::from_u128(7));
     let mut sound = vec![encode_partition_metadata(topic).into_bytes()];
     sound.extend(SegmentFile::ALL.map(|file| file.name(Offset(42)).into_bytes()));

@@ -1,4 +1,4 @@
-//! The metadata log and its snapshots.
+//! Fuzzes the decoders of the metadata log and its snapshots.
 
 use base::{CoreId, LeaderEpoch, NodeId, PartitionKey, ProducerId, TopicId};
 use bolero::check;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::fuzz::{BRIEF, Input, mend_crc};
 
-/// One record of each kind, in an order that an empty image takes.
+/// Returns one record of each kind, in an order that can be applied to an empty image.
 pub(super) fn records() -> Vec<MetadataRecord> {
     let topic = TopicId(Uuid::from_u128(1));
     let state = PartitionState {
@@ -57,7 +57,7 @@ pub(super) fn records() -> Vec<MetadataRecord> {
 }
 
 #[test]
-fn metadata_records() {
+fn fuzz_metadata_records() {
     let encode = |record: &MetadataRecord| {
         let mut out = Vec::new();
         record.encode(&mut out);
@@ -72,14 +72,15 @@ fn metadata_records() {
 }
 
 #[test]
-fn metadata_logs() {
+fn fuzz_metadata_logs() {
     let entry = |index, records| Entry { position: Position { index, term: 1 }, records }.encode();
     let one = encode_frame(&[entry(1, records())]);
     let two = [one.clone(), encode_frame(&[entry(2, records()), entry(3, Vec::new())])].concat();
     let sound = [one, two];
     check!().with_iterations(BRIEF).with_type::<Input>().for_each(|input| {
         let bytes = input.bytes(&sound, |log| {
-            // The first frame lies in one block: four bytes of marker, four of checksum, its length.
+            // The first frame fits in one block. It starts with a magic number, a checksum and a length, of four
+            // bytes each.
             let length = log.get(8..12).map_or(0, |n| u32::from_be_bytes([n[0], n[1], n[2], n[3]]) as usize);
             let end = length.saturating_add(4).min(log.len());
             mend_crc(&mut log[..end], 4, 8);
@@ -97,7 +98,7 @@ fn metadata_logs() {
 }
 
 #[test]
-fn metadata_snapshots() {
+fn fuzz_metadata_snapshots() {
     let mut image = Image::default();
     let mut sound = vec![encode_snapshot(&image)];
     for record in records() {

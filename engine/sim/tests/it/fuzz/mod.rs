@@ -1,9 +1,10 @@
-//! Fuzz targets of everything that the engine reads from disks and from producers' batches. Each runs for
-//! a bounded number of inputs under `cargo test`, and as long as wanted, guided by coverage, under
-//! `cargo bolero test` (see `docs/internals/testing.md`).
+//! Fuzz targets for everything that the engine reads from disk or from producers' batches. `cargo test` runs each
+//! with a bounded number of inputs, and `cargo bolero test` runs it with coverage guidance for as long as needed (see
+//! `docs/internals/testing.md`).
 //!
-//! An input picks sound bytes, spoils them and chooses whether their checksum is mended, so that what
-//! lies behind it is reached too; or it is bytes out of nowhere. Nothing may panic, loop or balloon.
+//! An input is either arbitrary bytes or a mutation of a valid sample. A mutation may have its checksum fixed, so
+//! that it reaches the code after the checksum check. No input may cause a panic, an infinite loop or excessive
+//! memory use.
 
 #[path = "../../../../wire/tests/it/common/spoil.rs"]
 mod spoil;
@@ -20,10 +21,10 @@ use base::record::{BatchBuilder, Codec};
 use bolero::TypeGenerator;
 use spoil::Edits;
 
-/// Inputs of a target under `cargo test`.
+/// The number of inputs per target under `cargo test`.
 const BRIEF: usize = 20_000;
 
-/// What one input is.
+/// A fuzz input: a mutated valid sample, or arbitrary bytes.
 #[derive(Clone, Debug, TypeGenerator)]
 enum Input {
     Spoilt { pick: u8, edits: Edits, mend: bool },
@@ -31,7 +32,8 @@ enum Input {
 }
 
 impl Input {
-    /// Its bytes, made from one of `sound`; `mend` sets lengths and checksums to what the bytes are.
+    /// Returns the input's bytes. `sound` holds the valid samples, and `mend` fixes lengths and checksums after a
+    /// mutation.
     fn bytes(&self, sound: &[Vec<u8>], mend: fn(&mut [u8])) -> Vec<u8> {
         match self {
             Input::Spoilt { pick, edits, mend: mended } => {
@@ -47,7 +49,7 @@ impl Input {
     }
 }
 
-/// Puts the CRC-32C of what follows `from` at `at`, if there is room for it.
+/// Writes the CRC-32C of `bytes[from..]` at position `at`, unless `bytes` is too short.
 fn mend_crc(bytes: &mut [u8], at: usize, from: usize) {
     if bytes.len() >= from {
         let crc = crc32c::crc32c(&bytes[from..]);
@@ -55,7 +57,7 @@ fn mend_crc(bytes: &mut [u8], at: usize, from: usize) {
     }
 }
 
-/// Sound batches: every codec, with and without a producer, one record and many.
+/// Returns valid batches in every codec, with and without a producer ID, and with one or many records.
 fn batches() -> Vec<Vec<u8>> {
     use base::{ProducerEpoch, ProducerId};
     let codecs = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
@@ -75,7 +77,7 @@ fn batches() -> Vec<Vec<u8>> {
     sound
 }
 
-/// Makes a batch's length and checksum match its bytes.
+/// Fixes a batch's length, magic byte and checksum.
 fn mend_batch(batch: &mut [u8]) {
     if batch.len() >= base::record::HEADER_BYTES {
         let length = (batch.len() - base::record::LOG_OVERHEAD) as i32;

@@ -1,4 +1,4 @@
-//! What anybody may send to the port for brokers, and what answers there.
+//! Fuzzes the inter-broker protocol, whose port is reachable before authentication.
 
 use base::{CoreId, NodeId};
 use bolero::check;
@@ -23,7 +23,7 @@ fn dialling() -> OutboundHandshake {
     OutboundHandshake::new(&broker(1), Secret::new("the secret"), CoreId(0), 1, whom, Uuid::from_u128(1))
 }
 
-/// The frames of a sound handshake, and a refusal.
+/// Returns the frames of a valid handshake, and a refusal.
 fn greetings() -> Vec<Vec<u8>> {
     let challenge = InboundHandshake::new(NONCE).challenge();
     let hello = dialling().hello(&challenge).expect("a challenge");
@@ -38,7 +38,7 @@ fn greetings() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn greetings_of_strangers() {
+fn fuzz_unauthenticated_handshakes() {
     let sound = greetings();
     check!().with_iterations(BRIEF).with_type::<Input>().for_each(|input| {
         let frame = input.bytes(&sound, |_| {});
@@ -57,7 +57,7 @@ fn greetings_of_strangers() {
 }
 
 #[test]
-fn frames_between_brokers() {
+fn fuzz_inter_broker_frames() {
     let place = PartHeader { number: 7, is_last: true };
     let frames = [
         PeerFrame::Probe,

@@ -1,4 +1,4 @@
-//! What voters say to each other.
+//! Fuzzes the decoder of Raft messages between voters.
 
 use ::metadata::storage::encode_snapshot;
 use ::metadata::{EncodedEntry, Image, Position, encode_records};
@@ -9,7 +9,7 @@ use cluster::quorum::{ElectionKind, RaftMessage, RaftMessageBody};
 use crate::fuzz::{BRIEF, Input, metadata};
 
 #[test]
-fn quorum_messages() {
+fn fuzz_quorum_messages() {
     let position = |index| Position { index, term: 3 };
     let mut image = Image::default();
     metadata::records().iter().for_each(|record| image.apply(record).expect("an order that fits"));

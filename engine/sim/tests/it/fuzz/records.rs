@@ -1,4 +1,4 @@
-//! Batches from producers, and runs of batches as they lie in segments.
+//! Fuzzes the handling of produced batches, and of batch sequences in segments.
 
 use std::hint::black_box;
 
@@ -34,7 +34,7 @@ fn limits() -> Limits {
 }
 
 #[test]
-fn record_batches() {
+fn fuzz_record_batches() {
     let sound = batches();
     check!().with_iterations(BRIEF).with_type::<Input>().for_each(|input| {
         let mut batch = input.bytes(&sound, mend_batch);
@@ -49,7 +49,7 @@ fn record_batches() {
                 walked += usize::from(record.is_ok_and(|r| r.headers.count() <= payload.len()));
             }
             assert!(walked <= payload.len(), "a record takes at least a byte");
-            // What passed every check is read to its end by every consumer.
+            // A batch that passes validation must be fully readable by consumers.
             assert!(checked.is_err() || sound && walked == header.record_count() as usize);
         }
         if let Ok(summary) = checked {
@@ -60,11 +60,11 @@ fn record_batches() {
 }
 
 #[test]
-fn batches_that_are_compacted() {
+fn fuzz_batch_compaction() {
     let sound = batches();
     check!().with_iterations(BRIEF).with_type::<(Input, u8)>().for_each(|(input, from)| {
         let batch = input.bytes(&sound, mend_batch);
-        // What the reader of a segment checks first.
+        // Apply the checks that the segment reader performs first.
         let whole = |h: &&BatchHeader| {
             h.total_bytes() == Some(batch.len())
                 && h.base_offset() >= Offset(0)
@@ -101,7 +101,7 @@ fn batches_that_are_compacted() {
     });
 }
 
-/// Compressed bytes, spoilt.
+/// A fuzz input of mutated compressed data.
 #[derive(Clone, Debug, TypeGenerator)]
 struct Compressed {
     codec: u8,
@@ -112,7 +112,7 @@ struct Compressed {
 }
 
 #[test]
-fn compressed_bytes() {
+fn fuzz_decompression() {
     check!().with_iterations(BRIEF / 2).with_type::<Compressed>().for_each(|input| {
         let codec = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd][usize::from(input.codec % 4)];
         let mut bytes = Vec::new();
@@ -124,7 +124,7 @@ fn compressed_bytes() {
     });
 }
 
-/// A stretch of a segment, spoilt, held in slices that end anywhere.
+/// A fuzz input of mutated segment data, split into slices at arbitrary positions.
 #[derive(Clone, Debug, TypeGenerator)]
 struct Stretch {
     edits: Edits,
@@ -136,7 +136,7 @@ struct Stretch {
 }
 
 #[test]
-fn segments() {
+fn fuzz_segments() {
     let mut sound = Vec::new();
     for (i, batch) in batches().into_iter().enumerate() {
         let at = sound.len();

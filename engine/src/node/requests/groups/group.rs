@@ -20,7 +20,7 @@ use crate::node::requests::common::permit::Permit;
 /// The location of a group's coordinator on this broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CoordinatorLocation {
-    /// The partition of the offsets topic.
+    /// The partition of `__consumer_offsets`.
     pub(crate) partition: i32,
     /// The core that owns the partition.
     pub(crate) core: CoreId,

@@ -172,7 +172,7 @@ async fn offsets<R: Runtime>(
 ) -> Result<(Vec<(RequestedTopic, Vec<FetchedOffsets>)>, ErrorCode), RequestError> {
     let permit = call.permit();
     if let Err(code) = permit.group(Operation::Describe, group) {
-        // Up to version 1 each partition carries the error.
+        // Up to version 1, the error code is reported for each partition.
         let none = |a: RequestedTopic| {
             let no_offset = |&partition: &i32| FetchedOffsets {
                 topic: String::new(),

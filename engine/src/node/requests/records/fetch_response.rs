@@ -76,7 +76,7 @@ pub(crate) fn respond<R: Runtime>(
         Reply::new(writer)
     } else {
         core.counters.fetch_bytes.add(bytes as u64);
-        // Splices were written in the order of the partitions that have records.
+        // The writer left one splice for each partition that has records, in partition order.
         let mut filled = targets.iter().filter(|t| t.bytes > 0);
         Reply::with_records(call.out.buffers(), writer, leases, |_| {
             let target = filled.next().expect("one partition per splice");

@@ -1,25 +1,25 @@
-//! Which offset is the latest of each key: the map that a round of compaction decides by.
+//! The offset map, which stores the latest offset of each key for one compaction round.
 
 use base::Offset;
 use twox_hash::XxHash3_128;
 
-/// Bytes of a slot: the key's 128-bit hash and its offset, as in Kafka.
+/// The size of a slot: a key's 128-bit hash and its offset, as in Kafka.
 const SLOT_BYTES: usize = 24;
 
-/// A key as the map knows it.
+/// The 128-bit hash that represents a key in the map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeyHash(u128);
 
-/// The hash, and 1 + the offset above the map's base; a slot of zeros is free.
+/// The two halves of the hash, and the offset relative to the map's base plus 1. An all-zero slot is free.
 type Slot = [u64; 3];
 
 const _: () = assert!(size_of::<Slot>() == SLOT_BYTES);
 
-/// Keys by their hash, each with the latest offset that was noted. Its memory is fixed when it is made;
-/// only pages that are used become resident.
+/// A hash table from record keys to their latest offset. Its capacity is fixed at creation, and only the pages in use
+/// become resident.
 ///
-/// Two keys with one hash of 128 bits would be taken for one. The hash is seeded, so that nobody can
-/// look for two such keys.
+/// Keys with the same 128-bit hash are treated as equal. The hash is seeded, so that clients cannot construct
+/// collisions.
 #[derive(Clone, Debug)]
 pub struct OffsetMap {
     slots: Vec<Slot>,
@@ -31,8 +31,8 @@ pub struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A map for offsets in `base..end` of at most `bytes_max` bytes, filled up to `load_ppm` millionths.
-    /// It has no more slots than there are offsets to note.
+    /// Creates a map for the offsets in `base..end`. It uses at most `bytes_max` bytes, and no more slots than that
+    /// range can need. `load_ppm` is the maximum load factor, in parts per million.
     #[must_use]
     pub fn new(base: Offset, end: Offset, bytes_max: u64, load_ppm: u32, seed: u64) -> OffsetMap {
         let load = u128::from(load_ppm.clamp(1, 1_000_000));
@@ -42,53 +42,52 @@ impl OffsetMap {
         OffsetMap { slots: vec![[0; 3]; slots], used: 0, used_max, base, next: base, seed }
     }
 
-    /// Keys in it.
+    /// Returns the number of keys in the map.
     #[must_use]
     pub fn len(&self) -> usize {
         self.used
     }
 
-    /// Whether no key is in it.
+    /// Returns whether the map has no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.used == 0
     }
 
-    /// Whether it takes no further key.
+    /// Returns whether the map has reached its maximum load.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.used >= self.used_max
     }
 
-    /// Its size in bytes.
+    /// Returns the map's size in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         (self.slots.len() * SLOT_BYTES) as u64
     }
 
-    /// The offset after the last one it knows about: what lies there or above is not judged by it.
+    /// Returns the exclusive end of the offset range that the map covers. Records from this offset on are not
+    /// compacted.
     #[must_use]
     pub fn end(&self) -> Offset {
         self.next
     }
 
-    /// Everything below `end` was looked at.
+    /// Extends the covered range to `end`, after all records below it have been scanned.
     pub fn seen_to(&mut self, end: Offset) {
         self.next = self.next.max(end);
     }
 
-    /// What the map knows `key` by. The lookups of several keys after all of their hashes overlap in the
-    /// processor, where each would wait for its slot if it came right after its own hash.
+    /// Hashes a key. Hash several keys before looking them up, so that the CPU can overlap the lookups' cache misses.
     #[must_use]
     pub fn hash(&self, key: &[u8]) -> KeyHash {
         KeyHash(XxHash3_128::oneshot_with_seed(self.seed, key))
     }
 
-    /// Notes that the key stands at `offset`, which rises from call to call and is not below the base.
-    /// Must not be called when the map is full.
+    /// Records `offset` as the latest offset of `key`. Offsets must increase from call to call.
     ///
     /// # Panics
-    /// If the map is full, or the offset lies below its base.
+    /// If the map is full, or the offset is below its base.
     pub fn put(&mut self, key: KeyHash, offset: Offset) {
         assert!(!self.is_full() && offset >= self.base, "offset {offset} into a map from {}", self.base);
         let index = self.find(key);
@@ -98,14 +97,15 @@ impl OffsetMap {
         self.next = self.next.max(offset.plus(1));
     }
 
-    /// The latest offset of a key; `None` if it was not noted.
+    /// Returns the latest offset of `key`, or `None` if the key is not in the map.
     #[must_use]
     pub fn get(&self, key: KeyHash) -> Option<Offset> {
         let above = self.slots[self.find(key)][2].checked_sub(1)?;
         Some(self.base.plus(above as i64))
     }
 
-    /// The slot of a key, or the free one where it belongs. There is always a free one.
+    /// Returns the index of the key's slot, or of the free slot where it would be inserted. At least one slot is
+    /// always free.
     fn find(&self, key: KeyHash) -> usize {
         let (low, high) = (key.0 as u64, (key.0 >> 64) as u64);
         let mut index = ((u128::from(high) * self.slots.len() as u128) >> 64) as usize;
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_offset_of_a_key_is_told() {
+    fn get_returns_the_latest_offset_of_a_key() {
         let mut map = OffsetMap::new(Offset(10), Offset(20), 1 << 20, 900_000, 7);
         assert_eq!((get(&map, b"a"), map.end(), map.is_empty()), (None, Offset(10), true));
         put(&mut map, b"a", Offset(10));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_full_at_its_load_and_keeps_what_it_has() {
+    fn map_is_full_at_its_load_factor_and_keeps_its_entries() {
         let mut map = OffsetMap::new(Offset(0), Offset(1 << 40), 100 * SLOT_BYTES as u64, 900_000, 1);
         assert_eq!(map.bytes(), 100 * SLOT_BYTES as u64);
         for i in 0..90_i64 {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn it_takes_no_more_memory_than_the_offsets_can_need_and_always_ends_a_search() {
+    fn map_is_sized_for_its_offset_range_and_lookups_terminate() {
         assert!(OffsetMap::new(Offset(0), Offset(9), 1 << 30, 900_000, 1).bytes() <= 11 * SLOT_BYTES as u64);
         for (end, bytes, load) in [(0, 0, ALL), (1, 0, 1), (5, 48, ALL), (i64::MAX, 24, ALL)] {
             let mut map = OffsetMap::new(Offset(0), Offset(end), bytes, load, 1);

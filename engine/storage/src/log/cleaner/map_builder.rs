@@ -1,4 +1,4 @@
-//! Notes the latest offset of each key: the first walk of a round.
+//! The first pass of a compaction round, which records the latest offset of each key.
 
 use base::Offset;
 use base::record::{BatchHeader, Inflater, Records};
@@ -7,20 +7,20 @@ use metadata::config::INFLATED_BYTES_MAX;
 use super::map::{KeyHash, OffsetMap};
 use super::transactions::{Aborted, Transactions};
 
-/// Notes the keys of a log's dirty part.
+/// Builds the offset map from the dirty part of a log.
 #[derive(Debug)]
 pub struct OffsetMapBuilder {
     map: OffsetMap,
     from: Offset,
     transactions: Transactions,
     inflater: Inflater,
-    /// Keys of the batch at hand.
+    /// The keys of the current batch.
     noted: Vec<(KeyHash, Offset)>,
     worked: u64,
 }
 
 impl OffsetMapBuilder {
-    /// Notes what lies at `from` or above.
+    /// Creates a builder that adds the records from offset `from` on to `map`.
     #[must_use]
     pub fn new(map: OffsetMap, from: Offset, aborted: Vec<Aborted>) -> OffsetMapBuilder {
         let transactions = Transactions::new(aborted);
@@ -34,13 +34,15 @@ impl OffsetMapBuilder {
         }
     }
 
-    /// Bytes passed so far, as they lie in the log and inflated: what the work is counted by.
+    /// Returns the bytes processed so far, counting both stored and decompressed bytes. This is the measure of work
+    /// done.
     #[must_use]
     pub fn worked(&self) -> u64 {
         self.worked
     }
 
-    /// Notes a whole batch. False if the map is full: it ends before the first record that found no room.
+    /// Adds a batch's keys to the map. Returns false if the map fills up, in which case it ends before the first
+    /// record that did not fit.
     pub fn visit(&mut self, batch: &[u8]) -> bool {
         self.worked += batch.len() as u64;
         let Some(header) = BatchHeader::peek(batch) else { return true };
@@ -48,7 +50,7 @@ impl OffsetMapBuilder {
             self.see(header);
             return true;
         }
-        // What cannot be read has no keys, and stays as it is.
+        // An undecodable batch contributes no keys, and is kept unchanged.
         let Ok(records) = self.inflater.payload(batch, INFLATED_BYTES_MAX) else { return true };
         self.worked += inflated_bytes(batch, records);
         self.noted.clear();
@@ -73,20 +75,20 @@ impl OffsetMapBuilder {
         }
     }
 
-    /// Everything below `end` was visited.
+    /// Marks all offsets below `end` as scanned.
     pub fn seen_to(&mut self, end: Offset) {
         self.map.seen_to(end);
     }
 
-    /// The map, as far as it goes.
+    /// Returns the map built so far.
     #[must_use]
     pub fn finish(self) -> OffsetMap {
         self.map
     }
 }
 
-/// Collects the keys of a batch from `from` on. False if its records cannot be walked or are not as many as the
-/// header says: such a batch stays whole as it is, and none of its keys may then hide an older record.
+/// Collects a batch's keys from offset `from` on. Returns false if the records cannot be parsed or their count
+/// differs from the header's. Such a batch is kept unchanged, and its keys must not supersede older records.
 fn collect_keys(
     header: &BatchHeader,
     payload: &[u8],
@@ -106,7 +108,7 @@ fn collect_keys(
     walked == header.record_count()
 }
 
-/// What inflating a batch has added to it, in bytes; none where its records are its own.
+/// Returns the size of a batch's decompressed payload, or 0 if the batch is not compressed.
 pub(super) fn inflated_bytes(batch: &[u8], payload: &[u8]) -> u64 {
     let own = batch.as_ptr_range().contains(&payload.as_ptr());
     if own { 0 } else { payload.len() as u64 }

@@ -1,21 +1,21 @@
-//! What of a log may be compacted now, whether it is worth it, and which segments become one.
+//! Compaction planning: which part of a log is cleanable, whether a round is due, and which segments are merged.
 
 use base::{Offset, WallMs};
 use metadata::config::TopicSettings;
 
 use crate::log::segments::Segments;
 
-/// Millionths of one.
+/// The denominator of ratios in parts per million.
 const MILLION: u64 = 1_000_000;
 
-/// When a topic is compacted: from its settings.
+/// The topic settings that determine when a log is compacted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CleanLimits {
     /// `min.compaction.lag.ms`.
     pub lag_min_ms: u64,
-    /// `max.compaction.lag.ms`; `u64::MAX` is none.
+    /// `max.compaction.lag.ms`. `u64::MAX` means no limit.
     pub lag_max_ms: u64,
-    /// `min.cleanable.dirty.ratio`, millionths.
+    /// `min.cleanable.dirty.ratio`, in parts per million.
     pub dirty_ppm: u32,
 }
 
@@ -29,34 +29,34 @@ impl From<&TopicSettings> for CleanLimits {
     }
 }
 
-/// What is known of a log.
+/// The log state that compaction planning depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct CompactionInputs<'a> {
-    /// Its segments as far as they are written. The active one is never compacted.
+    /// The segments written so far. The active segment is never compacted.
     pub segments: &'a Segments,
     /// The log start offset.
     pub log_start: Offset,
-    /// Everything below was in a round already.
+    /// The offset up to which earlier rounds have compacted the log.
     pub cleaned: Offset,
-    /// The last stable offset: nothing of an open transaction, or above the high watermark, is below.
+    /// The last stable offset. Records below it are committed and not part of an open transaction.
     pub last_stable: Offset,
 }
 
-/// The part of a log that a round may note.
+/// The dirty range of a log that a compaction round may add to its offset map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cleanable {
-    /// Where it begins.
+    /// The first dirty offset.
     pub from: Offset,
-    /// Where it ends: the base of a segment. Not below `from`.
+    /// The exclusive end of the range: a segment's base offset, and at least `from`.
     pub end: Offset,
-    /// Bytes of segments below it.
+    /// The size of the already compacted segments before the range.
     pub clean_bytes: u64,
-    /// Bytes of segments in it.
+    /// The size of the segments in the range.
     pub dirty_bytes: u64,
 }
 
 impl Cleanable {
-    /// The dirty part of the two, millionths; 0 if there is nothing.
+    /// Returns the dirty ratio in parts per million, or 0 if there are no bytes.
     #[must_use]
     pub fn dirty_ppm(&self) -> u32 {
         let all = self.clean_bytes + self.dirty_bytes;
@@ -65,8 +65,8 @@ impl Cleanable {
     }
 }
 
-/// What may be compacted: closed segments below the last stable offset, as far as none of them holds a
-/// record younger than `min.compaction.lag.ms`.
+/// Returns the cleanable range: the closed segments below the last stable offset, up to the first one with a record
+/// newer than `min.compaction.lag.ms`.
 #[must_use]
 pub fn cleanable(facts: &CompactionInputs<'_>, limits: &CleanLimits, now: WallMs) -> Cleanable {
     let segments = facts.segments;
@@ -90,8 +90,8 @@ pub fn cleanable(facts: &CompactionInputs<'_>, limits: &CleanLimits, now: WallMs
     found
 }
 
-/// Whether a round should begin: enough is dirty, or something has been for too long. `first_timestamp` is
-/// the earliest timestamp of the dirty closed segments, if one is known.
+/// Returns whether a round should start, because the dirty ratio or the maximum compaction lag is exceeded.
+/// `first_timestamp` is the earliest timestamp in the dirty closed segments, if known.
 #[must_use]
 pub fn is_due(part: &Cleanable, limits: &CleanLimits, first_timestamp: Option<i64>, now: WallMs) -> bool {
     if part.dirty_bytes == 0 {
@@ -104,21 +104,21 @@ pub fn is_due(part: &Cleanable, limits: &CleanLimits, first_timestamp: Option<i6
     overdue || part.dirty_ppm() > limits.dirty_ppm
 }
 
-/// Segments that become one: those with a base in `base..end`.
+/// Adjacent segments that compaction merges into one: those with a base offset in `base..end`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SegmentGroup {
-    /// The base of the first, and of what comes of them.
+    /// The base offset of the first segment, and of the merged segment.
     pub base: Offset,
-    /// The base of the segment behind the last.
+    /// The base offset of the segment after the group.
     pub end: Offset,
-    /// Their bytes.
+    /// The total size of the group's segments, in bytes.
     pub bytes: u64,
-    /// How many they are.
+    /// The number of segments.
     pub count: usize,
 }
 
-/// The segments that hold offsets of `log_start..end`, in groups that fit into one segment of `segment_bytes`
-/// whatever stays of them. Those below the log start are retention's: their files may be gone.
+/// Splits the segments that cover `log_start..end` into groups that fit in `segment_bytes` even if no record is
+/// removed. Segments below the log start offset are skipped, because retention may have deleted their files.
 #[must_use]
 pub fn groups(segments: &Segments, log_start: Offset, end: Offset, segment_bytes: u32) -> Vec<SegmentGroup> {
     let mut groups: Vec<SegmentGroup> = Vec::new();

@@ -1,4 +1,4 @@
-//! What a round of compaction decides by.
+//! The inputs that decide which records a compaction round keeps.
 
 use base::record::BatchHeader;
 use base::{Bug, Offset, WallMs, planted};
@@ -7,15 +7,15 @@ use rustc_hash::FxHashMap;
 use super::map::{KeyHash, OffsetMap};
 use crate::log::{LeaderEpochs, ProducerTable};
 
-/// The last that is known of a producer: its batch with this stays.
+/// Identifies a producer's last batch, which compaction must keep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct LastBatch {
-    /// The last offset of its last data batch; `None` if only markers are known.
+    /// The last offset of the producer's last data batch, or `None` if only markers are known.
     offset: Option<Offset>,
     epoch: i16,
 }
 
-/// What a round decides by.
+/// The offset map, producer state and time limits of one compaction round.
 #[derive(Clone, Debug)]
 pub struct Round {
     map: OffsetMap,
@@ -29,7 +29,7 @@ pub struct Round {
 }
 
 impl Round {
-    /// The round of this map, at `now`, with the topic's `delete.retention.ms`. It ends where the map does.
+    /// Creates a round that ends where `map` ends. `delete_retention_ms` is the topic's `delete.retention.ms`.
     #[must_use]
     pub fn new(map: OffsetMap, producers: &ProducerTable, now: WallMs, delete_retention_ms: u64) -> Round {
         let last = |entry: &crate::log::producers::ProducerEntry| LastBatch {
@@ -54,18 +54,18 @@ impl Round {
         is_boundary(header.base_offset()) || is_boundary(header.next_offset())
     }
 
-    /// The offset after the last one that the round judges.
+    /// Returns the exclusive end of the offset range that this round compacts.
     #[must_use]
     pub fn end(&self) -> Offset {
         self.map.end()
     }
 
-    /// What the map knows a key by.
+    /// Hashes a key for lookups in the offset map.
     pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
         self.map.hash(key)
     }
 
-    /// Whether a batch is the last that is known of its producer.
+    /// Returns whether a batch is its producer's last known batch.
     pub(super) fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let Some(last) = self.producers.get(&header.producer_id()) else { return false };
         match last.offset {
@@ -74,19 +74,20 @@ impl Round {
         }
     }
 
-    /// Whether what waits for a batch's delete horizon stays.
+    /// Returns whether the batch's tombstones or marker must still be kept: its delete horizon has not passed, or
+    /// followers still need it.
     pub(super) fn before_horizon(&self, header: &BatchHeader) -> bool {
         let is_expired = header.delete_horizon().is_some_and(|horizon| self.now.0 >= horizon);
         let is_removable = is_expired && header.next_offset() <= self.removable_end;
         !is_removable && !planted(Bug::DropTombstonesEarly)
     }
 
-    /// The delete horizon of what is first met now, ms.
+    /// Returns the delete horizon for batches that get one in this round, in milliseconds.
     pub(super) fn horizon(&self) -> i64 {
         self.now.0.saturating_add(i64::try_from(self.delete_retention_ms).unwrap_or(i64::MAX))
     }
 
-    /// Whether a data record stays. `wanted` is false for a tombstone whose time has come.
+    /// Returns whether a data record is kept. `wanted` is false for an expired tombstone.
     pub(super) fn stays(&self, key: Option<KeyHash>, offset: Offset, wanted: bool) -> bool {
         if offset >= self.map.end() {
             return true;

@@ -1,19 +1,19 @@
-//! Which records survive a round of compaction, batch by batch.
+//! The second pass of a compaction round, which decides batch by batch which records are kept.
 //!
-//! | record | stays while |
+//! | Record | Kept |
 //! |---|---|
-//! | at or above the map's end | always: this round knows nothing of it |
-//! | with a key and a value | no later record has its key |
-//! | with a key, no value (a tombstone) | no later record has its key, and its batch's delete horizon is not reached |
-//! | without a key | never |
-//! | of an aborted transaction | never |
-//! | control | a batch of its transaction is left, or its delete horizon is not reached |
+//! | At or above the offset map's end | Always, because this round does not cover it |
+//! | With a key and a value | Unless a later record has the same key |
+//! | Tombstone | Unless a later record has the same key, or its batch's delete horizon has passed |
+//! | Without a key | Never |
+//! | In an aborted transaction | Never |
+//! | Control record | While a batch of its transaction remains, or its delete horizon has not passed |
 //!
-//! A batch that loses all its records goes with them, unless it is the last data batch of a producer that
-//! is still remembered, the last of the round, or at an epoch boundary of a replicated log: then it stays without records.
+//! A batch that loses all its records is removed. It is kept as an empty batch instead if it is the last data batch
+//! of a known producer, the last batch of the round, or at an epoch boundary of a replicated log.
 //!
-//! The delete horizon is set, `delete.retention.ms` from now, when a tombstone, or a marker without its
-//! transaction, is first met; a later round removes them (KIP-534).
+//! The first round that sees a tombstone, or a marker whose transaction is gone, sets the batch's delete horizon to
+//! `delete.retention.ms` from now. A later round removes the record (KIP-534).
 
 use base::Offset;
 use base::record::{
@@ -26,37 +26,37 @@ use super::map_builder::inflated_bytes;
 use super::round::Round;
 use super::transactions::{Aborted, Transactions};
 
-/// What became of a batch.
+/// The outcome of compacting one batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BatchRetention {
-    /// It stays byte for byte.
+    /// The batch is kept unchanged.
     Kept,
-    /// Some of its records stay, or it got its delete horizon.
+    /// The batch lost some of its records, or got a delete horizon.
     Rewritten,
-    /// It stays without records.
+    /// The batch is kept without its records.
     Emptied,
-    /// It goes.
+    /// The batch is removed.
     Dropped,
 }
 
-/// What a round did.
+/// Statistics of a compaction round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RoundStats {
     /// Bytes of batches read.
     pub bytes_in: u64,
-    /// Bytes of batches that stayed.
+    /// Bytes of batches kept.
     pub bytes_out: u64,
-    /// Records that went.
+    /// The number of records removed.
     pub records_dropped: u64,
-    /// Batches that are not byte for byte as they were.
+    /// The number of batches rewritten, emptied or removed.
     pub batches_changed: u64,
-    /// Batches whose records cannot be read: they stay as they are.
+    /// The number of batches kept unchanged because their records could not be decoded.
     pub batches_unreadable: u64,
     /// No tombstone or marker at or above this offset expired.
     pub expired_end: Offset,
 }
 
-/// Decides about the batches of a log, which it must be shown from the first on, in order.
+/// Filters the batches of a log. It must visit them in order, starting with the first.
 #[derive(Debug)]
 pub struct RecordFilter<'a> {
     round: &'a Round,
@@ -65,7 +65,7 @@ pub struct RecordFilter<'a> {
     work: FilterScratch,
 }
 
-/// What judging a batch needs beside its bytes.
+/// Reusable buffers and running statistics of a `RecordFilter`.
 #[derive(Debug, Default)]
 struct FilterScratch {
     found: Vec<CandidateRecord>,
@@ -73,11 +73,11 @@ struct FilterScratch {
     scratch: Vec<u8>,
     deflater: Deflater,
     tally: RoundStats,
-    /// Bytes that were inflated.
+    /// Bytes produced by decompression.
     inflated: u64,
 }
 
-/// A record of the batch at hand.
+/// A record of the current batch.
 #[derive(Clone, Copy, Debug)]
 struct CandidateRecord {
     place: RetainedRecord,
@@ -87,26 +87,26 @@ struct CandidateRecord {
 }
 
 impl<'a> RecordFilter<'a> {
-    /// Those of a round over a log in which these transactions were aborted.
+    /// Creates a filter for `round`, given the log's aborted transactions.
     #[must_use]
     pub fn new(round: &'a Round, aborted: Vec<Aborted>) -> RecordFilter<'a> {
         let transactions = Transactions::new(aborted);
         RecordFilter { round, transactions, inflater: Inflater::default(), work: FilterScratch::default() }
     }
 
-    /// What was done so far.
+    /// Returns the statistics so far.
     #[must_use]
     pub fn tally(&self) -> RoundStats {
         self.work.tally
     }
 
-    /// Bytes passed so far: as they lay in the log, inflated, and as they stay. What the work is counted by.
+    /// Returns the total of bytes read, decompressed and written so far. This is the measure of work done.
     #[must_use]
     pub fn worked(&self) -> u64 {
         self.work.tally.bytes_in + self.work.inflated + self.work.tally.bytes_out
     }
 
-    /// Judges a whole batch and appends what stays of it to `out`.
+    /// Compacts one batch, and appends the result to `out`.
     pub fn visit(&mut self, batch: &[u8], out: &mut Vec<u8>) -> BatchRetention {
         debug_assert!(crc_matches(batch), "the reader has checked it");
         let before = out.len();
@@ -126,7 +126,8 @@ impl<'a> RecordFilter<'a> {
             work.tally.expired_end = header.next_offset();
         }
         let control = header.attributes().is_control();
-        // What was aborted goes unread: nobody remembers afterwards that it was.
+        // Drop aborted batches without decoding them. Even an undecodable one must not be kept, because the compacted
+        // segment no longer records the abort.
         let aborted = !control && transactions.on_data(header);
         let records = if aborted { Ok(&[][..]) } else { inflater.payload(batch, INFLATED_BYTES_MAX) };
         let Ok(records) = records else { return work.keep_unreadable(batch, out) };
@@ -151,8 +152,8 @@ impl<'a> RecordFilter<'a> {
         let retained = Retained { header, payload: records, records: &work.records, delete_horizon: horizon };
         let at = out.len();
         retained.encode(&mut work.scratch, &mut work.deflater, out);
-        // Compressed anew, or with longer timestamps, it may have grown. Too much of a log is no error,
-        // a batch that nobody can read is.
+        // Recompression or larger timestamp deltas can enlarge a batch. Keep the original rather than write a batch
+        // that is too large to read.
         if out.len() - at > batch.len().max(BATCH_BYTES_MAX as usize) {
             out.truncate(at);
             out.extend_from_slice(batch);
@@ -164,9 +165,10 @@ impl<'a> RecordFilter<'a> {
 }
 
 impl FilterScratch {
-    /// Collects the records that stay and says whether a tombstone that the round judges is among them;
-    /// `None` if the records cannot be read or are not as many as the header says: a client that goes by
-    /// the count would see others than we do.
+    /// Collects the records to keep, and returns whether they include a tombstone within the round's range.
+    ///
+    /// Returns `None` if the records cannot be parsed, or if their count differs from the header's. A client that
+    /// trusts the count would then see different records than the cleaner.
     fn collect(
         &mut self,
         round: &Round,
@@ -211,7 +213,7 @@ impl FilterScratch {
     }
 }
 
-/// A batch of which no record stays.
+/// Handles a batch that loses all its records: drops it, or keeps its header if that is still needed.
 fn without_records(round: &Round, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> BatchRetention {
     let needed = header.producer_id() >= 0 && round.is_last_of_producer(header)
         || header.next_offset() == round.end()
@@ -221,6 +223,6 @@ fn without_records(round: &Round, header: &BatchHeader, batch: &[u8], out: &mut 
     }
     let at = out.len();
     empty_batch(header, out);
-    // One that was emptied before is the same again.
+    // A batch that an earlier round emptied is unchanged.
     if out[at..] == *batch { BatchRetention::Kept } else { BatchRetention::Emptied }
 }

@@ -1,18 +1,18 @@
-//! What a core stores while a group of segments is rewritten, so that a crash at any step leads to the old
-//! segments or to the new one, and leaves nothing behind.
+//! The `swap` file, which records a compaction in progress. After a crash at any step, recovery uses it to keep
+//! either the old segments or the new one, and to delete the leftover files.
 //!
-//! `cores/<core>/swap`, replaced atomically, big-endian:
+//! The file is `cores/<core>/swap`. It is big-endian and replaced atomically.
 //!
-//! | bytes | field |
+//! | Bytes | Field |
 //! |---|---|
-//! | 0–7 | magic `RLSWAP01` |
+//! | 0–7 | Magic `RLSWAP01` |
 //! | 8–11 | CRC-32C of the rest |
-//! | 12 | 0: the new files are being written · 1: they are whole, and count |
-//! | 13–28, 29–32 | topic id, partition |
-//! | 33–40, 41–48 | base of the group, base of the segment behind it |
-//! | 49–52 | with 1: bytes of the new segment |
-//! | 53–60, 61–68 | with 1: its largest timestamp, that one's offset |
-//! | 69–76 | with 1: when the group was last appended to, ms |
+//! | 12 | State: 0 while the new files are being written, 1 once they are committed |
+//! | 13–28, 29–32 | Topic ID, partition |
+//! | 33–40, 41–48 | Base offsets of the group and of the next segment |
+//! | 49–52 | In state 1: length of the new segment |
+//! | 53–60, 61–68 | In state 1: its maximum timestamp, and the offset of that timestamp |
+//! | 69–76 | In state 1: the group's last append time in milliseconds |
 
 use base::{Offset, PartitionKey, TopicId, WallMs};
 use uuid::Uuid;
@@ -26,24 +26,24 @@ const MAGIC: [u8; 8] = *b"RLSWAP01";
 const CRC_AT: usize = 8;
 const BODY_AT: usize = 12;
 
-/// No such file is longer, in bytes.
+/// The maximum size of a `swap` file in bytes.
 pub const SWAP_BYTES_MAX: usize = 77;
 
-/// A group of segments that is being rewritten, or that a new one takes the place of.
+/// The progress of replacing a group of segments with one compacted segment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Swap {
-    /// Whose segments.
+    /// The partition being compacted.
     pub key: PartitionKey,
-    /// The base of the first of the group, and of the new one.
+    /// The base offset of the group's first segment, and of the new segment.
     pub base: Offset,
-    /// The base of the segment behind the group.
+    /// The base offset of the segment after the group.
     pub end: Offset,
-    /// The new segment once its files are whole: from then on it counts and the group does not.
+    /// The new segment, once its files are complete. From then on it replaces the group.
     pub segment: Option<Segment>,
 }
 
 impl Swap {
-    /// The file's bytes.
+    /// Encodes the `swap` file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(SWAP_BYTES_MAX);
@@ -65,10 +65,10 @@ impl Swap {
         out
     }
 
-    /// Reads the file.
+    /// Decodes a `swap` file.
     ///
     /// # Errors
-    /// If its magic or checksum is not right, or its fields contradict each other.
+    /// If the magic or checksum is wrong, or the fields are inconsistent.
     pub fn decode(bytes: &[u8]) -> Result<Swap, Malformed> {
         const WHAT: &str = "swap";
         let mut from = Cursor::new(bytes);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn both_steps_round_trip() {
+    fn both_states_round_trip() {
         for swap in [swap(None), swap(Some(segment()))] {
             let bytes = swap.encode();
             assert!(bytes.len() <= SWAP_BYTES_MAX);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn no_other_bytes_are_taken_for_one() {
+    fn truncated_corrupt_or_inconsistent_swap_is_rejected() {
         let bytes = swap(Some(segment())).encode();
         for at in 0..bytes.len() {
             assert!(Swap::decode(&bytes[..at]).is_err(), "cut at {at}");

@@ -18,7 +18,7 @@ const NOW: i64 = 1_000_000;
 
 type Written<'a> = (Option<&'a str>, Option<&'a str>);
 
-/// A log as its batches, one after the other.
+/// An in-memory log, as a list of encoded batches.
 #[derive(Clone, Default)]
 struct Log {
     batches: Vec<Vec<u8>>,
@@ -49,7 +49,7 @@ impl Log {
         self.stamp(builder.finish(), records.len() as i64)
     }
 
-    /// The marker that ends a producer's transaction.
+    /// Appends a commit or abort marker for `producer`.
     fn marker(&mut self, producer: i64, commit: bool) -> &mut Log {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.set_producer(ProducerId(producer), ProducerEpoch(0), -1);
@@ -74,7 +74,7 @@ impl Log {
         BatchHeader::peek(&self.batches[at]).expect("a batch")
     }
 
-    /// Every record: offset, timestamp, key, value; markers left out.
+    /// Returns the offset, timestamp, key and value of every data record.
     fn records(&self) -> Vec<(i64, i64, Option<String>, Option<String>)> {
         let text = |bytes: Option<&[u8]>| bytes.map(|b| String::from_utf8_lossy(b).into_owned());
         let mut all = Vec::new();
@@ -106,7 +106,7 @@ impl Log {
     }
 }
 
-/// What a round is run with.
+/// The parameters of a compaction round.
 struct Run {
     from: i64,
     now: i64,
@@ -147,7 +147,7 @@ fn clean(log: &Log) -> Log {
 }
 
 #[test]
-fn the_latest_value_of_each_key_stays_at_its_offset_with_its_time_in_every_codec() {
+fn latest_value_keeps_its_offset_and_timestamp_with_every_codec() {
     for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let mut log = Log::default();
         log.add(codec, None, &[(Some("a"), Some("1")), (Some("b"), Some("1")), (Some("c"), Some("1"))]);
@@ -167,11 +167,12 @@ fn the_latest_value_of_each_key_stays_at_its_offset_with_its_time_in_every_codec
 }
 
 #[test]
-fn a_batch_that_would_outgrow_what_can_be_read_stays_whole() {
+fn batch_that_would_exceed_the_size_limit_is_kept_unchanged() {
     let mut log = Log::default();
     let keys: Vec<String> = (0..250_000).map(|key| format!("{key:010}")).collect();
     let mut records: Vec<Written<'_>> = keys.iter().map(|key| (Some(key.as_str()), Some("v"))).collect();
-    // One that is replaced, and a tombstone: with its horizon every timestamp takes a byte or two more.
+    // Add a superseded record and a tombstone. The tombstone's delete horizon lengthens every timestamp delta by a
+    // byte or two.
     records.extend([(Some("a"), Some("1")), (Some("a"), Some("2")), (Some("b"), None)]);
     let bytes = log.clone().add(Codec::None, None, &records).batches[0].len();
     let padding = "p".repeat(BATCH_BYTES_MAX as usize - bytes - 1000);
@@ -183,7 +184,7 @@ fn a_batch_that_would_outgrow_what_can_be_read_stays_whole() {
 }
 
 #[test]
-fn a_batch_with_nothing_to_lose_stays_byte_for_byte() {
+fn batch_without_obsolete_records_is_kept_unchanged() {
     let mut log = Log::default();
     log.add(Codec::Zstd, None, &[(Some("a"), Some("1")), (Some("b"), Some("1"))]);
     let (cleaned, tally, end) = Run::over(&log).clean(&log);
@@ -193,14 +194,14 @@ fn a_batch_with_nothing_to_lose_stays_byte_for_byte() {
 }
 
 #[test]
-fn records_without_a_key_go() {
+fn records_without_a_key_are_removed() {
     let mut log = Log::default();
     log.add(Codec::None, None, &[(None, Some("lost")), (Some("a"), Some("1"))]);
     assert_eq!(clean(&log).values(), [(1, Some("1".to_owned()))]);
 }
 
 #[test]
-fn a_tombstone_gets_its_time_when_it_is_first_met_and_goes_when_that_has_come() {
+fn tombstone_gets_a_delete_horizon_and_is_removed_once_it_passes() {
     for codec in [Codec::None, Codec::Lz4] {
         let mut log = Log::default();
         log.add(codec, None, &[(Some("a"), Some("1")), (Some("b"), Some("1")), (Some("a"), None)]);
@@ -224,7 +225,7 @@ fn a_tombstone_gets_its_time_when_it_is_first_met_and_goes_when_that_has_come() 
 }
 
 #[test]
-fn the_brokers_time_stays_the_time_of_every_record() {
+fn compaction_preserves_log_append_time() {
     let mut log = Log::default();
     log.add(Codec::None, None, &[(Some("a"), Some("1")), (Some("b"), Some("1")), (Some("b"), None)]);
     stamp_append_time(&mut log.batches[0], WallMs(5_000));
@@ -234,7 +235,7 @@ fn the_brokers_time_stays_the_time_of_every_record() {
 }
 
 #[test]
-fn the_last_batch_of_a_producer_stays_without_records_as_long_as_it_is_remembered() {
+fn last_batch_of_a_producer_is_kept_empty_until_the_producer_expires() {
     let mut log = Log::default();
     log.add(Codec::Gzip, Some((7, 2, 0)), &[(Some("a"), Some("1"))]);
     log.add(Codec::Gzip, Some((7, 2, 1)), &[(Some("a"), Some("2")), (Some("a"), Some("3"))]);
@@ -260,7 +261,7 @@ fn the_last_batch_of_a_producer_stays_without_records_as_long_as_it_is_remembere
 }
 
 #[test]
-fn the_last_batch_of_a_round_stays_without_records_so_that_the_end_is_told() {
+fn last_batch_of_a_round_is_kept_empty_to_preserve_the_end_offset() {
     let mut log = Log::default();
     log.add(Codec::None, None, &[(Some("a"), Some("1"))]);
     log.add(Codec::None, None, &[(None, Some("no key"))]);
@@ -270,13 +271,13 @@ fn the_last_batch_of_a_round_stays_without_records_so_that_the_end_is_told() {
 }
 
 #[test]
-fn a_full_map_ends_the_round_before_the_record_that_found_no_room() {
+fn full_offset_map_ends_the_round_at_the_first_record_that_does_not_fit() {
     let mut log = Log::default();
     let names: Vec<String> = (0..6).map(|i| format!("k{i}")).collect();
     for name in &names {
         log.add(Codec::None, None, &[(Some("same"), Some("x")), (Some(name), Some("1"))]);
     }
-    // Six slots at nine in ten hold five keys.
+    // Six slots at a load factor of 0.9 hold five keys.
     let run = Run { map_bytes: 6 * 24, ..Run::over(&log) };
     let (cleaned, _, end) = run.clean(&log);
     assert_eq!(end, Offset(8), "`same` and k0 to k3, up to `same` before k4");
@@ -288,13 +289,13 @@ fn a_full_map_ends_the_round_before_the_record_that_found_no_room() {
 }
 
 #[test]
-fn a_tombstone_behind_the_end_of_the_round_gets_no_time() {
+fn tombstone_after_the_end_of_the_round_gets_no_delete_horizon() {
     let mut log = Log::default();
     let value = Some("1");
     log.add(Codec::None, None, &[(Some("k0"), value), (Some("k1"), value), (Some("k2"), value)]);
     log.add(Codec::Lz4, None, &[(Some("k3"), value), (Some("k4"), value), (Some("k5"), None)]);
     log.add(Codec::None, None, &[(Some("k6"), None)]);
-    // Six slots at nine in ten hold five keys.
+    // Six slots at a load factor of 0.9 hold five keys.
     let (cleaned, tally, end) = Run { map_bytes: 6 * 24, ..Run::over(&log) }.clean(&log);
     assert_eq!((end, tally.batches_changed), (Offset(5), 0));
     assert_eq!(cleaned.batches, log.batches, "the round that judges it sets its time");
@@ -304,7 +305,7 @@ fn a_tombstone_behind_the_end_of_the_round_gets_no_time() {
 }
 
 #[test]
-fn what_cannot_be_read_stays_and_hides_nothing() {
+fn undecodable_batch_is_kept_and_supersedes_no_record() {
     let mut log = Log::default();
     log.add(Codec::None, None, &[(Some("a"), Some("1"))]);
     log.add(Codec::Zstd, None, &[(Some("a"), Some("2"))]);
@@ -318,7 +319,7 @@ fn what_cannot_be_read_stays_and_hides_nothing() {
 }
 
 #[test]
-fn a_batch_with_more_records_than_its_header_says_stays_and_hides_nothing() {
+fn batch_with_wrong_record_count_is_kept_and_supersedes_no_record() {
     let mut log = Log::default();
     log.add(Codec::None, None, &[(Some("a"), Some("1"))]);
     log.add(Codec::Zstd, None, &[(Some("a"), Some("2")), (Some("b"), Some("1"))]);
@@ -340,7 +341,7 @@ fn an_abort_ends_at_its_marker_offset_even_if_the_marker_is_not_visited() {
 }
 
 #[test]
-fn data_of_an_aborted_transaction_goes_and_its_marker_when_nobody_can_need_it() {
+fn aborted_data_is_removed_first_and_markers_after_their_delete_horizon() {
     let mut log = Log::default();
     log.add(Codec::None, None, &[(Some("a"), Some("0"))]);
     log.transactional(7, &[(Some("a"), Some("aborted"))]);
@@ -370,7 +371,7 @@ fn data_of_an_aborted_transaction_goes_and_its_marker_when_nobody_can_need_it() 
     let (third, ..) = run(&second, NOW + DAY as i64).clean(&second);
     assert_eq!(offsets(&third), [0, 3, 4, 5]);
 
-    // b is written again: the transaction of 8 loses its data, then its marker.
+    // Overwrite key `b`, so that producer 8's transaction loses its data and then its marker.
     let mut log = third;
     log.add(Codec::None, None, &[(Some("b"), Some("2"))]);
     log.add(Codec::None, None, &[(Some("z"), Some("2"))]);
@@ -384,7 +385,7 @@ fn data_of_an_aborted_transaction_goes_and_its_marker_when_nobody_can_need_it() 
 
 const LIMITS: CleanLimits = CleanLimits { lag_min_ms: 0, lag_max_ms: u64::MAX, dirty_ppm: 500_000 };
 
-/// Segments of 10 offsets and 100 bytes each; the i-th has the largest timestamp 1000 × (i + 1).
+/// Creates segments of 10 offsets and 100 bytes each. Segment `i` has the maximum timestamp 1000 × (i + 1).
 fn segments(count: i64) -> Segments {
     let limits = RollLimits {
         segment_bytes: 100,
@@ -408,7 +409,7 @@ fn segments(count: i64) -> Segments {
 }
 
 #[test]
-fn closed_segments_below_the_last_stable_offset_may_be_compacted() {
+fn only_closed_segments_below_the_last_stable_offset_are_cleanable() {
     let segments = segments(5);
     let check = |(log_start, cleaned, last_stable), limits: CleanLimits, now, expected| {
         let facts = CompactionInputs {
@@ -436,7 +437,7 @@ fn closed_segments_below_the_last_stable_offset_may_be_compacted() {
 }
 
 #[test]
-fn a_round_is_due_by_its_dirty_part_or_by_the_age_of_what_waits() {
+fn round_is_due_by_dirty_ratio_or_max_compaction_lag() {
     let segments = segments(5);
     let facts = |cleaned| CompactionInputs {
         segments: &segments,
@@ -461,7 +462,7 @@ fn a_round_is_due_by_its_dirty_part_or_by_the_age_of_what_waits() {
 }
 
 #[test]
-fn neighbours_become_one_segment_as_far_as_they_fit() {
+fn adjacent_segments_are_grouped_up_to_the_segment_size() {
     let log = segments(6);
     let check = |end, bytes, expected: &[(i64, i64, u64, usize)]| {
         let found: Vec<_> = groups(&log, Offset(0), Offset(end), bytes)
@@ -485,7 +486,7 @@ fn neighbours_become_one_segment_as_far_as_they_fit() {
     );
 }
 
-/// A batch: its codec, its producer (0 is none), and a key and a value for each record.
+/// A generated batch: its codec, its producer ID (0 for none), and each record's key and value.
 type Drawn = (u8, u8, Vec<(u8, Option<u8>)>);
 
 fn records() -> impl Strategy<Value = Vec<Drawn>> {
@@ -496,9 +497,9 @@ fn records() -> impl Strategy<Value = Vec<Drawn>> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(256) })]
 
-    /// Compacted, in rounds of any size, a log is the fold of what it was by key.
+    /// The result must not depend on the size of the offset map, and so on the number of rounds.
     #[test]
-    fn a_compacted_log_is_the_fold_of_the_original_by_key(batches in records(), slots in 2..12_u64) {
+    fn compacted_log_holds_exactly_the_latest_record_of_each_key(batches in records(), slots in 2..12_u64) {
         let mut log = Log::default();
         let mut sequences = [0; 4];
         for (codec, producer, records) in &batches {
@@ -530,7 +531,7 @@ proptest! {
         }
         prop_assert_eq!(cleaned.records(), by_offset(&fold));
 
-        // What remains tells the end and the producers as before.
+        // The remaining batches must rebuild the same producer state.
         let mut rebuilt = ProducerTable::new();
         cleaned.batches.iter().for_each(|batch| rebuilt.apply(BatchHeader::peek(batch).unwrap()));
         for (id, entry) in log.producers().sorted() {
@@ -538,7 +539,7 @@ proptest! {
             prop_assert_eq!(rebuilt.get(id).and_then(last), last(entry));
         }
 
-        // Once the tombstones' time has come, only values are left; and a round over that changes nothing.
+        // After the tombstones expire, only values remain, and another round changes nothing.
         let whole = Run { producers: log.producers(), map_bytes: 1 << 20, ..Run::over(&log) };
         let late = Run { now: NOW + DAY as i64, ..whole };
         let (last, ..) = late.clean(&cleaned);

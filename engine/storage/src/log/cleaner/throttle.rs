@@ -1,41 +1,41 @@
-//! How fast compaction may read and write.
+//! The rate limit for compaction I/O.
 
 use base::Instant;
 
 const NANOS: u128 = 1_000_000_000;
 
-/// Bytes a second, with what was used beyond them paid back before more is taken. What is not used is
-/// kept for one second.
+/// A token bucket that limits bytes per second. It can go into debt, which must be repaid before more work is
+/// allowed. At most one second of unused allowance accumulates.
 #[derive(Clone, Copy, Debug)]
 pub struct Throttle {
-    /// `u64::MAX` is no limit.
+    /// `u64::MAX` means unlimited.
     bytes_per_second: u64,
-    /// What may be used now; below zero it is owed.
+    /// The available bytes. A negative value is debt.
     left: i128,
     at: Instant,
 }
 
 impl Throttle {
-    /// From `now` on this many bytes a second; `u64::MAX` is no limit.
+    /// Creates a full bucket with the given rate. `u64::MAX` means unlimited.
     #[must_use]
     pub fn new(now: Instant, bytes_per_second: u64) -> Throttle {
         Throttle { bytes_per_second, left: i128::from(bytes_per_second), at: now }
     }
 
-    /// Another rate from `now` on. What is owed stays owed.
+    /// Changes the rate from `now` on. Existing debt is kept.
     pub fn set_rate(&mut self, now: Instant, bytes_per_second: u64) {
         self.refill(now);
         self.bytes_per_second = bytes_per_second;
         self.left = self.left.min(i128::from(bytes_per_second));
     }
 
-    /// Counts bytes that are read or written now.
+    /// Charges `bytes` of reads or writes.
     pub fn take(&mut self, now: Instant, bytes: u64) {
         self.refill(now);
         self.left -= i128::from(bytes);
     }
 
-    /// Whether nothing is owed any more.
+    /// Returns whether all debt is repaid, so that work may continue.
     pub fn is_ready(&mut self, now: Instant) -> bool {
         self.refill(now);
         self.bytes_per_second == u64::MAX || self.left >= 0
@@ -44,7 +44,7 @@ impl Throttle {
     fn refill(&mut self, now: Instant) {
         let elapsed = now.0.saturating_sub(self.at.0);
         let earned = u128::from(elapsed) * u128::from(self.bytes_per_second) / NANOS;
-        // What is left of a moment beyond whole bytes is not used up.
+        // Advance the clock only by the time of the whole bytes earned, so that fractions are not lost.
         if earned > 0 {
             self.at.0 += (earned * NANOS / u128::from(self.bytes_per_second)) as u64;
             self.left = (self.left + earned as i128).min(i128::from(self.bytes_per_second));
@@ -59,7 +59,7 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
 
     #[test]
-    fn what_was_used_beyond_the_rate_is_paid_back_first() {
+    fn debt_is_repaid_before_more_io_is_allowed() {
         let mut throttle = Throttle::new(Instant(0), 1_000);
         throttle.take(Instant(0), 3_000);
         for (at, ready) in [(0, false), (SECOND, false), (2 * SECOND - 1, false), (2 * SECOND, true)] {
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn no_limit_is_never_owed_and_a_new_rate_counts_from_then_on() {
+    fn unlimited_rate_never_throttles_and_new_rate_applies_to_existing_debt() {
         let mut throttle = Throttle::new(Instant(0), u64::MAX);
         throttle.take(Instant(0), u64::MAX);
         throttle.take(Instant(0), u64::MAX);

@@ -1,9 +1,8 @@
-//! What compaction knows of transactions: which data was aborted, and which markers nobody needs.
+//! Tracks transactions during compaction, to find aborted data and obsolete markers.
 //!
-//! A marker stays until all batches of its transaction are gone, and then for `delete.retention.ms` more,
-//! so that a reader who has seen a part of the transaction learns how it ended. Data of an aborted
-//! transaction goes at once. Nothing of an open transaction is ever seen here: it lies above the last
-//! stable offset.
+//! Aborted data is removed immediately. A marker is kept until all batches of its transaction are gone, and then for
+//! another `delete.retention.ms`, so that a consumer that has read part of the transaction learns its outcome. Open
+//! transactions never appear here, because they are not below the last stable offset.
 
 use std::collections::VecDeque;
 
@@ -11,10 +10,10 @@ use base::record::{BatchHeader, EndMarker};
 use base::{Bug, Offset, planted};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-/// An aborted transaction, as the log's transaction index has it.
+/// An aborted transaction from the log's transaction index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Aborted {
-    /// Whose it was.
+    /// The producer ID.
     pub producer: i64,
     /// The offset of its first record.
     pub first: Offset,
@@ -22,28 +21,27 @@ pub struct Aborted {
     pub marker: Offset,
 }
 
-/// Follows the transactions of a log while it is read in order. A map and the rewriting that is decided
-/// by it each walk the log once, each with its own.
+/// Tracks the transactions of a log that is read in offset order. Each of a round's two passes uses its own instance.
 #[derive(Clone, Debug, Default)]
 pub struct Transactions {
-    /// Those not reached yet, by first offset.
+    /// Aborted transactions that the scan has not reached yet, sorted by first offset.
     to_come: VecDeque<Aborted>,
     /// Per producer, the marker offset of its latest aborted transaction, and whether a batch of it was seen. The offset ends
     /// the transaction, because a walk that starts after the marker never visits it.
     aborted: FxHashMap<i64, (Offset, bool)>,
-    /// Producers of which batches were seen that are not known to be aborted.
+    /// Producers with transactional batches that were seen and are not known to be aborted.
     committed: FxHashSet<i64>,
 }
 
 impl Transactions {
-    /// Of a log in which these transactions were aborted, in any order.
+    /// Creates a tracker from the log's aborted transactions, which may be in any order.
     #[must_use]
     pub fn new(mut aborted: Vec<Aborted>) -> Transactions {
         aborted.sort_by_key(|transaction| transaction.first);
         Transactions { to_come: aborted.into(), ..Transactions::default() }
     }
 
-    /// Passes a data batch. True if it was aborted.
+    /// Processes a data batch. Returns whether it belongs to an aborted transaction.
     pub fn on_data(&mut self, header: &BatchHeader) -> bool {
         self.reach(header.last_offset());
         if !header.attributes().is_transactional() {
@@ -63,7 +61,8 @@ impl Transactions {
         }
     }
 
-    /// Passes a control batch. True if no batch of its transaction is left before it.
+    /// Processes a control batch. Returns true if no batch of its transaction remains, so that the marker is
+    /// obsolete.
     pub fn on_control(&mut self, header: &BatchHeader, payload: &[u8]) -> bool {
         self.reach(header.last_offset());
         match EndMarker::read(header, payload) {
@@ -71,7 +70,8 @@ impl Transactions {
                 !self.aborted.remove(&header.producer_id()).is_some_and(|(_, seen)| seen)
             }
             Some(_) => !self.committed.remove(&header.producer_id()),
-            // Without its record it tells only its producer's epoch; any other record stays.
+            // An emptied control batch only carries its producer's epoch, so it is obsolete. Unknown control records
+            // are kept.
             None => header.record_count() == 0,
         }
     }

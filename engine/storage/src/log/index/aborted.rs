@@ -1,14 +1,14 @@
-//! Aborted transactions, as a segment's `.txnindex` names them: Kafka's transaction index, version 0.
+//! A segment's `.txnindex` file, which lists aborted transactions in Kafka's format, version 0.
 //!
-//! | bytes | field |
+//! | Bytes | Field |
 //! |---|---|
-//! | 0–1 | version, 0 |
-//! | 2–9 | producer id |
-//! | 10–17 | offset of its first record |
-//! | 18–25 | offset of its marker, which lies in this segment: entries rise by it |
-//! | 26–33 | last stable offset when it ended: nothing that was aborted later begins below |
+//! | 0–1 | Version, 0 |
+//! | 2–9 | Producer ID |
+//! | 10–17 | Offset of the transaction's first record |
+//! | 18–25 | Offset of the abort marker, which is in this segment. Entries are sorted by it. |
+//! | 26–33 | Last stable offset at the time of the abort. No transaction aborted later starts below it. |
 //!
-//! A segment without such transactions has no file.
+//! A segment without aborted transactions has no such file.
 
 use std::collections::BTreeMap;
 
@@ -19,21 +19,21 @@ use super::entry::Entry;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
-/// A transaction whose records nobody may see who reads committed ones only.
+/// An aborted transaction, whose records `read_committed` consumers must skip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AbortedTxn {
-    /// Whose it was.
+    /// The producer ID.
     pub producer: i64,
     /// The offset of its first record.
     pub first: Offset,
     /// The offset of its marker.
     pub last: Offset,
-    /// Below it no transaction was open when this one ended.
+    /// The last stable offset at the time of the abort.
     pub last_stable: Offset,
 }
 
 impl AbortedTxn {
-    /// Whether it has records among `from..end`, or its marker is.
+    /// Returns whether the transaction, from its first record to its marker, overlaps `from..end`.
     #[must_use]
     pub fn touches(&self, from: Offset, end: Offset) -> bool {
         self.last >= from && self.first < end
@@ -74,39 +74,40 @@ impl Entry for AbortedTxn {
 
 const _: () = assert!(GROUP_BYTES == GROUP_ENTRIES * AbortedTxn::BYTES);
 
-/// What a `.txnindex` is held against: one that is missing, shorter or changed would show what was aborted.
+/// The expected length and checksums of a `.txnindex`. They are verified because a missing, truncated or corrupt
+/// index would expose aborted records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AbortedIndex {
-    /// How many it has.
+    /// The number of entries.
     pub entries: usize,
-    /// Of these.
+    /// The checksums of the index entries.
     pub sums: GroupChecksums,
 }
 
-/// Set in the encoded number of entries where their sums follow.
+/// A flag in the encoded entry count, set if checksums follow.
 const HAS_SUMS: u32 = 1 << 31;
 
-/// Which closed segments have a `.txnindex`.
+/// The closed segments that have a `.txnindex`.
 ///
-/// Checkpoint encoding, big-endian: a count (4), then the base offset (8) and the entries (4) of each, ascending. Where the highest bit of
-/// the entries is set, their [`GroupChecksums`] follow, 4 each.
+/// The checkpoint encoding is big-endian: a count (4), then each segment's base offset (8) and entry count (4), in
+/// ascending order. If the top bit of the entry count is set, the [`GroupChecksums`] follow, at 4 bytes each.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AbortedIndexes(BTreeMap<Offset, AbortedIndex>);
 
 impl AbortedIndexes {
-    /// Whether no closed segment has one.
+    /// Returns whether no closed segment has a `.txnindex`.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether its encoding has sums.
+    /// Returns whether the encoding includes checksums.
     #[must_use]
     pub fn has_sums(&self) -> bool {
         self.0.values().any(|index| index.sums.has_any())
     }
 
-    /// The segment at `base` was closed with this one.
+    /// Records the index of the newly closed segment at `base`.
     pub fn close(&mut self, base: Offset, index: AbortedIndex) {
         match index.entries {
             0 => self.0.remove(&base),
@@ -114,23 +115,24 @@ impl AbortedIndexes {
         };
     }
 
-    /// That of the segment at `base`.
+    /// Returns the index of the segment at `base`.
     #[must_use]
     pub fn of(&self, base: Offset) -> Option<&AbortedIndex> {
         self.0.get(&base)
     }
 
-    /// The segments with a base in `from..end` that have one, ascending.
+    /// Returns the indexes of the segments with a base offset in `from..end`, in ascending order.
     pub fn range(&self, from: Offset, end: Offset) -> impl Iterator<Item = (Offset, &AbortedIndex)> {
         self.0.range(from..end.max(from)).map(|(base, index)| (*base, index))
     }
 
-    /// The segments with a base in `from..end` are gone, or have none any more.
+    /// Removes the indexes of the segments with a base offset in `from..end`, which were deleted or no longer have
+    /// one.
     pub fn forget(&mut self, from: Offset, end: Offset) {
         self.0.retain(|base, _| *base < from || *base >= end);
     }
 
-    /// Appends the checkpoint's bytes.
+    /// Appends the checkpoint encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend((self.0.len() as u32).to_be_bytes());
         for (base, AbortedIndex { entries, sums }) in &self.0 {
@@ -140,10 +142,11 @@ impl AbortedIndexes {
         }
     }
 
-    /// Reads what [`AbortedIndexes::encode`] wrote, from the start of `bytes`; returns the bytes used.
+    /// Decodes the output of [`AbortedIndexes::encode`] from the start of `bytes`. Also returns the number of bytes
+    /// consumed.
     ///
     /// # Errors
-    /// If the bytes end early or contradict themselves.
+    /// If the input is truncated or inconsistent.
     pub fn decode(bytes: &[u8]) -> Result<(AbortedIndexes, usize), Malformed> {
         const WHAT: &str = "segments with aborted transactions";
         let mut from = Cursor::new(bytes);
@@ -175,7 +178,7 @@ mod tests {
     use crate::log::IndexTail;
     use crate::log::index::FileTail;
 
-    /// So many entries, of which nothing is written.
+    /// Creates an index tail with `entries` unwritten entries.
     fn tail_of(entries: i64) -> FileTail<AbortedTxn> {
         let mut tail = FileTail::new();
         for n in 0..entries {
@@ -190,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_are_the_same_however_the_file_was_written_and_tell_a_wrong_bit_in_any_group() {
+    fn checksums_ignore_write_boundaries_and_detect_a_bit_flip_in_any_group() {
         let unwritten = tail_of(5_000);
         let (file, whole) = (unwritten.unwritten().1.to_vec(), unwritten.whole());
         for blocks in [1, 5, 17, 40] {
@@ -203,7 +206,7 @@ mod tests {
                 assert_eq!(index.aborted.whole(), whole, "{blocks} blocks at a time");
             }
         }
-        // What a cut keeps of the file, if that holds.
+        // Truncates the index at offset 200. Returns `None` if the file fails verification.
         let cut = |file: &[u8]| {
             let last = FileTail::<AbortedTxn>::last_group(file.len() as u64) as usize;
             let mut tail =
@@ -226,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn indexes_that_were_stored_without_sums_are_believed_and_stay_without() {
+    fn index_stored_without_checksums_is_trusted_and_gets_none() {
         let stored = [&1u32.to_be_bytes()[..], &40i64.to_be_bytes(), &3u32.to_be_bytes()].concat();
         let (indexes, _) = AbortedIndexes::decode(&stored).expect("whole");
         let index = indexes.of(Offset(40)).expect("named");
@@ -235,7 +238,8 @@ mod tests {
         indexes.encode(&mut again);
         assert_eq!(again, stored);
 
-        // The active one, with a block on the disk: its only sum is the last thing stored.
+        // An active segment's index with one block on disk. Its only checksum ends the encoding, so removing it gives
+        // version 2.
         let mut index = IndexTail::begun(Offset::ZERO, tail_of(200));
         index.aborted.written_to(BLOCK as u64);
         let mut stored = Vec::new();
@@ -250,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_kafkas() {
+    fn entry_uses_kafka_format() {
         let entry = AbortedTxn { producer: 7, first: Offset(10), last: Offset(20), last_stable: Offset(9) };
         let mut bytes = Vec::new();
         entry.write(&mut bytes);
@@ -263,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_segments_that_have_entries_survive() {
+    fn closed_segment_indexes_round_trip() {
         let mut indexes = AbortedIndexes::default();
         for (base, entries) in [(0, 3), (40, 0), (80, 5_000), (90, 7)] {
             indexes.close(Offset(base), tail_of(entries).whole());

@@ -1,4 +1,4 @@
-//! What tells whether the written part of a `.txnindex` is as it was written.
+//! Checksums of the on-disk part of a `.txnindex`.
 
 use base::io::BLOCK;
 
@@ -6,14 +6,16 @@ use super::entry::Check;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
-/// The smallest run of whole blocks that holds whole entries …
+/// The size of a checksum group: the fewest whole blocks that hold a whole number of entries.
 pub(super) const GROUP_BYTES: usize = 17 * BLOCK;
 
-/// … and how many.
+/// The number of entries in a checksum group.
 pub const GROUP_ENTRIES: usize = 2_048;
 
-/// The CRC-32C of each group of entries of a `.txnindex`; the last group may be short. Kafka's format has no room for them, and one wrong bit
-/// in a producer's id shows what that producer aborted: so the checkpoint has them, 4 bytes for 2,048 entries.
+/// The CRC-32C of each group of 2,048 entries in a `.txnindex`. The last group may be shorter.
+///
+/// One flipped bit in a producer ID would expose that producer's aborted records. Kafka's format has no field for
+/// checksums, so they are stored in the checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupChecksums(Option<Vec<u32>>);
 
@@ -24,16 +26,16 @@ impl Default for GroupChecksums {
 }
 
 impl GroupChecksums {
-    /// Of an index that was written by a release without sums: anything passes.
+    /// Stands for an index written by a release without checksums. Any contents pass verification.
     pub(super) const UNKNOWN: GroupChecksums = GroupChecksums(None);
 
-    /// Whether there is a sum.
+    /// Returns whether there is at least one checksum.
     #[must_use]
     pub fn has_any(&self) -> bool {
         self.0.as_ref().is_some_and(|sums| !sums.is_empty())
     }
 
-    /// Whether these are all entries of a group, counted from 0.
+    /// Returns whether `entries` match the checksum of the zero-based `group`.
     #[must_use]
     pub fn holds(&self, group: usize, entries: &[u8]) -> bool {
         self.0.as_ref().is_none_or(|sums| sums.get(group) == Some(&crc32c::crc32c(entries)))
@@ -43,7 +45,7 @@ impl GroupChecksums {
         out.extend(self.0.iter().flatten().flat_map(|sum| sum.to_be_bytes()));
     }
 
-    /// Reads the sums of so many entries.
+    /// Decodes the checksums of an index with `entries` entries.
     pub(super) fn decode(from: &mut Cursor<'_>, entries: usize) -> Result<GroupChecksums, Malformed> {
         let groups = entries.div_ceil(GROUP_ENTRIES);
         let sums = (0..groups).map(|_| from.u32("transaction index checksums"));

@@ -1,4 +1,4 @@
-//! The two kinds of entries.
+//! The entry types of the offset index and the time index.
 
 use std::fmt::Debug;
 
@@ -7,34 +7,36 @@ use base::io::BLOCK;
 
 /// A fixed-size entry of an index file, ordered by a key.
 pub trait Entry: Copy {
-    /// Its size on disk.
+    /// The entry's size on disk.
     const BYTES: usize;
-    /// The smallest run of whole blocks that holds whole entries: a multiple of both sizes.
+    /// The size of an entry group: the fewest whole blocks that hold a whole number of entries.
     const GROUP_BYTES: usize;
-    /// What a lookup compares.
+    /// The key that lookups compare.
     type Key: Ord + Copy + Debug;
-    /// What those on the disk are held against.
+    /// The checksums used to verify entries on disk.
     type Check: Check;
 
-    /// Reads an entry from exactly [`Entry::BYTES`] bytes. Any bytes are some entry.
+    /// Decodes an entry from exactly [`Entry::BYTES`] bytes. Every byte pattern is accepted.
     fn read(bytes: &[u8]) -> Self;
     /// Appends the entry's bytes.
     fn write(self, out: &mut Vec<u8>);
-    /// What it is sorted by.
+    /// Returns the key that the index is sorted by.
     fn key(self) -> Self::Key;
-    /// The last offset of the batch that it names, in a segment that begins at `base`: rises as the key does.
+    /// Returns the last offset of the batch that the entry refers to, given the segment's base offset. It increases
+    /// with the key.
     fn last_offset(self, base: Offset) -> Offset;
 }
 
-/// Knows the entries of an index that are on the disk, without having them.
+/// Checksums that verify an index's on-disk entries without keeping them in memory.
 pub trait Check: Clone + Default + Eq + Debug {
-    /// These whole entries follow the others, from byte `at` of the file on.
+    /// Adds whole entries that were appended at byte position `at` of the file.
     fn add(&mut self, at: usize, entries: &[u8]);
-    /// Forgets the entries from `at` on, where a group begins. False, and nothing is forgotten, if these are not all of them.
+    /// Verifies `entries` against everything from the group boundary `at` on, and removes those checksums. Returns
+    /// false and changes nothing if they do not match.
     fn take_back(&mut self, at: usize, entries: &[u8]) -> bool;
 }
 
-/// Of an index that only gives hints: where they lead is checked.
+/// The offset and time indexes have no checksums, because they are only hints that are checked against the segment.
 impl Check for () {
     fn add(&mut self, _at: usize, _entries: &[u8]) {}
 
@@ -46,23 +48,23 @@ impl Check for () {
 /// An entry of the offset index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OffsetEntry {
-    /// A batch's last offset − the segment's base offset.
+    /// The batch's last offset, relative to the segment's base offset.
     pub relative: u32,
-    /// Where the batch begins, in bytes. From a damaged file it may lie beyond the segment.
+    /// The batch's byte position in the segment. If the index is corrupt, it may be beyond the segment's end.
     pub position: u32,
 }
 
 /// An entry of the time index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimeEntry {
-    /// No earlier batch of the segment, nor the one named, has a larger timestamp, ms.
+    /// The segment's maximum timestamp up to and including the indexed batch, in milliseconds.
     pub timestamp: i64,
-    /// The last offset of the batch that holds it − the segment's base offset.
+    /// The last offset of the batch with that timestamp, relative to the segment's base offset.
     pub relative: u32,
 }
 
 impl OffsetEntry {
-    /// The offset, in a segment that begins at `base`.
+    /// Returns the absolute offset, given the segment's base offset.
     #[must_use]
     pub fn offset(self, base: Offset) -> Offset {
         Offset(base.0.saturating_add(i64::from(self.relative)))
@@ -70,7 +72,7 @@ impl OffsetEntry {
 }
 
 impl TimeEntry {
-    /// The offset, in a segment that begins at `base`.
+    /// Returns the absolute offset, given the segment's base offset.
     #[must_use]
     pub fn offset(self, base: Offset) -> Offset {
         Offset(base.0.saturating_add(i64::from(self.relative)))

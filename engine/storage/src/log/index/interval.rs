@@ -1,5 +1,5 @@
-//! When an index entry is due. The planner of appends and the index itself both ask, so that a
-//! roll for a full index is decided before the index has been written.
+//! Decides which batches get index entries. Both the append planner and the index use this logic, so that a segment
+//! can be rolled for a full index before the index is written.
 
 use base::Offset;
 use base::record::BatchHeader;
@@ -10,19 +10,19 @@ use crate::log::cursor::Cursor;
 /// The timestamp that means "none".
 pub const NO_TIMESTAMP: i64 = -1;
 
-/// A timestamp and where it is.
+/// A timestamp and the offset at which it occurs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimestampOffset {
     /// Milliseconds, or [`NO_TIMESTAMP`].
     pub timestamp: i64,
-    /// The last offset of the batch that holds it; the segment's base offset if there is none.
+    /// The last offset of the batch with this timestamp, or the segment's base offset if there is no timestamp.
     pub offset: Offset,
 }
 
-/// A batch gets an entry in the offset index, and perhaps one in the time index.
+/// Indicates that a batch gets an offset index entry, and possibly a time index entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DueEntries {
-    /// The time index's entry.
+    /// The time index entry, if one is due.
     pub time: Option<TimestampOffset>,
 }
 
@@ -37,7 +37,7 @@ pub struct IndexInterval {
 }
 
 impl IndexInterval {
-    /// A segment without batches.
+    /// Creates the state for an empty segment.
     #[must_use]
     pub fn new(base: Offset) -> IndexInterval {
         IndexInterval {
@@ -49,8 +49,8 @@ impl IndexInterval {
         }
     }
 
-    /// A segment as it was right before the batch of its last offset entry, of so many entries: the last of the time
-    /// index tells the largest timestamp until then.
+    /// Restores the state from just before the batch of the last offset index entry. `last` is the last time index
+    /// entry, which gives the maximum timestamp at that point.
     pub(super) fn resumed(
         base: Offset,
         offset_entries: u32,
@@ -61,15 +61,15 @@ impl IndexInterval {
         IndexInterval { bytes_since_entry: 0, max, last_time: max.timestamp, offset_entries, time_entries }
     }
 
-    /// The largest timestamp so far and the last offset of the first batch that holds it.
+    /// Returns the maximum timestamp so far, and the last offset of the first batch that has it.
     #[must_use]
     pub fn max(&self) -> TimestampOffset {
         self.max
     }
 
-    /// Counts a batch of `bytes` bytes and says whether it gets entries.
+    /// Accounts for a batch of `bytes` bytes, and returns the index entries that it gets, if any.
     pub fn on_batch(&mut self, header: &BatchHeader, bytes: u32, interval_bytes: u32) -> Option<DueEntries> {
-        // One that compaction left without records has no time to be found by.
+        // A batch emptied by compaction has no record that a timestamp lookup could return.
         if header.record_count() != 0 && header.max_timestamp() > self.max.timestamp {
             self.max = TimestampOffset { timestamp: header.max_timestamp(), offset: header.last_offset() };
         }
@@ -84,13 +84,14 @@ impl IndexInterval {
         })
     }
 
-    /// The largest timestamp may be this one. Its offset stays: no batch with it lies before that.
+    /// Raises the maximum timestamp to at least `timestamp`. The stored offset is unchanged, because it remains a
+    /// valid lower bound.
     pub(super) fn raise(&mut self, timestamp: i64) {
         self.max.timestamp = self.max.timestamp.max(timestamp);
     }
 
-    /// The time entry that a roll or a clean stop adds, if the largest timestamp rose since the
-    /// last one.
+    /// Returns the time index entry to add if the maximum timestamp has increased since the last entry. A roll or
+    /// clean shutdown also calls this.
     pub fn time_due(&mut self) -> Option<TimestampOffset> {
         (self.max.timestamp > self.last_time).then(|| {
             self.last_time = self.max.timestamp;
@@ -99,8 +100,8 @@ impl IndexInterval {
         })
     }
 
-    /// Whether an index of at most `index_bytes` is full. The time index keeps room for the entry
-    /// that a roll adds.
+    /// Returns whether either index has reached `index_bytes`. The time index reserves space for the entry that a
+    /// roll adds.
     #[must_use]
     pub fn is_full(&self, index_bytes: u32) -> bool {
         self.offset_entries >= index_bytes / 8 || self.time_entries >= (index_bytes / 12).saturating_sub(1)
@@ -121,7 +122,7 @@ impl IndexInterval {
         let max = TimestampOffset { timestamp: from.i64(WHAT)?, offset: Offset(from.i64(WHAT)?) };
         let last_time = from.i64(WHAT)?;
         let (offset_entries, time_entries) = (from.u32(WHAT)?, from.u32(WHAT)?);
-        // No file of at most 2^31 bytes holds more; so counting on cannot overflow.
+        // A file of at most 2^31 bytes cannot hold more entries. This bound also keeps the counters from overflowing.
         if offset_entries > i32::MAX as u32 || time_entries > i32::MAX as u32 {
             return Err(from.malformed(WHAT));
         }

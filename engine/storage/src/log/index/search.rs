@@ -1,4 +1,4 @@
-//! Binary search in the part of an index that is on disk, by a machine that asks for blocks.
+//! Binary search over the on-disk part of an index, as a state machine that does no I/O itself.
 
 use std::ops::Range;
 
@@ -6,25 +6,26 @@ use base::io::BLOCK;
 
 use super::entry::Entry;
 
-/// What a search wants next.
+/// The next action of an index search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SearchStep<E> {
-    /// Read these bytes of the file (whole blocks, at most 12 KiB; fewer at its end) and `feed` them.
+    /// The caller must read this range of the file and pass it to `feed`. The range consists of whole blocks, at most
+    /// one entry group.
     Read {
-        /// Where, a multiple of [`BLOCK`].
+        /// The file position, a multiple of [`BLOCK`].
         at: u64,
-        /// How much, a multiple of [`BLOCK`].
+        /// The length, a multiple of [`BLOCK`].
         len: usize,
     },
-    /// The largest entry whose key is not above the target. Its fields are the disk's word:
-    /// check a position against the segment's size, and what lies there.
+    /// The search is complete, with the largest entry whose key does not exceed the target. The entry is unverified,
+    /// so the caller must check its position against the segment's size and contents.
     Done(Option<E>),
 }
 
-/// Call [`IndexSearch::step`], do what it says, [`IndexSearch::feed`], until it is done: about
-/// log₂(file / group) reads.
+/// A binary search over an index file. Alternate between [`IndexSearch::step`] and [`IndexSearch::feed`] until the
+/// search is done, which takes about log₂(file size / group size) reads.
 ///
-/// Entries before `lo` are known to be ≤ target, those from `hi` on to be above it.
+/// Entries before `lo` are known to be at or below the target, and entries from `hi` on are above it.
 #[derive(Clone, Debug)]
 pub struct IndexSearch<E: Entry> {
     target: E::Key,
@@ -35,13 +36,13 @@ pub struct IndexSearch<E: Entry> {
 }
 
 impl<E: Entry> IndexSearch<E> {
-    /// A search in a file whose first `entries` entries are whole on disk.
+    /// Starts a search in a file that has `entries` complete entries on disk.
     #[must_use]
     pub fn new(target: E::Key, entries: usize) -> IndexSearch<E> {
         IndexSearch { target, entries, lo: 0, hi: entries, best: None }
     }
 
-    /// What is wanted next.
+    /// Returns the next read, or the result.
     #[must_use]
     pub fn step(&self) -> SearchStep<E> {
         if self.lo >= self.hi {
@@ -52,8 +53,8 @@ impl<E: Entry> IndexSearch<E> {
         SearchStep::Read { at: at as u64, len }
     }
 
-    /// Takes the bytes that the last step asked for. Bytes that are missing count as entries above
-    /// every target.
+    /// Supplies the bytes that the last step requested. Entries missing from a short read count as larger than any
+    /// target.
     pub fn feed(&mut self, bytes: &[u8]) {
         if self.lo >= self.hi {
             return;
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn every_target_finds_the_entry_at_or_below_it() {
+    fn search_finds_the_largest_time_entry_at_or_below_the_target() {
         for count in [0, 1, 2, 341, 342, 1023, 1024, 1025, 2049, 5000] {
             let mut file = Vec::new();
             (0..count).for_each(|i| TimeEntry { timestamp: 10 * i, relative: i as u32 }.write(&mut file));
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn offset_entries_are_found_too() {
+    fn search_finds_the_largest_offset_entry_at_or_below_the_target() {
         let mut file = Vec::new();
         (0..1500_u32).for_each(|i| OffsetEntry { relative: 3 * i + 2, position: i }.write(&mut file));
         for target in 0..4600 {
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_or_senseless_file_ends_the_search() {
+    fn search_terminates_on_a_truncated_or_garbage_file() {
         let mut file = Vec::new();
         (0..700_u32).for_each(|i| OffsetEntry { relative: i, position: i }.write(&mut file));
         assert_eq!(run::<OffsetEntry>(&file, 5000, 4999).0.map(|e| e.position), Some(699));

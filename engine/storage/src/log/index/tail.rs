@@ -1,4 +1,4 @@
-//! The young end of a growing index: in memory and in the checkpoint until it fills blocks.
+//! The newest entries of a growing index. They stay in memory and in the checkpoint until they fill whole blocks.
 
 use base::Offset;
 use base::io::BLOCK;
@@ -12,24 +12,24 @@ use super::search::IndexSearch;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
-/// Where to look an entry up.
+/// The result of looking up an entry in an index tail.
 #[derive(Clone, Debug)]
 pub enum Lookup<E: Entry> {
-    /// Answered from memory. `None`: the target is below the first entry.
+    /// The lookup was resolved in memory. `None` means that the target is below the first entry.
     Found(Option<E>),
-    /// It lies in the part that is on disk.
+    /// The entry is in the on-disk part, and this search will find it.
     OnDisk(IndexSearch<E>),
 }
 
 /// The end of one index file that is not on disk yet.
 ///
-/// `held` begins at the last whole entry boundary at or before `written`, so that an entry which
-/// straddles the boundary can still be read from memory.
+/// `held` begins at the last entry boundary at or before `written`, so that a partly written entry can still be read
+/// from memory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FileTail<E: Entry> {
     written: u32,
     held: Vec<u8>,
-    /// Of the entries before `held`.
+    /// The checksums of the entries before `held`.
     check: E::Check,
 }
 
@@ -40,13 +40,13 @@ impl<E: Entry> Default for FileTail<E> {
 }
 
 impl<E: Entry> FileTail<E> {
-    /// Without entries.
+    /// Creates an empty index.
     #[must_use]
     pub fn new() -> FileTail<E> {
         FileTail { written: 0, held: Vec::new(), check: E::Check::default() }
     }
 
-    /// Adds an entry, whose key is not below the last one's.
+    /// Appends an entry. Its key must not be below the previous entry's.
     pub fn push(&mut self, entry: E) {
         entry.write(&mut self.held);
     }
@@ -55,27 +55,26 @@ impl<E: Entry> FileTail<E> {
         written as usize / E::BYTES * E::BYTES
     }
 
-    /// The file's exact length, in bytes, once everything is written.
+    /// Returns the file's length in bytes once all entries are written.
     #[must_use]
     pub fn len(&self) -> u64 {
         (Self::held_from(self.written) + self.held.len()) as u64
     }
 
-    /// Whether the index has no entry at all.
+    /// Returns whether the index has no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Entries, on disk and in memory.
+    /// Returns the number of entries, both on disk and in memory.
     #[must_use]
     pub fn entries(&self) -> usize {
         (Self::held_from(self.written) + self.held.len()) / E::BYTES
     }
 
-    /// Whole blocks that wait to be written, and where: write them, then call
-    /// [`FileTail::written_to`]. Until then lookups answer from memory. `None` if less than a
-    /// block waits.
+    /// Returns the file position and contents of the unwritten whole blocks, or `None` if there are none. After
+    /// writing them, call [`FileTail::written_to`]. Until then, lookups use the copy in memory.
     #[must_use]
     pub fn full_blocks(&self) -> Option<(u64, &[u8])> {
         let (at, bytes) = self.unwritten();
@@ -83,18 +82,18 @@ impl<E: Entry> FileTail<E> {
         (full > 0).then(|| (at, &bytes[..full]))
     }
 
-    /// Everything that waits to be written, and where: what a roll or a clean stop writes, padded
-    /// to a block and then cut to [`FileTail::len`].
+    /// Returns the file position and contents of all unwritten bytes. A roll or clean shutdown writes them padded to
+    /// a block, and then truncates the file to [`FileTail::len`].
     #[must_use]
     pub fn unwritten(&self) -> (u64, &[u8]) {
         let lead = self.written as usize - Self::held_from(self.written);
         (u64::from(self.written), &self.held[lead..])
     }
 
-    /// Forgets the blocks before `at`, which are on disk now.
+    /// Releases the blocks before `at`, which are now on disk.
     ///
     /// # Panics
-    /// If `at` is not a block boundary between what was written before and the end.
+    /// If `at` is not a block boundary between the previously written position and the end.
     pub fn written_to(&mut self, at: u64) {
         assert!(
             at.is_multiple_of(BLOCK as u64) && at >= u64::from(self.written) && at <= self.len(),
@@ -107,7 +106,7 @@ impl<E: Entry> FileTail<E> {
         self.check.add(from, self.held.drain(..Self::held_from(self.written) - from).as_slice());
     }
 
-    /// The largest entry whose key is not above `target`, or the search that finds it on disk.
+    /// Returns the largest entry whose key does not exceed `target`, or a search that finds it on disk.
     #[must_use]
     pub fn lookup(&self, target: E::Key) -> Lookup<E> {
         let entry = |i: usize| E::read(&self.held[i * E::BYTES..][..E::BYTES]);
@@ -129,8 +128,8 @@ impl<E: Entry> FileTail<E> {
         }
     }
 
-    /// The index of a closed segment, whose file has `len` bytes, as far as its last group of whole blocks: `read`
-    /// is what stands from [`FileTail::last_group`] on. `None` if some of that is missing, or `check` knows it otherwise.
+    /// Rebuilds the tail of a closed segment's index file of `len` bytes. `read` is the file's contents from
+    /// [`FileTail::last_group`] on. Returns `None` if `read` is too short or does not match `check`.
     #[must_use]
     pub fn of_file(len: u64, read: &[u8], mut check: E::Check) -> Option<FileTail<E>> {
         let written = Self::last_group(len) as usize;
@@ -142,18 +141,17 @@ impl<E: Entry> FileTail<E> {
         })
     }
 
-    /// Where the last group of whole blocks that is not full begins in an index file of `len` bytes.
+    /// Returns the position of the last, partial entry group in an index file of `len` bytes.
     #[must_use]
     pub fn last_group(len: u64) -> u64 {
         len / E::GROUP_BYTES as u64 * E::GROUP_BYTES as u64
     }
 
-    /// Forgets the entries of batches that end at `to` or behind it, in the segment at `base`. Where what is in memory
-    /// does not reach back to them: read these bytes of the file (position, length), [`FileTail::take_back`] them, and
-    /// ask again.
+    /// Removes the entries of batches whose last offset is at or above `to`. `base` is the segment's base offset.
     ///
     /// # Errors
-    /// The bytes.
+    /// Returns a file position and length if the entries in memory do not reach back far enough. The caller must read
+    /// those bytes, pass them to [`FileTail::take_back`] and call this again.
     pub fn cut(&mut self, base: Offset, to: Offset) -> Result<(), (u64, usize)> {
         let stays = |entry: &[u8]| E::read(entry).last_offset(base) < to;
         let count = self.held.chunks_exact(E::BYTES).take_while(|entry| stays(entry)).count();
@@ -166,8 +164,8 @@ impl<E: Entry> FileTail<E> {
         Err((at as u64, end - at))
     }
 
-    /// Takes bytes that [`FileTail::cut`] asked for back into memory: they count as not written. False if some are
-    /// missing, or not as they were written.
+    /// Loads the bytes that [`FileTail::cut`] requested back into memory, and marks them as unwritten. Returns false
+    /// if they are incomplete or fail verification.
     pub fn take_back(&mut self, at: u64, bytes: &[u8]) -> bool {
         let before = Self::held_from(self.written) - at as usize;
         let bytes = bytes.get(..before).filter(|bytes| self.check.take_back(at as usize, bytes));
@@ -177,12 +175,12 @@ impl<E: Entry> FileTail<E> {
         true
     }
 
-    /// The entries in memory, ascending: all from the last group of whole blocks on that is not written.
+    /// Returns the entries that are in memory, in ascending order.
     pub fn held(&self) -> impl DoubleEndedIterator<Item = E> + '_ {
         self.held.chunks_exact(E::BYTES).map(E::read)
     }
 
-    /// Entries before those in memory.
+    /// Returns the number of entries that precede those in memory.
     #[must_use]
     pub fn entries_on_disk(&self) -> usize {
         self.written as usize / E::BYTES
@@ -214,13 +212,13 @@ impl<E: Entry> FileTail<E> {
 }
 
 impl FileTail<AbortedTxn> {
-    /// What is on the disk of it now.
+    /// Returns the entry count and checksums of the part that is on disk.
     #[must_use]
     pub fn on_disk(&self) -> AbortedIndex {
         AbortedIndex { entries: self.entries_on_disk(), sums: self.check.clone() }
     }
 
-    /// What is once all is written.
+    /// Returns the entry count and checksums that the file will have once it is fully written.
     #[must_use]
     pub fn whole(&self) -> AbortedIndex {
         let mut sums = self.check.clone();
@@ -228,28 +226,28 @@ impl FileTail<AbortedTxn> {
         AbortedIndex { entries: self.entries(), sums }
     }
 
-    /// Whether its encoding has sums.
+    /// Returns whether the encoding includes checksums.
     #[must_use]
     pub fn has_sums(&self) -> bool {
         self.check.has_any()
     }
 }
 
-/// The indexes of a segment that still grows (or waits to be written out after its roll).
+/// The indexes of an active segment, or of a rolled segment that is not fully written yet.
 ///
-/// Call [`IndexTail::on_batch`] for every batch in order; a batch before `end` is ignored, so
-/// replay may repeat. A checkpoint's tail must be the one at the checkpoint's position.
+/// Call [`IndexTail::on_batch`] for every batch in order. Batches before `end` are ignored, so replay is idempotent.
+/// A checkpoint must store the tail as of the checkpoint's own position.
 ///
-/// Checkpoint encoding, big-endian:
+/// The checkpoint encoding is big-endian:
 ///
-/// | bytes | field |
+/// | Bytes | Field |
 /// |---|---|
-/// | 0 | version, 1; 2 with aborted transactions; 3 with sums of those on the disk |
-/// | 1–8 | base offset |
-/// | 9–12 | position after the last batch counted |
-/// | 13–48 | pace: bytes since the last entry (4), largest timestamp (8) and offset (8), last time entry (8), counts of both (4 + 4) |
-/// | … | offset index, then time index, from version 2 on then aborted transactions: bytes on disk (4), length (4), held bytes |
-/// | … | with version 3: [`GroupChecksums`], 4 each |
+/// | 0 | Version: 1; 2 with aborted transactions; 3 with checksums of their on-disk entries |
+/// | 1–8 | Base offset |
+/// | 9–12 | Position after the last indexed batch |
+/// | 13–48 | [`IndexInterval`]: bytes since the last entry (4), maximum timestamp (8) and its offset (8), last time entry (8), both entry counts (4 + 4) |
+/// | … | For the offset index, the time index and, from version 2, the aborted transactions: bytes on disk (4), length in memory (4), bytes in memory |
+/// | … | In version 3: [`GroupChecksums`], 4 bytes each |
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IndexTail {
     base: Offset,
@@ -259,7 +257,7 @@ pub struct IndexTail {
     pub offsets: FileTail<OffsetEntry>,
     /// The time index.
     pub times: FileTail<TimeEntry>,
-    /// Transactions whose markers lie in the segment, and that were aborted.
+    /// The aborted transactions whose markers are in this segment.
     pub aborted: FileTail<AbortedTxn>,
 }
 
@@ -268,7 +266,7 @@ const VERSION_WITH_ABORTED: u8 = 2;
 const VERSION_WITH_SUMS: u8 = 3;
 
 impl IndexTail {
-    /// The indexes of a segment without batches.
+    /// Creates the indexes of an empty segment.
     #[must_use]
     pub fn new(base: Offset) -> IndexTail {
         IndexTail {
@@ -281,14 +279,14 @@ impl IndexTail {
         }
     }
 
-    /// Those of a segment whose batches are all to be counted again, but for what was aborted.
+    /// Creates empty offset and time indexes for reindexing a segment, and keeps its existing `aborted` index.
     #[must_use]
     pub fn begun(base: Offset, aborted: FileTail<AbortedTxn>) -> IndexTail {
         IndexTail { aborted, ..IndexTail::new(base) }
     }
 
-    /// The indexes of a segment that was cut, as they were right before the batch that the last offset entry names:
-    /// count the batches from there on. Those before it may be counted too, and are ignored.
+    /// Restores a truncated segment's indexes to their state just before the batch of the last offset entry. The
+    /// caller must pass the batches from there on to `on_batch`. Earlier batches are ignored.
     #[must_use]
     pub fn resumed(
         base: Offset,
@@ -304,32 +302,32 @@ impl IndexTail {
         IndexTail { base, end, pace, offsets, times, aborted }
     }
 
-    /// The segment's base offset.
+    /// Returns the segment's base offset.
     #[must_use]
     pub fn base(&self) -> Offset {
         self.base
     }
 
-    /// How far it is towards its next entries.
+    /// Returns the state that decides when the next index entries are due.
     #[must_use]
     pub fn pace(&self) -> &IndexInterval {
         &self.pace
     }
 
-    /// The position after the last batch counted, in bytes.
+    /// Returns the byte position after the last indexed batch.
     #[must_use]
     pub fn end(&self) -> u32 {
         self.end
     }
 
-    /// The largest timestamp counted, and the last offset of its batch.
+    /// Returns the maximum timestamp so far, and the last offset of its batch.
     #[must_use]
     pub fn max_timestamp(&self) -> TimestampOffset {
         self.pace.max()
     }
 
-    /// Counts the batch at `position` and adds the entries that are due. Returns false, and does
-    /// nothing, for a batch counted before, and for one whose length or offsets cannot be true.
+    /// Processes the batch at `position`, and adds any index entries that are due. Returns false and does nothing if
+    /// the batch was already processed, or if its length or offsets are invalid.
     pub fn on_batch(&mut self, header: &BatchHeader, position: u32, interval_bytes: u32) -> bool {
         let Some(bytes) = header.total_bytes().and_then(|n| u32::try_from(n).ok()) else { return false };
         let relative = self.relative(header.last_offset());
@@ -345,29 +343,32 @@ impl IndexTail {
         true
     }
 
-    /// The next batch begins at `position`, or the segment ends there. If batches before it could not be counted, they are
-    /// taken to reach `timestamp` ms: a search by time that looks in vain goes on, one that does not look misses records.
+    /// Accounts for any unreadable batches before `position`, which is the start of the next batch or the end of the
+    /// segment.
+    ///
+    /// Their maximum timestamp is assumed to be `timestamp`. An overestimate only makes a timestamp lookup scan
+    /// further, while an underestimate makes it miss records.
     pub fn on_unread(&mut self, position: u32, timestamp: i64) {
         if position > self.end {
             self.pace.raise(timestamp);
         }
     }
 
-    /// Adds a transaction that was aborted by the batch that was counted last.
+    /// Adds the transaction aborted by the most recently processed batch.
     pub fn on_aborted(&mut self, transaction: AbortedTxn) {
         if self.aborted.last().is_none_or(|last| last.last < transaction.last) {
             self.aborted.push(transaction);
         }
     }
 
-    /// Adds the time entry that a roll or a clean stop owes. Idempotent.
+    /// Adds the final time index entry on a roll or clean shutdown. Idempotent.
     pub fn finish(&mut self) {
         let due = self.pace.time_due();
         self.add_time(due);
     }
 
-    /// The offset index's answer for `target`: the batch at the found position ends at or before it.
-    /// `Found(None)` means: begin at position 0.
+    /// Looks up `target` in the offset index. The batch at the resulting position ends at or before `target`.
+    /// `Found(None)` means that the scan starts at position 0.
     #[must_use]
     pub fn lookup_offset(&self, target: Offset) -> Lookup<OffsetEntry> {
         let relative = target.0.saturating_sub(self.base.0);
@@ -378,13 +379,13 @@ impl IndexTail {
         }
     }
 
-    /// The time index's answer for `target`: records up to the found offset are no younger.
+    /// Looks up `target` in the time index. No record up to the resulting offset has a later timestamp.
     #[must_use]
     pub fn lookup_time(&self, target: i64) -> Lookup<TimeEntry> {
         self.times.lookup(target)
     }
 
-    /// Appends the checkpoint's bytes.
+    /// Appends the checkpoint encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(match self.aborted.is_empty() {
             true => VERSION,
@@ -402,10 +403,11 @@ impl IndexTail {
         }
     }
 
-    /// Reads what [`IndexTail::encode`] wrote, from the start of `bytes`; returns the bytes used.
+    /// Decodes the output of [`IndexTail::encode`] from the start of `bytes`. Also returns the number of bytes
+    /// consumed.
     ///
     /// # Errors
-    /// If the bytes end early or contradict themselves.
+    /// If the input is truncated or inconsistent.
     pub fn decode(bytes: &[u8]) -> Result<(IndexTail, usize), Malformed> {
         let mut from = Cursor::new(bytes);
         let malformed = from.malformed("index tail version");
@@ -454,7 +456,7 @@ mod tests {
         Batch { base: BASE + 10 * i, records: 10, bytes: 100, max_timestamp: 5_000 + i, ..Batch::default() }
     }
 
-    /// A tail with `count` batches of 100 bytes and 10 records, an entry every second batch.
+    /// Creates a tail with `count` batches of 100 bytes and 10 records. Every second batch gets an index entry.
     fn grown(count: i64) -> IndexTail {
         let mut tail = IndexTail::new(Offset(BASE));
         for i in 0..count {
@@ -463,7 +465,7 @@ mod tests {
         tail
     }
 
-    /// Writes full blocks as the segment writer does, into the files.
+    /// Writes the full blocks to the in-memory files, as the segment writer would.
     fn write_out(tail: &mut IndexTail, offsets: &mut Vec<u8>, times: &mut Vec<u8>) {
         if let Some((at, bytes)) = tail.offsets.full_blocks() {
             offsets.truncate(at as usize);
@@ -478,9 +480,9 @@ mod tests {
     }
 
     #[test]
-    fn entries_follow_the_interval_as_kafka_places_them() {
+    fn entries_are_placed_at_the_index_interval_as_in_kafka() {
         let mut tail = grown(5);
-        // 200 bytes lie before batch 2, 200 more before batch 4.
+        // Batches 2 and 4 are indexed, because each follows 200 bytes since the previous entry.
         let (at, bytes) = tail.offsets.unwritten();
         assert_eq!((at, bytes), (0, &[0, 0, 0, 29, 0, 0, 0, 200, 0, 0, 0, 49, 0, 0, 1, 144][..]));
         assert_eq!(tail.times.entries(), 2);
@@ -495,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn timestamps_that_do_not_rise_get_no_entry() {
+    fn non_increasing_timestamps_get_no_time_index_entry() {
         let mut tail = IndexTail::new(Offset(0));
         for i in 0..10 {
             let header = Batch { base: i, max_timestamp: 100 - i, ..Batch::default() }.header();
@@ -506,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_counts_once_and_lies_count_never() {
+    fn repeated_batches_and_batches_with_invalid_offsets_are_ignored() {
         let mut tail = grown(5);
         let before = tail.clone();
         assert!(!tail.on_batch(&batch(4).header(), 400, 150));
@@ -516,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn lookups_agree_wherever_the_entry_lies() {
+    fn lookups_give_the_same_result_in_memory_and_on_disk() {
         let whole = grown(3_000);
         let (mut offsets, mut times) = (Vec::new(), Vec::new());
         let mut split = IndexTail::new(Offset(BASE));
@@ -557,7 +559,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_carries_the_tail() {
+    fn tail_round_trips_and_malformed_encodings_are_rejected() {
         let mut tail = grown(3_000);
         let (mut offsets, mut times) = (Vec::new(), Vec::new());
         write_out(&mut tail, &mut offsets, &mut times);

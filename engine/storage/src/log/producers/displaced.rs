@@ -1,7 +1,8 @@
-//! Batches that later ones have pushed out of their producers' entries, for as long as those later ones may be taken back.
+//! Batches that newer batches have evicted from their producer's entry. They are kept while the producer state may
+//! still need to be rolled back.
 //!
-//! A checkpoint stores the producers as of the end of the segment, and a cut leaves them as of an offset above the high watermark.
-//! Either may lie any number of batches back.
+//! A checkpoint stores the producer state as of the end of the written segments, and a truncation restores it as of
+//! an offset above the high watermark. Either point can be any number of batches in the past.
 
 use std::collections::VecDeque;
 
@@ -10,22 +11,24 @@ use base::record::HEADER_BYTES;
 
 use super::entry::BatchMetadata;
 
-/// So many are kept that only a cut can ask for. One that goes further back reads the log.
+/// The number of evicted batches kept only in case of a truncation. A deeper truncation has to read the log.
 const WRITTEN_MAX: usize = 128;
 
-/// A batch, and which one took its place.
+/// A batch that was evicted from its producer's entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct DisplacedBatch {
     pub(super) producer: i64,
     pub(super) batch: BatchMetadata,
-    /// The last offset of the later batch.
+    /// The last offset of the batch that evicted it.
     pub(super) by: Offset,
 }
 
-// Beyond `WRITTEN_MAX` there is one for each batch that waits in the pool for its segment: the pool's size is their limit.
+// Beyond `WRITTEN_MAX`, there is at most one of these per unwritten batch in the buffer pool. Each is smaller than a
+// batch header, so the pool's size bounds their memory.
 const _: () = assert!(size_of::<DisplacedBatch>() < HEADER_BYTES);
 
-/// Ascending by [`DisplacedBatch::by`]. Those of a producer go on without a gap in its entry.
+/// The displaced batches, sorted by [`DisplacedBatch::by`]. A producer's displaced batches precede the batches in its
+/// producer entry without a gap.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct DisplacedBatches {
     batches: VecDeque<DisplacedBatch>,
@@ -50,12 +53,12 @@ impl DisplacedBatches {
         }
     }
 
-    /// Those that batches at or above `offset` pushed out, oldest first.
+    /// Returns the batches evicted by batches at or above `offset`, oldest first.
     pub(super) fn from(&self, offset: Offset) -> impl Iterator<Item = &DisplacedBatch> {
         self.batches.range(self.batches.partition_point(|pushed| pushed.by < offset)..)
     }
 
-    /// Keeps those of some producers, and no more memory than they need.
+    /// Keeps only the batches of known producers, and releases unused memory.
     pub(super) fn retain(&mut self, is_known: impl Fn(i64) -> bool) {
         self.batches.retain(|pushed| is_known(pushed.producer));
         self.batches.shrink_to_fit();

@@ -1,4 +1,4 @@
-//! One producer.
+//! The state of one producer in a partition.
 
 use base::Offset;
 use base::record::BatchHeader;
@@ -6,29 +6,29 @@ use smallvec::SmallVec;
 
 use super::marker::{CompletedTxn, MarkerMetadata, StateBeforeMarker};
 
-/// Batches remembered per producer: Kafka's limit on requests in flight with idempotence.
+/// The number of batches kept per producer, which is Kafka's limit on in-flight requests of an idempotent producer.
 pub const BATCHES_KEPT: usize = 5;
 
-/// No transaction coordinator has written a marker for this producer.
+/// The coordinator epoch of a producer for which no marker has been written.
 pub const NO_COORDINATOR_EPOCH: i32 = -1;
 
-/// A batch, as far as a retry must recognise it.
+/// The fields of a batch that are needed to detect a retry of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchMetadata {
-    /// The epoch it came with.
+    /// The producer epoch.
     pub epoch: i16,
-    /// Its last record's sequence number, from 0.
+    /// The sequence number of the last record. Never negative.
     pub last_sequence: i32,
-    /// Its last record's offset.
+    /// The offset of the last record.
     pub last_offset: Offset,
-    /// Last − first, of offsets and of sequence numbers alike; from 0.
+    /// The last offset minus the first, which is also the difference of the sequence numbers. Never negative.
     pub offset_delta: i32,
-    /// Its largest timestamp, ms.
+    /// The maximum timestamp, in milliseconds.
     pub timestamp: i64,
 }
 
 impl BatchMetadata {
-    /// The memo of a batch that has its final offset.
+    /// Extracts the metadata of a batch whose offsets have been assigned.
     #[must_use]
     pub fn of(header: &BatchHeader) -> BatchMetadata {
         BatchMetadata {
@@ -40,7 +40,7 @@ impl BatchMetadata {
         }
     }
 
-    /// Its first record's sequence number.
+    /// Returns the sequence number of the first record.
     #[must_use]
     pub fn first_sequence(&self) -> i32 {
         if self.last_sequence < self.offset_delta {
@@ -50,41 +50,42 @@ impl BatchMetadata {
         }
     }
 
-    /// Its first record's offset.
+    /// Returns the offset of the first record.
     #[must_use]
     pub fn base_offset(&self) -> Offset {
         Offset(self.last_offset.0.saturating_sub(i64::from(self.offset_delta)))
     }
 }
 
-/// The last sequence number of a batch: 0 follows 2^31 − 1.
+/// Returns a batch's last sequence number. Sequence numbers wrap from 2^31 − 1 to 0.
 pub(super) fn last_sequence(header: &BatchHeader) -> i32 {
     let (first, delta) = (header.base_sequence(), header.last_offset_delta().max(0));
     first.checked_add(delta).unwrap_or_else(|| delta - (i32::MAX - first) - 1)
 }
 
-/// Whether `next` may follow `last` (−1: nothing yet).
+/// Returns whether `next` directly follows `last`, which is −1 if there is no previous batch.
 pub(super) fn in_sequence(last: i32, next: i32) -> bool {
     next == last.wrapping_add(1).max(0)
 }
 
-/// What is remembered of one producer.
+/// The state of one producer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProducerEntry {
-    /// Its current epoch.
+    /// The current producer epoch.
     pub epoch: i16,
-    /// Oldest first. Those of an older epoch recognise nothing any more; they are kept so that the
-    /// state before the epoch's first batches is still known to a checkpoint.
+    /// The most recent batches, oldest first. Batches of an older epoch no longer match retries, but let a checkpoint
+    /// restore the state before the current epoch.
     pub(super) batches: SmallVec<[BatchMetadata; BATCHES_KEPT]>,
-    /// All of the current epoch was seen, from sequence 0 on: what is not above the last sequence is there.
+    /// Whether the current epoch was seen from sequence 0, so that every sequence number up to the last is known to
+    /// be in the log.
     pub(super) is_whole: bool,
-    /// There are batches of the current epoch, and none of them is remembered: any may be next.
+    /// Whether the current epoch has batches in the log but none in this entry. Any sequence number is then accepted.
     pub(super) is_forgotten: bool,
-    /// The epoch of the coordinator that wrote its last marker, or [`NO_COORDINATOR_EPOCH`].
+    /// The epoch of the coordinator that wrote the producer's last marker, or [`NO_COORDINATOR_EPOCH`].
     pub coordinator_epoch: i32,
-    /// When it was last heard of, in its records' time, ms.
+    /// The timestamp of the producer's last batch or marker, in milliseconds.
     pub last_timestamp: i64,
-    /// Where its open transaction began; `None` outside of one.
+    /// The first offset of the producer's open transaction, if there is one.
     pub txn_first_offset: Option<Offset>,
     pub(super) marker: Option<MarkerMetadata>,
 }
@@ -103,33 +104,33 @@ impl ProducerEntry {
         }
     }
 
-    /// The offset of its last marker, as far as one is remembered.
+    /// Returns the offset of the producer's last marker, if known.
     #[must_use]
     pub fn last_marker(&self) -> Option<Offset> {
         self.marker.map(|marker| marker.offset)
     }
 
-    /// The batches that a retry is compared with, oldest first.
+    /// Returns the current epoch's batches, which retries are compared with, oldest first.
     pub fn batches(&self) -> impl DoubleEndedIterator<Item = &BatchMetadata> {
         self.batches.iter().filter(|batch| batch.epoch == self.epoch)
     }
 
-    /// The newest batch of the current epoch.
+    /// Returns the newest batch of the current epoch.
     #[must_use]
     pub fn last(&self) -> Option<&BatchMetadata> {
         self.batches.last().filter(|batch| batch.epoch == self.epoch)
     }
 
-    /// The last sequence number of the current epoch, −1 if it has none.
+    /// Returns the last sequence number of the current epoch, or −1 if there is none.
     #[must_use]
     pub fn last_sequence(&self) -> i32 {
         self.last().map_or(-1, |batch| batch.last_sequence)
     }
 
-    /// Where a batch ends at the latest whose last sequence number is `last`, if it is certain that it was appended under this epoch,
-    /// though perhaps so long ago that its place is forgotten.
+    /// If the sequence numbers `first..=last` were certainly appended in this epoch, returns an upper bound on their
+    /// end offset. Their exact offsets may no longer be known.
     pub(super) fn end_of_old(&self, first: i32, last: i32) -> Option<Offset> {
-        // Numbers that have wrapped are not compared.
+        // Ranges in which the sequence number wraps are not compared.
         if !self.is_whole || first < 0 || first > last || last > self.last_sequence() {
             return None;
         }
@@ -138,7 +139,7 @@ impl ProducerEntry {
         Some(if last < oldest.first_sequence() { oldest.base_offset() } else { holder.last_offset.plus(1) })
     }
 
-    /// Gives the batch that made room for this one.
+    /// Adds a batch, and returns the batch that it evicted, if any.
     pub(super) fn remember(&mut self, batch: BatchMetadata) -> Option<BatchMetadata> {
         if self.epoch != batch.epoch || self.last().is_none() {
             self.is_whole = batch.first_sequence() == 0;
@@ -151,13 +152,14 @@ impl ProducerEntry {
         oldest
     }
 
-    /// Where the epoch's first batch is still remembered, all of it is known.
+    /// Sets `is_whole` if the entry still holds the epoch's first batch.
     pub(super) fn learn_whole(&mut self) {
         let begins = self.batches().next().is_some_and(|oldest| oldest.first_sequence() == 0);
         self.is_whole |= begins;
     }
 
-    /// Takes over all but the batches, and those where it has none.
+    /// Copies the epoch and transaction state from `other`. Its batches are copied only if this entry has none in
+    /// that epoch.
     pub(super) fn adopt(&mut self, other: &ProducerEntry) {
         self.is_whole &= self.epoch == other.epoch;
         (self.epoch, self.last_timestamp) = (other.epoch, other.last_timestamp);
@@ -168,7 +170,7 @@ impl ProducerEntry {
         }
     }
 
-    /// What a marker is about to change.
+    /// Captures the fields that a marker will change.
     pub(super) fn before_marker(&self) -> StateBeforeMarker {
         StateBeforeMarker {
             epoch: self.epoch,
@@ -178,7 +180,7 @@ impl ProducerEntry {
         }
     }
 
-    /// A marker ends its transaction, if one is open.
+    /// Applies a marker, which ends the open transaction if there is one.
     pub(super) fn end(&mut self, marker: MarkerMetadata, coordinator_epoch: i32) {
         self.is_whole &= marker.epoch == self.epoch;
         self.is_forgotten &= marker.epoch == self.epoch;
@@ -187,8 +189,10 @@ impl ProducerEntry {
         self.marker = Some(marker);
     }
 
-    /// The entry as it was before everything at or above `offset`; `None` if it was not. `undone` is the first of its markers there,
-    /// `displaced` are the batches that those there pushed out, oldest first.
+    /// Returns the entry as it was before `offset`, or `None` if it did not exist then.
+    ///
+    /// `undone` is the producer's first marker at or above `offset`. `displaced` holds the batches evicted from that
+    /// offset on, oldest first.
     pub(super) fn below(
         &self,
         offset: Offset,
@@ -215,7 +219,8 @@ impl ProducerEntry {
             let batch = entry.batches.last().map(|last| (last.last_offset, last.epoch, last.timestamp));
             let marker = entry.marker.map(|last| (last.offset, last.epoch, last.timestamp));
             match batch.max(marker) {
-                // A transaction has one epoch, also where its first batches are forgotten.
+                // The epoch cannot change within a transaction, so keep it even if the transaction's first batches
+                // are no longer known.
                 Some((_, epoch, timestamp)) => {
                     entry.epoch = if is_open { entry.epoch } else { epoch };
                     entry.last_timestamp = timestamp;

@@ -1,44 +1,44 @@
-//! What is remembered of a marker: enough to judge what comes later, and to know how all was before it.
+//! The stored state of transaction markers, used to validate later batches and to roll the producer state back.
 
 use base::Offset;
 
 use crate::log::index::AbortedTxn;
 
-/// A marker of a transaction coordinator.
+/// A transaction marker in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct MarkerMetadata {
     pub(super) offset: Offset,
-    /// The producer's epoch from then on.
+    /// The producer's epoch from this marker on.
     pub(super) epoch: i16,
     pub(super) timestamp: i64,
 }
 
-/// What a marker changed of its producer.
+/// The previous values of the producer fields that a marker changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct StateBeforeMarker {
-    /// −1 if nothing was known of it.
+    /// −1 if the producer was unknown before the marker.
     pub(super) epoch: i16,
     pub(super) coordinator_epoch: i32,
     pub(super) last_timestamp: i64,
     pub(super) marker: Option<MarkerMetadata>,
 }
 
-/// The end of a producer's transaction, or a marker where nothing was open.
+/// A completed transaction, or a marker that was written while no transaction was open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CompletedTxn {
     pub(super) producer: i64,
-    /// Where the transaction began.
+    /// The transaction's first offset, or `None` if no transaction was open.
     pub(super) first: Option<Offset>,
     /// The marker's offset.
     pub(super) marker: Offset,
     pub(super) committed: bool,
-    /// Below it no transaction was open when this one ended.
+    /// The last stable offset just after this transaction ended.
     pub(super) last_stable: Offset,
     pub(super) before: StateBeforeMarker,
 }
 
 impl CompletedTxn {
-    /// What a reader of committed records must know of it.
+    /// Returns the transaction's `.txnindex` entry, if it was aborted.
     pub(super) fn aborted(&self) -> Option<AbortedTxn> {
         let first = self.first.filter(|_| !self.committed)?;
         let CompletedTxn { producer, marker, last_stable, .. } = *self;

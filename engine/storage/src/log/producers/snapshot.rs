@@ -1,13 +1,13 @@
-//! Kafka's `.snapshot` file: the producer state just before the offset in its name.
+//! Kafka's `.snapshot` file, which holds the producer state just before the offset in its name.
 //!
-//! | bytes | field |
+//! | Bytes | Field |
 //! |---|---|
-//! | 0–1 | version, 1 |
-//! | 2–5 | CRC-32C of byte 6 to the end |
-//! | 6–9 | count |
-//! | … | each 46: producer id 8, epoch 2, last sequence 4, last offset 8, offset delta 4, timestamp 8, coordinator epoch 4, first offset of the open transaction 8 (−1 none) |
+//! | 0–1 | Version, 1 |
+//! | 2–5 | CRC-32C from byte 6 to the end |
+//! | 6–9 | Number of producers |
+//! | 46 each | Producer ID (8), epoch (2), last sequence (4), last offset (8), offset delta (4), timestamp (8), coordinator epoch (4), first offset of the open transaction or −1 (8) |
 //!
-//! It holds one batch per producer, so a table read from it recognises only the last one as a retry.
+//! The file stores one batch per producer, so a table loaded from it detects retries only of that batch.
 
 use std::collections::VecDeque;
 
@@ -23,7 +23,7 @@ const ENTRIES_AT: usize = 6;
 const ENTRY_BYTES: usize = 46;
 
 impl ProducerTable {
-    /// The bytes of a `.snapshot` file.
+    /// Encodes the table as a `.snapshot` file.
     #[must_use]
     pub fn encode_snapshot(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(ENTRIES_AT + 4 + ENTRY_BYTES * self.len());
@@ -46,10 +46,11 @@ impl ProducerTable {
         out
     }
 
-    /// Reads a whole `.snapshot` file. Of more producers than a table holds, the latest stay.
+    /// Decodes a `.snapshot` file. If it has more producers than a table can hold, the most recently active ones are
+    /// kept.
     ///
     /// # Errors
-    /// If the version, the checksum, the count or a field is wrong.
+    /// If the version, the checksum, the count or a field is invalid.
     pub fn decode_snapshot(bytes: &[u8]) -> Result<ProducerTable, Malformed> {
         const WHAT: &str = "producer snapshot";
         let mut from = Cursor::new(bytes);
@@ -90,7 +91,7 @@ impl ProducerTable {
             table.insert(producer, entry);
         }
         if table.sorted().iter().any(|(_, entry)| entry.txn_first_offset.is_some()) {
-            // Nothing else is known of what ended before.
+            // A snapshot has no history of completed transactions.
             table.restore_transactions(Offset(i64::MAX), VecDeque::new());
         }
         Ok(table)
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_kafkas() {
+    fn snapshot_uses_kafka_format() {
         let bytes = table().encode_snapshot();
         assert_eq!(bytes.len(), 10 + 2 * 46);
         assert_eq!(bytes[..2], [0, 1]);
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_batch_of_each_producer_survives() {
+    fn snapshot_preserves_the_last_batch_of_each_producer() {
         let read = ProducerTable::decode_snapshot(&table().encode_snapshot()).expect("sound");
         assert_eq!(read.encode_snapshot(), table().encode_snapshot());
         let retry =
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn truncated_corrupt_or_inconsistent_snapshot_is_rejected() {
         let sound = table().encode_snapshot();
         for at in 0..sound.len() {
             assert!(ProducerTable::decode_snapshot(&sound[..at]).is_err(), "cut at {at}");
@@ -155,7 +156,7 @@ mod tests {
             flipped[at] ^= 0x40;
             assert!(ProducerTable::decode_snapshot(&flipped).is_err(), "flipped at {at}");
         }
-        // With a matching checksum: a huge count, a negative delta, one producer twice.
+        // Invalid contents with a valid checksum: a huge count, a negative delta, and a duplicate producer.
         let lies: [(usize, Vec<u8>); 3] =
             [(6, vec![0xFF; 4]), (32, vec![0xFF; 4]), (56, 3_i64.to_be_bytes().to_vec())];
         for (at, lie) in lies {

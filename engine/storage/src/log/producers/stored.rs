@@ -1,22 +1,29 @@
-//! The table in a checkpoint: all batches that a retry is recognised by.
+//! The checkpoint encoding of the producer table. Unlike a `.snapshot`, it includes every batch that is used to
+//! detect retries.
 //!
-//! | bytes | field |
+//! | Bytes | Field |
 //! |---|---|
-//! | 0 | version: 1, or 2 of a log that ever had a transaction, or has more than 4,096 producers |
-//! | 1–4 | count of producers |
-//! | … | each: producer id 8, epoch 2, coordinator epoch 4, last timestamp 8, first offset of the open transaction 8 (−1 none; −2 none, and all of the epoch was seen), count of batches 1 |
-//! | … | each batch: epoch 2, last sequence 4, last offset 8, offset delta 4, timestamp 8 |
+//! | 0 | Version: 1, or 2 if the log has ever had a transaction or has more than 4,096 producers |
+//! | 1–4 | Number of producers |
+//! | … | Per producer: ID (8), epoch (2), coordinator epoch (4), last timestamp (8), first offset of the open transaction (8), number of batches (1) |
+//! | … | Per batch: epoch (2), last sequence (4), last offset (8), offset delta (4), timestamp (8) |
 //!
-//! Version 2 has behind each producer's first offset a flag (1 all of the epoch was seen · 2 a marker follows: offset 8, epoch 2,
-//! timestamp 8 · 4 there are batches of the epoch, and none is remembered), and behind the last producer the ends of transactions that may not be on all replicas:
+//! Without an open transaction, the first offset is −1, or −2 if the epoch was seen from sequence 0. Version 2 adds a
+//! flags byte after that offset:
 //!
-//! | bytes | field |
+//! - 1: the epoch was seen from sequence 0.
+//! - 2: a marker follows, as offset (8), epoch (2) and timestamp (8).
+//! - 4: the epoch has batches in the log, but none is stored here.
+//!
+//! After the last producer, version 2 lists the completed transactions whose markers may not be on all replicas:
+//!
+//! | Bytes | Field |
 //! |---|---|
-//! | 8 | every end from this offset on is remembered |
-//! | 4 | count |
-//! | … | each: producer id 8, first offset 8 (−1 none was open), marker's offset 8, last stable offset 8, flag 1 (1 committed · 2 a marker follows), of the producer before it: epoch 2, coordinator epoch 4, last timestamp 8, and its last marker |
+//! | 8 | The offset from which the list is complete |
+//! | 4 | Count |
+//! | … | Per transaction: producer ID (8), first offset or −1 (8), marker offset (8), last stable offset (8), flags (1: committed, 2: a marker follows), then the producer's previous marker, epoch (2), coordinator epoch (4) and last timestamp (8) |
 //!
-//! Producers rise by id, a producer's batches by offset. The checkpoint has its own checksum.
+//! Producers are sorted by ID, and their batches by offset. The checkpoint's own checksum covers this data.
 
 use std::collections::VecDeque;
 
@@ -31,36 +38,36 @@ use crate::log::cursor::Cursor;
 
 const VERSION: u8 = 1;
 const VERSION_WITH_TRANSACTIONS: u8 = 2;
-/// Releases that know version 1 alone refuse more.
+/// Releases that support only version 1 reject a table with more producers than this.
 const PRODUCERS_IN_VERSION_1: usize = 4096;
 const ENTRY_BYTES_MIN: usize = 31;
 const ENDED_BYTES_MIN: usize = 47;
 
-/// In the place of an open transaction's first offset: there is none. Earlier versions take any negative number for that.
+/// Stored instead of a first offset if no transaction is open. Older releases read any negative value this way.
 const NO_TRANSACTION: i64 = -1;
 
-/// The same, and all of the producer's epoch was seen.
+/// Like `NO_TRANSACTION`, and the producer's epoch was seen from sequence 0.
 const NO_TRANSACTION_AND_WHOLE: i64 = -2;
 
-/// Flags of a producer: all of its epoch was seen.
+/// Producer flag: the current epoch was seen from sequence 0.
 const WHOLE: u8 = 1;
-/// Flags of a producer: none of its epoch's batches is remembered.
+/// Producer flag: the current epoch has batches in the log, but none in the entry.
 const FORGOTTEN: u8 = 4;
-/// Flags of an end: it was committed.
+/// Transaction flag: the transaction was committed.
 const COMMITTED: u8 = 1;
-/// Flags of both: a marker follows.
+/// Producer and transaction flag: a marker follows the flags byte.
 const MARKER: u8 = 2;
 
 const WHAT: &str = "producer table";
 
 impl ProducerTable {
-    /// Whether releases before transactions cannot read it.
+    /// Returns whether the table needs encoding version 2, which releases without transaction support cannot read.
     #[must_use]
     pub fn is_of_version_2(&self) -> bool {
         self.has_transactions() || self.len() > PRODUCERS_IN_VERSION_1
     }
 
-    /// Appends the checkpoint's bytes.
+    /// Appends the checkpoint encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let none = Transactions::default();
         let transactions = self.is_of_version_2().then(|| self.transactions.as_deref().unwrap_or(&none));
@@ -94,10 +101,11 @@ impl ProducerTable {
         }
     }
 
-    /// Reads what [`ProducerTable::encode`] wrote, from the start of `bytes`; returns the bytes used.
+    /// Decodes the output of [`ProducerTable::encode`] from the start of `bytes`. Also returns the number of bytes
+    /// consumed.
     ///
     /// # Errors
-    /// If the bytes end early or contradict themselves.
+    /// If the input is truncated or inconsistent.
     pub fn decode(bytes: &[u8]) -> Result<(ProducerTable, usize), Malformed> {
         let mut from = Cursor::new(bytes);
         let malformed = from.malformed("producer table version");
@@ -231,11 +239,11 @@ fn decode_entry(from: &mut Cursor<'_>, has_transactions: bool) -> Result<Produce
         }
         entry.batches.push(batch);
     }
-    // A marker may have raised the epoch since.
+    // Only a marker can raise the epoch above that of the last batch.
     if entry.batches.last().is_some_and(|last| last.epoch != entry.epoch) && !has_transactions {
         return Err(malformed);
     }
-    // Earlier versions did not say so.
+    // Older releases did not store `is_whole`, so derive it.
     entry.learn_whole();
     Ok(entry)
 }
@@ -258,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn every_batch_survives() {
+    fn encoding_preserves_every_batch() {
         let mut bytes = Vec::new();
         table().encode(&mut bytes);
         let used = bytes.len();
@@ -267,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn any_damage_is_an_error_or_a_sound_table() {
+    fn corrupt_encoding_is_rejected_or_decodes_to_a_consistent_table() {
         let mut sound = Vec::new();
         table().encode(&mut sound);
         for cut in 0..sound.len() {

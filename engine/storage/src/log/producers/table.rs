@@ -1,4 +1,4 @@
-//! All producers of a partition.
+//! The producer state table of a partition.
 
 use base::record::BatchHeader;
 use base::{Offset, WallMs};
@@ -10,80 +10,82 @@ use super::error::ProducerError;
 use super::marker::CompletedTxn;
 use super::transactions::Transactions;
 
-/// Producers remembered per partition. One more, and those that have been silent longest are forgotten:
-/// their next batch is accepted whatever its sequence, as after an expiry.
+/// The maximum number of producers tracked per partition. Beyond it, the least recently active producers are evicted.
+/// As after an expiry, their next batch is accepted with any sequence number.
 pub const PRODUCERS_MAX: usize = 16 * 1024;
 
-/// Transactions that a partition has open at most: their producers are not forgotten, so there must be others.
+/// The maximum number of open transactions per partition. Their producers cannot be evicted, so the table must leave
+/// space for others.
 pub const OPEN_MAX: usize = PRODUCERS_MAX / 2;
 
-/// One in so many is forgotten at once, so that a full table does not search at every new producer.
+/// A full table evicts `1 / EVICTED_SHARE` of its idle producers at once, to avoid a scan for every new producer.
 const EVICTED_SHARE: usize = 16;
 
-/// Producers that were refused before anything was known of them: one more, and those before it are forgotten.
+/// The maximum number of unknown producers with a rejected batch that are tracked. The list is cleared when it is
+/// full.
 const REFUSED_MAX: usize = 256;
 
-/// What to do with a batch.
+/// The result of checking a batch's sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SequenceVerdict {
-    /// It is new.
+    /// The batch is new and can be appended.
     Append,
-    /// It is a retry: answer with these and append nothing.
+    /// The batch is a retry. Respond with the original offsets instead of appending it.
     Duplicate {
-        /// The offset that the first attempt got.
+        /// The base offset of the original batch.
         base_offset: Offset,
-        /// The offset of its last record: answer once that is durable.
+        /// The last offset of the original batch. The response must wait until it is durable.
         last_offset: Offset,
-        /// Its largest timestamp, ms: with the broker's timestamps, when it was appended.
+        /// The original batch's maximum timestamp in milliseconds. With `LogAppendTime`, this is its append time.
         append_time: i64,
     },
 }
 
-/// The producers of a partition: `check` a batch, and if it is appended `apply` it.
+/// The producer state of a partition. Call `check` before appending a batch, and `apply` afterwards.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ProducerTable {
     pub(super) entries: FxHashMap<i64, ProducerEntry>,
     evicted: u64,
-    /// Of producers that are not among them: the epoch and the sequence that has to come first.
+    /// For unknown producers with a rejected batch, the epoch and sequence number that must be appended first.
     refused: FxHashMap<i64, (i16, i32)>,
-    /// `None` where no producer has sent more batches than its entry holds.
+    /// `None` until a producer has sent more batches than its entry holds.
     displaced: Option<Box<DisplacedBatches>>,
-    /// `None` where there never was any.
+    /// `None` if the partition has never had a transaction.
     pub(super) transactions: Option<Box<Transactions>>,
 }
 
 impl ProducerTable {
-    /// Nobody yet.
+    /// Creates an empty table.
     #[must_use]
     pub fn new() -> ProducerTable {
         ProducerTable::default()
     }
 
-    /// Producers remembered.
+    /// Returns the number of tracked producers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether none is.
+    /// Returns whether no producer is tracked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Producers forgotten for lack of room since this table was made.
+    /// Returns the number of producers evicted for lack of capacity since the table was created.
     #[must_use]
     pub fn evicted(&self) -> u64 {
         self.evicted
     }
 
-    /// What is remembered of a producer.
+    /// Returns a producer's state.
     #[must_use]
     pub fn get(&self, producer: i64) -> Option<&ProducerEntry> {
         self.entries.get(&producer)
     }
 
-    /// All of them by producer id.
+    /// Returns all producers, sorted by ID.
     #[must_use]
     pub fn sorted(&self) -> Vec<(i64, &ProducerEntry)> {
         let mut sorted: Vec<_> = self.entries.iter().map(|(&producer, entry)| (producer, entry)).collect();
@@ -91,10 +93,11 @@ impl ProducerTable {
         sorted
     }
 
-    /// Judges a client's batch, whose base offset is not read. One without a producer id passes.
+    /// Validates the epoch and sequence number of a client's batch, ignoring its base offset. A batch without a
+    /// producer ID always passes.
     ///
     /// # Errors
-    /// [`ProducerError`]; the batch must not be appended.
+    /// [`ProducerError`] if the batch must be rejected.
     pub fn check(&self, header: &BatchHeader) -> Result<SequenceVerdict, ProducerError> {
         let producer = header.producer_id();
         let (epoch, first) = (header.producer_epoch(), header.base_sequence());
@@ -127,7 +130,7 @@ impl ProducerTable {
             return Err(ProducerError::InvalidEpoch { producer, current: entry.epoch, got: epoch });
         }
         let last = if epoch == entry.epoch { entry.last_sequence() } else { -1 };
-        // What a coordinator writes for a producer has no sequence.
+        // Batches that a coordinator writes on behalf of a producer have no sequence number.
         let is_free = first < 0 || epoch == entry.epoch && entry.is_forgotten;
         if !is_free && !in_sequence(last, first) {
             return Err(ProducerError::OutOfOrder { producer, epoch, last, got: first });
@@ -138,8 +141,10 @@ impl ProducerTable {
         Ok(SequenceVerdict::Append)
     }
 
-    /// A client's batch is refused, and will come again. Of a producer of which nothing is known any batch may be the first, so those
-    /// that are on their way behind this one would take its place, and it could never be appended.
+    /// Records that a client's batch was rejected and will be retried.
+    ///
+    /// An unknown producer may start at any sequence number. Without this record, its next in-flight batch would be
+    /// accepted first, and the retry could never be appended.
     pub fn refuse(&mut self, header: &BatchHeader) {
         let (producer, epoch) = (header.producer_id(), header.producer_epoch());
         let first = header.base_sequence();
@@ -155,8 +160,8 @@ impl ProducerTable {
         }
     }
 
-    /// Remembers an appended batch (header with its final offset). One at or below what is already
-    /// remembered of its producer is ignored, so replay may repeat.
+    /// Updates the table for an appended batch, whose offsets must be assigned. A batch that is not newer than its
+    /// producer's last batch is ignored, so replay is idempotent.
     pub fn apply(&mut self, header: &BatchHeader) {
         let (producer, attributes) = (header.producer_id(), header.attributes());
         if producer < 0 || attributes.is_control() {
@@ -190,8 +195,8 @@ impl ProducerTable {
         self.insert(producer, entry);
     }
 
-    /// Forgets producers not heard of, in their records' time, for `expiration_ms`
-    /// (`producer.id.expiration.ms`) and without an open transaction. Returns how many.
+    /// Removes the producers without an open transaction whose last timestamp is at least `expiration_ms` old
+    /// (`producer.id.expiration.ms`). Returns how many were removed.
     pub fn expire(&mut self, now: WallMs, expiration_ms: u64) -> usize {
         let before = self.entries.len();
         self.entries.retain(|_, entry| {
@@ -204,12 +209,12 @@ impl ProducerTable {
         before - self.entries.len()
     }
 
-    /// Nobody goes back below both offsets any more: see [`ProducerTable::settle`].
+    /// Drops the batch history that no checkpoint or truncation can need any more. See [`ProducerTable::settle`].
     pub(crate) fn settle_batches(&mut self, high_watermark: Offset, written: Offset) {
         self.displaced.iter_mut().for_each(|displaced| displaced.settle(high_watermark, written));
     }
 
-    /// A producer that is forgotten and comes back has a gap behind the batches of its earlier time.
+    /// Drops the evicted batches of removed producers. If such a producer returned, its history would have a gap.
     fn forget_displaced(&mut self) {
         let entries = &self.entries;
         self.displaced
@@ -217,7 +222,7 @@ impl ProducerTable {
             .for_each(|displaced| displaced.retain(|producer| entries.contains_key(&producer)));
     }
 
-    /// By producer, oldest first: the batches that those at or above `offset` pushed out.
+    /// Returns the batches evicted by batches at or above `offset`, grouped by producer and oldest first.
     fn displaced_from(&self, offset: Offset) -> FxHashMap<i64, Vec<BatchMetadata>> {
         let mut batches: FxHashMap<i64, Vec<BatchMetadata>> = FxHashMap::default();
         for pushed in self.displaced.iter().flat_map(|displaced| displaced.from(offset)) {
@@ -226,7 +231,8 @@ impl ProducerTable {
         batches
     }
 
-    /// The producers that may have batches below `offset`, none of which is remembered.
+    /// Returns the producers that may have batches below `offset`, but for which the table no longer holds any of
+    /// those batches.
     #[must_use]
     pub fn lost_below(&self, offset: Offset) -> Vec<i64> {
         let displaced = self.displaced_from(offset);
@@ -239,12 +245,13 @@ impl ProducerTable {
         self.entries.iter().filter(is_lost).map(|(producer, _)| *producer).collect()
     }
 
-    /// Takes a producer from `read`, which is the log's word on it. `later` knew it before a cut.
+    /// Restores a producer after a truncation from `read`, a table rebuilt by replaying the log. `later` is the table
+    /// from before the truncation.
     pub fn recall(&mut self, producer: i64, read: &ProducerTable, later: &ProducerTable) {
         let Some(mut entry) = read.get(producer).filter(|entry| entry.last().is_some()).cloned() else {
             return;
         };
-        // No snapshot says that.
+        // A `.snapshot` does not store `is_whole`, so take it from the table before the truncation.
         entry.is_whole |=
             later.get(producer).is_some_and(|later| later.is_whole && later.epoch == entry.epoch);
         match self.entries.get_mut(&producer) {
@@ -253,16 +260,19 @@ impl ProducerTable {
                 (ours.is_whole, ours.is_forgotten) = (entry.is_whole, false);
             }
             Some(_) => {}
-            // A transaction that was open there has kept its producer.
+            // A producer with a transaction open at this offset would still be in the table, so this one has none.
             None => self.insert(producer, ProducerEntry { txn_first_offset: None, ..entry }),
         }
     }
 
-    /// The table as if batches at or above `offset` never were: what a checkpoint at `offset` stores. Applying the later batches
-    /// again leads back here. Below what is [settled](ProducerTable::settle) it lacks those that are [lost](ProducerTable::lost_below).
+    /// Returns the table as it was before `offset`, which is what a checkpoint at that offset stores. Applying the
+    /// later batches to the result restores this table.
+    ///
+    /// Below the [settled](ProducerTable::settle) offset, the result lacks the producers that
+    /// [`ProducerTable::lost_below`] returns.
     #[must_use]
     pub fn snapshot_below(&self, offset: Offset) -> ProducerTable {
-        // The first marker of each producer that is not there yet: what it changed was so before it.
+        // Find each producer's first marker at or above `offset`, which holds the state to roll back to.
         let mut undone: FxHashMap<i64, &CompletedTxn> = FxHashMap::default();
         for ended in self.transactions.iter().flat_map(|transactions| transactions.ended_from(offset)) {
             undone.entry(ended.producer).or_insert(ended);
@@ -281,14 +291,16 @@ impl ProducerTable {
     }
 
     pub(super) fn insert(&mut self, producer: i64, entry: ProducerEntry) {
-        // What is replayed may have more open than are let in: of those that are left so many can be forgotten that the search pays.
+        // Replay can exceed `OPEN_MAX`. Scale the limit with the open transactions, so that each eviction scan frees
+        // enough producers to be worth its cost.
         if self.entries.len() >= PRODUCERS_MAX.max(2 * self.open_len()) {
             self.forget_oldest();
         }
         self.entries.insert(producer, entry);
     }
 
-    /// Forgets some of the producers whose last batch is oldest, and says how many. One with an open transaction is never among them.
+    /// Evicts some of the least recently active producers, and returns how many. Producers with an open transaction
+    /// are never evicted.
     pub fn forget_oldest(&mut self) -> usize {
         let newest = |entry: &ProducerEntry| {
             entry.batches.last().map(|batch| batch.last_offset).max(entry.last_marker())
@@ -308,7 +320,7 @@ impl ProducerTable {
     }
 }
 
-/// Whether a sequence number comes behind another one: 0 follows 2^31 − 1.
+/// Returns whether `sequence` comes after `other`, allowing for the wrap from 2^31 − 1 to 0.
 fn is_later(sequence: i32, other: i32) -> bool {
     let ahead = sequence.wrapping_sub(other) & i32::MAX;
     (1..1 << 30).contains(&ahead)
@@ -357,26 +369,26 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_without_a_producer_is_none_of_our_business() {
+    fn batch_without_a_producer_id_is_accepted_and_not_tracked() {
         let mut table = ProducerTable::new();
         assert_eq!(offer(&mut table, Batch::default()), Ok(SequenceVerdict::Append));
         assert!(table.is_empty());
     }
 
     #[test]
-    fn an_unknown_producer_may_begin_anywhere() {
+    fn unknown_producer_may_start_at_any_sequence() {
         let mut table = appended(&[batch(3, 1_234, 2, 0)]);
         assert_eq!(offer(&mut table, batch(3, 1_236, 1, 2)), Ok(SequenceVerdict::Append));
     }
 
     #[test]
-    fn what_follows_a_refused_batch_does_not_come_before_it() {
+    fn later_batch_cannot_overtake_a_rejected_first_batch() {
         let refused = |sequences: &[i32]| {
             let mut table = ProducerTable::new();
             sequences.iter().for_each(|&sequence| table.refuse(&batch(1, sequence, 2, 0).header()));
             table
         };
-        // The second pair wraps.
+        // The second pair crosses the sequence wrap.
         for (first, next) in [(0, 2), (i32::MAX - 1, 0)] {
             let mut table = refused(&[next, first]);
             assert_eq!(offer(&mut table, batch(1, next, 2, 0)), out_of_order(1, -1, next));
@@ -396,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_and_a_partial_overlap_are_out_of_order() {
+    fn sequence_gap_and_partial_overlap_are_out_of_order() {
         let mut table = appended(&[batch(0, 0, 10, 0)]);
         assert_eq!(offer(&mut table, batch(0, 11, 1, 10)), out_of_order(0, 9, 11));
         assert_eq!(offer(&mut table, batch(0, 0, 9, 10)), old(0, 0, 10), "all of it is there");
@@ -405,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn any_of_the_last_five_is_answered_with_its_offset() {
+    fn retry_of_any_of_the_last_five_batches_returns_the_original_offsets() {
         let mut table =
             appended(&(0..7).map(|i| batch(0, 3 * i, 3, 100 + 3 * i64::from(i))).collect::<Vec<_>>());
         for i in 2..7 {
@@ -421,9 +433,10 @@ mod tests {
         }
     }
 
-    /// A producer goes on with the next leader before it gives up on what the last one did not answer.
+    /// A producer may send newer batches to a new leader before it retries a batch that the old leader never
+    /// acknowledged.
     #[test]
-    fn an_old_retry_is_known_only_where_the_whole_epoch_was_seen() {
+    fn old_retry_is_a_duplicate_only_if_the_epoch_was_seen_from_sequence_zero() {
         let later = |from: i32| (from..from + 7).map(|i| batch(1, i, 1, i64::from(i))).collect::<Vec<_>>();
         let mut begun_later = appended(&later(3));
         assert_eq!(offer(&mut begun_later, batch(1, 3, 1, 50)), out_of_order(1, 9, 3));
@@ -442,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_that_are_settled_are_let_go_and_their_producer_is_lost_below_them() {
+    fn settle_drops_batch_history_and_limits_how_far_state_can_roll_back() {
         let mut table = appended(&(0..300).map(|i| batch(0, i, 1, i64::from(i))).collect::<Vec<_>>());
         let first_known =
             |table: &ProducerTable| (1..300).find(|at| table.lost_below(Offset(*at)).is_empty());
@@ -456,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_of_all_that_a_producer_had_in_flight_does_not_forget_it() {
+    fn truncating_all_in_flight_batches_keeps_the_producer_state() {
         let numbered = |numbers: std::ops::Range<i32>| numbers.map(|i| batch(0, i, 1, i64::from(i)));
         let mut cut = appended(&numbered(0..12).collect::<Vec<_>>()).snapshot_below(Offset(7));
         assert_eq!(offer(&mut cut, batch(0, 12, 1, 7)), out_of_order(0, 6, 12), "it would leave a gap");
@@ -465,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn sequences_wrap_after_the_largest() {
+    fn sequence_numbers_wrap_to_zero() {
         let mut table =
             appended(&[batch(0, i32::MAX - 4, 3, 0), batch(0, i32::MAX - 1, 5, 3), batch(0, 3, 1, 8)]);
         assert_eq!(offer(&mut table, batch(0, i32::MAX - 1, 5, 90)), duplicate(3, 7));
@@ -495,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_begins_at_zero_and_fences_the_old_one() {
+    fn new_epoch_starts_at_sequence_zero_and_fences_the_old_epoch() {
         let mut table = appended(&[batch(2, 0, 5, 0)]);
         assert_eq!(offer(&mut table, batch(3, 5, 1, 5)), out_of_order(3, -1, 5));
         assert_eq!(offer(&mut table, batch(3, 0, 5, 5)), Ok(SequenceVerdict::Append));
@@ -507,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn replay_changes_nothing_that_is_known() {
+    fn replaying_applied_batches_changes_nothing() {
         let batches: Vec<_> = (0..9).map(|i| batch(i / 5, i32::from(i % 5), 1, i64::from(i))).collect();
         let table = appended(&batches);
         let mut replayed = table.clone();
@@ -516,8 +529,8 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_and_the_batches_after_it_lead_back() {
-        // The epoch rises at offset 4.
+    fn snapshot_plus_later_batches_restores_the_table() {
+        // The producer epoch is bumped at offset 4.
         let batches: Vec<_> = (0..8).map(|i| batch(i / 4, i32::from(i % 4), 1, i64::from(i))).collect();
         let table = appended(&batches);
         for offset in 0..=8 {
@@ -531,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn the_silent_are_forgotten_by_their_records_time() {
+    fn idle_producers_expire_by_record_timestamp() {
         let mut table = appended(&[batch(0, 0, 1, 0)]);
         assert_eq!(table.expire(WallMs(1_000 + 499), 500), 0);
         assert_eq!(table.expire(WallMs(0), 500), 0);
@@ -540,7 +553,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_forgets_whoever_wrote_longest_ago() {
+    fn full_table_evicts_the_least_recently_active_producers() {
         let mut table = ProducerTable::new();
         let of = |producer: i64, sequence, base| Batch { producer, ..batch(0, sequence, 1, base) };
         let evicted = PRODUCERS_MAX / EVICTED_SHARE;

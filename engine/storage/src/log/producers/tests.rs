@@ -1,4 +1,4 @@
-//! Transactions: what is open, what has ended, and how all of it was at an earlier offset.
+//! Tests of transaction tracking, and of rolling the producer state back to an earlier offset.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::log::index::AbortedTxn;
 const ABORT: bool = false;
 const COMMIT: bool = true;
 
-/// What a log holds: a batch, or a marker.
+/// A log entry: a batch header, with the marker if it is a control batch.
 type Entry = (BatchHeader, Option<EndMarker>);
 
 fn data(producer: i64, producer_epoch: i16, sequence: i32, base: i64) -> Entry {
@@ -42,7 +42,7 @@ fn aborted(producer: i64, first: i64, last: i64, last_stable: i64) -> AbortedTxn
 }
 
 #[test]
-fn what_is_below_all_that_is_undecided_rises_with_the_high_watermark() {
+fn first_unstable_offset_advances_with_the_high_watermark() {
     let log = [
         data(1, 0, 0, 10),
         data(2, 0, 0, 11),
@@ -64,7 +64,7 @@ fn what_is_below_all_that_is_undecided_rises_with_the_high_watermark() {
 }
 
 #[test]
-fn markers_are_fenced_as_kafka_fences_them() {
+fn markers_are_fenced_by_producer_and_coordinator_epoch_as_in_kafka() {
     let table = of(&[data(1, 3, 0, 0), marker(1, 3, COMMIT, 1), data(1, 3, 1, 2)]);
     let check = |epoch, coordinator_epoch, version| {
         let end = EndMarker { committed: true, coordinator_epoch };
@@ -83,13 +83,13 @@ fn markers_are_fenced_as_kafka_fences_them() {
 }
 
 #[test]
-fn a_marker_that_raises_the_epoch_fences_what_comes_late() {
+fn marker_with_an_epoch_bump_fences_late_batches() {
     let table = of(&[data(1, 0, 0, 0), marker(1, 1, ABORT, 1)]);
     let late = table.check(&data(1, 0, 1, 0).0);
     assert_eq!(late, Err(ProducerError::InvalidEpoch { producer: 1, current: 1, got: 0 }));
     assert_eq!(table.check(&data(1, 1, 0, 0).0), Ok(SequenceVerdict::Append));
     assert!(matches!(table.check(&data(1, 1, 1, 0).0), Err(ProducerError::OutOfOrder { last: -1, .. })));
-    // Under the older protocol the epoch stays, and the sequence goes on.
+    // In the older transaction protocol, the epoch is not bumped and sequence numbers continue.
     let table = of(&[data(1, 0, 0, 0), marker(1, 0, ABORT, 1)]);
     assert_eq!(table.check(&data(1, 0, 1, 0).0), Ok(SequenceVerdict::Append));
     let has_ended_since = |last, coordinator| table.has_ended_since(1, last, coordinator);
@@ -97,26 +97,26 @@ fn a_marker_that_raises_the_epoch_fences_what_comes_late() {
 }
 
 #[test]
-fn within_a_transaction_every_batch_belongs_to_it() {
+fn non_transactional_batch_is_rejected_during_a_transaction() {
     let table = of(&[data(1, 0, 0, 0)]);
     let alone = Batch { producer: 1, producer_epoch: 0, sequence: 1, ..Batch::default() };
     assert_eq!(table.check(&alone.header()), Err(ProducerError::NotInTransaction { producer: 1 }));
     assert_eq!(table.check(&data(1, 0, 1, 0).0), Ok(SequenceVerdict::Append));
-    // A group's coordinator writes offsets for a producer, without sequences.
+    // The group coordinator writes transactional offset commits without sequence numbers.
     assert_eq!(table.check(&data(1, 0, -1, 0).0), Ok(SequenceVerdict::Append));
 }
 
 #[test]
-fn who_has_a_transaction_open_is_never_forgotten() {
+fn producer_with_an_open_transaction_never_expires() {
     let mut table = of(&[data(1, 0, 0, 0), data(2, 0, 0, 1), marker(2, 0, COMMIT, 2)]);
     assert_eq!(table.expire(WallMs(i64::MAX), 1), 1);
     assert!(table.get(1).is_some() && table.get(2).is_none());
 }
 
-/// Of a producer: epoch, last sequence, coordinator epoch, where its open transaction began, its last marker.
+/// A producer's epoch, last sequence, coordinator epoch, open transaction's first offset, and last marker offset.
 type Told = (i16, i32, i32, Option<Offset>, Option<Offset>);
 
-/// What a table says of each producer, as far as a checkpoint has to know it.
+/// Returns the state of each producer that a checkpoint must preserve.
 fn told(table: &ProducerTable) -> BTreeMap<i64, Told> {
     let of = |entry: &ProducerEntry| {
         let (epoch, sequence) = (entry.epoch, entry.last_sequence());
@@ -128,9 +128,10 @@ fn told(table: &ProducerTable) -> BTreeMap<i64, Told> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(300) })]
 
-    /// The state at any offset is that of a log which ends there, and the rest of the log leads back.
+    /// Rolling back to any offset must give the state of a log that ends there, and replaying the rest must restore
+    /// the table.
     #[test]
-    fn a_table_knows_how_it_was(steps in prop::collection::vec((0..3i64, 0..6u8), 1..40)) {
+    fn snapshot_below_matches_replaying_the_log_prefix(steps in prop::collection::vec((0..3i64, 0..6u8), 1..40)) {
         let mut log: Vec<Entry> = Vec::new();
         let mut next: BTreeMap<i64, (i16, i32)> = BTreeMap::new();
         for (base, (producer, what)) in (0..).zip(steps) {

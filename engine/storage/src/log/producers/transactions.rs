@@ -1,4 +1,4 @@
-//! The transactions of a partition: which are open, which have ended, and what is below all that are undecided.
+//! Tracks a partition's open and completed transactions, from which its last stable offset follows.
 //!
 //! ```text
 //!   offset   10    11    12    13    14    15    16 = high watermark
@@ -6,10 +6,11 @@
 //!                              of a        of c          b is open: the last stable offset is 11
 //! ```
 //!
-//! A transaction counts as ended once its marker is below the high watermark: until then another leader may come that does not have it.
+//! A transaction is *settled* once its marker is below the high watermark. Until then, a new leader might not have
+//! the marker.
 //!
-//! What ended lately is remembered with what it changed, so that the state before it is known: a checkpoint holds the state at the end of
-//! the segments, and a log may be cut. Nothing is kept of partitions that never had a transaction.
+//! Recently completed transactions are kept with the producer state that they replaced, so that the state can be
+//! rolled back for a checkpoint or a truncation. Partitions that never had a transaction store nothing.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,27 +19,27 @@ use base::{Bug, Offset, planted};
 use super::marker::CompletedTxn;
 use crate::log::index::AbortedTxn;
 
-/// Ends remembered although they are in their segments and below the high watermark: readers near the end of the log ask no file for
-/// what was aborted there, and a follower whose log is cut knows what is open then.
+/// The number of completed transactions kept in memory even after they are written and settled. Consumers near the
+/// log end then need no `.txnindex` read, and a truncating follower can restore its open transactions.
 const ENDS_KEPT: usize = 256;
 
-/// All of a partition's.
+/// The transactions of one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Transactions {
-    /// Where those begin that have no marker.
+    /// The first offsets of the open transactions.
     open: BTreeSet<Offset>,
-    /// Where those begin whose marker is not below the high watermark.
+    /// The first offsets of completed transactions whose marker is not below the high watermark yet.
     unsettled: BTreeSet<Offset>,
-    /// Ascending by marker.
+    /// Recently completed transactions, sorted by marker offset.
     ended: VecDeque<CompletedTxn>,
-    /// How many of them are below the high watermark.
+    /// The number of leading entries of `ended` whose marker is below the high watermark.
     settled: usize,
-    /// Every end from there on is among them.
+    /// `ended` includes every marker from this offset on.
     known_from: Offset,
 }
 
 impl Transactions {
-    /// How many have no marker.
+    /// Returns the number of open transactions.
     pub(super) fn open_len(&self) -> usize {
         self.open.len()
     }
@@ -47,7 +48,7 @@ impl Transactions {
         self.open.insert(first);
     }
 
-    /// A marker is appended. Its `last_stable` is set here.
+    /// Records an appended marker, and fills in `ended.last_stable`.
     pub(super) fn end(&mut self, mut ended: CompletedTxn) {
         if let Some(first) = ended.first {
             self.open.remove(&first);
@@ -59,7 +60,8 @@ impl Transactions {
         self.ended.push_back(ended);
     }
 
-    /// The log is shown below `high_watermark`, and in its segments below `written`. Gives where the first undecided transaction begins.
+    /// Settles the transactions below `high_watermark`, and drops old ones below `written`, the end of the data in
+    /// segments. Returns the first offset of the earliest open or unsettled transaction.
     pub(super) fn settle(&mut self, high_watermark: Offset, written: Offset) -> Option<Offset> {
         while let Some(ended) = self.ended.get(self.settled).filter(|ended| ended.marker < high_watermark) {
             if let Some(first) = &ended.first {
@@ -82,23 +84,23 @@ impl Transactions {
         open.into_iter().chain(unsettled).min().copied()
     }
 
-    /// Nobody knows any more how far other replicas are.
+    /// Marks all completed transactions as unsettled, for when the other replicas' progress is no longer known.
     pub(super) fn unsettle(&mut self) {
         self.settled = 0;
         self.unsettled = self.ended.iter().filter_map(|ended| ended.first).collect();
     }
 
-    /// Every end at or above is remembered.
+    /// Returns the offset from which all completed transactions are in memory.
     pub(super) fn known_from(&self) -> Offset {
         self.known_from
     }
 
-    /// The ends that are remembered from `offset` on.
+    /// Returns the completed transactions in memory whose marker is at or above `offset`.
     pub(super) fn ended_from(&self, offset: Offset) -> impl Iterator<Item = &CompletedTxn> {
         self.ended.range(self.ended.partition_point(|ended| ended.marker < offset)..)
     }
 
-    /// What was aborted by the markers that are remembered from `offset` on.
+    /// Returns the aborted transactions in memory whose marker is at or above `offset`.
     pub(super) fn aborted_from(&self, offset: Offset) -> impl Iterator<Item = AbortedTxn> {
         self.ended_from(offset).filter_map(CompletedTxn::aborted)
     }
@@ -112,7 +114,8 @@ impl Transactions {
         }
     }
 
-    /// The same as if nothing at or above `offset` had been appended, with what was open there.
+    /// Returns the state as it was before `offset`. `open` yields the first offsets of the transactions that were
+    /// open then.
     pub(super) fn below(&self, offset: Offset, open: impl Iterator<Item = Offset>) -> Transactions {
         let count = self.ended.partition_point(|ended| ended.marker < offset);
         let ended: VecDeque<CompletedTxn> = self.ended.range(..count).copied().collect();
@@ -126,13 +129,14 @@ impl Transactions {
         }
     }
 
-    /// What a checkpoint has of it, beside where open ones begin: from where on ends are known, and those that are not settled.
+    /// Returns the part that a checkpoint stores: the unsettled transactions, and the offset from which that list is
+    /// complete. Open transactions are stored with their producers.
     pub(super) fn to_store(&self) -> (Offset, impl ExactSizeIterator<Item = &CompletedTxn>) {
         let last_settled = self.settled.checked_sub(1).map(|last| self.ended[last].marker.plus(1));
         (last_settled.unwrap_or(self.known_from), self.ended.range(self.settled..))
     }
 
-    /// The other way round.
+    /// Rebuilds the state from the output of `to_store` and the first offsets of the open transactions.
     pub(super) fn restored(
         open: impl Iterator<Item = Offset>,
         known_from: Offset,

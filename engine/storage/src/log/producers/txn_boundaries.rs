@@ -1,4 +1,4 @@
-//! What transactions change in the table: they begin with a batch, and end with a marker.
+//! Producer table updates for transactions, which begin with a data batch and end with a marker.
 
 use std::collections::VecDeque;
 
@@ -12,15 +12,17 @@ use super::table::ProducerTable;
 use super::transactions::Transactions;
 use crate::log::index::AbortedTxn;
 
-/// Of a producer of which nothing is known.
+/// The epoch of a previously unknown producer.
 const NO_EPOCH: i16 = -1;
 
 impl ProducerTable {
-    /// Judges a marker that a coordinator sends under this `transaction.version`. From 2 on the end of a transaction raises the
-    /// producer's epoch, so one that does not comes late, and the transaction that is open now is the next.
+    /// Validates a marker that a coordinator sent under the given `transaction.version`.
+    ///
+    /// From version 2, ending a transaction bumps the producer epoch. A marker without a bump is therefore late, and
+    /// must not end the transaction that is open now.
     ///
     /// # Errors
-    /// [`ProducerError::InvalidEpoch`] and [`ProducerError::CoordinatorFenced`]; the marker must not be appended.
+    /// [`ProducerError::InvalidEpoch`] or [`ProducerError::CoordinatorFenced`] if the marker must be rejected.
     pub fn check_marker(
         &self,
         header: &BatchHeader,
@@ -40,7 +42,7 @@ impl ProducerTable {
         Ok(())
     }
 
-    /// As [`ProducerTable::apply`], of a batch that ends a transaction, if it does.
+    /// Like [`ProducerTable::apply`], but also handles markers. `end` is the marker in the batch, if there is one.
     pub fn apply_with(&mut self, header: &BatchHeader, end: Option<EndMarker>) {
         match end {
             Some(end) if header.producer_id() >= 0 => self.end(header, end),
@@ -48,9 +50,9 @@ impl ProducerTable {
         }
     }
 
-    /// A transaction begins with this batch, unless one is open.
+    /// Starts a transaction at this batch, unless the producer already has one open.
     pub(super) fn begin(&mut self, producer: i64, header: &BatchHeader) {
-        // What compaction left of a batch without records: its transaction has ended.
+        // A batch emptied by compaction belongs to a transaction that has already ended.
         if header.record_count() == 0 {
             return;
         }
@@ -85,20 +87,24 @@ impl ProducerTable {
         self.transactions.get_or_insert_default().end(ended);
     }
 
-    /// The log is shown below `high_watermark`, and in its segments below `written`. Gives where the first transaction begins that is
-    /// open, or whose end is not shown yet.
+    /// Advances the table to `high_watermark` and to `written`, the end of the data in segments, dropping history
+    /// that is no longer needed.
+    ///
+    /// Returns the first offset of the earliest transaction that is open, or whose marker is not below the high
+    /// watermark yet.
     pub fn settle(&mut self, high_watermark: Offset, written: Offset) -> Option<Offset> {
         self.settle_batches(high_watermark, written);
         self.transactions.as_mut()?.settle(high_watermark, written)
     }
 
-    /// Nobody knows any more how far other replicas are: [`ProducerTable::settle`] begins anew.
+    /// Marks all completed transactions as unsettled, for when the other replicas' progress is no longer known.
+    /// [`ProducerTable::settle`] settles them again.
     pub fn unsettle(&mut self) {
         self.transactions.iter_mut().for_each(|transactions| transactions.unsettle());
     }
 
-    /// The transactions that were aborted by markers at `offset` and above, ascending by those; all of them if `offset` is not below
-    /// [`ProducerTable::ends_known_from`].
+    /// Returns the aborted transactions whose marker is at or above `offset`, in marker order. The result is complete
+    /// only if `offset` is at least [`ProducerTable::ends_known_from`].
     pub fn aborted_from(&self, offset: Offset) -> impl Iterator<Item = AbortedTxn> {
         self.transactions.iter().flat_map(move |transactions| transactions.aborted_from(offset))
     }
@@ -110,18 +116,20 @@ impl ProducerTable {
         }
     }
 
-    /// From where on every end of a transaction is remembered.
+    /// Returns the offset from which all completed transactions are in memory.
     #[must_use]
     pub fn ends_known_from(&self) -> Offset {
         self.transactions.as_ref().map_or(Offset::ZERO, |transactions| transactions.known_from())
     }
 
-    /// Only ends at `offset` and above are known: what a `.snapshot` there says goes on from it.
+    /// Resets the history of completed transactions to start at `offset`, for a table loaded from the `.snapshot` at
+    /// that offset.
     pub fn know_ends_from(&mut self, offset: Offset) {
         self.restore_transactions(offset, VecDeque::new());
     }
 
-    /// Takes over what another table says of its producers and their transactions. This one remembers more of their batches.
+    /// Replaces the producers and their transaction state with those of `known`, but keeps this table's longer batch
+    /// history.
     pub fn adopt_transactions(&mut self, known: &ProducerTable) {
         self.entries.retain(|producer, _| known.entries.contains_key(producer));
         for (&producer, theirs) in &known.entries {
@@ -133,7 +141,7 @@ impl ProducerTable {
         self.transactions.clone_from(&known.transactions);
     }
 
-    /// As if no transaction was open.
+    /// Discards all open transactions.
     pub(crate) fn forget_open(&mut self) {
         self.entries.values_mut().for_each(|entry| entry.txn_first_offset = None);
         if self.transactions.is_some() {
@@ -141,7 +149,8 @@ impl ProducerTable {
         }
     }
 
-    /// Whether a marker of a producer came after the one that was its last, or from a later coordinator, as far as it is remembered.
+    /// Returns whether the producer has a newer marker than the one at `last`, or a marker from a coordinator newer
+    /// than `coordinator_epoch`. Returns false for an unknown producer.
     #[must_use]
     pub fn has_ended_since(&self, producer: i64, last: Option<Offset>, coordinator_epoch: i32) -> bool {
         let Some(entry) = self.get(producer) else { return false };
@@ -149,13 +158,13 @@ impl ProducerTable {
         is_other || entry.coordinator_epoch > coordinator_epoch
     }
 
-    /// How many transactions are open.
+    /// Returns the number of open transactions.
     #[must_use]
     pub fn open_len(&self) -> usize {
         self.transactions.as_ref().map_or(0, |transactions| transactions.open_len())
     }
 
-    /// Whether a batch would begin a transaction.
+    /// Returns whether the batch would start a transaction.
     #[must_use]
     pub fn begins(&self, header: &BatchHeader) -> bool {
         let attributes = header.attributes();
@@ -163,13 +172,14 @@ impl ProducerTable {
         attributes.is_transactional() && !attributes.is_control() && !is_open()
     }
 
-    /// Whether the log may hold any transaction.
+    /// Returns whether the log may contain transactions.
     #[must_use]
     pub fn has_transactions(&self) -> bool {
         self.transactions.is_some()
     }
 
-    /// Goes on from what is known of transactions beside the entries, which say what is open.
+    /// Rebuilds the transaction state from a history of completed transactions. The open transactions are taken from
+    /// the producer entries.
     pub(super) fn restore_transactions(&mut self, known_from: Offset, ended: VecDeque<CompletedTxn>) {
         let open = self.entries.values().filter_map(|entry| entry.txn_first_offset);
         self.transactions = Some(Box::new(Transactions::restored(open, known_from, ended)));

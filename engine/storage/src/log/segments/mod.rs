@@ -13,35 +13,35 @@ use crate::log::index::{IndexInterval, IndexTail, NO_TIMESTAMP, TimestampOffset}
 #[cfg(test)]
 mod tests;
 
-/// One segment: facts about its file, not the file.
+/// The metadata of one segment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Segment {
-    /// The first offset it may hold, and its files' name.
+    /// The base offset, which also names the segment's files.
     pub base: Offset,
-    /// Its size, and so the position of the next batch. At most 2^31 − 1.
+    /// The segment's size, which is also the position of the next batch. At most 2^31 − 1.
     pub bytes: u32,
-    /// The largest timestamp in it; [`NO_TIMESTAMP`] if none.
+    /// The segment's maximum timestamp, or [`NO_TIMESTAMP`] if it has none.
     pub max: TimestampOffset,
-    /// When it was last appended to: its age if its records have no timestamps.
+    /// The time of the last append. Retention uses it if the records have no timestamps.
     pub last_append: WallMs,
 }
 
 impl Segment {
-    /// The time that retention judges it by, ms.
+    /// Returns the timestamp that retention uses, in milliseconds.
     #[must_use]
     pub fn largest_timestamp(&self) -> i64 {
         if self.max.timestamp >= 0 { self.max.timestamp } else { self.last_append.0 }
     }
 }
 
-/// When a segment is full: from the topic's settings.
+/// The topic settings that determine when a segment is rolled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RollLimits {
     /// `segment.bytes`.
     pub segment_bytes: u32,
     /// `segment.ms`.
     pub segment_ms: u64,
-    /// `segment.jitter.ms`: up to this much earlier, differently for each segment.
+    /// `segment.jitter.ms`: each segment rolls up to this much earlier.
     pub jitter_ms: u64,
     /// `segment.index.bytes`.
     pub index_bytes: u32,
@@ -61,83 +61,81 @@ impl From<&TopicSettings> for RollLimits {
     }
 }
 
-/// Where a batch lies. Journal entries name it, so replay never decides a roll again.
+/// The segment and position of a batch. Journal entries store it, so replay never has to decide again when to roll.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct BatchLocation {
-    /// Its segment's base offset.
+    /// The segment's base offset.
     pub segment: Offset,
-    /// Its position there, in bytes.
+    /// The byte position in the segment.
     pub position: u32,
 }
 
-/// Where the next batch goes.
+/// The offset and location that the next batch will get.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AppendPlan {
-    /// The offset of its first record.
+    /// The offset of the batch's first record.
     pub base_offset: Offset,
-    /// Its place.
+    /// The batch's location in the log.
     pub place: BatchLocation,
-    /// Whether the place is in a segment that begins with this batch while another is active.
+    /// Whether the batch starts a new segment.
     pub roll: bool,
 }
 
-/// Why a batch cannot be placed.
+/// The reason that a batch cannot be added to the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BatchPlacementError {
-    /// It alone is larger than a segment may be.
+    /// The batch is larger than the maximum segment size.
     #[error("a batch of {bytes} bytes exceeds the segment size of {limit} bytes")]
     LargerThanSegment {
-        /// The batch.
+        /// The size of the batch.
         bytes: u64,
         /// `segment.bytes`.
         limit: u32,
     },
-    /// It was already applied, or does not continue the log: its offsets or its place do not match
-    /// the end. On replay that is damage.
+    /// The batch's offsets or location do not continue from the end of the log. During replay, this indicates
+    /// corruption.
     #[error(
         "batch {base}..={last} at {place:?} does not continue the log, which ends at offset {end} \
         ({active:?})"
     )]
     Discontinuous {
-        /// Its first offset.
+        /// The batch's first offset.
         base: Offset,
-        /// Its last offset.
+        /// The batch's last offset.
         last: Offset,
-        /// Where it claims to lie.
+        /// The batch's claimed location.
         place: BatchLocation,
-        /// The log's end.
+        /// The log end offset.
         end: Offset,
         /// The end of the active segment.
         active: BatchLocation,
     },
 }
 
-/// What applying a batch did.
+/// The effect of applying a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Applied {
-    /// The log grew in its active segment.
+    /// The batch was appended to the active segment.
     Grew,
-    /// The log grew by a new segment that begins with the batch.
+    /// The batch started a new segment.
     Rolled,
-    /// The log held it already.
+    /// The log already contained the batch.
     Already,
 }
 
-/// All segments, oldest first; the last is active. There is always one.
+/// A partition's segments, oldest first. The last one is active, and there is always at least one.
 ///
-/// Bases rise strictly, and `active.base <= end`.
+/// Base offsets strictly increase, and `active.base <= end`. The checkpoint encoding is big-endian:
 ///
-/// Checkpoint encoding, big-endian:
-///
-/// | bytes | field |
+/// | Bytes | Field |
 /// |---|---|
-/// | 0 | version, 1 |
-/// | 1–8 | end offset |
-/// | 9–16 | seed of the jitter |
-/// | 17–24, 25–32 | active segment: created, first batch's timestamp |
-/// | 33–68 | active segment: pace of its indexes |
-/// | 69–72 | count |
-/// | … | each 36: base 8, bytes 4, largest timestamp 8, its offset 8, last append 8 |
+/// | 0 | Version, 1 |
+/// | 1–8 | End offset |
+/// | 9–16 | Seed for the roll jitter |
+/// | 17–24, 25–32 | Active segment: creation time, timestamp of the first batch |
+/// | 33–68 | Active segment: its [`IndexInterval`] |
+/// | 69–72 | Number of segments |
+/// | 36 each | Base offset (8), size (4), maximum timestamp (8), its offset (8), last append time (8) |
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Segments {
     list: VecDeque<Segment>,
@@ -152,12 +150,12 @@ const VERSION: u8 = 1;
 const SEGMENT_ENCODED_BYTES: usize = 36;
 
 impl Segments {
-    /// A log without records that begins at `base`. `seed` (any hash of the partition) spreads
-    /// the rolls of partitions that began together.
+    /// Creates an empty log that starts at `base`. `seed` is any hash of the partition, and spreads out the rolls of
+    /// partitions that were created together.
     #[must_use]
     pub fn new(base: Offset, now: Now, seed: u64) -> Segments {
         let mut segments = Segments {
-            // Most partitions of many have one segment.
+            // On a broker with many partitions, most have only one segment.
             list: VecDeque::with_capacity(1),
             end: base,
             seed,
@@ -169,63 +167,63 @@ impl Segments {
         segments
     }
 
-    /// The offset of the next record.
+    /// Returns the log end offset.
     #[must_use]
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// Where the next byte of the active segment goes.
+    /// Returns the location of the end of the active segment.
     #[must_use]
     pub fn end_place(&self) -> BatchLocation {
         BatchLocation { segment: self.active().base, position: self.active().bytes }
     }
 
-    /// The segment that is appended to.
+    /// Returns the active segment.
     #[must_use]
     pub fn active(&self) -> &Segment {
         self.list.back().expect("there is always an active segment")
     }
 
-    /// All segments, oldest first.
+    /// Returns all segments, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Segment> + ExactSizeIterator {
         self.list.iter()
     }
 
-    /// How many there are.
+    /// Returns the number of segments.
     #[must_use]
     #[expect(clippy::len_without_is_empty, reason = "there is always an active segment")]
     pub fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// The size of the whole log in bytes.
+    /// Returns the size of the whole log in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.list.iter().map(|s| u64::from(s.bytes)).sum()
     }
 
-    /// The segment that holds `offset`, if any does; the active one for every offset from its base.
+    /// Returns the segment that contains `offset`. Any offset from the active segment's base on maps to the active
+    /// segment.
     #[must_use]
     pub fn find(&self, offset: Offset) -> Option<&Segment> {
         let after = self.list.partition_point(|s| s.base <= offset);
         after.checked_sub(1).map(|i| &self.list[i])
     }
 
-    /// The segment after the one that begins at `base`.
+    /// Returns the segment after the one that starts at `base`.
     #[must_use]
     pub fn after(&self, base: Offset) -> Option<&Segment> {
         self.list.get(self.list.partition_point(|s| s.base <= base))
     }
 
-    /// The offset after the last one a segment may hold.
+    /// Returns the exclusive end offset of the segment that starts at `base`.
     #[must_use]
     pub fn end_of(&self, base: Offset) -> Offset {
         self.after(base).map_or(self.end, |next| next.base)
     }
 
-    /// Where a batch of `bytes` bytes with this header goes. Its base offset is not read: the plan
-    /// gives it one.
+    /// Chooses the base offset and location for a batch of `bytes` bytes. The base offset in `header` is ignored.
     ///
     /// # Errors
     /// [`BatchPlacementError::LargerThanSegment`].
@@ -249,15 +247,15 @@ impl Segments {
         Ok(AppendPlan { base_offset, place, roll })
     }
 
-    /// Whether the active segment takes no batch like this one: it would get too large, its
-    /// records span `segment.ms`, an index is full, or offsets get too far from its base.
+    /// Returns whether this batch needs a new segment. That is the case if the active segment would grow too large,
+    /// its records would span more than `segment.ms`, an index is full, or the relative offset would overflow.
     #[must_use]
     pub fn must_roll(&self, header: &BatchHeader, bytes: usize, now: Now, limits: &RollLimits) -> bool {
         let active = self.active();
         if active.bytes == 0 {
             return false;
         }
-        // Record time against record time; the clock only if the first batch has no timestamp.
+        // Compare record timestamps. The wall clock is used only if the first batch has no timestamp.
         let waited = if self.active_first_timestamp >= 0 {
             header.max_timestamp().saturating_sub(self.active_first_timestamp)
         } else {
@@ -271,11 +269,11 @@ impl Segments {
             || last.saturating_sub(active.base.0) > i64::from(i32::MAX)
     }
 
-    /// Makes the log hold a batch (header already stamped) at its place. Serves append and replay:
-    /// a batch that the log holds is ignored.
+    /// Adds a batch, whose offsets must be assigned, at `place`. Used by both append and replay, so a batch that the
+    /// log already contains is ignored.
     ///
     /// # Errors
-    /// [`BatchPlacementError::Discontinuous`]; nothing changed.
+    /// [`BatchPlacementError::Discontinuous`], in which case nothing is changed.
     pub fn apply(
         &mut self,
         header: &BatchHeader,
@@ -314,18 +312,18 @@ impl Segments {
         Ok(if rolls { Applied::Rolled } else { Applied::Grew })
     }
 
-    /// Makes a new segment active that begins at the log's end. An empty active segment stays: it
-    /// begins there already.
+    /// Starts a new active segment at the log end offset. Does nothing if the active segment is empty.
     pub fn roll(&mut self, now: Now) {
         if self.active().base < self.end {
             self.open(now);
         }
     }
 
-    /// A closed segment that reaches up to `end` takes the place of the active one, and a new one begins there.
+    /// Replaces the empty active segment with a closed segment that ends at `end`, and starts a new active segment
+    /// there.
     ///
     /// # Panics
-    /// If the active one is not empty, or begins elsewhere.
+    /// If the active segment is not empty, or has a different base offset.
     pub fn adopt(&mut self, segment: Segment, end: Offset, now: Now) {
         let active = self.list.back_mut().expect("there is always an active segment");
         assert!(
@@ -336,7 +334,7 @@ impl Segments {
         self.open(now);
     }
 
-    /// The log goes on at `end`, in a new segment; what was before it is not there.
+    /// Drops all segments, and restarts the log at offset `end`.
     pub fn skip_to(&mut self, end: Offset, now: Now) {
         assert!(self.end <= end, "skipping backwards would reuse offsets");
         self.end = end;
@@ -344,11 +342,11 @@ impl Segments {
         self.drop_before(end);
     }
 
-    /// The log ends at `end` from now on: in the segment with these indexes, of which so many bytes are left, or, if none
-    /// has any, in a new one that begins there. What lies behind is forgotten.
+    /// Truncates the log to `end`. `last` gives the indexes and remaining size of the segment that becomes active. If
+    /// it is `None`, no data remains, and a new segment starts at `end`.
     ///
     /// # Panics
-    /// If `end` is not between the start of the segment with these indexes and the end.
+    /// If `end` is not between that segment's base offset and the log end offset.
     pub fn cut(&mut self, end: Offset, last: Option<(&IndexTail, u32)>, now: Now) {
         assert!(end <= self.end, "cannot truncate to {end}, past the log end {}", self.end);
         self.end = end;
@@ -368,12 +366,12 @@ impl Segments {
         self.active_pace = index.pace().clone();
     }
 
-    /// Puts a segment in the place of those that begin in `segment.base..end`, all closed. Returns whether
-    /// there were any: one that took their place before stays as it is, and so do those that are gone.
+    /// Replaces the closed segments that start in `segment.base..end` with `segment`. Repeating the call has no
+    /// further effect. Returns false if no such segment exists, or if the range includes the active segment.
     pub fn replace(&mut self, segment: &Segment, end: Offset) -> bool {
         let first = self.list.partition_point(|s| s.base < segment.base);
         let behind = self.list.partition_point(|s| s.base < end);
-        // The active segment, and what grows behind it, is never replaced.
+        // The active segment is never replaced.
         if first == behind || behind == self.list.len() {
             return false;
         }
@@ -382,13 +380,13 @@ impl Segments {
         true
     }
 
-    /// Forgets segments that begin before `base`, oldest first, and returns them. The active one stays.
+    /// Removes and returns the segments that start before `base`, oldest first. The active segment is never removed.
     pub fn drop_before(&mut self, base: Offset) -> Vec<Segment> {
         let count = self.list.partition_point(|s| s.base < base).min(self.list.len() - 1);
         self.list.drain(..count).collect()
     }
 
-    /// Appends the checkpoint's bytes.
+    /// Appends the checkpoint encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
         out.extend(self.end.0.to_be_bytes());
@@ -406,10 +404,11 @@ impl Segments {
         }
     }
 
-    /// Reads what [`Segments::encode`] wrote, from the start of `bytes`; returns the bytes used.
+    /// Decodes the output of [`Segments::encode`] from the start of `bytes`. Also returns the number of bytes
+    /// consumed.
     ///
     /// # Errors
-    /// If the bytes end early or contradict themselves.
+    /// If the input is truncated or inconsistent.
     pub fn decode(bytes: &[u8]) -> Result<(Segments, usize), Malformed> {
         const WHAT: &str = "segments";
         let mut from = Cursor::new(bytes);
@@ -457,9 +456,9 @@ impl Segments {
         });
     }
 
-    /// How much earlier than `segment.ms` the segment at `base` rolls: the same on every replay.
+    /// Returns how much earlier than `segment.ms` the segment at `base` rolls. The value is deterministic.
     fn jitter(&self, base: Offset, limits: &RollLimits) -> u64 {
-        // The finaliser of splitmix64: neighbours in, strangers out.
+        // The splitmix64 finalizer, which maps similar inputs to unrelated outputs.
         let mut x = self.seed ^ base.0 as u64;
         x = (x ^ x >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         x = (x ^ x >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -22,7 +22,7 @@ fn append(segments: &mut Segments, batch: Batch, now: Now, limits: &RollLimits) 
 }
 
 #[test]
-fn batches_lie_back_to_back_until_the_segment_is_full() {
+fn batches_are_contiguous_until_the_segment_is_full() {
     let mut segments = Segments::new(Offset(7), at(0), 0);
     let batch = Batch { records: 5, bytes: 400, ..Batch::default() };
     let places: Vec<_> = (0..4)
@@ -41,7 +41,7 @@ fn batches_lie_back_to_back_until_the_segment_is_full() {
 }
 
 #[test]
-fn a_batch_that_fills_the_segment_exactly_stays_in_it() {
+fn batch_that_fills_the_segment_exactly_does_not_roll() {
     let mut segments = Segments::new(Offset(0), at(0), 0);
     append(&mut segments, Batch { bytes: 600, ..Batch::default() }, at(0), &LIMITS);
     assert!(!append(&mut segments, Batch { bytes: 400, ..Batch::default() }, at(0), &LIMITS).roll);
@@ -52,7 +52,7 @@ fn a_batch_that_fills_the_segment_exactly_stays_in_it() {
 }
 
 #[test]
-fn record_time_rolls_and_the_clock_only_without_it() {
+fn time_based_roll_uses_record_timestamps_or_else_the_wall_clock() {
     let timed = |max_timestamp| Batch { max_timestamp, ..Batch::default() };
     let mut by_records = Segments::new(Offset(0), at(0), 0);
     append(&mut by_records, timed(1_000), at(0), &LIMITS);
@@ -85,13 +85,13 @@ fn jitter_rolls_earlier_but_never_later() {
 }
 
 #[test]
-fn a_full_index_and_a_far_offset_roll() {
+fn full_index_or_relative_offset_overflow_rolls_the_segment() {
     let small = RollLimits { index_bytes: 36, index_interval_bytes: 0, segment_bytes: 1 << 20, ..LIMITS };
     let mut segments = Segments::new(Offset(0), at(0), 0);
     let rolls: Vec<_> = (0..8)
         .map(|i| append(&mut segments, Batch { max_timestamp: i, ..Batch::default() }, at(0), &small).roll)
         .collect();
-    // Room for 3 time entries, one of them the roll's: the 2 others come with batches 1 and 2.
+    // The time index holds 3 entries, and one is reserved for the roll. Batches 1 and 2 take the other two.
     assert_eq!(rolls, [false, false, false, true, false, false, true, false]);
     let mut far = Segments::new(Offset(0), at(0), 0);
     let wide = Batch { records: i32::MAX, ..Batch::default() };
@@ -101,7 +101,7 @@ fn a_full_index_and_a_far_offset_roll() {
 }
 
 #[test]
-fn replay_ignores_what_is_there_and_refuses_what_does_not_continue() {
+fn replay_ignores_known_batches_and_rejects_discontinuous_ones() {
     let mut live = Segments::new(Offset(0), at(0), 9);
     let mut journal = Vec::new();
     for i in 0..10 {
@@ -134,7 +134,7 @@ fn replay_ignores_what_is_there_and_refuses_what_does_not_continue() {
 }
 
 #[test]
-fn old_segments_are_forgotten_but_never_the_active_one() {
+fn drop_before_never_removes_the_active_segment() {
     let mut segments = Segments::new(Offset(0), at(0), 0);
     for _ in 0..6 {
         append(&mut segments, Batch { bytes: 500, ..Batch::default() }, at(0), &LIMITS);
@@ -149,7 +149,7 @@ fn old_segments_are_forgotten_but_never_the_active_one() {
 }
 
 #[test]
-fn a_checkpoint_carries_the_list() {
+fn segment_list_round_trips_and_malformed_encodings_are_rejected() {
     let mut segments = Segments::new(Offset(0), at(0), 77);
     for i in 0..9 {
         append(&mut segments, Batch { bytes: 500, max_timestamp: i, ..Batch::default() }, at(i), &LIMITS);
@@ -171,7 +171,7 @@ fn a_checkpoint_carries_the_list() {
 }
 
 #[test]
-fn a_compacted_segment_takes_the_place_of_its_group_once_and_never_of_the_active_one() {
+fn replace_is_idempotent_and_never_replaces_the_active_segment() {
     let mut segments = Segments::new(Offset(0), at(0), 0);
     for _ in 0..8 {
         append(&mut segments, Batch { bytes: 500, ..Batch::default() }, at(0), &LIMITS);

@@ -5,9 +5,9 @@ use base::Offset;
 /// The offsets and size of one partition's log, and its append counters since the shard was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LogStats {
-    /// The first offset that can be read.
+    /// The log start offset.
     pub start: Offset,
-    /// The high watermark: the offset of the next record that readers will see.
+    /// The high watermark: the offset up to which consumers can read.
     pub end: Offset,
     /// The size of the log, including bytes not yet written to segments.
     pub bytes: u64,
@@ -122,7 +122,7 @@ pub struct ShardStats {
     pub set_aside_bytes: u64,
     /// Partitions that are read-only because journal recovery found records missing.
     pub partitions_quarantined: u64,
-    /// 1 while the core's journal cannot be written.
+    /// 1 while the core's journal cannot be written, otherwise 0.
     pub offline: u64,
     /// Journal files that failed. Their in-flight frames were rewritten to other files.
     pub journals_failed: u64,
@@ -138,9 +138,9 @@ pub struct ShardStats {
     pub load_offsets_skipped: u64,
     /// Bytes of corrupt ranges repaired from another replica.
     pub repaired_bytes: u64,
-    /// Appends refused for lack of space on the disk.
+    /// Appends rejected for lack of disk space.
     pub appends_no_space: u64,
-    /// Operations that the disk refused for lack of space.
+    /// Disk operations that failed for lack of space.
     pub no_space_errors: u64,
     /// Free disk space at the last check.
     pub disk_bytes_free: u64,

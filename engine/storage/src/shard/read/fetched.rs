@@ -91,7 +91,7 @@ impl ReaderKind {
 
 /// The result of a read: complete record batches in offset order, as slices of shared buffers.
 pub struct FetchedBatches<C> {
-    /// The bounds when the read began.
+    /// The log's boundary offsets when the read began.
     pub bounds: LogBounds,
     /// The offset to fetch next: the one after the last batch, or the requested offset if the result is empty.
     pub next: Offset,

@@ -14,7 +14,7 @@ pub enum QuiesceError {
     /// The partition's leader epoch changed, or the partition was removed, during the operation.
     #[error("the partition's leader changed during the operation")]
     Superseded,
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }

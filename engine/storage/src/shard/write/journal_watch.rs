@@ -73,7 +73,8 @@ impl<D: Disk> Shard<D> {
             let slots = inner.table.borrow().slots().len() as u32;
             for slot in 0..slots {
                 match inner.backfiller.backfill_partition(slot, Unreadable::Fail).await {
-                    // It also needs a lost file that is not open. The background backfill reports that, and retries.
+                    // The partition also needs a lost journal file that is not open. The background backfill reports
+                    // that, and retries.
                     Err(error) if error.fault == DiskFault::NotFound => {}
                     backfilled => backfilled?,
                 }

@@ -81,7 +81,7 @@ fn the_older_checkpoint_still_finds_its_backlog() {
 }
 
 #[test]
-fn a_removed_core_hands_over_its_backlog_and_both_lanes() {
+fn removed_core_hands_over_its_backlog_and_both_journal_lanes() {
     let world = with_backlog(1, 2);
     world.run(async |w| {
         let shard = start(&w, &placed(1), 2).await.remove(1);

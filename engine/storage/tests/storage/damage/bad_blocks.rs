@@ -1,5 +1,5 @@
-//! Blocks that the disk cannot read, in segments that are read by pages of 256 KiB: what touches them is
-//! fenced, everything else is served, and the disk is not asked more often than that takes.
+//! Tests unreadable blocks in segments, which are read in 256 KiB pages. Batches that overlap a bad block are
+//! quarantined, all others are served, and the number of failing reads stays low.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::damage::log::{
     MIB, POOL, batches, bytes_of, closed_sized, file, key, open_sized, pass_to, run_for,
 };
 
-/// Records of the log: some 900 KiB in one segment.
+/// The number of records in the log, which fill about 900 KiB of one segment.
 const LOG: i64 = 300;
 
 fn closed(seed: u64) -> World {
@@ -25,19 +25,19 @@ async fn open(world: &World) -> Shard<SimDisk> {
     open_sized(world, 4 << 20, 0).await
 }
 
-/// Makes blocks of the segment unreadable, besides none else.
+/// Makes exactly these blocks of the segment unreadable.
 fn break_blocks(world: &World, blocks: impl IntoIterator<Item = u64>) {
     let blocks: BTreeSet<u64> = blocks.into_iter().collect();
     world.faults(|f| f.bad_blocks = [(file(0, ".log"), blocks)].into());
 }
 
-/// Where each batch begins, its offset, and where the last one ends.
+/// Returns the file position and offset of each batch, and the segment's length.
 async fn layout(world: &World) -> (Vec<(usize, i64)>, usize) {
     let bytes = bytes_of(&world.disk(POOL), &file(0, ".log")).await;
     (batches(&bytes), bytes.len())
 }
 
-/// The offsets of the batches that have a byte in a block.
+/// Returns the offset range of the batches that overlap `block`.
 fn touching(layout: &(Vec<(usize, i64)>, usize), block: u64) -> (i64, i64) {
     let (begin, end) = (block as usize * BLOCK, (block as usize + 1) * BLOCK);
     let ends = layout.0.iter().skip(1).map(|b| b.0).chain([layout.1]);
@@ -51,7 +51,7 @@ fn faults(world: &World) -> u64 {
 }
 
 #[test]
-fn one_bad_block_costs_the_batches_that_touch_it_and_a_few_reads() {
+fn bad_block_quarantines_only_overlapping_batches_with_few_reads() {
     let world = closed(21);
     let layout = world.run(|inner| async move { layout(&inner).await });
     for block in (0..(layout.1 / BLOCK) as u64).step_by(11) {
@@ -66,14 +66,14 @@ fn one_bad_block_costs_the_batches_that_touch_it_and_a_few_reads() {
                 panic!("{block}: {found:?}")
             };
             assert_eq!(fenced, first, "block {block}: nothing before it");
-            // A batch that only begins in the block hides where the next one does: the index says the one
-            // after that.
+            // If a batch's header is in the bad block, the next batch cannot be located. The quarantined range then
+            // extends to the next index entry.
             assert!((end..=end + 3).contains(&next), "block {block}: {next} for {end}");
             assert_eq!(found.read.len() as i64, LOG - (next - fenced), "block {block}: all the rest");
             let asked = faults(&inner) - before;
             assert!(asked <= 24, "block {block}: {asked} reads failed");
             assert!(shard.stats().read_probes <= 40, "block {block}: {:?}", shard.stats());
-            // Once listed, the block is left alone.
+            // A quarantined block is not read again.
             let before = faults(&inner);
             for bytes in [1, 20_000, 200_000, MIB] {
                 assert_eq!(pass_to(&shard, LOG, bytes).await, found, "block {block}, fetches of {bytes}");
@@ -89,7 +89,7 @@ fn one_bad_block_costs_the_batches_that_touch_it_and_a_few_reads() {
 }
 
 #[test]
-fn many_bad_blocks_in_one_page_leave_what_lies_between_them() {
+fn batches_between_bad_blocks_in_one_page_stay_readable() {
     let world = closed(22);
     world.run(|inner| async move {
         let layout = layout(&inner).await;
@@ -117,7 +117,7 @@ fn many_bad_blocks_in_one_page_leave_what_lies_between_them() {
 }
 
 #[test]
-fn a_disk_on_which_everything_fails_is_left_alone() {
+fn read_attempts_are_limited_when_every_block_fails() {
     let world = closed(23);
     world.run(|inner| async move {
         let blocks = layout(&inner).await.1.div_ceil(BLOCK) as u64;
@@ -148,7 +148,7 @@ fn a_disk_on_which_everything_fails_is_left_alone() {
 }
 
 #[test]
-fn times_are_found_around_a_bad_block() {
+fn timestamp_lookups_work_around_a_bad_block() {
     let world = closed(24);
     world.run(|inner| async move {
         let layout = layout(&inner).await;

@@ -1,4 +1,4 @@
-//! A block of another partition, with whole batches where this one's are due.
+//! Tests a misdirected block from another partition that holds valid batches at the expected positions.
 
 use base::Offset;
 use base::io::{BLOCK, FileName};
@@ -11,8 +11,8 @@ use storage::shard::FetchError;
 use super::log::{MIB, POOL, bytes_of, put};
 
 #[test]
-fn a_fetch_that_walks_into_another_partitions_block_gives_nothing_of_it() {
-    // The batch of offset 3 reaches into the second block, which holds these.
+fn fetch_returns_no_batches_from_a_block_of_another_partition() {
+    // The batch at offset 3 extends into the second block, which also holds offsets 4 to 6.
     for from in 4..=6 {
         World::new(1).run(async move |w| {
             let unindexed = TopicSettings {

@@ -1,4 +1,4 @@
-//! Damage that claims too much, and damage that is judged while the log grows.
+//! Tests corrupt batch lengths, and corruption that is verified concurrently with appends.
 
 use base::Offset;
 use base::record::BatchHeader;
@@ -14,8 +14,8 @@ use crate::damage::log::{
 const SEGMENT_BYTES: u32 = 64 << 20;
 
 #[test]
-fn a_length_that_no_batch_has_does_not_take_the_memory_of_all_readers() {
-    // The segment is larger than all memory, so the length could be true as far as the file goes.
+fn corrupt_batch_length_does_not_exhaust_read_memory() {
+    // The segment is larger than the buffer pool, so the corrupt length still fits in the file.
     const BATCHES: i64 = 60;
     let world = World::new(31);
     world.run(|inner| async move {
@@ -26,7 +26,8 @@ fn a_length_that_no_batch_has_does_not_take_the_memory_of_all_readers() {
         shard.close(inner.now()).await.expect("closed");
     });
     world.kill();
-    // Of 8 MiB and more, which no batch has; and of 2 MiB, which readers have if the cache gives way.
+    // The first bit adds 8 MiB, which exceeds any valid batch. The second adds 2 MiB, which fits in read memory only
+    // after cache eviction.
     for bit in [0x80_u8, 0x20] {
         world.run(|inner| async move {
             let disk = inner.disk(POOL);
@@ -39,7 +40,7 @@ fn a_length_that_no_batch_has_does_not_take_the_memory_of_all_readers() {
             assert!(claims > 2 * MIB && claims < bytes.len() - at, "{claims} bytes, which the file has");
             put(&disk, &name, &bytes).await;
             let shard = open_sized(&inner, SEGMENT_BYTES, 0).await;
-            // Readers elsewhere fill the cache.
+            // Fill the read cache with other parts of the log.
             for from in [30, 35, 40, 45] {
                 assert!(shard.read(key(), Offset(from), MIB, true).await.is_ok_and(|f| f.bytes > 0));
             }
@@ -64,13 +65,13 @@ fn a_length_that_no_batch_has_does_not_take_the_memory_of_all_readers() {
 }
 
 #[test]
-fn a_batch_of_most_of_the_readers_memory_is_read_and_so_is_a_larger_one() {
+fn batches_near_or_above_the_read_memory_limit_are_readable() {
     let world = World::new(32);
     world.run(|inner| async move {
         let shard = open_sized(&inner, SEGMENT_BYTES, 0).await;
         for offset in 0..40 {
             let bytes = match offset {
-                // With a pool of 8 MiB readers have 4, and their cache half of that.
+                // With an 8 MiB pool, disk reads may use 4 MiB, and half of that for the cache.
                 20 => 3 * MIB + MIB / 2,
                 _ => 200_000,
             };
@@ -105,7 +106,7 @@ fn a_batch_of_most_of_the_readers_memory_is_read_and_so_is_a_larger_one() {
 }
 
 #[test]
-fn what_is_appended_while_damage_is_judged_is_not_fenced() {
+fn records_appended_during_verification_are_not_quarantined() {
     const OLD: i64 = 80;
     const NEW: i64 = 120;
     let mut met = 0;

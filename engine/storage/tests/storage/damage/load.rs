@@ -1,5 +1,5 @@
-//! A log that is read whole to rebuild the groups of `__consumer_offsets`: what cannot be read of it costs what
-//! lies there and nothing else, and is not given up at the first error.
+//! Tests loading a whole log, as a coordinator does with `__consumer_offsets`. An unreadable range is retried first,
+//! and then only its own records are skipped.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use crate::damage::log::{
     POOL, RECORDS, batches, bytes_of, closed, closed_sized, file, key, open, open_sized, put,
 };
 
-/// Records of the log: some 900 KiB in one segment.
+/// The number of records in the log, which fill about 900 KiB of one segment.
 const LOG: i64 = 300;
 
-/// Half a minute of asking, and what reads take.
+/// An upper bound for a load: half a minute of retries, plus the time for the reads.
 const ASKED_FOR: Duration = Duration::from_secs(40);
 
-/// The offsets that a load brings, in order.
+/// Loads the log and returns the offsets that were read, in order.
 async fn load(world: &World, shard: &Shard<SimDisk>) -> Vec<i64> {
     let (w, clock) = (world.clone(), shard.clone());
     world.spawn(async move {
@@ -39,7 +39,7 @@ async fn load(world: &World, shard: &Shard<SimDisk>) -> Vec<i64> {
 }
 
 #[test]
-fn one_block_that_cannot_be_read_costs_the_records_in_it() {
+fn load_skips_only_the_records_in_an_unreadable_block() {
     let world = closed_sized(31, 4 << 20, LOG);
     world.run(|inner| async move {
         let block = 100;
@@ -65,7 +65,7 @@ fn one_block_that_cannot_be_read_costs_the_records_in_it() {
 }
 
 #[test]
-fn what_can_be_read_again_after_a_while_is_loaded() {
+fn load_retries_a_temporarily_unreadable_range() {
     let world = closed_sized(32, 4 << 20, LOG);
     world.run(|inner| async move {
         inner.faults(|f| f.bad_blocks = [(file(0, ".log"), (40..90).collect())].into());
@@ -81,7 +81,7 @@ fn what_can_be_read_again_after_a_while_is_loaded() {
 }
 
 #[test]
-fn damage_is_passed_over_at_once() {
+fn load_skips_corrupt_batches_without_retrying() {
     let world = closed(33);
     world.run(|inner| async move {
         let name = file(0, ".log");
@@ -100,7 +100,7 @@ fn damage_is_passed_over_at_once() {
 }
 
 #[test]
-fn a_read_that_hangs_is_made_again() {
+fn load_retries_a_read_that_hangs() {
     let world = closed(34);
     world.run(|inner| async move {
         let shard = open(&inner).await;

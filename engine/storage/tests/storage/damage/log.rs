@@ -1,4 +1,4 @@
-//! A log of several segments on the simulated disk, and what a reader makes of it.
+//! Helpers that create a log of several segments on the simulated disk and read it back.
 
 use ::storage::log::CorruptionCause;
 use ::storage::shard::{FetchError, Shard, ShardSettings};
@@ -12,7 +12,7 @@ use sim_machine::{SimDisk, World, joined, script as storage};
 pub(crate) const MIB: usize = 1 << 20;
 pub(crate) const POOL: usize = 8 * MIB;
 
-/// Records of a test's log, one to a batch.
+/// The number of records in a test log. Each batch has one record.
 pub(crate) const RECORDS: i64 = 120;
 
 pub(crate) fn key() -> PartitionKey {
@@ -23,17 +23,17 @@ pub(crate) async fn open(world: &World) -> Shard<SimDisk> {
     open_with(world, 0).await
 }
 
-/// With a scrub that reads so many bytes a second, pass after pass.
+/// Opens the shard with a scrubber that runs continuously at the given rate.
 pub(crate) async fn open_with(world: &World, scrub_bytes_per_second: u64) -> Shard<SimDisk> {
     open_sized(world, 128 * 1024, scrub_bytes_per_second).await
 }
 
-/// With a pool of so many bytes.
+/// Opens the shard with a buffer pool of `pool` bytes.
 pub(crate) async fn open_pooled(world: &World, pool: usize, segment_bytes: u32) -> Shard<SimDisk> {
     open_on(world, pool, segment_bytes, 0).await
 }
 
-/// With segments of so many bytes too.
+/// Opens the shard with the given segment size and scrub rate.
 pub(crate) async fn open_sized(
     world: &World,
     segment_bytes: u32,
@@ -68,12 +68,12 @@ pub(crate) async fn produce_value(world: &World, shard: &Shard<SimDisk>, offset:
     storage::produce(world, shard, key(), &builder.finish()).await;
 }
 
-/// A log of several segments, closed.
+/// Creates a log of several segments, and shuts it down cleanly.
 pub(crate) fn closed(seed: u64) -> World {
     closed_sized(seed, 128 * 1024, RECORDS)
 }
 
-/// A log of so many records in segments of so many bytes, closed.
+/// Creates a log of `records` records with the given segment size, and shuts it down cleanly.
 pub(crate) fn closed_sized(seed: u64, segment_bytes: u32, records: i64) -> World {
     let world = World::new(seed);
     world.run(|inner| async move {
@@ -87,19 +87,19 @@ pub(crate) fn closed_sized(seed: u64, segment_bytes: u32, records: i64) -> World
     world
 }
 
-/// What one pass from the beginning found, going over damage as its list says.
+/// The result of reading the whole log while skipping quarantined ranges.
 #[derive(Default, Clone, Debug, PartialEq)]
 pub(crate) struct Pass {
     pub(crate) read: Vec<i64>,
     pub(crate) fenced: Vec<(i64, i64, CorruptionCause)>,
 }
 
-/// Reads everything. Whatever comes back must be what was stored.
+/// Reads the whole log, and asserts that every returned record matches what was written.
 pub(crate) async fn pass(shard: &Shard<SimDisk>, max_bytes: usize) -> Pass {
     pass_to(shard, RECORDS, max_bytes).await
 }
 
-/// As [`pass`], up to an offset.
+/// Like [`pass`], but stops at offset `end`.
 pub(crate) async fn pass_to(shard: &Shard<SimDisk>, end: i64, max_bytes: usize) -> Pass {
     let mut pass = Pass::default();
     let mut from = 0;
@@ -135,7 +135,7 @@ pub(crate) fn file(base: i64, end: &str) -> FileName {
     FileName::partition_dir(key()).join(format_args!("{base:020}{end}"))
 }
 
-/// The segments' base offsets.
+/// Returns the base offset of each segment.
 pub(crate) async fn bases(disk: &SimDisk) -> Vec<i64> {
     let entries = disk.list(&FileName::partition_dir(key())).await.expect("listed");
     let base = |e: base::io::DirEntry| e.name.base().strip_suffix(".log").and_then(|b| b.parse().ok());
@@ -167,7 +167,7 @@ pub(crate) async fn put(disk: &SimDisk, name: &FileName, bytes: &[u8]) {
     disk.flush(&file).await.expect("flushed");
 }
 
-/// Where each batch of a segment begins, and the offset there.
+/// Returns the file position and base offset of each batch in a segment.
 pub(crate) fn batches(bytes: &[u8]) -> Vec<(usize, i64)> {
     let (mut at, mut found) = (0, Vec::new());
     while let Some(header) = BatchHeader::peek(&bytes[at..]) {
@@ -177,7 +177,7 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<(usize, i64)> {
     found
 }
 
-/// Lets the shard's clock run, in steps of 50 ms.
+/// Ticks the shard every 50 ms for the given time.
 pub(crate) async fn run_for(world: &World, shard: &Shard<SimDisk>, seconds: u64) {
     for _ in 0..seconds * 20 {
         world.sleep(std::time::Duration::from_millis(50)).await;

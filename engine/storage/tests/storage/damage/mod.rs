@@ -1,5 +1,5 @@
-//! Damaged segments: whatever lies on the disk, a reader gets what was stored or an error, damage is
-//! listed and fenced, and everything around it stays readable.
+//! Tests corrupt segments. A read must return either the original records or an error. Corrupt ranges must be listed
+//! and quarantined, and the surrounding records must stay readable.
 
 mod bad_blocks;
 mod compacted;
@@ -19,7 +19,7 @@ use log::{
 use storage::log::{CorruptRange, CorruptionCause};
 use storage::shard::{FetchError, KnownCorruption};
 
-/// Changes the second segment of a closed log and says what a pass then finds.
+/// Applies `change` to the second segment of a closed log, and returns the result of reading the whole log.
 fn pass_after(seed: u64, change: impl FnOnce(&mut Vec<u8>, &[(usize, i64)]) + 'static) -> Pass {
     let world = closed(seed);
     world.run(|inner| async move {
@@ -35,14 +35,14 @@ fn pass_after(seed: u64, change: impl FnOnce(&mut Vec<u8>, &[(usize, i64)]) + 's
         let found = pass(&shard, 20_000).await;
         let again = pass(&shard, MIB).await;
         assert_eq!(found, again, "what is fenced stays fenced, the rest readable");
-        // Appends go on all the same.
+        // Appends still succeed.
         produce(&inner, &shard, RECORDS).await;
         found
     })
 }
 
 #[test]
-fn a_flipped_bit_anywhere_in_a_batch_costs_that_neighbourhood_only() {
+fn bit_flip_anywhere_in_a_batch_quarantines_only_nearby_records() {
     let world = closed(1);
     let (begin, len) = world.run(|inner| async move {
         let disk = inner.disk(POOL);
@@ -50,7 +50,7 @@ fn a_flipped_bit_anywhere_in_a_batch_costs_that_neighbourhood_only() {
         let begins = batches(&bytes);
         (begins[5].0, begins[6].0 - begins[5].0)
     });
-    // Every byte of the header, and some of the rest.
+    // Test every byte of the header, and a sample of the remaining bytes.
     for at in (0..61).chain((61..len).step_by(len / 12)) {
         let found = pass_after(1, move |bytes, _| bytes[begin + at] ^= 0x10);
         let [(first, end, _)] = found.fenced[..] else { panic!("byte {at}: {found:?}") };
@@ -60,12 +60,12 @@ fn a_flipped_bit_anywhere_in_a_batch_costs_that_neighbourhood_only() {
 }
 
 #[test]
-fn zeroed_misdirected_and_stale_blocks_never_come_back() {
+fn zeroed_misdirected_and_stale_blocks_are_never_served() {
     let zeroed = pass_after(2, |bytes, _| bytes[16_384..32_768].fill(0));
     assert_eq!(zeroed.fenced.len(), 1, "{zeroed:?}");
     assert!(zeroed.read.len() as i64 > RECORDS - 20, "{zeroed:?}");
 
-    // Right bytes at a wrong place: both what they cover and what follows from them.
+    // Overwrite part of the segment with valid batches from another position.
     let misdirected = pass_after(2, |bytes, begins| {
         let (from, to) = (begins[2].0, begins[6].0);
         let moved = bytes[from..to].to_vec();
@@ -75,7 +75,7 @@ fn zeroed_misdirected_and_stale_blocks_never_come_back() {
     });
     assert_eq!(misdirected.fenced.len(), 1, "{misdirected:?}");
 
-    // A batch of the same offsets that an older leader had written there.
+    // Simulate a batch that another leader wrote at the same offsets.
     let stale = pass_after(2, |bytes, begins| {
         BatchHeader::peek_mut(&mut bytes[begins[4].0..])
             .expect("a header")
@@ -85,8 +85,8 @@ fn zeroed_misdirected_and_stale_blocks_never_come_back() {
 }
 
 #[test]
-fn a_batch_inside_a_record_is_not_taken_for_one_behind_damage() {
-    // What a client put into its record: a whole batch that claims the offset behind the damaged one.
+fn forged_batch_inside_a_record_is_not_served_after_corruption() {
+    // The record's value contains a valid batch that claims the offset after the corrupt batch.
     let found = pass_after(3, |bytes, begins| {
         let (at, offset) = begins[5];
         let mut builder = BatchBuilder::new(Codec::None);
@@ -101,7 +101,7 @@ fn a_batch_inside_a_record_is_not_taken_for_one_behind_damage() {
 }
 
 #[test]
-fn a_missing_or_short_file_is_damage_of_its_own_records_only() {
+fn missing_or_truncated_segment_affects_only_its_own_records() {
     let short = pass_after(4, |bytes, begins| bytes.truncate(begins[8].0 + 100));
     let [(first, end, CorruptionCause::Missing)] = short.fenced[..] else { panic!("{short:?}") };
     assert_eq!(short.read.len() as i64, RECORDS - (end - first));
@@ -119,7 +119,7 @@ fn a_missing_or_short_file_is_damage_of_its_own_records_only() {
 }
 
 #[test]
-fn an_index_that_lies_or_is_gone_costs_no_record() {
+fn corrupt_or_missing_index_loses_no_records() {
     for (end, kind) in
         [".index", ".timeindex"].into_iter().flat_map(|end| (0..4).map(move |kind| (end, kind)))
     {
@@ -132,11 +132,11 @@ fn an_index_that_lies_or_is_gone_costs_no_record() {
                 let each = if end == ".index" { 8 } else { 12 };
                 match kind {
                     0 => bytes.fill(0xFF),
-                    // What stands there belongs to later batches …
+                    // Make each entry point at a later batch.
                     1 => bytes
                         .chunks_exact_mut(each)
                         .for_each(|e| e[each - 2] = e[each - 2].wrapping_add(0x40)),
-                    // … or every entry is the next one's, of which none is wrong by itself.
+                    // Shift the entries by one, so that each is still valid by itself.
                     2 if bytes.len() > each => bytes.rotate_left(each),
                     _ => bytes.clear(),
                 }
@@ -159,9 +159,9 @@ fn an_index_that_lies_or_is_gone_costs_no_record() {
 }
 
 #[test]
-fn a_time_is_never_taken_from_bytes_that_do_not_hold() {
-    // The header's timestamps, a batch of another place, an older leader's, a block of zeroes: each time the
-    // answer is the next record that can be read.
+fn timestamp_lookup_never_returns_a_corrupt_batch() {
+    // Try corrupt timestamps, a misdirected batch, a wrong leader epoch and zeroes. In each case, the lookup must
+    // return the next readable record.
     type Change = fn(&mut [u8], &[(usize, i64)]);
     let changes: [(&str, Change); 5] = [
         ("base timestamp", |bytes, begins| bytes[begins[6].0 + 34] ^= 0x40),
@@ -206,7 +206,7 @@ fn a_time_is_never_taken_from_bytes_that_do_not_hold() {
 }
 
 #[test]
-fn the_largest_time_behind_the_log_start_is_one_that_holds() {
+fn max_timestamp_lookup_skips_corrupt_batches_after_the_log_start() {
     let world = closed(13);
     world.run(|inner| async move {
         let disk = inner.disk(POOL);
@@ -214,7 +214,7 @@ fn the_largest_time_behind_the_log_start_is_one_that_holds() {
         let name = file(last, ".log");
         let mut bytes = bytes_of(&disk, &name).await;
         let begins = batches(&bytes);
-        // The last batch in whole blocks, which no memory serves after a start.
+        // Pick the last batch before the open block, so that it is read from disk after a restart.
         let (at, damaged) = begins[begins.len() - 4];
         bytes[at + 30] ^= 1;
         put(&disk, &name, &bytes).await;
@@ -229,7 +229,7 @@ fn the_largest_time_behind_the_log_start_is_one_that_holds() {
 }
 
 #[test]
-fn the_list_outlives_a_clean_stop_and_goes_with_its_segment() {
+fn corrupt_range_survives_a_restart_and_is_deleted_with_its_segment() {
     let world = closed(6);
     let listed = world.run(|inner| async move {
         let disk = inner.disk(POOL);
@@ -258,7 +258,7 @@ fn the_list_outlives_a_clean_stop_and_goes_with_its_segment() {
 }
 
 #[test]
-fn a_time_is_found_behind_damage() {
+fn timestamp_lookup_finds_records_after_a_corrupt_range() {
     let world = closed(7);
     world.run(|inner| async move {
         let disk = inner.disk(POOL);
@@ -282,7 +282,7 @@ fn a_time_is_found_behind_damage() {
 }
 
 #[test]
-fn what_the_disk_cannot_read_is_an_error_until_it_can() {
+fn unreadable_range_fails_reads_until_the_disk_recovers() {
     let world = closed(8);
     world.run(|inner| async move {
         let shard = open(&inner).await;
@@ -303,7 +303,7 @@ fn what_the_disk_cannot_read_is_an_error_until_it_can() {
 }
 
 #[test]
-fn the_scrub_finds_damage_before_a_reader_does_and_sees_when_it_is_put_right() {
+fn scrubber_detects_corruption_and_releases_a_restored_range() {
     let world = closed(9);
     world.run(|inner| async move {
         let disk = inner.disk(POOL);
@@ -328,7 +328,7 @@ fn the_scrub_finds_damage_before_a_reader_does_and_sees_when_it_is_put_right() {
 }
 
 #[test]
-fn a_flaw_far_into_a_segment_is_confirmed_without_reading_all_before_it_again() {
+fn corruption_deep_in_a_segment_is_verified_without_reading_from_the_start() {
     const LOG: i64 = 300;
     let world = closed_sized(14, 4 << 20, LOG);
     world.run(|inner| async move {
@@ -354,7 +354,7 @@ fn a_flaw_far_into_a_segment_is_confirmed_without_reading_all_before_it_again() 
 }
 
 #[test]
-fn the_scrub_keeps_its_rate_and_goes_on_where_it_stood() {
+fn scrubber_respects_its_rate_and_resumes_after_a_restart() {
     let world = closed(10);
     let rate = 40_000;
     let mut checked = 0;

@@ -1,4 +1,4 @@
-//! Damage is put back from a second copy: another machine that holds the same log.
+//! Tests the repair of corrupt ranges from a replica on another machine.
 
 use base::Offset;
 use base::io::{Disk, DiskOp};
@@ -12,7 +12,7 @@ use crate::damage::log::{
     MIB, POOL, Pass, bases, batches, bytes_of, closed_sized, file, key, open, pass_to, produce, put,
 };
 
-/// Records of the log: five segments.
+/// The number of records in the log, which fill five segments.
 const LOG: i64 = 180;
 
 fn closed() -> World {
@@ -27,7 +27,7 @@ fn ranges(shard: &Shard<SimDisk>) -> Vec<CorruptRange> {
     shard.known_corruptions().into_iter().filter_map(range).collect()
 }
 
-/// The same log on another machine, sound. It has a clock and a disk of its own, and answers at once.
+/// An intact replica of the log. It runs in its own simulation, so its responses take no time in the test's.
 #[derive(Clone)]
 struct Copy {
     world: World,
@@ -41,7 +41,7 @@ impl Copy {
         Copy { world, shard }
     }
 
-    /// The first batches of a range, up to so many bytes or one.
+    /// Returns the first batches of `range`, up to `max_bytes` but at least one.
     fn fetch(&self, range: CorruptRange, max_bytes: usize) -> Vec<u8> {
         let shard = self.shard.clone();
         self.world.run_until(async move {
@@ -56,7 +56,7 @@ impl Copy {
         })
     }
 
-    /// Puts everything back that is listed.
+    /// Repairs all known corrupt ranges of `shard`.
     async fn repair(&self, shard: &Shard<SimDisk>, max_bytes: usize) -> Result<(), RepairError> {
         for range in ranges(shard) {
             let mut left = Some(range);
@@ -72,7 +72,8 @@ fn everything() -> Pass {
     Pass { read: (0..LOG).collect(), fenced: vec![] }
 }
 
-/// A log with rot, zeroes, a file cut short, one that is gone and a bad block; and what its files held.
+/// Injects a bit flip, a zeroed range, a truncated segment, a missing segment and a bad block. Returns the original
+/// contents of the segments.
 async fn break_it(world: &World) -> Vec<(base::io::FileName, Vec<u8>)> {
     let disk = world.disk(POOL);
     let bases = bases(&disk).await;
@@ -102,7 +103,7 @@ async fn break_it(world: &World) -> Vec<(base::io::FileName, Vec<u8>)> {
 }
 
 #[test]
-fn what_is_damaged_comes_back_from_a_second_copy_byte_for_byte() {
+fn repair_restores_corrupt_segments_byte_for_byte() {
     let copy = Copy::new();
     for max_bytes in [1, 10_000, MIB] {
         let (world, copy) = (closed(), copy.clone());
@@ -125,9 +126,9 @@ fn what_is_damaged_comes_back_from_a_second_copy_byte_for_byte() {
 }
 
 #[test]
-fn a_stop_at_any_step_of_a_repair_leaves_what_can_be_repaired() {
+fn repair_can_resume_after_a_crash_at_any_step() {
     let copy = Copy::new();
-    // The steps that a whole repair takes.
+    // Count the disk steps of a complete repair.
     let (world, other) = (closed(), copy.clone());
     let (from, to) = world.run(|inner| async move {
         let shard = open(&inner).await;
@@ -166,7 +167,7 @@ fn a_stop_at_any_step_of_a_repair_leaves_what_can_be_repaired() {
 }
 
 #[test]
-fn nothing_but_what_was_there_is_put_back() {
+fn repair_rejects_batches_that_do_not_match_the_original() {
     let copy = Copy::new();
     let world = closed();
     world.run(|inner| async move {
@@ -196,7 +197,7 @@ fn nothing_but_what_was_there_is_put_back() {
         assert_eq!(ranges(&shard), before);
         assert_eq!(pass_to(&shard, LOG, MIB).await, found);
 
-        // A disk that does not write leaves the fence where it is.
+        // If the write or the flush fails, the range stays quarantined.
         inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Write]));
         assert!(matches!(shard.scrubber().repair(key(), &sound).await, Err(RepairError::Disk(_))));
         inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
@@ -210,7 +211,7 @@ fn nothing_but_what_was_there_is_put_back() {
 }
 
 #[test]
-fn a_bad_block_is_written_anew_and_can_be_read_again() {
+fn repair_rewrites_a_bad_block_and_makes_it_readable() {
     let copy = Copy::new();
     let world = closed();
     world.run(|inner| async move {

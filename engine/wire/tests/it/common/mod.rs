@@ -1,5 +1,4 @@
-//! What the tests of this crate share: the list of all messages, and the comparison of two structs of
-//! different crates by their field names.
+//! Shared test helpers: the list of all messages, and a field-by-field comparison of structs from different crates.
 
 #![allow(dead_code, unused_imports, unused_macros, unreachable_pub, reason = "each test binary uses a part")]
 
@@ -171,7 +170,7 @@ macro_rules! for_each_message {
 }
 pub(crate) use for_each_message;
 
-/// A source of bytes that a seed decides (xorshift64*).
+/// A seeded pseudo-random generator (xorshift64*).
 pub struct Seeded(u64);
 
 impl Seeded {
@@ -186,7 +185,7 @@ impl Seeded {
         self.0.wrapping_mul(0x2545_f491_4f6c_dd1d)
     }
 
-    /// Below `n`, which is not zero.
+    /// Returns a number in `0..n`. `n` must not be zero.
     pub fn below(&mut self, n: usize) -> usize {
         ((self.next() >> 33) % n as u64) as usize
     }

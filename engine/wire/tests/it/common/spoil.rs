@@ -1,11 +1,10 @@
-//! How valid bytes are spoilt: edits that a fuzzer's input chooses. The fuzz targets of `sim` use it too.
+//! Mutations of valid bytes, selected by a fuzzer's input. The fuzz targets of `sim` also use this module.
 
 #![allow(unreachable_pub, reason = "two test binaries hold this file")]
 
 use bolero::TypeGenerator;
 
-/// Lengths, counts and varints that lie: 2³¹ − 1, −1, a compact count of 2³² − 1, a varint without end,
-/// 2⁶⁴ − 1.
+/// Invalid lengths, counts and varints: 2³¹ − 1, −1, a compact count of 2³² − 1, an unterminated varint and 2⁶⁴ − 1.
 const LIES: [&[u8]; 5] = [
     &[0x7f, 0xff, 0xff, 0xff],
     &[0xff, 0xff, 0xff, 0xff],
@@ -14,10 +13,10 @@ const LIES: [&[u8]; 5] = [
     &[0xff; 8],
 ];
 
-/// Where headers lie: half of all edits fall there.
+/// The length of the prefix that contains the headers. Half of all mutations target it.
 const HEADER_BYTES: usize = 96;
 
-/// One change. Positions wrap around the length; odd ones around [`HEADER_BYTES`].
+/// One mutation. Positions wrap around at the input length, or at [`HEADER_BYTES`] if they are odd.
 #[derive(Clone, Debug, TypeGenerator)]
 pub enum Edit {
     Flip { at: u32, bit: u8 },
@@ -28,11 +27,11 @@ pub enum Edit {
     Repeat { from: u32 },
 }
 
-/// Longest that repeating makes bytes.
+/// The maximum length to which `Edit::Repeat` grows the input.
 const REPEATED_MAX: usize = 64 * 1024;
 
 impl Edit {
-    /// Makes the change.
+    /// Applies the mutation to `bytes`.
     pub fn apply(&self, bytes: &mut Vec<u8>) {
         let len = bytes.len();
         if len == 0 {
@@ -62,12 +61,12 @@ impl Edit {
     }
 }
 
-/// At most four changes: more of them only make a sound header rarer.
+/// Up to four mutations. More would rarely leave a valid header.
 #[derive(Clone, Debug, TypeGenerator)]
 pub struct Edits([Option<Edit>; 4]);
 
 impl Edits {
-    /// Makes the changes, in order.
+    /// Applies the mutations in order.
     pub fn apply(&self, bytes: &mut Vec<u8>) {
         self.0.iter().flatten().for_each(|edit| edit.apply(bytes));
     }

@@ -1,11 +1,11 @@
-//! Two structs of different crates, compared field by field under Kafka's names.
+//! Compares structs from two crates field by field, using Kafka's field names.
 //!
-//! Both sides are read from their derived `Debug` text. A wrapper of one value (`Some(3)`,
-//! `TopicName("t")`, `NOT_COORDINATOR(16)`) stands for the value.
+//! Both sides are parsed from their derived `Debug` output. A wrapper around a single value (`Some(3)`,
+//! `TopicName("t")`, `NOT_COORDINATOR(16)`) is treated as that value.
 
 use std::collections::BTreeMap;
 
-/// A value without its types.
+/// A parsed value without type names.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Tree {
     Atom(String),
@@ -14,7 +14,8 @@ pub enum Tree {
     Fields(BTreeMap<String, Tree>),
 }
 
-/// Fields of versions that are not served: the oracle has them, at their defaults.
+/// Fields that only the oracle (the `kafka-protocol` crate) has, because Ringlog does not support their versions.
+/// They keep their defaults.
 const NOT_SERVED: [&str; 7] = [
     "unknown_tagged_fields",
     "enable_2_pc",
@@ -25,8 +26,8 @@ const NOT_SERVED: [&str; 7] = [
     "is_fenced",
 ];
 
-/// Fields of versions that the oracle does not know, each with where it stands: at their defaults in the
-/// versions that it knows.
+/// The paths and names of fields that are too new for the oracle. They keep their defaults in the versions that it
+/// supports.
 const BEYOND_THE_ORACLE: [(&str, &str); 11] = [
     ("", "share_acquire_mode"),
     ("", "is_renew_ack"),
@@ -41,10 +42,10 @@ const BEYOND_THE_ORACLE: [(&str, &str); 11] = [
     (".results[]", "error_message"),
 ];
 
-/// How the names of tagged fields begin that only we have: the oracle carries their bytes.
+/// The name prefix of Ringlog's own tagged fields, which the oracle treats as raw bytes.
 const OUR_TAGS: &str = "ringlog_";
 
-/// Where the two differ, or nothing.
+/// Describes the difference between two `Debug` outputs, or returns `None` if they match.
 pub fn difference(ours: &str, theirs: &str) -> Option<String> {
     let (ours, theirs) = (Tree::parse(ours), Tree::parse(theirs));
     ours.differs("", &theirs)
@@ -88,14 +89,14 @@ impl Tree {
             (Tree::List(ours), Tree::List(theirs)) if ours.len() == theirs.len() => {
                 ours.iter().zip(theirs).find_map(|(a, b)| a.differs(&format!("{path}[]"), b))
             }
-            // Bytes, which the two crates print differently.
+            // The two crates print byte arrays differently.
             (Tree::List(ours), Tree::Bytes(theirs)) => {
                 let same = ours.iter().map(Tree::byte).eq(theirs.iter().copied().map(Some));
                 (!same).then(|| format!("{path}: {ours:?} != {theirs:?}"))
             }
             (ours, theirs) if ours == theirs => None,
-            // A text that the version does not carry: null for us, empty for the oracle. On the wire the
-            // two differ, and the bytes are compared as well.
+            // A string that this version lacks defaults to null here and to empty in the oracle. A real difference
+            // would show in the encoded bytes, which are also compared.
             (Tree::Atom(ours), Tree::Atom(theirs)) if ours == "None" && theirs.is_empty() => None,
             (ours, theirs) => Some(format!("{path}: {ours:?} != {theirs:?}")),
         }
@@ -173,7 +174,7 @@ impl Parser<'_> {
             let mut fields = BTreeMap::new();
             while !self.eat("}") {
                 let colon = self.rest().find(':').expect("a field has a name");
-                // The oracle writes a name that is a keyword of Rust's with a line before it.
+                // The oracle prefixes an underscore to field names that are Rust keywords.
                 let name = self.rest()[..colon].trim_start_matches('_').to_string();
                 self.at += colon + 1;
                 let value = self.value();

@@ -1,5 +1,5 @@
-//! The client of an echo. It spins on a core of its own, as the generator does, so that what it adds
-//! to a latency is what the generator adds.
+//! The client of the echo test. Like the load generator, it busy-polls on its own core, so that both add the same
+//! latency.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -13,19 +13,19 @@ use super::{GROUP_BYTES_MAX, REPLY_BYTES};
 use crate::clock::now_ns;
 use crate::schedule::{Arrivals, Schedule, ScheduleSpec};
 
-/// Bytes on their way in a saturated echo: enough for two groups and both sockets.
+/// Bytes in flight in a saturated echo test, enough for two group commits and both sockets' buffers.
 const WINDOW_BYTES: u64 = 4 << 20;
 
-/// Load before the window of an open loop.
+/// Warm-up before an open-loop measurement.
 const WARM_UP: Duration = Duration::from_millis(300);
 
-/// How long the last answers may take.
+/// Timeout for the last responses.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// Seed of arrivals.
+/// Seed of the random arrival times.
 const SEED: u64 = 1;
 
-/// One record at a time.
+/// Sends one record at a time and waits for each response.
 pub(super) fn one_at_a_time(
     stream: TcpStream,
     cores: Cores,
@@ -50,19 +50,20 @@ pub(super) fn one_at_a_time(
     Ok(sample)
 }
 
-/// Nothing to take or no room; or a process that was stopped and goes on.
+/// Returns whether the call should simply be retried, because it would block or was interrupted when the process was
+/// paused.
 fn is_no_news(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
-/// What is planned but not yet with the kernel, and what came back.
+/// The client's connection, which tracks unsent bytes and received replies.
 #[derive(Debug)]
 struct EchoConnection {
     stream: TcpStream,
     bytes: Vec<u8>,
     to_send: u64,
     replies: Vec<u8>,
-    /// Bytes of a reply that is not whole yet.
+    /// Number of bytes received of an incomplete reply.
     partial: usize,
 }
 
@@ -79,7 +80,7 @@ impl EchoConnection {
         })
     }
 
-    /// Sends as much as the kernel takes.
+    /// Sends as many pending bytes as the socket accepts.
     fn send(&mut self) -> io::Result<()> {
         while self.to_send > 0 {
             let len = usize::try_from(self.to_send).unwrap_or(usize::MAX).min(self.bytes.len());
@@ -92,7 +93,7 @@ impl EchoConnection {
         Ok(())
     }
 
-    /// Records answered since the last call.
+    /// Returns the number of records acknowledged since the last call.
     fn answered(&mut self) -> io::Result<u64> {
         match self.stream.read(&mut self.replies) {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -107,8 +108,8 @@ impl EchoConnection {
     }
 }
 
-/// Records when they are due, whatever the server does. What is not answered [`DRAIN`] after the end
-/// counts with the time that it has waited until then.
+/// Sends records on a schedule, regardless of the server's progress. A record that has no response [`DRAIN`] after
+/// the end is recorded with the time that it has waited so far.
 pub(super) fn at_rate(
     stream: TcpStream,
     record_bytes: usize,
@@ -120,7 +121,7 @@ pub(super) fn at_rate(
     let begin = now_ns();
     let from = begin + WARM_UP.as_nanos() as u64;
     let end = from + time.as_nanos() as u64;
-    // Two copies of one plan: what is to be sent next, and what is to be answered next.
+    // Two copies of the schedule track the next record to send and the next one to be acknowledged.
     let mut plan = Schedule::new(begin, ScheduleSpec::steady(records_per_s, Arrivals::Poisson), SEED);
     let mut answers = plan.clone();
     let (mut planned, mut done) = (0_u64, 0_u64);
@@ -166,8 +167,8 @@ pub(super) fn at_rate(
     Ok(sample)
 }
 
-/// Records as fast as they are answered, [`WINDOW_BYTES`] of them on their way. The clock stops at
-/// the last answer.
+/// Sends records as fast as they are acknowledged, with [`WINDOW_BYTES`] in flight. The measurement ends at the last
+/// response.
 pub(super) fn saturating(
     stream: TcpStream,
     record_bytes: usize,

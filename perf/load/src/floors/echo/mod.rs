@@ -24,13 +24,13 @@ use super::cores::Cores;
 use super::network::{Wait, between};
 use super::sample::Sample;
 
-/// Bytes of one reply.
+/// Size of a reply in bytes.
 const REPLY_BYTES: usize = 8;
 
-/// The largest group: one write and one flush.
+/// Maximum size of a group of records, which is committed with one write and one flush.
 const GROUP_BYTES_MAX: usize = 1 << 20;
 
-/// Where records go: a file that was written before, from its start to its end and again.
+/// A pre-written file that records are written to sequentially, wrapping around at its end.
 #[derive(Debug)]
 pub struct Journal {
     /// Opened for direct I/O.
@@ -39,7 +39,7 @@ pub struct Journal {
     pub file_bytes: u64,
 }
 
-/// A journal with its place.
+/// A write position in a journal.
 #[derive(Debug)]
 struct JournalCursor<'a> {
     journal: &'a Journal,
@@ -64,21 +64,21 @@ impl JournalCursor<'_> {
     }
 }
 
-/// How records come.
+/// How the client paces its records.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Pace {
-    /// One at a time; the server waits for the next like this.
+    /// One record at a time. The field selects how the server waits for the next one.
     One(Wait),
-    /// Open loop, Poisson, whatever the server does; latency counts from the planned time.
+    /// An open loop with Poisson arrivals. Latency is measured from the scheduled send time.
     Rate {
-        /// Records a second.
+        /// Records per second.
         records_per_s: f64,
     },
-    /// As many as are answered, a bounded window of them on their way.
+    /// As fast as the server responds, with a bounded number of bytes in flight.
     Saturated,
 }
 
-/// Echoes records of `record_bytes` into `journal` for as long as `time`.
+/// Runs the echo test for `time`, writing records of `record_bytes` bytes to `journal`.
 pub fn echo(
     journal: &Journal,
     record_bytes: usize,
@@ -112,7 +112,7 @@ mod tests {
     use super::super::scratch::{FileAllocation, Scratch, on_a_disk};
     use super::*;
 
-    /// Echoes into a small file below the build directory.
+    /// Runs a short echo test on a small file in the build directory.
     fn short(record_bytes: usize, pace: Pace) -> Sample {
         let dir = on_a_disk();
         let mut scratch = Scratch::new(dir.path().to_owned(), 4 << 20);
@@ -123,22 +123,22 @@ mod tests {
     }
 
     #[test]
-    fn one_at_a_time_is_answered_each_time() {
+    fn one_at_a_time_echo_acknowledges_every_record() {
         let sample = short(1_000, Pace::One(Wait::Block));
         assert!(sample.operations > 0);
         assert_eq!((sample.bytes, sample.latency.len()), (1_000 * sample.operations, sample.operations));
     }
 
-    /// Groups end between records or within them, and the journal begins again at its end.
+    /// The odd record size makes reads end both between and within records, and the journal wraps around.
     #[test]
-    fn a_saturated_echo_answers_all_that_was_sent() {
+    fn saturated_echo_acknowledges_every_record() {
         let sample = short(70_001, Pace::Saturated);
         assert!(sample.operations > 0);
         assert_eq!(sample.bytes, 70_001 * sample.operations);
     }
 
     #[test]
-    fn at_a_rate_every_planned_record_has_a_latency() {
+    fn fixed_rate_echo_records_a_latency_for_every_scheduled_record() {
         let sample = short(100, Pace::Rate { records_per_s: 20_000.0 });
         assert!(!sample.latency.is_empty());
         assert_eq!(sample.latency.len(), sample.operations);

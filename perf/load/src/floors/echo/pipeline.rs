@@ -1,5 +1,5 @@
-//! Two threads on one core: one receives the next group while the other waits for the flush of the
-//! last. One group is in flight at a time; the next leaves when it returns.
+//! An echo server with two threads on one core. One receives the next group of records while the other flushes the
+//! previous group. Only one flush is in flight at a time.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -9,10 +9,10 @@ use super::super::aligned::AlignedBuffer;
 use super::{GROUP_BYTES_MAX, Journal, JournalCursor, REPLY_BYTES};
 use crate::cpus::pin;
 
-/// One is received into, one is flushed, one is on its way between the two.
+/// Number of buffers: one for receiving, one for flushing and one in transit between the threads.
 const GROUPS: usize = 3;
 
-/// A group and the bytes of whole records in it.
+/// A buffer and the total length of the complete records in it.
 type FilledBuffer = (AlignedBuffer, usize);
 
 /// Serves one connection until its client has finished.
@@ -24,7 +24,7 @@ pub(super) fn serve(
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let answers = stream.try_clone()?;
-    // A rendezvous: a group is taken only by a flusher that has nothing to do.
+    // With a rendezvous channel, a group is handed over only when the flusher is idle.
     let (full, to_flush) = sync_channel::<FilledBuffer>(0);
     let (back, free) = channel();
     for _ in 0..GROUPS {
@@ -70,7 +70,7 @@ fn receive(
     let mut have = 0;
     loop {
         let n = match stream.read(&mut group[have..]) {
-            // A process that was stopped and goes on.
+            // Pausing and resuming the process interrupts the read.
             Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
             read => read?,
         };
@@ -82,7 +82,7 @@ fn receive(
             }
             continue;
         }
-        // No room for another record, or no more to come: this group waits for the flusher.
+        // If the buffer is full or the input has ended, block until the flusher takes this group.
         let must = n == 0 || have + record_bytes > group.len();
         let rest = group[whole..have].to_vec();
         let offered = (group, whole);

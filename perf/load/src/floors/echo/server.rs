@@ -1,5 +1,5 @@
-//! One thread: whatever has arrived becomes one write and one flush. While it flushes, more arrives:
-//! the group grows with the load and no timer is needed.
+//! A single-threaded echo server that commits all received records with one write and one flush. More records arrive
+//! during the flush, so groups grow with the load and no timer is needed.
 
 use std::io;
 use std::net::TcpStream;

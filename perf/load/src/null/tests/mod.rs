@@ -20,7 +20,7 @@ use super::super::{Outcome, run};
 use super::state::{Log, StoredBatch};
 use super::*;
 
-/// What a dishonest or slow broker does to the third batch of a partition, once.
+/// A fault that the broker injects once, at a partition's third batch.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum InjectedFault {
     Lose,
@@ -39,7 +39,7 @@ impl InjectedFault {
             i64::from(BatchHeader::peek(&stored.bytes).expect("a header").record_count())
         };
         match self {
-            // The place stays taken, so that it happens once.
+            // Overwrite the batch instead of removing it, so that the fault triggers only once.
             InjectedFault::Lose => log.batches[2] = log.batches[1].clone(),
             InjectedFault::Repeat => {
                 let third = log.batches[2].clone();
@@ -48,7 +48,7 @@ impl InjectedFault {
                 log.end += count(&third);
             }
             InjectedFault::Swap => {
-                // Their places stay, their records change sides.
+                // Swap the batches' contents but keep their base offsets.
                 let (first, second) = (log.batches[1].clone(), log.batches[2].clone());
                 assert_eq!(count(&first), second.base - first.base, "batches of one size");
                 log.batches[1] = StoredBatch::at(first.base, &second.bytes);
@@ -64,7 +64,7 @@ impl InjectedFault {
     }
 }
 
-/// Longer than a plan's load and what it allows for answers.
+/// Longer than a test's load plus its timeout for responses.
 const STALL: Duration = Duration::from_secs(1);
 
 fn plan(broker: &NullBroker) -> Plan {
@@ -105,7 +105,7 @@ fn plan(broker: &NullBroker) -> Plan {
         preload_bytes: 0,
         fetch_bytes: 1 << 20,
         rtt: Duration::ZERO,
-        // A busy machine takes its time; a run ends as soon as all is answered.
+        // A generous timeout for busy machines. The run still ends as soon as all responses arrive.
         answers_max: Duration::from_secs(600),
         read_back: true,
         seed: 1,
@@ -138,28 +138,28 @@ fn spoiled(plant: Option<InjectedFault>, change: impl FnOnce(&mut Plan)) -> Outc
 }
 
 #[test]
-fn a_longer_way_counts_from_the_planned_send_and_bounds_no_throughput() {
+fn added_rtt_counts_towards_latency_but_does_not_limit_throughput() {
     const RTT: Duration = Duration::from_millis(40);
     let outcome = drive(|plan| (plan.rtt, plan.depth) = (RTT, 1_000));
     let sent = outcome.records_sent;
     assert_eq!(outcome.findings, DataCheckCounts { read: sent, ..DataCheckCounts::default() });
     assert_eq!((outcome.records_acked, outcome.unanswered), (sent, 0));
     assert!((6_400..7_600).contains(&sent), "{sent}");
-    // Histograms round down.
+    // Add 1% of slack, because histograms round down.
     let least =
         |clock| Duration::from_nanos(outcome.measured.latency.of(clock).expect("samples").min()) + RTT / 100;
     assert!(least(LatencyKind::Response) >= RTT && least(LatencyKind::Service) >= RTT);
-    // A record is there after half a round trip, and comes to a reader who waits for it after another half.
+    // A record takes half a round trip to reach the broker, and another half to reach a waiting consumer.
     assert!(least(LatencyKind::EndToEnd) >= RTT);
 }
 
 #[test]
-fn an_open_loop_sends_its_plan_and_reads_it_all_back() {
+fn open_loop_sends_all_scheduled_records_and_reads_them_back() {
     let outcome = drive(|_| {});
     let sent = outcome.records_sent;
     assert_eq!(outcome.findings, DataCheckCounts { read: sent, ..DataCheckCounts::default() });
     assert_eq!((outcome.records_acked, outcome.errors.len(), outcome.unanswered), (sent, 0, 0));
-    // 350 ms of 20,000 a second; Poisson scatters by some 80.
+    // 350 ms at 20,000 records/s, with a Poisson standard deviation of about 80.
     assert!((6_400..7_600).contains(&sent), "{sent}");
     let measured = &outcome.measured;
     assert_eq!(measured.latency.of(LatencyKind::Response).expect("samples").len(), outcome.records_planned);
@@ -170,7 +170,7 @@ fn an_open_loop_sends_its_plan_and_reads_it_all_back() {
 }
 
 #[test]
-fn a_closed_loop_keeps_its_depth_and_its_data() {
+fn closed_loop_respects_its_depth_and_passes_the_data_check() {
     for (keys, codec, idempotence) in
         [(0, Codec::None, false), (40, Codec::Lz4, true), (2, Codec::Zstd, false)]
     {
@@ -187,11 +187,12 @@ fn a_closed_loop_keeps_its_depth_and_its_data() {
 }
 
 #[test]
-fn mixed_sizes_keys_and_every_acks_arrive_whole() {
+fn mixed_sizes_and_keys_arrive_intact_with_every_acks_setting() {
     for acks in [Acks::All, Acks::Leader, Acks::None] {
         let outcome = drive(|plan| {
             plan.acks = acks;
-            // Few enough that nothing piles up on a busy machine: nearly each record is a request of its own.
+            // Use a low rate so that no backlog builds on a busy machine, because nearly every record needs its own
+            // request.
             plan.pace = Pace::Open { records_per_s: 2_000.0, arrivals: Arrivals::Poisson };
             plan.keys = 1_000;
             plan.sizes = Sizes { min: 24, max: 3_000 };
@@ -202,7 +203,7 @@ fn mixed_sizes_keys_and_every_acks_arrive_whole() {
 }
 
 #[test]
-fn a_produce_only_run_is_read_back_afterwards() {
+fn produce_only_run_is_read_back_afterwards() {
     let outcome = drive(|plan| {
         plan.mode = Mode::Produce;
         plan.consumers = 0;
@@ -213,7 +214,7 @@ fn a_produce_only_run_is_read_back_afterwards() {
 }
 
 #[test]
-fn the_fetch_modes_read_their_set_again_and_again() {
+fn fetch_modes_reread_the_preloaded_records() {
     let outcome = drive(|plan| {
         plan.mode = Mode::FetchHot;
         plan.preload_bytes = 200_000;
@@ -225,10 +226,10 @@ fn the_fetch_modes_read_their_set_again_and_again() {
 }
 
 #[test]
-fn each_lie_of_a_broker_is_found_under_its_name() {
+fn data_check_identifies_lost_duplicate_reordered_and_corrupt_records() {
     let closed = |plan: &mut Plan| {
         plan.pace = Pace::Closed;
-        // Read back afterwards: the broker lies before anybody looks.
+        // Read back only after the load, so that the fault is injected before any record is read.
         (plan.mode, plan.consumers) = (Mode::Produce, 0);
         plan.bytes_max = 200_000;
         plan.duration = Duration::from_secs(600);
@@ -245,7 +246,7 @@ fn each_lie_of_a_broker_is_found_under_its_name() {
 }
 
 #[test]
-fn answers_that_come_after_they_were_given_up_are_no_lie() {
+fn responses_after_the_timeout_do_not_fail_the_data_check() {
     let outcome = spoiled(Some(InjectedFault::Stall), |plan| {
         (plan.mode, plan.consumers) = (Mode::Produce, 0);
         plan.answers_max = Duration::from_millis(100);
@@ -258,18 +259,18 @@ fn answers_that_come_after_they_were_given_up_are_no_lie() {
 }
 
 #[test]
-fn a_broker_that_is_not_there_is_named() {
+fn connection_error_names_the_unreachable_broker() {
     let broker = NullBroker::start(false).expect("a broker in memory");
     let mut plan = plan(&broker);
     drop(broker);
-    // Nobody listens on port 1 here.
+    // No process listens on port 1.
     plan.brokers = vec!["127.0.0.1:1".to_string()];
     let error = run(&plan, &AtomicBool::new(false), &mut |_| {}).expect_err("nobody there");
     assert!(error.to_string().contains("cannot connect to 127.0.0.1:1"), "{error}");
 }
 
 #[test]
-fn a_stop_ends_the_run_with_what_was_measured_until_then() {
+fn stopping_a_run_returns_the_partial_measurements() {
     let broker = NullBroker::start(true).expect("a broker in memory");
     let plan = Plan { duration: Duration::from_secs(3_600), ..plan(&broker) };
     let stop = AtomicBool::new(false);
@@ -286,7 +287,7 @@ fn a_stop_ends_the_run_with_what_was_measured_until_then() {
 }
 
 #[test]
-fn a_warm_up_by_rule_ends_when_windows_agree_and_leaves_the_window_whole() {
+fn adaptive_warm_up_ends_when_windows_agree_without_shortening_the_measurement() {
     let broker = NullBroker::start(false).expect("a socket");
     let window = Duration::from_millis(250);
     let rule = |tolerance, max| Some(WarmRule { window, tolerance, max, before: None });
@@ -297,7 +298,7 @@ fn a_warm_up_by_rule_ends_when_windows_agree_and_leaves_the_window_whole() {
     assert_eq!((warm_up.end, warm_up.untouched), (WarmEnd::Agreed, 0));
     assert!(warm_up.windows.len() >= 2 && warm_up.length >= window * 2, "{warm_up:?}");
     assert_eq!(outcome.measured.wall, plan.duration);
-    // It has one log whatever the topic, and a second run would wait for records of its own where the first one's are.
+    // Use a new broker, so that the first run's records do not interfere with the second run.
     let broker = NullBroker::start(false).expect("a socket");
     plan.brokers = vec![broker.address()];
     plan.warm_rule = rule(0.0, window);
@@ -306,7 +307,7 @@ fn a_warm_up_by_rule_ends_when_windows_agree_and_leaves_the_window_whole() {
 }
 
 #[test]
-fn groups_read_everything_each_and_preloads_are_read_where_the_plan_says() {
+fn each_group_reads_all_records_and_start_at_controls_the_preload() {
     let outcome = drive(|plan| plan.groups = 3);
     assert!(outcome.findings.clean(), "{:?}", outcome.findings);
     assert_eq!(outcome.findings.read, 3 * outcome.records_sent);
@@ -326,7 +327,7 @@ fn groups_read_everything_each_and_preloads_are_read_where_the_plan_says() {
 }
 
 #[test]
-fn catch_up_readers_read_the_preload_again_and_again_beside_the_tail() {
+fn catch_up_consumers_reread_the_preload_while_others_read_the_tail() {
     let outcome = drive(|plan| {
         plan.preload_bytes = 300_000;
         plan.catch_up = 2;
@@ -339,7 +340,7 @@ fn catch_up_readers_read_the_preload_again_and_again_beside_the_tail() {
 }
 
 #[test]
-fn steps_bursts_and_moments_of_many_records_keep_their_plan() {
+fn rate_stages_and_record_bursts_follow_the_schedule() {
     let stage = |records_per_s, ms| Stage { records_per_s, length: Duration::from_millis(ms) };
     let outcome = drive(|plan| {
         plan.stages = vec![stage(5_000.0, 100), stage(0.0, 50), stage(40_000.0, 150)];
@@ -351,8 +352,8 @@ fn steps_bursts_and_moments_of_many_records_keep_their_plan() {
 }
 
 #[test]
-fn a_share_of_the_maximum_becomes_the_rate_that_it_is() {
-    // Six seconds of a closed loop are more than a broker in memory should keep.
+fn rate_of_max_resolves_to_a_fraction_of_the_measured_maximum() {
+    // Do not store records, because six seconds of a closed loop would take too much memory.
     let broker = NullBroker::start(false).expect("a broker in memory");
     let mut plan = plan(&broker);
     (plan.mode, plan.consumers, plan.read_back) = (Mode::Produce, 0, false);
@@ -364,7 +365,7 @@ fn a_share_of_the_maximum_becomes_the_rate_that_it_is() {
 }
 
 #[test]
-fn every_partition_has_a_record_before_the_load_and_the_time_that_took_is_told() {
+fn every_partition_is_written_before_the_load_and_setup_time_is_reported() {
     let outcome = drive(|plan| {
         plan.partitions = 2_000;
         plan.sizes = Sizes { min: 1_000, max: 1_000 };
@@ -376,7 +377,7 @@ fn every_partition_has_a_record_before_the_load_and_the_time_that_took_is_told()
 }
 
 #[test]
-fn a_plan_that_contradicts_itself_is_refused() {
+fn inconsistent_plan_is_rejected() {
     let broker = NullBroker::start(false).expect("a broker in memory");
     let refused = |change: &dyn Fn(&mut Plan)| {
         let mut plan = plan(&broker);

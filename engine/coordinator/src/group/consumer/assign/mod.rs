@@ -15,22 +15,22 @@ use metadata::config::Assignor;
 use self::racks::{LiesIn, Racks};
 use super::member::PartitionSet;
 
-/// Topics with the number of their partitions.
+/// The partition count of each topic.
 pub(super) type TopicPartitionCounts = BTreeMap<TopicId, i32>;
 
-/// Somebody who gets partitions.
+/// A group member as the assignors see it.
 pub(super) struct Subscriber<'a> {
-    /// The static member that it is, or its id: ranges are given in this order.
+    /// The group instance ID of a static member, or else the member ID. The range assignor sorts members by it.
     pub(super) name: &'a str,
-    /// Its `client.rack`.
+    /// The member's `client.rack`.
     pub(super) rack: Option<&'a str>,
-    /// Topics that it wants, ascending.
+    /// The subscribed topics, in ascending order.
     pub(super) topics: &'a [TopicId],
-    /// What it was to have so far.
+    /// The member's previous target assignment.
     pub(super) current: &'a PartitionSet,
 }
 
-/// What each subscriber shall have, in their order.
+/// Computes the target assignment of each subscriber, in the order of `subscribers`.
 pub(super) fn assign(
     assignor: Assignor,
     subscribers: &[Subscriber<'_>],
@@ -44,7 +44,7 @@ pub(super) fn assign(
     }
 }
 
-/// The subscribers of each topic, by their place in the list.
+/// Returns the indexes of each topic's subscribers.
 fn by_topic(subscribers: &[Subscriber<'_>]) -> BTreeMap<TopicId, Vec<usize>> {
     let mut lists: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
     for (place, subscriber) in subscribers.iter().enumerate() {

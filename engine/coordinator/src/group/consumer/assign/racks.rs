@@ -1,7 +1,8 @@
-//! Members read from replicas in their own rack where they can (KIP-881).
+//! Rack-aware assignment, which gives members partitions with a replica in their own rack where possible (KIP-881).
 //!
-//! It works on what an assignor has made, and everybody keeps as much as he has: partitions go round in circles of members, as long as
-//! a circle brings more of them into a rack that has a replica. Where none does, no assignment with these numbers has more there.
+//! This post-processes an assignor's result without changing how many partitions each member has. It passes
+//! partitions along cycles of members for as long as a cycle increases the number of rack-local partitions. If no
+//! such cycle remains, the assignment is optimal for those counts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,46 +11,48 @@ use base::{PartitionKey, TopicId};
 
 use crate::group::consumer::member::PartitionSet;
 
-/// Members of one rack that want the same topics are of one kind. A group with more kinds is assigned without a look at racks.
+/// The maximum number of member classes, where a class is a rack and a subscription. A group with more classes is
+/// assigned without regard to racks.
 const KINDS_MAX: usize = u64::BITS as usize;
 
-/// Circles that are looked for at most; each takes all partitions round that are alike.
+/// The maximum number of improving cycles to apply. Each one moves as many equivalent bundles as possible.
 const CIRCLES_MAX: usize = 256;
 
-/// A rack, and topics in ascending order.
+/// A rack and a sorted list of subscribed topics. Members of the same class are interchangeable.
 type MemberClass<'a> = (Option<&'a str>, &'a [TopicId]);
 
-/// Some kinds of members, a bit for each.
+/// A bit set of member classes.
 type MemberClassSet = u64;
 
-/// Whether a partition has a replica in a rack.
+/// A callback that returns whether a partition has a replica in a rack.
 pub(in crate::group::consumer) type LiesIn<'a> = &'a dyn Fn(PartitionKey, &str) -> bool;
 
-/// A group whose members name racks.
+/// The member classes of a group whose members are in different racks.
 pub(super) struct Racks<'a> {
     kinds: Vec<MemberClass<'a>>,
-    /// Of each subscriber.
+    /// Each subscriber's index in `kinds`.
     kind_of: Vec<usize>,
     lies_in: LiesIn<'a>,
 }
 
-/// Partitions that one member has together.
+/// Partitions that must be assigned to the same member.
 pub(super) struct PartitionBundle {
     pub(super) keys: Vec<PartitionKey>,
-    /// His place among the subscribers.
+    /// The index of the subscriber that holds the bundle.
     pub(super) holder: usize,
-    /// He had it before: others go round first.
+    /// Whether the holder already had the bundle. Other bundles are moved first.
     pub(super) is_kept: bool,
 }
 
-/// What each of so many subscribers has of these.
+/// Converts bundles into one partition set per subscriber.
 pub(super) fn parts_of(lots: Vec<PartitionBundle>, subscribers: usize) -> Vec<PartitionSet> {
     let mut parts = vec![PartitionSet::new(); subscribers];
     lots.into_iter().for_each(|lot| parts[lot.holder].extend(lot.keys));
     parts
 }
 
-/// What lots have in common that can stand for each other.
+/// The properties that make bundles interchangeable: the classes that hold them, subscribe to them and are rack-local
+/// to them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct BundleClass {
     held_by: usize,
@@ -58,7 +61,8 @@ struct BundleClass {
 }
 
 impl<'a> Racks<'a> {
-    /// Of subscribers with these racks and topics. `None` where racks make no difference.
+    /// Classifies the subscribers by rack and subscription. Returns `None` if they are all in one rack, or there are
+    /// too many classes.
     pub(super) fn of(
         subscribers: impl Iterator<Item = MemberClass<'a>> + Clone,
         lies_in: LiesIn<'a>,
@@ -79,7 +83,7 @@ impl<'a> Racks<'a> {
         Some(Racks { kinds, kind_of, lies_in })
     }
 
-    /// Gives lots other holders.
+    /// Reassigns bundles so that as many as possible are rack-local.
     pub(super) fn bring_near(&self, lots: &mut [PartitionBundle]) {
         let mut stock: BTreeMap<BundleClass, Vec<usize>> = BTreeMap::new();
         for (place, lot) in lots.iter().enumerate() {
@@ -118,7 +122,8 @@ impl<'a> Racks<'a> {
     }
 }
 
-/// Lots of which each goes to the kind that has the next, and more are near than before: a cycle of negative cost, by Bellman and Ford.
+/// Finds a cycle of moves that increases the number of rack-local bundles. Each returned bundle class moves to the
+/// holder of the next. This is Bellman-Ford's search for a negative cycle.
 fn better_circle<'a>(kinds: usize, stock: impl Iterator<Item = &'a BundleClass>) -> Option<Vec<BundleClass>> {
     let mut cheapest: BTreeMap<(usize, usize), (i64, BundleClass)> = BTreeMap::new();
     for alike in stock {
@@ -138,7 +143,7 @@ fn better_circle<'a>(kinds: usize, stock: impl Iterator<Item = &'a BundleClass>)
         }
         last = lowered?;
     }
-    // So many steps back from what still got cheaper lie on the cycle.
+    // Following `kinds` predecessors from a node that was still being relaxed is guaranteed to reach the cycle.
     let mut back = std::iter::successors(came_by[last], |alike| came_by[alike.held_by]).skip(kinds);
     let first = back.next()?;
     let mut circle: Vec<BundleClass> = back.take_while(|alike| *alike != first).collect();
@@ -158,7 +163,7 @@ mod tests {
 
     const RACKS: [Option<&str>; 4] = [Some("a"), Some("b"), Some("c"), None];
 
-    /// The most partitions that can be near where each member gets `room` of them, by trying everything.
+    /// Computes by brute force the maximum number of rack-local partitions if member `i` gets `room[i]` partitions.
     fn most_near(near: &[Vec<bool>], room: &mut [usize]) -> usize {
         let Some((first, rest)) = near.split_first() else { return 0 };
         let mut most = 0;
@@ -174,7 +179,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn as_many_are_near_as_can_be_and_nothing_moves_a_second_time(
+        fn rack_locality_is_optimal_and_reassignment_is_stable(
             members in prop::collection::vec(0..RACKS.len(), 1..5),
             replicas in prop::collection::vec(0u8..8, 1..8),
             assignor in prop::sample::select(vec![Assignor::Uniform, Assignor::Range]),

@@ -1,5 +1,7 @@
-//! `range`: of each topic a contiguous part to each subscriber, so that equal partitions of topics
-//! with equal counts meet at one member. With racks they still meet, and the parts need not be contiguous.
+//! The `range` assignor, which gives each subscriber a contiguous range of each topic.
+//!
+//! Topics with the same partition count are co-partitioned: partitions with the same index go to the same member.
+//! Rack awareness preserves that, but the ranges may no longer be contiguous.
 
 use std::collections::BTreeMap;
 

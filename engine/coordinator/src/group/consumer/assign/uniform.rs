@@ -1,8 +1,8 @@
-//! `uniform`: everybody gets as much as the others, and keeps what it has as far as that allows.
+//! The `uniform` assignor, which balances partitions across members while moving as few as possible.
 //!
-//! Where all want the same topics the numbers differ by one at most. Where they do not, partitions
-//! move from whoever has more to whoever may have them and has less, until none can. Time: a logarithm
-//! for each subscription to a topic, and each partition, a constant number of times.
+//! If all members have the same subscription, their partition counts differ by at most one. Otherwise, partitions
+//! move from more loaded members to less loaded subscribers of the same topic until no move helps. The time is O(n
+//! log n) in the number of topic subscriptions and partitions.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::racks::{PartitionBundle, Racks, parts_of};
 use super::{Subscriber, TopicPartitionCounts, by_topic};
 use crate::group::consumer::member::PartitionSet;
 
-/// How often all topics are looked at for a partition that had better move, where subscriptions differ.
+/// The maximum number of balancing passes over all topics when subscriptions differ.
 const PASSES_MAX: usize = 16;
 
 pub(super) fn assign(
@@ -76,8 +76,8 @@ fn evenly(subscribers: &[Subscriber<'_>], counts: &TopicPartitionCounts) -> Vec<
     result
 }
 
-/// Moves partitions of one topic from those of its subscribers who have most of all topics, as far as they
-/// have some of this one, to those who have least. Says whether any moved.
+/// Moves partitions of one topic from its most loaded subscribers to its least loaded ones, counting the partitions
+/// of all topics as load. Returns whether any partition moved.
 fn level_topic(topic: TopicId, places: &[usize], result: &mut [PartitionSet]) -> bool {
     let all = |topic| PartitionKey { topic, index: 0 }..=PartitionKey { topic, index: i32::MAX };
     let last_of = |parts: &PartitionSet| parts.range(all(topic)).next_back().copied();
@@ -106,7 +106,7 @@ fn level_topic(topic: TopicId, places: &[usize], result: &mut [PartitionSet]) ->
     moved
 }
 
-/// What each has and still may have; nothing twice.
+/// Returns the part of each member's current assignment that is still valid, with no partition assigned twice.
 fn kept(subscribers: &[Subscriber<'_>], counts: &TopicPartitionCounts) -> Vec<PartitionSet> {
     let mut taken: FxHashSet<PartitionKey> = FxHashSet::default();
     let mut keep = |subscriber: &Subscriber<'_>| -> PartitionSet {
@@ -119,7 +119,7 @@ fn kept(subscribers: &[Subscriber<'_>], counts: &TopicPartitionCounts) -> Vec<Pa
     subscribers.iter().map(&mut keep).collect()
 }
 
-/// Moves partitions from those who have most to those who have least.
+/// Moves partitions from the most loaded members to the least loaded, until the counts differ by at most one.
 fn level(result: &mut [PartitionSet], mut loads: BTreeSet<(usize, usize)>) {
     while let (Some(&(low, to)), Some(&(high, from))) = (loads.first(), loads.last()) {
         if high <= low + 1 {

@@ -14,7 +14,7 @@ use super::state::Health;
 const EROFS: i32 = 30;
 
 impl<D: Disk> Health<D> {
-    /// Whether the data directory is lost.
+    /// Returns whether the data directory was removed or replaced.
     #[must_use]
     pub fn has_lost_directory(&self) -> bool {
         self.offline.has(OfflineCause::Directory)

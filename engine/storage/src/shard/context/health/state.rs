@@ -38,7 +38,7 @@ impl<D: Disk> Health<D> {
         self.closing.get() && self.is_offline()
     }
 
-    /// Whether the core's journal cannot be written now.
+    /// Returns whether the core is offline because its journal cannot be written.
     #[must_use]
     pub fn is_offline(&self) -> bool {
         self.offline.is_offline()

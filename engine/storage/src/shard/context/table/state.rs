@@ -183,7 +183,8 @@ impl<D: Disk> Partitions<D> {
         self.by_key(key).map(LogBounds::of).ok_or_else(|| self.not_hosted_error(key))
     }
 
-    /// The copy's partition, if the copy is still valid and starts at the partition's log end offset.
+    /// Returns the partition that a segment copy is for, if the copy is still valid and starts at the partition's log
+    /// end offset.
     pub(in crate::shard) fn segment_copy_target(&self, copied: &IncomingSegment<D>) -> Option<&Partition<D>> {
         let (slot, generation, epoch) = copied.started_under;
         let partition = self.partitions.get(slot as usize)?.as_deref()?;

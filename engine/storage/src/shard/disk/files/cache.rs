@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_unflushed_writes_stays_open_until_a_flush_covers_them() {
+    fn file_with_unflushed_writes_stays_open_until_flushed() {
         let mut handles = handles(2);
         let file = handles.insert(key(0), 0);
         handles.mark_unflushed(key(0), &file);

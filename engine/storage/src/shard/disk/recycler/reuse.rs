@@ -60,7 +60,7 @@ impl<D: Disk> FileRecycler<D> {
         let table = self.table.borrow();
         // `max.compaction.lag.ms` is a deadline for erasing records, so such a topic's files are never kept.
         let partition = table.by_key(owner).filter(|p| p.settings().max_compaction_lag_ms == u64::MAX);
-        // Nor are files that may have holes.
+        // Files with deferred ranges may have holes, so they are not kept either.
         let partition = partition.filter(|p| p.deferred().is_empty());
         Duration::from_millis(partition.map_or(0, |p| p.settings().file_delete_delay_ms))
             .min(REUSE_WINDOW_MAX)

@@ -28,7 +28,7 @@ pub(crate) struct CleanerReadWindow {
     start: usize,
     /// The previous window's buffer, reused for the next read.
     spare: Vec<u8>,
-    /// Where the next read begins.
+    /// The position at which the next read starts.
     read_to: u64,
     end: u64,
     /// The lowest valid base offset for the next batch.
@@ -155,7 +155,7 @@ pub(crate) struct CleanedSegment<D: Disk> {
 pub(crate) struct TooLarge;
 
 impl<D: Disk> CleanedSegment<D> {
-    /// Creates the `.log`.
+    /// Creates the log file of the compacted segment.
     pub(crate) async fn create(
         disk: &D,
         key: PartitionKey,

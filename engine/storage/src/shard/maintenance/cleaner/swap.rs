@@ -34,7 +34,7 @@ const CLEANED_FILES: [SegmentFile; 3] = [SegmentFile::Log, SegmentFile::Index, S
 /// checkpoint, which would otherwise describe files that have been replaced.
 pub(crate) const CHECKPOINTS: usize = 2;
 
-/// `cores/<core>/swap`.
+/// Returns the path `cores/<core>/swap`.
 pub(crate) fn swap_file(core: CoreId) -> FileName {
     FileName::core_dir(core).join("swap")
 }

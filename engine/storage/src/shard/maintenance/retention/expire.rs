@@ -152,7 +152,7 @@ impl<D: Disk> Retention<D> {
         for segment in &dropped {
             let log = dir.join(SegmentFile::Log.name(segment.base));
             if let Some(entry) = entries.iter().find(|entry| entry.name == log) {
-                // A file with holes has no allocated blocks to offer.
+                // An incomplete file has holes, so it is not worth reusing.
                 let is_reusable = incomplete.binary_search(&segment.base).is_err();
                 kept |= self.recycler.recycle_segment_file(&log, entry.len, is_reusable).await?;
             }

@@ -38,7 +38,7 @@ pub enum RepairError {
     /// Retention or the segment writer is using the segment. The caller can retry shortly.
     #[error("the segment is in use")]
     Busy,
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The batches were written, but failed verification when read back.

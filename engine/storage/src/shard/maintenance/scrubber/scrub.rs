@@ -77,7 +77,7 @@ impl<D: Disk> Scrubber<D> {
         bytes
     }
 
-    /// Scrubs until the shard closes.
+    /// Runs the scrubber until the shard closes.
     pub(in crate::shard) async fn run_scrub(&self) {
         let mut throttle = ScrubThrottle::default();
         loop {

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_without_a_batch_has_an_end() {
+    fn epoch_without_batches_has_an_end_offset() {
         assert_eq!(end(&[], 5), Some((5, 100)), "the current epoch");
         assert_eq!(end(&[], 3), Some((3, 100)), "nothing was ever written");
         assert_eq!(end(&[(0, 0), (2, 10)], 5), Some((5, 100)));

@@ -32,7 +32,7 @@ const RETRIES_MAX: u32 = 3;
 /// The delay between retries. It exceeds the quarantine of an unreadable range, so each retry reaches the disk.
 const RETRY_DELAY: Duration = Duration::from_secs(11);
 
-/// Bytes read at a time.
+/// The number of bytes to read at a time.
 const LOAD_BYTES: usize = 1 << 20;
 
 /// Reads a log from its start offset up to the high watermark at the time of the first read.

@@ -302,7 +302,7 @@ impl<D: Disk> SegmentVerifier<D> {
             && partition.files().swap() == SwapState::Idle
             && partition.written().find(range.segment).is_some_and(|s| s.base == range.segment)
             && partition.written().end_of(range.segment) > partition.offsets().log_start();
-        // A stored range would outlast the return of a missing file.
+        // Skip a replica with missing files: a stored range would stay quarantined after the files are restored.
         if !is_current || partition.health().is_incomplete() || !partition.corrupt_ranges_mut().add(range) {
             return false;
         }

@@ -44,7 +44,7 @@ pub enum SegmentCopyError {
     /// The partition could not be quiesced, or its new state could not be journaled.
     #[error(transparent)]
     State(#[from] TruncateError),
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }

@@ -121,7 +121,8 @@ impl<D: Disk> PartitionHost<D> {
         }
     }
 
-    /// Lists the bytes that can be copied now. Success also confirms all earlier reads of the listed files.
+    /// Lists the bytes that can be copied now. Success also confirms that all earlier reads of the listed files are
+    /// still valid.
     pub async fn files_to_copy(
         &self,
         key: PartitionKey,

@@ -179,7 +179,7 @@ impl<D: Disk> ReplicaLog<D> {
         table.by_key(key).is_some_and(|p| p.role() == Role::Follower || p.leader_epoch() > epoch)
     }
 
-    /// The leader epoch of the record before an offset; −1 if there is none.
+    /// Returns the leader epoch of the record before `offset`, or −1 if there is none.
     #[must_use]
     pub fn epoch_before(&self, key: PartitionKey, offset: Offset) -> LeaderEpoch {
         let table = self.table.borrow();

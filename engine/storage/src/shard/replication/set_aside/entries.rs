@@ -1,4 +1,4 @@
-//! Lists, counts and removes the entries. One shard per log directory does this.
+//! Lists, counts and removes the entries in `set-aside/`. One shard per log directory does this.
 
 use std::collections::BTreeMap;
 
@@ -32,14 +32,15 @@ impl<D: Disk> SetAside<D> {
         Ok(complete)
     }
 
-    /// The directory name repeats the manifest's fields, which reveals a corrupt manifest.
+    /// Reads an entry's manifest. Returns `None` if it is unreadable or corrupt, which includes a mismatch with the
+    /// fields in the directory name.
     async fn read_manifest(&self, entry: &FileName) -> Option<SetAsideManifest> {
         let bytes = self.env.disk.read_small(&entry.join(MANIFEST_FILE), BLOCK).await.ok()??;
         let name = entry.as_str().split('.').next()?;
         SetAsideManifest::decode(&bytes).filter(|manifest| manifest.directory().as_str() == name)
     }
 
-    /// Deletes an entry. The manifest goes last, so that an interrupted deletion is repeated.
+    /// Deletes an entry. The manifest is deleted last, so that an interrupted deletion is repeated.
     pub async fn remove(&self, entry: &FileName) -> DiskResult<()> {
         for file in self.env.disk.list(entry).await? {
             if file.name.base() != MANIFEST_FILE {
@@ -47,7 +48,7 @@ impl<D: Disk> SetAside<D> {
             }
         }
         self.env.disk.remove(entry).await?;
-        // After a restart, the deletion of the topic could no longer be confirmed.
+        // Make the removal durable, because after a restart the deletion of the topic could no longer be confirmed.
         self.env.disk.sync_dir(&FileName::new(SET_ASIDE_DIR)).await
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps records that may be their last copy. [`crate::log::set_aside`] describes the layout.
+//! Preserves records that may have no other copy, in `set-aside/`. [`crate::log::set_aside`] describes the layout.
 //!
 //! | File | Purpose |
 //! |---|---|

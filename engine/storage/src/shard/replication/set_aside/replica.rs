@@ -57,7 +57,8 @@ impl<D: Disk> SetAside<D> {
             disk.rename(&source, &target).await?;
             log_entry(manifest, &target);
         }
-        // Also after an earlier attempt that failed between its rename and this sync.
+        // Sync even if nothing was renamed, because an earlier attempt may have failed between its rename and this
+        // sync.
         disk.sync_dir(&root).await
     }
 }

@@ -65,7 +65,7 @@ pub enum TruncateError {
     /// is known only after a restart.
     #[error("the partition is offline")]
     Offline,
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
@@ -458,7 +458,7 @@ impl<D: Disk> Truncator<D> {
         })
     }
 
-    /// The transactions that were aborted in a segment below `to`.
+    /// Returns the transactions in a segment that were aborted below the offset `to`.
     async fn aborted_below(
         &self,
         source: &SegmentSource<D>,

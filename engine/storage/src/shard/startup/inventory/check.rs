@@ -68,7 +68,8 @@ impl DirectoryCheck {
         ReplicaCheck::new(disk, checkpoints, &self.shards).await?.run(hosted, policy).await
     }
 
-    /// Deletes the inventories of removed shards. They would count again once shard 0 has updated its own.
+    /// Deletes the inventories of removed shards. Otherwise recovery would expect those shards again once shard 0 has
+    /// updated its own inventory.
     pub(crate) async fn forget_removed_shards<D: Disk>(&self, disk: &D) -> DiskResult<()> {
         for &core in &self.removed {
             ShardInventory::remove(disk, core).await?;

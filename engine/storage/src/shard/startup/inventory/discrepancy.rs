@@ -2,17 +2,17 @@
 
 use base::io::FileName;
 
-/// What an operator can do about a [`Discrepancy`].
+/// Advice to the operator on how to resolve a [`Discrepancy`].
 pub const DISCREPANCY_REMEDY: &str = "restore the original files to get every record back, or stop the broker and run \
                                       `ringlog log salvage DIR` to continue with the records that remain";
 
-/// A file or directory whose state hides acknowledged records.
+/// A missing, shortened, stale or unlisted file or directory that makes acknowledged records inaccessible.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{file} {kind}")]
 pub struct Discrepancy {
     /// The path within the log directory.
     pub file: FileName,
-    /// How it differs.
+    /// How the file differs from what was recorded.
     pub kind: DiscrepancyKind,
 }
 
@@ -22,7 +22,7 @@ pub enum DiscrepancyKind {
     /// The file does not exist.
     #[error("is missing")]
     Missing,
-    /// The file has lost its end.
+    /// The file is shorter than recorded.
     #[error("is too short ({found} of {expected} bytes)")]
     Short {
         /// The actual length.

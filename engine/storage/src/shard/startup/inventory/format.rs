@@ -20,7 +20,7 @@ const MAGIC: [u8; 8] = *b"RLINVT01";
 
 const BODY_AT: usize = 12;
 
-/// Enough for three million retained journal files.
+/// The size limit of an inventory file, which is enough for three million retained journal files.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
 const FILE_PREFIX: &str = "shard-";

@@ -1,5 +1,5 @@
-//! Reads what the journals record after the checkpoints. Retention and truncation delete files once their entry is
-//! durable, so after a crash a checkpoint can list segments that are rightly gone.
+//! Reads the changes that the journals record after the checkpoints. Retention and truncation delete files once their
+//! journal entry is durable, so after a crash a checkpoint can list segments that were legitimately deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -26,7 +26,7 @@ const CONCURRENT_LOOKUPS: usize = 4;
 /// A replica whose files lack records.
 #[derive(Debug, Default)]
 pub(crate) struct IncompleteReplica {
-    /// Never empty.
+    /// The files that differ from what was recorded. Never empty.
     pub(crate) discrepancies: Vec<Discrepancy>,
     /// A new checkpoint would drop records: the journal has batches for these files, or no state describes them.
     pub(crate) blocks_recovery: bool,
@@ -174,7 +174,8 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
         self.shards[&core].lost_backlog.iter().filter(move |(file, _)| is_spanned(file)).map(|(_, lost)| lost)
     }
 
-    /// `expected` has the partition, base offset and minimum length of each segment.
+    /// Finds the segment files that are missing or too short. `expected` has the partition, base offset and minimum
+    /// length of each segment.
     async fn lost_segments(
         &self,
         expected: &[(PartitionKey, Offset, u64)],

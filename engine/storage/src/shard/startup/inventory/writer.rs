@@ -10,7 +10,7 @@ use super::format::{ShardInventory, inventory_dir, inventory_file};
 /// A shard's inventory in memory, and the writes that make it durable.
 pub(crate) struct InventoryWriter {
     name: FileName,
-    /// Reused, because the commit path saves the inventory and must not allocate.
+    /// The encoding buffer. It is reused, because the commit path saves the inventory and must not allocate.
     buffer: Cell<Vec<u8>>,
     inventory: RefCell<ShardInventory>,
     is_name_durable: Cell<bool>,

@@ -27,7 +27,7 @@ impl CheckpointCoverage {
     }
 }
 
-/// What a checkpoint records about a lane, or `None` if the lane was not in use.
+/// Returns a lane's position in a checkpoint, or `None` if the lane was not in use.
 pub(super) fn lane_position(checkpoint: &Checkpoint, lane: Lane) -> Option<LanePosition> {
     let &Checkpoint { included, next_sequence, incarnation, relaxed, .. } = checkpoint;
     match lane {

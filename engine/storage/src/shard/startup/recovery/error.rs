@@ -9,7 +9,7 @@ use crate::shard::startup::inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepa
 /// Why recovery failed. No data was changed, so the operator can restore files and start the broker again.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// Both checkpoints of a core are corrupt, so the contents of its segments are unknown.
@@ -61,7 +61,7 @@ pub enum RecoveryError {
     NewerFormat(FileName),
 }
 
-/// What recovery does when a corrupt or missing journal file or checkpoint hides which records were acknowledged.
+/// How recovery proceeds when a corrupt or missing journal file or checkpoint hides which records were acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LossPolicy {
     /// Abort startup and change nothing, because no other broker can supply the lost records.

@@ -1,7 +1,7 @@
 //! Decides how recovery continues when files are missing, shortened or stale.
 //!
-//! An only copy must stay as it is, so that restoring the files brings every record back. Recovery therefore fails
-//! wherever it would have to write to that copy or release its journal.
+//! A replica that is the only copy of its partition must stay unchanged, so that restoring the files brings every
+//! record back. Recovery therefore fails wherever it would have to write to that replica or release its journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,8 @@ use crate::shard::startup::inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepa
 use crate::shard::startup::inventory::replicas::IncompleteReplicas;
 use crate::shard::write::checkpoint::newest::NewestCheckpoint;
 
-/// A lost directory can affect thousands of replicas. `ringlog log verify` lists them all.
+/// The maximum number of incomplete replicas to log. A lost directory can affect thousands, and `ringlog log verify`
+/// lists them all.
 const REPLICAS_LOGGED_MAX: usize = 100;
 
 /// Checks the directory before recovery changes it. Notes each shard's loss in `checkpoints`, and returns the replicas
@@ -102,7 +103,7 @@ impl<D: Disk> Recovery<D> {
     ) -> Result<(), RecoveryError> {
         let place = &entry.place;
         let Some(extent) = entry.extent().filter(|_| self.continues_log(core, place)) else { return Ok(()) };
-        // The previous run may have deleted the files of a stray, or set them aside.
+        // The previous run may have deleted the files of a stray replica, or set them aside.
         if self.owner[&place.key] == STRAY_SHARD {
             return Ok(());
         }

@@ -114,7 +114,7 @@ pub async fn prepare_recovery<D: Disk>(
     let (incomplete, with_states) =
         Box::pin(check_files(disk, &mut found, hosted, has_other_copy, policy)).await?;
     let incomplete = Arc::new(incomplete);
-    // A stray that moved between cores before any checkpoint listed it has records in two journals.
+    // A stray replica that moved between cores before any checkpoint listed it has records in two journals.
     let has_strays =
         strays.matches_any(&found) || with_states.into_iter().any(|key| strays.image_if_stray(key).is_some());
     for (&core, newest) in &mut found {

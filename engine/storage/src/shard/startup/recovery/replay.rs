@@ -46,7 +46,7 @@ pub(crate) fn set_aside_name(file: &FileName) -> FileName {
 /// With more unreadable blocks than this in one file, the disk is considered broken.
 const UNREADABLE_BLOCKS_MAX: usize = 64;
 
-/// What the reader learned about a lane. It is complete once the last frame has been read.
+/// The result of replaying a lane. It is complete once the last frame has been read.
 #[derive(Clone, Debug, Default)]
 pub struct ReplayEnd {
     pub(crate) files: u64,
@@ -58,7 +58,7 @@ pub struct ReplayEnd {
     pub(crate) sequence_max: u64,
     /// The sequence number of the last frame that is valid or covered by the checkpoint.
     pub(crate) sequence_reached: u64,
-    /// Whether a durable frame showed that acknowledged relaxed frames are missing after that one.
+    /// Whether a durable frame showed that acknowledged relaxed frames are missing after `sequence_reached`.
     has_lost_tail: bool,
     /// The maximum number of frames that fit in one file.
     pub(crate) frames_max: u64,

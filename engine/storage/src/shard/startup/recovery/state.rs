@@ -25,7 +25,7 @@ use crate::shard::write::checkpoint::newest::NewestCheckpoint;
 /// A recovery in progress, either of one core or of all current and former cores.
 pub(super) struct Recovery<D: Disk> {
     pub(super) disk: D,
-    /// The shards of the cores that are recovered.
+    /// The shard of each core that is being recovered.
     pub(super) shards: BTreeMap<CoreId, Shard<D>>,
     pub(super) owner: FxHashMap<PartitionKey, CoreId>,
     /// The checkpoint of each core whose journal is replayed.

@@ -13,7 +13,8 @@ use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::write::checkpoint::newest::{NewestCheckpoint, read_checkpoints};
 
-/// Recognizes the stray replicas of one log directory. The default takes every unassigned partition for deleted.
+/// Recognizes the stray replicas of one log directory. The default filter treats every unassigned partition as
+/// deleted.
 #[derive(Clone, Default)]
 pub struct StrayFilter(Option<Arc<Assignment>>);
 

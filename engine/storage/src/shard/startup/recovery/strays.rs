@@ -71,7 +71,8 @@ impl<D: Disk> Recovery<D> {
         if state.generation == place.generation { self.adopt_stray(core, &state).await } else { Ok(()) }
     }
 
-    /// Call this once the segments are complete, and before the new checkpoints.
+    /// Sets aside the stray replicas. Call this once the segments are complete, and before the new checkpoints are
+    /// written.
     pub(super) async fn set_aside_strays(&mut self) -> DiskResult<()> {
         let Some(shard) = self.shards.remove(&STRAY_SHARD) else { return Ok(()) };
         let keys: BTreeSet<_> = shard.inner.table.borrow().iter().map(|partition| partition.key()).collect();

@@ -17,7 +17,7 @@ use crate::shard::startup::recovery::error::RecoveryError;
 use crate::shard::write::checkpoint::format;
 use crate::shard::write::checkpoint::format::CheckpointHeader;
 
-/// What the cluster metadata says about a replica.
+/// A replica's properties according to the cluster metadata.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SalvageReplica {
     /// Whether another broker has all committed records.
@@ -51,7 +51,8 @@ impl SalvageReplica {
 }
 
 /// Makes an incomplete directory consistent, and returns the partitions that were rebuilt. Returns `None` and changes
-/// nothing if no file is missing and no only copy is quarantined or known to be corrupt.
+/// nothing if no file is missing, and no replica that is the only copy of its partition is quarantined or known to be
+/// corrupt.
 ///
 /// # Errors
 /// A disk operation failed, or a later release wrote the directory. Salvage can then be repeated.
@@ -90,7 +91,7 @@ pub async fn salvage_directory<D: Disk>(
     }
     disk.sync_all(&[]).await?;
 
-    // Core 0 takes all partitions, and goes first. The next start distributes them.
+    // Core 0's checkpoints take all partitions and are written first. The next start distributes the partitions.
     for core in evidence.cores.iter().copied().chain([CoreId(0)]).collect::<BTreeSet<_>>() {
         disk.make_dir(&FileName::core_dir(core)).await?;
         let states = if core == CoreId(0) { &states[..] } else { &[] };

@@ -35,9 +35,10 @@ pub(super) struct JournaledBatch {
 pub(super) struct PartitionEvidence {
     /// The newest state in a checkpoint or journal.
     pub(super) state: Option<PartitionState>,
-    /// By base offset.
+    /// The journaled batches, by base offset.
     pub(super) batches: BTreeMap<Offset, JournaledBatch>,
-    /// The newest ownership generation. The offsets below belong to it, because a truncation may have lowered them.
+    /// The newest ownership generation. `log_start` and `log_end` come only from this generation, because a
+    /// truncation may have lowered them.
     pub(super) generation: u32,
     pub(super) log_start: Offset,
     pub(super) log_end: Offset,

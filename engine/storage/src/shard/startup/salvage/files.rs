@@ -94,7 +94,7 @@ pub(super) struct FileWriter<D: Disk> {
 }
 
 impl<D: Disk> FileWriter<D> {
-    /// Each write is flushed, so it should be large.
+    /// The size of each write. It is large because every write is flushed.
     const WRITE_BYTES: usize = 8 << 20;
 
     pub(super) async fn create(disk: &D, name: &FileName) -> DiskResult<FileWriter<D>> {

@@ -8,7 +8,7 @@ use super::files::{FileReader, FileWriter, SalvageEntries};
 use crate::log::IndexTail;
 use crate::log::names::SegmentFile;
 
-/// Kafka's default. Indexes are only hints, so the topic's own setting is not needed.
+/// Kafka's default `index.interval.bytes`. Indexes are only hints, so the topic's own setting is not needed.
 const INDEX_INTERVAL_BYTES: u32 = 4096;
 
 pub(super) struct SegmentOutput<'a, D: Disk> {
@@ -16,7 +16,7 @@ pub(super) struct SegmentOutput<'a, D: Disk> {
     dir: FileName,
     pub(super) index: IndexTail,
     original: FileReader<D>,
-    /// The new file, from the first difference on.
+    /// The replacement file. `None` until the output first differs from the original.
     rewritten: Option<FileWriter<D>>,
 }
 
@@ -31,7 +31,7 @@ impl<'a, D: Disk> SegmentOutput<'a, D> {
         self.rewritten.is_none() && self.original.size() == Some(self.index.end().into())
     }
 
-    /// `original_position` is where the original file has these bytes, if it does.
+    /// Appends a batch. `original_position` is its position in the original file, if that file contains it.
     pub(super) async fn append(
         &mut self,
         header: &BatchHeader,
@@ -49,7 +49,8 @@ impl<'a, D: Disk> SegmentOutput<'a, D> {
         Ok(())
     }
 
-    /// The broker removes files with this suffix if an interrupted salvage leaves one behind.
+    /// Returns the name of the temporary file. The broker removes files with its suffix, in case an interrupted
+    /// salvage leaves one behind.
     fn temporary_name(&self) -> FileName {
         self.dir.join(SegmentFile::Log.copied_name(self.index.base(), 0))
     }

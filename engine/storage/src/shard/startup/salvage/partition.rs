@@ -22,7 +22,7 @@ const EPOCH_FILE_BYTES_MAX: usize = 64 << 20;
 pub struct SalvagedPartition {
     /// The partition.
     pub key: PartitionKey,
-    /// Its log start and end offsets.
+    /// The partition's log start and end offsets.
     pub offsets: Range<Offset>,
     /// The offsets whose records were not found.
     pub lost: Vec<Range<Offset>>,
@@ -34,7 +34,7 @@ pub struct SalvagedPartition {
     pub has_other_copy: bool,
 }
 
-/// What the directory's other files say about a partition.
+/// The information about a partition that was recovered from the directory's other files.
 pub(super) struct SalvageInput {
     pub(super) key: PartitionKey,
     pub(super) evidence: PartitionEvidence,
@@ -51,7 +51,7 @@ struct LogBuilder<'a, D: Disk> {
     now: Now,
     /// Lists the finished segments. Its producers and epochs include the segment in progress.
     state: PartitionState,
-    /// Its end offset is that of the last batch so far.
+    /// The report so far. Its end offset is that of the last salvaged batch.
     report: SalvagedPartition,
 }
 
@@ -120,7 +120,7 @@ async fn survey<D: Disk>(
             (Some((offset, _)), _) if input.is_journal_incomplete => {
                 evidence.log_end = evidence.log_end.max(offset)
             }
-            // Its first epoch starts at the log start offset of the last clean shutdown.
+            // The first epoch in this file starts at the log start offset of the last clean shutdown.
             (_, LEADER_EPOCH_CHECKPOINT) if evidence.state.is_none() => {
                 let bytes = disk.read_small(&entry.name, EPOCH_FILE_BYTES_MAX).await?.unwrap_or_default();
                 let start = LeaderEpochs::decode(&bytes)
@@ -128,7 +128,8 @@ async fn survey<D: Disk>(
                     .and_then(|epochs| Some(epochs.as_slice().first()?.start));
                 evidence.log_start = evidence.log_start.max(start.unwrap_or_default());
             }
-            // The `swap` file of this compaction is lost, and the broker would delete what it left.
+            // These are the temporary files of a compaction whose `swap` file is lost. Set them aside, or the broker
+            // would delete them.
             (_, name) if name.ends_with(DELETED_SUFFIX) || name.ends_with(CLEANED_SUFFIX) => {
                 set_aside.move_file(disk, &entry.name).await?;
             }
@@ -164,7 +165,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         self.report.offsets.end
     }
 
-    /// `next` is the base offset of the following segment, if there is one.
+    /// Salvages the segment at `base`. `next` is the base offset of the following segment, if there is one.
     async fn add_segment(&mut self, base: Offset, next: Option<Offset>) -> DiskResult<()> {
         if base < self.end() {
             return Ok(());
@@ -237,7 +238,8 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         Ok(())
     }
 
-    /// A transaction whose marker is lost would block consumers, or be committed with its producer's next one.
+    /// Aborts the open transactions. A transaction whose marker is lost would block consumers, or be committed with
+    /// its producer's next transaction.
     async fn abort_open_transactions(
         &mut self,
         output: &mut SegmentOutput<'a, D>,
@@ -284,7 +286,8 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         Ok(())
     }
 
-    /// `may_drop_records` says whether the original file may hold parts of records that the output lacks.
+    /// Finishes a segment. `may_drop_records` says whether the original file may hold parts of records that the
+    /// output lacks.
     async fn close(&mut self, output: SegmentOutput<'a, D>, may_drop_records: bool) -> DiskResult<()> {
         let index = output.finish(may_drop_records.then_some(self.set_aside)).await?;
         let (base, end) = (index.base(), self.end());

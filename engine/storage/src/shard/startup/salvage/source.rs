@@ -20,11 +20,12 @@ use crate::log::scan::flaw;
 pub(super) struct SalvagedBatch {
     pub(super) header: BatchHeader,
     pub(super) bytes: Vec<u8>,
-    /// Its position in the segment.
+    /// The batch's position in the segment.
     pub(super) position: u64,
-    /// Whether the segment file has all its bytes.
+    /// Whether the segment file contains the whole batch.
     pub(super) is_in_file: bool,
-    /// Whether it directly follows the previous batch, so that only compaction can have removed offsets between them.
+    /// Whether the batch directly follows the previous one, so that only compaction can have removed offsets between
+    /// them.
     pub(super) is_adjacent: bool,
 }
 
@@ -43,7 +44,8 @@ pub(super) struct SegmentSource<'a, D: Disk> {
 }
 
 impl<'a, D: Disk> SegmentSource<'a, D> {
-    /// `allows_gaps` must be false for an active segment, whose reused file may end with another partition's batches.
+    /// Opens a segment. `allows_gaps` must be false for an active segment, whose reused file may end with another
+    /// partition's batches.
     pub(super) async fn open(
         disk: &'a D,
         dir: &FileName,

@@ -65,7 +65,7 @@ pub enum AppendError {
     /// batch that got a storage error (KAFKA_STORAGE_ERROR).
     #[error("the partition is offline")]
     Offline,
-    /// There is too little space on the disk (KAFKA_STORAGE_ERROR).
+    /// The disk has too little free space (KAFKA_STORAGE_ERROR).
     #[error("the disk is nearly full")]
     NoSpace,
     /// The batch is larger than a segment (RECORD_LIST_TOO_LARGE).
@@ -73,7 +73,7 @@ pub enum AppendError {
     LargerThanSegment {
         /// The size of the batch.
         bytes: usize,
-        /// `segment.bytes`.
+        /// The topic's `segment.bytes`.
         segment_bytes: u32,
     },
     /// Another broker leads the partition (NOT_LEADER_OR_FOLLOWER).

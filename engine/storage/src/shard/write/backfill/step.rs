@@ -150,7 +150,7 @@ impl<D: Disk> Backfiller<D> {
         if read.missing_bytes > 0 && unreadable == Unreadable::Fail {
             // The operator can still put a missing file back, unless zeros have taken the place of its records.
             self.backlog.check_files_exist(&range).await?;
-            // It may have returned just after the read.
+            // The missing file may have been put back just after the read.
             read = self
                 .backlog
                 .read_deferred(log.partition, &range, range.start, &mut bytes, unreadable)

@@ -17,7 +17,7 @@ use crate::partition::deferred::{DeferredRange, JournalAddress};
 
 const BLOCK_BYTES: u64 = BLOCK as u64;
 
-/// What to do about a journal block that fails with an I/O error.
+/// How to handle a journal block that fails with an I/O error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unreadable {
     /// Return the error. The block may become readable again.

@@ -29,7 +29,7 @@ const STALLED_DIVISOR: u32 = 10;
 /// The smallest increase of the allowance.
 const INCREASE_BYTES_MIN: u64 = 1 << 20;
 
-/// What happened in the current window.
+/// The measurements of the current window.
 #[derive(Default)]
 struct Window {
     start: Instant,

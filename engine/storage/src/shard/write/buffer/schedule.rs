@@ -86,7 +86,7 @@ impl<D: Disk> WriteBuffer<D> {
         let force_below = state.force_below;
         let Some(partition) = table.partition(slot) else { return };
         if partition.health().is_offline() {
-            // The next tick tries again.
+            // Retry on the next tick.
             return;
         }
         // A flush may have failed meanwhile, and a checkpoint may be waiting for the rewrite.

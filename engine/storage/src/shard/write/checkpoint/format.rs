@@ -260,7 +260,7 @@ pub(crate) struct CheckpointHeader {
     pub(crate) incarnation: u64,
 }
 
-/// `cores/<core>/checkpoint-<slot>`.
+/// Returns the path `cores/<core>/checkpoint-<slot>`.
 pub(crate) fn file_name(core: CoreId, slot: u64) -> FileName {
     FileName::core_dir(core).join(format_args!("checkpoint-{slot}"))
 }
@@ -343,7 +343,7 @@ pub(crate) fn has_corrupt_version(bytes: &[u8]) -> bool {
 }
 
 impl Checkpoint {
-    /// Reads a checkpoint file, which may be longer; `None` if it does not verify.
+    /// Decodes a checkpoint file, ignoring trailing bytes. Returns `None` if the checkpoint is invalid.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Checkpoint> {
         let u64_at = |at: usize| Some(u64::from_be_bytes(bytes.get(at..at + 8)?.try_into().ok()?));

@@ -75,7 +75,7 @@ mod tests {
         let mut bytes = Vec::new();
         add(&mut bytes, 7, &watermarks);
         assert_eq!(claimed_bytes(&bytes), bytes.len() as u64);
-        // The file may be longer.
+        // Trailing bytes in the file are ignored.
         bytes.extend([9; 100]);
         assert_eq!(read(&bytes, 7), watermarks);
         assert_eq!(read(&bytes, 5), []);

@@ -38,7 +38,7 @@ pub struct Checkpointer<D: Disk> {
     pub(super) backlog: Rc<Backlog<D>>,
     pub(super) files: Rc<SegmentFiles<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
-    /// A checkpoint is being taken.
+    /// Whether a checkpoint is in progress.
     pub(super) checkpointing: Cell<bool>,
     pub(super) state: RefCell<CheckpointState>,
 }

@@ -25,7 +25,7 @@ pub struct Committer<D: Disk> {
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(super) journal: Rc<Journal<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
-    /// Some partition has, or had, a replica on another broker.
+    /// Whether any partition has ever had a replica on another broker.
     pub(super) has_replicas: Cell<bool>,
     /// Notified when new batches are available to send to followers.
     pub(super) replication_wakeup: Signal,

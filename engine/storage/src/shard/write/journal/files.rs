@@ -311,7 +311,7 @@ impl<D: Disk> JournalFiles<D> {
         self.state(Lane::Durable).ring.retained_files().collect()
     }
 
-    /// Those of `files` that recovery would not find.
+    /// Returns the journal files in `files` that recovery would not find.
     pub(in crate::shard) async fn lost_files(&self, files: Vec<JournalFile>) -> Vec<JournalFile> {
         let mut lost = Vec::new();
         for file in files {

@@ -66,7 +66,7 @@ impl<D: Disk> InFlightFrame<D> {
     }
 }
 
-/// The bytes of one batch of a frame.
+/// Returns the buffer slices that hold one batch of a frame.
 pub(crate) fn batch_slices<D: Disk>(
     entry: &FrameEntry,
     chunks: &[D::Chunk],
@@ -85,7 +85,7 @@ pub(crate) fn batch_slices<D: Disk>(
     }
 }
 
-/// The whole blocks of one batch of an extent.
+/// Returns the block-aligned middle part of a batch, which is written as an extent.
 pub(crate) fn middle_slices<D: Disk>(
     entry: &FrameEntry,
     blocks: &ExtentWrite<D>,

@@ -31,7 +31,7 @@ impl<D: Disk> Journal<D> {
         self.durable()
     }
 
-    /// What a checkpoint that covers the frames up to `covered` records about `lane`.
+    /// Returns the position of `lane` to store in a checkpoint that covers the frames up to `covered`.
     pub(in crate::shard) fn position(&self, lane: Lane, covered: Ticket) -> LanePosition {
         LanePosition {
             included: covered.sequence(lane),

@@ -17,7 +17,7 @@ pub(crate) struct LaneProgress {
     flush_mark: Cell<u64>,
     /// The active journal file failed, so the frames in flight must be rewritten to another file.
     failed: Cell<bool>,
-    /// When each frame in flight was sealed, oldest first.
+    /// The seal time of each in-flight frame, oldest first.
     sealed: RefCell<VecDeque<Instant>>,
     recent: RefCell<RecentFrames>,
 }

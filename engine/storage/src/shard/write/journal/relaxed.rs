@@ -173,7 +173,8 @@ impl<D: Disk> RelaxedFlusher<D> {
         }
     }
 
-    /// Leaves the acknowledged relaxed frames to the next checkpoint, at the start of a failover.
+    /// Marks the acknowledged relaxed frames as possibly lost, at the start of a failover. Only the next checkpoint
+    /// makes them durable.
     pub(super) fn suspect_unflushed(&self) {
         self.unflushed.borrow_mut().mark_suspect(self.progress[Lane::Relaxed].acknowledged());
     }

@@ -1,7 +1,8 @@
-//! Three brokers in memory that share their logs, one of which dies under load.
+//! Failover tests with three in-memory brokers that share their logs. One broker dies under load.
 //!
-//! Like a real cluster it goes on naming the dead leader for a while, then nobody, then one who does not know of it yet. Nobody
-//! takes over before the others have taken more batches: a load that stands still with one partition never ends well.
+//! As in a real cluster, metadata first still names the dead leader, then no leader, and then a new leader that
+//! rejects writes for a while. The failover completes only after the other brokers have accepted more batches, so a
+//! load that blocks on one partition fails the test.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
@@ -26,12 +27,13 @@ use crate::{Failover, Outcome, Phase, run};
 mod rejection;
 mod silence;
 
-/// How long the dead leader is still named, until when nobody is, and until when the next one refuses.
+/// Times after the kill. Metadata names the dead leader until `NAMED` and no leader until `NOBODY`. The new leader
+/// rejects writes until `UNAWARE`.
 const NAMED: Duration = Duration::from_millis(30);
 const NOBODY: Duration = Duration::from_millis(60);
 const UNAWARE: Duration = Duration::from_millis(90);
 
-/// Batches that the others take meanwhile.
+/// Number of batches that the other brokers must accept before the failover completes.
 const MEANWHILE: usize = 20;
 
 /// A load of this duration ends as soon as it has reported a leader change.
@@ -39,7 +41,7 @@ const UNTIL_LEADER_CHANGE: Duration = Duration::from_secs(60);
 
 const NODES: usize = 3;
 
-/// Who is killed; it leads every third partition.
+/// Index of the broker to kill, which leads every third partition.
 const VICTIM: usize = 1;
 
 struct Brokers {
@@ -47,16 +49,16 @@ struct Brokers {
     nodes: Vec<SocketAddr>,
     streams: Vec<(usize, TcpStream)>,
     killed: Option<Instant>,
-    /// Batches since then.
+    /// Number of batches accepted since the kill.
     taken: usize,
-    /// From now on the victim takes batches and answers nobody; how many it took so.
+    /// Whether the victim appends batches without responding. `swallowed` counts those batches.
     silent: bool,
     swallowed: usize,
-    /// What each batch of a numbered producer was answered: partition, producer, sequence → offset.
+    /// The offset assigned to each idempotent batch, by partition, producer ID and sequence number.
     known: HashMap<(i32, i64, i32), i64>,
-    /// The sequence that comes next: partition, producer.
+    /// The next expected sequence number, by partition and producer ID.
     next: HashMap<(i32, i64), i32>,
-    /// Like Kafka just after its start, it has none when it is first asked for a producer id.
+    /// False until the first InitProducerId, which fails as it does on a newly started Kafka broker.
     has_ids: bool,
     /// The victim's response to every batch. With `LeaderNotAvailable`, metadata names no leader either.
     rejection: Option<ErrorCode>,
@@ -67,7 +69,7 @@ struct Brokers {
 struct Cluster(Arc<Mutex<Brokers>>);
 
 impl Brokers {
-    /// Who is named as the leader, and who takes writes.
+    /// Returns the leader that metadata reports, and the broker that actually accepts writes.
     fn leaders(&self, partition: i32) -> (Option<usize>, Option<usize>) {
         let first = partition as usize % NODES;
         if first == VICTIM && self.rejection == Some(ErrorCode::LeaderNotAvailable) {
@@ -142,7 +144,7 @@ impl Brokers {
         Ok(offset)
     }
 
-    /// One request to a broker; `None` while there is nothing to answer.
+    /// Handles one request to broker `node`. Returns `None` while there is no response to send.
     fn ask(&mut self, node: usize, frame: &[u8], until: &mut Option<Instant>) -> Option<Vec<u8>> {
         let mut reader = Reader::new(frame);
         let header = RequestHeader::decode(&mut reader).expect("a header");
@@ -269,8 +271,8 @@ impl Cluster {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Kills the victim as soon as it took a batch that it did not answer. How many records the others do not have: of each
-    /// partition that it led the last batch, if they are to forget it.
+    /// Kills the victim once it has appended a batch without responding. If `forgets` is set, each partition that it
+    /// led loses its last batch. Returns the number of lost records.
     fn kill(&self, forgets: bool) -> u64 {
         self.brokers().silent = true;
         while self.brokers().swallowed == 0 {
@@ -291,7 +293,7 @@ impl Cluster {
     }
 }
 
-/// Takes connections until the broker dies, or the test is over.
+/// Accepts connections until the broker is killed or the test ends.
 fn listen(node: usize, door: &TcpListener, shared: &Weak<Mutex<Brokers>>) {
     door.set_nonblocking(true).expect("a listener");
     while let Some(cluster) = shared.upgrade().map(Cluster)
@@ -335,7 +337,7 @@ fn serve(node: usize, mut stream: TcpStream, shared: &Weak<Mutex<Brokers>>) {
     }
 }
 
-/// A load during which a broker dies, and how many records were forgotten with it.
+/// Runs a load during which a broker is killed. Returns the outcome and the number of records lost with the broker.
 fn failover(forgets: bool, change: impl FnOnce(&mut Plan)) -> (Outcome, u64) {
     let cluster = Cluster::start();
     let broker = super::NullBroker::start(false).expect("a broker in memory");
@@ -365,7 +367,7 @@ fn failover(forgets: bool, change: impl FnOnce(&mut Plan)) -> (Outcome, u64) {
 fn is_whole(outcome: &Outcome) {
     let sent = outcome.records_sent;
     assert_eq!((outcome.records_acked, outcome.unanswered, outcome.errors.len()), (sent, 0, 0));
-    // By the consumers, and once more afterwards.
+    // Each record is read by the consumers, and again in the final read-back.
     assert_eq!(outcome.findings, DataCheckCounts { read: 2 * sent, ..DataCheckCounts::default() });
     let Some(Failover { partitions, pause, lost }) = outcome.failover else { panic!("nobody noticed") };
     assert_eq!((partitions, lost), (2, Some(0)));
@@ -373,7 +375,7 @@ fn is_whole(outcome: &Outcome) {
 }
 
 #[test]
-fn a_leader_that_dies_costs_a_pause_and_no_record() {
+fn leader_failure_causes_a_pause_but_no_record_loss() {
     is_whole(&failover(false, |_| {}).0);
     is_whole(&failover(false, |plan| plan.keys = 1_000).0);
 }
@@ -395,12 +397,12 @@ fn requests_with_many_partitions_are_retried_per_partition() {
 }
 
 #[test]
-fn a_closed_loop_goes_on_with_the_leaders_that_are_left() {
+fn closed_loop_continues_on_the_remaining_leaders() {
     is_whole(&failover(false, |plan| plan.pace = Pace::Closed).0);
 }
 
 #[test]
-fn what_a_new_leader_does_not_have_is_counted_as_lost() {
+fn records_missing_on_the_new_leader_count_as_lost() {
     let (outcome, forgotten) = failover(true, |_| {});
     assert!(forgotten > 0);
     assert_eq!(outcome.failover.and_then(|seen| seen.lost), Some(forgotten), "{:?}", outcome.findings);
@@ -408,7 +410,7 @@ fn what_a_new_leader_does_not_have_is_counted_as_lost() {
 }
 
 #[test]
-fn a_producer_without_numbers_sends_nothing_again() {
+fn non_idempotent_producer_does_not_resend() {
     let (outcome, _) = failover(false, |plan| {
         (plan.idempotence, plan.acks) = (false, Acks::Leader);
         (plan.mode, plan.consumers) = (Mode::Produce, 0);

@@ -1,5 +1,5 @@
-//! What the program shares with those of other clients: records, verdicts, the lines on standard output, the group
-//! that flows.
+//! Conventions shared with the test programs for other clients: records, results, the output format, and the
+//! rebalance scenario.
 
 use std::collections::HashSet;
 use std::fmt::{self, Debug};
@@ -14,13 +14,13 @@ pub(crate) const FLOWING: usize = 600;
 const MEMBERS: usize = 3;
 
 pub(crate) static ARGUMENTS: LazyLock<Vec<String>> = LazyLock::new(|| std::env::args().skip(1).collect());
-/// An hour ago, in milliseconds since 1970.
+/// The base timestamp of test records: one hour ago, in milliseconds since the Unix epoch.
 pub(crate) static STARTED: LazyLock<i64> = LazyLock::new(|| {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970").as_millis();
     i64::try_from(now).expect("a clock before the year 292,277,026") - 3_600_000
 });
 
-/// Why a scenario is not done.
+/// The reason why a scenario failed.
 pub(crate) struct Failed(String);
 
 impl Debug for Failed {
@@ -61,7 +61,7 @@ pub(crate) fn same<T: PartialEq + Debug>(what: &str, got: &T, want: &T) -> Done 
     Err(Failed(format!("{what}: {} instead of {}", cut(got), cut(want))))
 }
 
-/// Asks until the answer is true.
+/// Polls `ready` until it returns true. Fails after `seconds`.
 pub(crate) fn waited(seconds: u64, what: &str, mut ready: impl FnMut() -> bool) -> Done {
     let end = Instant::now() + Duration::from_secs(seconds);
     while !ready() {
@@ -73,7 +73,7 @@ pub(crate) fn waited(seconds: u64, what: &str, mut ready: impl FnMut() -> bool) 
     Ok(())
 }
 
-/// The driver kills the broker and starts it again while the program goes on.
+/// Asks the test driver to kill and restart the broker while this program keeps running.
 pub(crate) fn restart_begins() {
     println!("restart");
 }
@@ -84,7 +84,8 @@ pub(crate) fn restart_is_over() -> Done {
     same("the driver", &line.trim(), &"restarted")
 }
 
-/// What the members of one group saw: each record at least once, none again after its commit.
+/// The records that a group's members have consumed. Each must be seen at least once, and never again after it is
+/// committed.
 #[derive(Default)]
 pub(crate) struct Ledger {
     seen: HashSet<Vec<u8>>,
@@ -105,10 +106,10 @@ impl Ledger {
     }
 }
 
-/// One member's part in a flowing group, until it is told to leave.
+/// The consume loop of one group member, which runs until its flag tells it to leave.
 pub(crate) type Work = dyn Fn(&Mutex<Ledger>, &AtomicBool) -> Done + Send + Sync;
 
-/// Three members join one after another and the first leaves, while records flow.
+/// Produces records while three members join a group one by one and the first then leaves.
 pub(crate) fn flow(send: impl Fn(usize) -> Done, work: Arc<Work>) -> Done {
     let ledger = Arc::new(Mutex::new(Ledger::default()));
     let mut members = Vec::new();
@@ -125,7 +126,7 @@ pub(crate) fn flow(send: impl Fn(usize) -> Done, work: Arc<Work>) -> Done {
         send(i)?;
         thread::sleep(Duration::from_millis(10));
     }
-    // What is missing then is said below.
+    // Ignore a timeout here, because missing records are reported below.
     let _ = waited(40, "every commit", || ledger.lock().expect("no panic").committed.len() == FLOWING);
     for (thread, leave) in members {
         leave.store(true, Ordering::SeqCst);
@@ -139,7 +140,7 @@ pub(crate) fn flow(send: impl Fn(usize) -> Done, work: Arc<Work>) -> Done {
     Ok(())
 }
 
-/// Prints the line of one scenario.
+/// Prints the result line of one scenario.
 pub(crate) fn say(name: &str, done: Done) {
     match done {
         Ok(()) => println!("ok {name}"),

@@ -1,4 +1,4 @@
-//! rdkafka: rdkafka-matrix HOST:PORT PREFIX SCENARIO...
+//! Runs the client matrix scenarios with the `rdkafka` crate. Usage: `rdkafka-matrix HOST:PORT PREFIX SCENARIO...`
 
 mod cell;
 
@@ -63,7 +63,7 @@ fn producer(settings: &[(&str, &str)]) -> Done<FutureProducer> {
     Ok(config.set("enable.idempotence", "true").set("linger.ms", "1").create()?)
 }
 
-/// One record to write.
+/// A record to produce.
 #[derive(Clone, Default)]
 struct Wanted {
     partition: i32,
@@ -77,7 +77,7 @@ fn number(partition: i32, i: usize) -> Wanted {
     Wanted { partition, value: Some(i.to_string().into_bytes()), ..Wanted::default() }
 }
 
-/// Writes all of them and waits for every acknowledgement.
+/// Produces `records` and waits for every acknowledgement.
 fn written(producer: &FutureProducer, topic: &str, records: &[Wanted]) -> Done {
     let mut sent = Vec::new();
     for wanted in records {
@@ -126,7 +126,7 @@ fn taken<C: ConsumerContext>(reader: &BaseConsumer<C>, count: usize, limit: Dura
             return Err(format!("{} of {count} records in {limit:?}", messages.len()).into());
         }
         match reader.poll(Duration::from_millis(200)) {
-            // Told beside the records while the broker restarts; the client goes on by itself.
+            // These errors are expected while the broker restarts, and the client recovers automatically.
             Some(Err(KafkaError::MessageConsumption(
                 RDKafkaErrorCode::AllBrokersDown | RDKafkaErrorCode::BrokerTransportFailure,
             ))) => {}
@@ -198,7 +198,8 @@ fn flowing(name: &str, settings: &'static [(&str, &str)]) -> Done {
             if reader.commit_message(&message, CommitMode::Sync).is_ok() {
                 ledger.lock().expect("no panic").commit(value);
             } else {
-                // Where another member has the partition it starts from what was committed, and this fails.
+                // Rewind to retry the record. The seek fails if the partition was reassigned, but its new owner
+                // starts from the committed offset.
                 let _ = reader.seek(&group, message.partition(), Offset::Offset(message.offset()), SOON);
             }
         }
@@ -207,7 +208,7 @@ fn flowing(name: &str, settings: &'static [(&str, &str)]) -> Done {
     cell::flow(send, Arc::new(work))
 }
 
-/// Keeps what a member was assigned, each time.
+/// Records every assignment that a member receives.
 #[derive(Clone, Default)]
 struct Told(Arc<Mutex<Vec<Vec<i32>>>>);
 
@@ -270,7 +271,7 @@ fn by_time() -> Done {
     let stamped = |i: usize| Wanted { timestamp: Some(*cell::STARTED + i as i64 * 1000), ..number(0, i) };
     written(&producer(&[])?, &topic, &(0..100).map(stamped).collect::<Vec<_>>())?;
     let reader = reading(&topic, &[(0, Offset::Beginning)])?;
-    // librdkafka says the end of the log where no record is late enough.
+    // librdkafka returns the log end if no record is at or after the timestamp.
     for (after, want) in [(-1, Offset::Offset(0)), (41_500, Offset::Offset(42)), (200_000, Offset::End)] {
         let mut asked = TopicPartitionList::new();
         asked.add_partition_offset(&topic, 0, Offset::Offset(*cell::STARTED + after))?;
@@ -422,7 +423,7 @@ fn restart() -> Done {
     cell::same("records", &got, &(0..300).collect())
 }
 
-/// The version that the lock file pins: the library does not tell its own.
+/// Returns the `rdkafka` version from the lock file, because the crate does not expose it.
 fn version() -> &'static str {
     let (_, after) = include_str!("../Cargo.lock").split_once("name = \"rdkafka\"\nversion = \"").expect("rdkafka is locked");
     after.split('"').next().expect("a version")

@@ -1,1 +1,1 @@
-//! Empty: the packages are wanted, not their code.
+//! This crate is intentionally empty. It exists only to declare its dependencies.
