@@ -1,4 +1,4 @@
-//! Adds the linker flags that benchmarks need to run cores as the broker does. See `store::ring`.
+//! Adds the linker flags that benchmarks need to run cores as the broker does. See `runtime::ring`.
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");

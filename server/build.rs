@@ -1,4 +1,4 @@
-//! Links the tests with the liburing wrappers that `store::ring` needs.
+//! Links the tests with the liburing wrappers that `runtime::ring` needs.
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");

@@ -1,4 +1,4 @@
-//! Links the liburing wrappers that `store::ring` needs, and embeds the commit.
+//! Links the liburing wrappers that `runtime::ring` needs, and embeds the commit.
 //!
 //! No other package depends on this one, so a new commit rebuilds nothing else.
 

@@ -75,7 +75,7 @@ struct Member {
 }
 
 /// Sends a KIP-848 heartbeat for a member, and returns whether the response changed anything.
-fn beat(world: &mut World, place: usize, member: &mut Member) -> bool {
+fn sleep_until_tick(world: &mut World, place: usize, member: &mut Member) -> bool {
     let joins = member.epoch == 0;
     world.ask(
         place as u64,
@@ -105,7 +105,7 @@ fn settle(world: &mut World, members: &mut [Member]) {
     while moved {
         moved = false;
         for (place, member) in members.iter_mut().enumerate() {
-            moved |= beat(world, place, member);
+            moved |= sleep_until_tick(world, place, member);
         }
     }
 }

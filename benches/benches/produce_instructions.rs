@@ -43,7 +43,7 @@ fn send(case: usize, requests: usize) {
     let start = world.clone();
     let node =
         world.run_until(async move { SimNode::start(&start, setup(1, &[])).await.expect("it starts") });
-    world.check_nothing();
+    world.disable_invariant_checks();
     world.run_until(async move {
         let mut client = node.connect(0);
         create(&mut client).await;
@@ -121,7 +121,7 @@ fn count(case: usize, requests: usize) -> BTreeMap<String, i64> {
 
 fn is_ours(function: &str) -> bool {
     let name = function.trim_start_matches('<');
-    name.starts_with("engine::") || name.starts_with("wire::")
+    ["base::", "engine::", "metadata::", "storage::", "wire::"].iter().any(|prefix| name.starts_with(prefix))
 }
 
 fn main() {

@@ -22,7 +22,18 @@ pub enum AllocationOwner {
 
 /// The directories of Ringlog's crates, for resolving frames. A frame gives only the last three components of its
 /// file's path.
-const OURS: [&str; 5] = ["", "engine", "engine/store", "engine/wire", "server"];
+const OURS: [&str; 10] = [
+    "",
+    "engine",
+    "engine/base",
+    "engine/cluster",
+    "engine/coordinator",
+    "engine/metadata",
+    "engine/runtime",
+    "engine/storage",
+    "engine/wire",
+    "server",
+];
 
 /// The runtime's source directories, as they appear in stack frames.
 const RUNTIME: [&str; 8] = ["sys", "io", "executor", "task", "timer", "channels", "net", "sync"];

@@ -36,7 +36,7 @@ where
 {
     let settings = ExecutorSettings { cpu: Cpu::Pinned(cpu), ring, ..ExecutorSettings::default() };
     let (dir, how) =
-        (dir.to_owned(), DiskSettings { beside_bytes_max: usize::MAX, ..DiskSettings::default() });
+        (dir.to_owned(), DiskSettings { outside_pool_bytes_max: usize::MAX, ..DiskSettings::default() });
     let main = move || async move { job(RingDisk::open(dir, how).await.expect("the directory")).await };
     start(settings, main).expect("io_uring").join().expect("the core ends")
 }

@@ -52,7 +52,7 @@ fn main() -> anyhow::Result<()> {
     document.validity.steal_share = Some(0.06);
     document.validity.reasons = vec!["6.0 % of CPU time was taken by the hypervisor (steal)".to_string()];
     document.profile = None;
-    let disturbed = Run { document, latency, intervals }.concluded();
+    let disturbed = Run { document, latency, intervals }.with_derived_fields();
     disturbed.write(&dir.join("disturbed"))?;
     report::print_summary(&disturbed);
 

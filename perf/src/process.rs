@@ -29,6 +29,6 @@ pub(crate) fn end_within(child: &mut Child, time: Duration) -> io::Result<Option
 }
 
 /// Returns the last non-blank line of a process's output.
-pub(crate) fn last_words(said: &str) -> &str {
+pub(crate) fn last_output_line(said: &str) -> &str {
     said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("(no output)")
 }

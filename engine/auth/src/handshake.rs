@@ -8,10 +8,10 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
 use rustls::{ClientConfig, CommonState, Error, InvalidMessage, ServerConfig};
 
-use crate::records::{KeyUpdater, Records, announced};
+use crate::records::{KeyUpdater, Records, declared_record_len};
 
 /// The maximum number of received but unprocessed bytes. rustls rejects messages above half this size.
-const HEARD_BYTES_MAX: usize = 128 * 1024;
+const UNPROCESSED_BYTES_MAX: usize = 128 * 1024;
 
 /// The client or server side of a TLS handshake.
 pub struct Handshake {
@@ -93,11 +93,11 @@ impl Handshake {
                 return Ok(true);
             }
             if is_partial {
-                let is_much = self.heard.len() > HEARD_BYTES_MAX;
+                let is_much = self.heard.len() > UNPROCESSED_BYTES_MAX;
                 return if is_much { Err(InvalidMessage::MessageTooLarge.into()) } else { Ok(false) };
             }
             let rest = &self.heard[self.shown..];
-            match announced(rest).filter(|bytes| *bytes <= rest.len()) {
+            match declared_record_len(rest).filter(|bytes| *bytes <= rest.len()) {
                 Some(bytes) => self.shown += bytes,
                 None => is_partial = true,
             }

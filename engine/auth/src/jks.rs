@@ -60,7 +60,7 @@ fn entries(bytes: &[u8], key_password: Option<&str>) -> Result<Store, KeyError> 
                 }
                 store.certificates.extend(chain.first().cloned());
                 if let Some(password) = key_password {
-                    store.identities.push(Identity::new(chain, &uncover(covered, password)?));
+                    store.identities.push(Identity::new(chain, &decrypt_jks_key(covered, password)?));
                 }
             }
             CERTIFICATE => store.certificates.push(r.certificate(version)?),
@@ -89,7 +89,7 @@ fn sha1(parts: &[&[u8]]) -> [u8; SHA1_OUTPUT_LEN] {
 
 /// Decrypts a private key. Its DER envelope names the algorithm and contains a salt, the encrypted key and a digest
 /// of the plaintext key.
-fn uncover(covered: &[u8], password: &str) -> Result<Vec<u8>, KeyError> {
+fn decrypt_jks_key(covered: &[u8], password: &str) -> Result<Vec<u8>, KeyError> {
     // SEQUENCE { SEQUENCE { algorithm, NULL }, OCTET STRING }
     let octets = AnyRef::try_from(covered).map_err(|_| short())?.sequence(|r: &mut SliceReader<'_>| {
         let _way = AnyRef::decode(r)?;

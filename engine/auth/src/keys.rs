@@ -69,7 +69,7 @@ pub struct Identity {
 impl Identity {
     /// Creates an identity from a PKCS8 private key.
     pub(crate) fn new(chain: Vec<CertificateDer<'static>>, key: &[u8]) -> Identity {
-        let completed = chain.first().and_then(|own| with_public_half(key, own));
+        let completed = chain.first().and_then(|own| with_ec_public_key(key, own));
         let key = match completed {
             Some(key) => PrivateSec1KeyDer::from(key).into(),
             None => PrivatePkcs8KeyDer::from(key.to_vec()).into(),
@@ -80,7 +80,7 @@ impl Identity {
 
 /// Adds the public key from `certificate` to an elliptic curve private key. Java omits the public key, but the
 /// signing library requires it. Returns `None` for other key types.
-fn with_public_half(key: &[u8], certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+fn with_ec_public_key(key: &[u8], certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     const OF_CURVES: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
     let info = PrivateKeyInfoRef::try_from(key).ok().filter(|info| info.algorithm.oid == OF_CURVES)?;
     // ECPrivateKey ::= SEQUENCE { version, privateKey, … }

@@ -107,7 +107,7 @@ pub struct Records {
     pub(crate) sent_max: u64,
     /// Whether the peer has requested a key update that is not yet sent.
     owes_update: bool,
-    has_said_last: bool,
+    sent_closing_alert: bool,
     receives: Key,
     /// Plaintext that did not fit into the caller's buffer, and how many of its bytes have been returned.
     kept: (Vec<u8>, usize),
@@ -129,7 +129,7 @@ pub struct DecryptProgress {
 
 /// Returns the total size of the record at the start of `bytes`, or `None` if its header is incomplete.
 #[must_use]
-pub fn announced(bytes: &[u8]) -> Option<usize> {
+pub fn declared_record_len(bytes: &[u8]) -> Option<usize> {
     let head: &[u8; HEAD_BYTES] = bytes.first_chunk()?;
     Some(HEAD_BYTES + usize::from(u16::from_be_bytes([head[3], head[4]])))
 }
@@ -153,7 +153,7 @@ impl Records {
             sends: Key::new(secrets.tx)?,
             sent_max,
             owes_update: false,
-            has_said_last: false,
+            sent_closing_alert: false,
             receives: Key::new(secrets.rx)?,
             kept: (Vec::new(), 0),
             message: Vec::new(),
@@ -163,7 +163,12 @@ impl Records {
     }
 
     /// Returns a record's additional authenticated data (AAD) as an array and its used length.
-    fn beside(&self, number: u64, on_the_wire: &[u8], plain_bytes: usize) -> ([u8; 8 + HEAD_BYTES], usize) {
+    fn additional_data(
+        &self,
+        number: u64,
+        on_the_wire: &[u8],
+        plain_bytes: usize,
+    ) -> ([u8; 8 + HEAD_BYTES], usize) {
         let mut beside = [0; 8 + HEAD_BYTES];
         if self.is_tls13 {
             beside[..HEAD_BYTES].copy_from_slice(&on_the_wire[..HEAD_BYTES]);
@@ -227,14 +232,14 @@ impl Records {
     }
 
     fn seal_one(&mut self, kind: u8, plain: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
-        if self.has_said_last {
+        if self.sent_closing_alert {
             return Err(Error::EncryptError);
         }
         let (number, nonce) = self.sends.next()?;
         // TLS 1.3 puts the real content type inside the encrypted payload.
         let (outside, inside): (u8, &[u8]) = if self.is_tls13 { (DATA, &[kind]) } else { (kind, &[]) };
         let head = head(outside, self.explicit + plain.len() + inside.len() + TAG_BYTES);
-        let (beside, bytes) = self.beside(number, &head, plain.len());
+        let (beside, bytes) = self.additional_data(number, &head, plain.len());
         out.extend_from_slice(&head);
         out.extend_from_slice(&nonce[NONCE_LEN - self.explicit..]);
         let (nonce, beside) = (Nonce::assume_unique_for_key(nonce), Aad::from(&beside[..bytes]));
@@ -244,7 +249,7 @@ impl Records {
 
     /// Appends the closing alert, unless it was already sent: `close_notify`, or a fatal alert if the input was
     /// invalid.
-    pub fn say_last(&mut self, out: &mut Vec<u8>) {
+    pub fn send_closing_alert(&mut self, out: &mut Vec<u8>) {
         let (level, what) = match &self.end {
             None | Some(Ok(()) | Err(Error::AlertReceived(_))) => (WARNING, AlertDescription::CloseNotify),
             Some(Err(Error::DecryptError)) => (FATAL, AlertDescription::BadRecordMac),
@@ -252,7 +257,7 @@ impl Records {
             Some(Err(_)) => (FATAL, AlertDescription::UnexpectedMessage),
         };
         let _ = self.seal_one(ALERT, &[level, what.into()], out);
-        self.has_said_last = true;
+        self.sent_closing_alert = true;
     }
 
     /// Returns whether the input has ended, because the peer sent `close_notify` or an error occurred.
@@ -270,7 +275,7 @@ impl Records {
     pub fn open(&mut self, raw: &mut [u8], into: &mut [u8]) -> Result<DecryptProgress, Error> {
         let (mut used, mut given) = (0, self.give_kept(into));
         while given < into.len() && self.end.is_none() {
-            let Some(bytes) = announced(&raw[used..]) else { break };
+            let Some(bytes) = declared_record_len(&raw[used..]) else { break };
             if bytes > RECORD_BYTES_MAX {
                 self.end = Some(Err(Error::PeerSentOversizedRecord));
                 break;
@@ -306,7 +311,7 @@ impl Records {
             return Err(Error::PeerSentOversizedRecord);
         }
         let (number, mut nonce) = self.receives.next()?;
-        let (beside, beside_bytes) = self.beside(number, record, bytes);
+        let (beside, beside_bytes) = self.additional_data(number, record, bytes);
         let (mut kind, (explicit, sealed)) = (record[0], record[HEAD_BYTES..].split_at_mut(self.explicit));
         nonce[NONCE_LEN - self.explicit..].copy_from_slice(explicit);
         let (nonce, beside) = (Nonce::assume_unique_for_key(nonce), Aad::from(&beside[..beside_bytes]));
@@ -330,7 +335,7 @@ impl Records {
         }
         let bytes = plain.len();
         if kind != DATA || bytes == 0 || !self.message.is_empty() {
-            return self.take_in(kind, plain).map(|()| 0);
+            return self.handle_non_data_record(kind, plain).map(|()| 0);
         }
         self.idle_records = 0;
         if fits {
@@ -343,7 +348,7 @@ impl Records {
     }
 
     /// Handles a record that carries no application data.
-    fn take_in(&mut self, kind: u8, plain: &[u8]) -> Result<(), Error> {
+    fn handle_non_data_record(&mut self, kind: u8, plain: &[u8]) -> Result<(), Error> {
         self.idle_records += 1;
         if self.idle_records > IDLE_RECORDS_MAX || kind != HANDSHAKE && !self.message.is_empty() {
             return Err(unexpected());

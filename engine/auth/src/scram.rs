@@ -110,7 +110,7 @@ impl Credential {
     /// Returns a dummy credential that matches no password. It is stable for each name, so a client cannot tell
     /// whether a user exists. `secret` must be known only to the broker.
     #[must_use]
-    pub fn of_nobody(hash: Hash, secret: &[u8], user: &str) -> Credential {
+    pub fn for_unknown_user(hash: Hash, secret: &[u8], user: &str) -> Credential {
         let mut salt = hash.sign(secret, user.as_bytes());
         salt.truncate(20);
         let nothing = hash.sign(secret, b"nobody");

@@ -157,7 +157,7 @@ impl ClockGuard {
 
     /// Returns the trusted time for retention and expiry. It is never later than `now.wall`.
     #[must_use]
-    pub fn believed(&self, now: Now) -> WallMs {
+    pub fn trusted_wall_time(&self, now: Now) -> WallMs {
         if self.is_jump(self.distance_at(now)) {
             WallMs(self.anchor.saturating_add(self.steady_ms(now)))
         } else {
@@ -168,7 +168,7 @@ impl ClockGuard {
     /// Returns the state to persist.
     #[must_use]
     pub fn remembered(&self, now: Now) -> PersistedTime {
-        PersistedTime { believed: self.believed(now), held: self.is_jump(self.distance_at(now)) }
+        PersistedTime { believed: self.trusted_wall_time(now), held: self.is_jump(self.distance_at(now)) }
     }
 
     /// Returns the current status of the clock.
@@ -181,7 +181,7 @@ impl ClockGuard {
             held,
             ahead_ms: distance.saturating_sub(self.anchor),
             wall: now.wall,
-            believed: self.believed(now),
+            believed: self.trusted_wall_time(now),
             steady_in_ms: if held { left as u64 } else { 0 },
         }
     }
@@ -229,13 +229,13 @@ mod tests {
     fn jump_of_an_hour_is_trusted_and_a_larger_jump_is_ignored() {
         let mut clock = guard();
         assert_eq!(observe(&mut clock, at(MINUTE, HOUR)), None);
-        assert_eq!(clock.believed(at(MINUTE, HOUR)), at(MINUTE, HOUR).wall);
+        assert_eq!(clock.trusted_wall_time(at(MINUTE, HOUR)), at(MINUTE, HOUR).wall);
         let jumped = at(2 * MINUTE, HOUR + 1);
-        assert_eq!(clock.believed(jumped), at(2 * MINUTE, 0).wall, "before anybody looked");
+        assert_eq!(clock.trusted_wall_time(jumped), at(2 * MINUTE, 0).wall, "before anybody looked");
         assert_eq!(observe(&mut clock, jumped), Some(ClockEvent::Held { ahead_ms: HOUR + 1 }));
         assert_eq!(observe(&mut clock, jumped), None, "it is told once");
         // The trusted time keeps advancing.
-        assert_eq!(clock.believed(at(HOUR, DAY)), at(HOUR, 0).wall);
+        assert_eq!(clock.trusted_wall_time(at(HOUR, DAY)), at(HOUR, 0).wall);
         let report = clock.report(at(HOUR, DAY));
         assert!(report.held && report.ahead_ms == DAY && report.wall == at(HOUR, DAY).wall);
     }
@@ -248,18 +248,18 @@ mod tests {
 
         let mut accepted = held;
         assert!(accepted.accept(at(HOUR, 9 * DAY)));
-        assert_eq!(accepted.believed(at(HOUR, 9 * DAY)), at(HOUR, 9 * DAY).wall);
+        assert_eq!(accepted.trusted_wall_time(at(HOUR, 9 * DAY)), at(HOUR, 9 * DAY).wall);
         assert_eq!(observe(&mut accepted, at(HOUR, 9 * DAY)), None);
 
         let mut back = held;
         assert_eq!(observe(&mut back, at(HOUR, MINUTE)), Some(ClockEvent::Back));
-        assert_eq!(back.believed(at(HOUR, MINUTE)), at(HOUR, MINUTE).wall);
+        assert_eq!(back.trusted_wall_time(at(HOUR, MINUTE)), at(HOUR, MINUTE).wall);
 
         let mut steady = held;
         assert_eq!(observe(&mut steady, at(DAY, 9 * DAY)), None);
         assert_eq!(steady.report(at(DAY, 9 * DAY)).steady_in_ms, MINUTE as u64);
         assert_eq!(observe(&mut steady, at(DAY + MINUTE, 9 * DAY)), Some(ClockEvent::Steady));
-        assert_eq!(steady.believed(at(DAY + MINUTE, 9 * DAY)), at(DAY + MINUTE, 9 * DAY).wall);
+        assert_eq!(steady.trusted_wall_time(at(DAY + MINUTE, 9 * DAY)), at(DAY + MINUTE, 9 * DAY).wall);
 
         let mut restless = held;
         for hour in 1..100 {
@@ -271,9 +271,9 @@ mod tests {
     fn backward_jump_is_trusted_and_undoing_it_within_a_day_is_not_a_jump() {
         let mut clock = guard();
         assert_eq!(observe(&mut clock, at(HOUR, -5 * DAY)), None);
-        assert_eq!(clock.believed(at(HOUR, -5 * DAY)), at(HOUR, -5 * DAY).wall);
+        assert_eq!(clock.trusted_wall_time(at(HOUR, -5 * DAY)), at(HOUR, -5 * DAY).wall);
         assert_eq!(observe(&mut clock, at(2 * HOUR, 0)), None);
-        assert_eq!(clock.believed(at(2 * HOUR, 0)), at(2 * HOUR, 0).wall);
+        assert_eq!(clock.trusted_wall_time(at(2 * HOUR, 0)), at(2 * HOUR, 0).wall);
         // After a stable day, the earlier time is the new baseline, so correcting the clock counts as a jump.
         for hour in 3..=28 {
             observe(&mut clock, at(hour * HOUR, -5 * DAY));
@@ -286,7 +286,7 @@ mod tests {
         let mut clock = guard();
         let slept = Duration::from_millis(8 * HOUR as u64);
         assert_eq!(clock.observe(at(HOUR, 8 * HOUR), slept), None);
-        assert_eq!(clock.believed(at(HOUR, 8 * HOUR)), at(HOUR, 8 * HOUR).wall);
+        assert_eq!(clock.trusted_wall_time(at(HOUR, 8 * HOUR)), at(HOUR, 8 * HOUR).wall);
         assert!(matches!(clock.observe(at(HOUR, 10 * HOUR), slept), Some(ClockEvent::Held { .. })));
     }
 
@@ -297,8 +297,8 @@ mod tests {
             let now = at(0, ahead);
             let mut clock = ClockGuard::start(now, remembered, synchronised);
             let held = observe(&mut clock, now).is_some();
-            assert_eq!(held, clock.believed(now) != now.wall);
-            assert!(!held || clock.believed(now) == WallMs(T0));
+            assert_eq!(held, clock.trusted_wall_time(now) != now.wall);
+            assert!(!held || clock.trusted_wall_time(now) == WallMs(T0));
             held
         };
         for (remembered, synchronised, ahead, held) in [
@@ -351,7 +351,7 @@ mod tests {
             for minutes in 0..60 * 24 * 90 {
                 let now = at(minutes * MINUTE, minutes * MINUTE * ppm / 1_000_000);
                 assert_eq!(observe(&mut clock, now), None, "{ppm} ppm, {minutes} minutes");
-                assert_eq!(clock.believed(now), now.wall);
+                assert_eq!(clock.trusted_wall_time(now), now.wall);
             }
         }
     }
@@ -415,7 +415,7 @@ mod tests {
                     (bound, kept, since) = (ahead, ahead, passed);
                 }
                 observe(&mut clock, now);
-                let believed = clock.believed(now);
+                let believed = clock.trusted_wall_time(now);
                 prop_assert!(believed <= now.wall);
                 prop_assert!(believed.0 - T0 - passed <= bound + JUMP_MS);
                 prop_assert_eq!(clock.report(now).held, believed < now.wall);

@@ -25,7 +25,7 @@ pub enum QuorumMembership {
 ///
 /// # Errors
 /// On a disk error, or if the `quorum` file is corrupt.
-pub async fn belongs<D: Disk>(disk: &D) -> Result<QuorumMembership, OpenError> {
+pub async fn read_quorum_membership<D: Disk>(disk: &D) -> Result<QuorumMembership, OpenError> {
     disk.make_dir(&dir()).await?;
     let mut follows = false;
     if let Some(bytes) = disk.read_small(&ballot_name(), BALLOT_BYTES_MAX).await? {

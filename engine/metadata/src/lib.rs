@@ -32,7 +32,7 @@
 //! - An image changes only through [`Image::apply`], so the same records in the same order produce the same
 //!   image. The only exception is a core's private copy, which can override a local replica's directory.
 //! - A record that is invalid for the image is rejected and changes nothing.
-//! - The [quorum](crate::quorum) replicates and commits whole entries, identified by term and index. A standalone
+//! - The [quorum](cluster::quorum) replicates and commits whole entries, identified by term and index. A standalone
 //!   broker is a quorum of one.
 
 pub mod config;
@@ -71,7 +71,7 @@ pub use access::{
     QuotaValue, Quotas, ResourceType, WILDCARD,
 };
 pub use ballot::{Ballot, decode_ballot, encode_ballot};
-pub use bootstrap::{QuorumMembership, belongs, bind, cluster_of, is_offered, offer};
+pub use bootstrap::{QuorumMembership, bind, cluster_of, is_offered, offer, read_quorum_membership};
 pub use broker::{Broker, BrokerSession, Endpoint};
 pub use bytes::Malformed;
 pub use delegation::{DelegationToken, DelegationTokens};

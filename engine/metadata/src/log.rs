@@ -1,9 +1,9 @@
-//! Stores the metadata log and its snapshot on disk. The [quorum](crate::quorum) decides which of the written entries
+//! Stores the metadata log and its snapshot on disk. The [quorum](cluster::quorum) decides which of the written entries
 //! are committed and applied.
 
 use std::ops::DerefMut;
 
-use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName, IO_BYTES_MAX, Open, write_again};
+use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName, IO_BYTES_MAX, Open, rewrite_and_flush};
 use base::{Site, TopicId, buggify};
 
 use super::ballot::{BALLOT_BYTES_MAX, Ballot, decode_ballot, encode_ballot};
@@ -441,7 +441,7 @@ async fn read_log<D: Disk>(
         disk.truncate(file, scan.end).await?;
     }
     // Rewrite the last frame, because its flush may have been skipped or may have failed.
-    write_again(disk, file, scan.last, &bytes[scan.last as usize..scan.end as usize]).await?;
+    rewrite_and_flush(disk, file, scan.last, &bytes[scan.last as usize..scan.end as usize]).await?;
     Ok((scan.entries, scan.end))
 }
 
@@ -460,7 +460,7 @@ fn chunks<D: Disk>(disk: &D, frame: &[u8]) -> Vec<D::Chunk> {
                 None if len > BLOCK => len = (len / 2).next_multiple_of(BLOCK),
                 None => {
                     len = rest.len().min(IO_BYTES_MAX);
-                    break disk.take_beside(len);
+                    break disk.take_outside_pool(len);
                 }
             }
         };

@@ -164,7 +164,7 @@ pub(crate) fn replace(path: &Path, temporary: &Path, bytes: &[u8], beside: impl 
     sync_dir(path.parent().unwrap_or(Path::new("/")))
 }
 
-/// See [`engine::io::Disk::is_lost`].
+/// See [`base::io::Disk::is_lost`].
 pub(crate) fn is_lost(path: &Path, open: Option<OwnedFd>, len: u64) -> io::Result<bool> {
     let found = match rustix::fs::stat(path) {
         Err(Errno::NOENT) => return Ok(true),

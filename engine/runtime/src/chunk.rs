@@ -6,8 +6,8 @@ use std::thread::LocalKey;
 
 use base::io::Credit;
 
-use crate::boxes::{BoxPool, Boxed, PooledRc};
 use crate::memory::Memory;
+use crate::pooled_rc::{BoxPool, Boxed, PooledRc};
 
 impl Boxed for Buf {
     fn spare() -> &'static LocalKey<BoxPool<Buf>> {

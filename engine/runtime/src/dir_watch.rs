@@ -1,5 +1,5 @@
 //! Checks that the files and subdirectories of a data directory are still at their original paths, using
-//! [`engine::io::loss`].
+//! [`base::io::loss`].
 //!
 //! Each watched path stays open. Its inode number therefore cannot be reused, and a new directory is never mistaken
 //! for the old one.

@@ -23,20 +23,17 @@ use futures_channel::oneshot;
 
 use crate::blocking_fs::{self, SmallFileRead};
 use crate::chunk::{Buf, Chunk};
+use crate::direct_io::{self, DirectFile};
+use crate::disk_settings::DiskSettings;
 use crate::failpoint::{Moment, Step};
 use crate::faults::{FaultPoints, SkippedSync};
 use crate::file::{File, OpenFile, disk_error};
 use crate::memory::Memory;
 use crate::pool::{Pool, PoolStats};
 use crate::ring::{self, Sleep, spawn};
-use crate::transfers::{self, DirectFile};
 use crate::watchdog::within;
 use crate::write_back::WriteBack;
 use crate::{fairness, in_place, page_cache};
-
-/// How long an operation may take before it fails with [`DiskFault::Timeout`]. The watchdog checks once a second, so
-/// the timeout can be up to two seconds late.
-pub const OP_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The number of files from which `flush_all` syncs the whole file system instead of each file. A sync also writes
 /// unrelated dirty data on the same file system, so it does not pay off for a few files.
@@ -63,29 +60,8 @@ const MISS_WAIT: Duration = Duration::from_millis(5);
 /// How often a write that a test has stalled checks whether it may continue.
 const STALL_CHECK: Duration = Duration::from_millis(1);
 
-/// The number of concurrent disk reads in one `read_beside` call.
+/// The number of concurrent disk reads in one `read_outside_pool` call.
 const READS_AT_ONCE: usize = 8;
-
-/// Timeouts and resource limits of a [`RingDisk`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct DiskSettings {
-    /// See [`OP_DEADLINE`].
-    pub deadline: Duration,
-    /// See [`Disk::files_max`].
-    pub files_max: usize,
-    /// The total bytes that large reads ([`Disk::read_beside`]) may hold outside the pool. A single read may exceed
-    /// this limit.
-    pub beside_bytes_max: usize,
-}
-
-/// The default limit on open segment files.
-const FILES_MAX: usize = 512;
-
-impl Default for DiskSettings {
-    fn default() -> DiskSettings {
-        DiskSettings { deadline: OP_DEADLINE, files_max: FILES_MAX, beside_bytes_max: 0 }
-    }
-}
 
 /// One executor's handle to a data directory. Clones share the same state.
 #[derive(Clone, Debug)]
@@ -113,7 +89,7 @@ impl RingDisk {
     /// If the directory cannot be opened, for example because it does not exist.
     ///
     /// # Panics
-    /// On a thread that [`crate::runtime`] did not start.
+    /// On a thread that [`crate::executor`] did not start.
     pub async fn open(root: impl Into<PathBuf>, settings: DiskSettings) -> io::Result<RingDisk> {
         RingDisk::build(root.into(), settings, Rc::default()).await
     }
@@ -136,7 +112,7 @@ impl RingDisk {
         // Resolve paths through the descriptor, so that the broker never writes to a directory that replaces this
         // one.
         let root = PathBuf::from(format!("/proc/self/fd/{}", root_fd.as_raw_fd()));
-        if let Err(error) = transfers::prime(root.clone()).await {
+        if let Err(error) = direct_io::prime(root.clone()).await {
             tracing::info!(%error, "failed to probe the disk for polled I/O; cores may busy-wait during disk operations");
         }
         let inner = Inner {
@@ -316,8 +292,8 @@ impl Disk for RingDisk {
         Some(Buf { memory: self.inner.pool.allocate(&credit), _credit: credit })
     }
 
-    fn take_beside(&self, len: usize) -> Buf {
-        let credit = self.inner.pool.credits.take_beside(Credits::cost(len));
+    fn take_outside_pool(&self, len: usize) -> Buf {
+        let credit = self.inner.pool.credits.take_outside_pool(Credits::cost(len));
         Buf { memory: Memory::from_heap(credit.bytes()), _credit: credit }
     }
 
@@ -456,9 +432,14 @@ impl Disk for RingDisk {
         }
     }
 
-    async fn read_beside(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {
+    async fn read_outside_pool(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {
         let costs = parts.iter().map(|(_, len)| Credits::cost(*len)).collect();
-        let credits = self.inner.pool.credits.lease_beside(costs, self.inner.settings.beside_bytes_max).await;
+        let credits = self
+            .inner
+            .pool
+            .credits
+            .lease_outside_pool(costs, self.inner.settings.outside_pool_bytes_max)
+            .await;
         let mut left = credits.into_iter().zip(parts);
         let mut chunks = Vec::with_capacity(parts.len());
         while chunks.len() < parts.len() {
@@ -595,8 +576,8 @@ impl Disk for RingDisk {
         fairness::rest().await;
     }
 
-    async fn give_way(&self) {
-        fairness::give_way().await;
+    async fn yield_to_writes(&self) {
+        fairness::yield_to_writes().await;
     }
 
     async fn space(&self) -> DiskResult<DiskSpace> {

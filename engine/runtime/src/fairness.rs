@@ -7,7 +7,7 @@
 //! short one (`ring::TURN`).
 //!
 //! A commit passes through its executor about eight times, and waits for the running piece of work each time. Reads
-//! therefore proceed in small steps while the core is writing ([`give_way`], [`is_writing`]), and otherwise in
+//! therefore proceed in small steps while the core is writing ([`yield_to_writes`], [`is_writing`]), and otherwise in
 //! larger, faster steps.
 //!
 //! Background work, such as compaction, calls [`rest`] between short steps. It runs at full speed on an idle
@@ -72,7 +72,7 @@ pub fn is_writing() -> bool {
 
 /// While the core is writing, waits for a time slice with enough time left for one step of a long job. If several
 /// futures of one task wait here, they resume in different slices, unlike with [`WorkSlice::end`].
-pub async fn give_way() {
+pub async fn yield_to_writes() {
     while is_writing() && !ring::take_step(Instant::now()) {
         ring::visit().await;
     }

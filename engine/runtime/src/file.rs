@@ -8,7 +8,7 @@ use std::rc::Rc;
 use base::io::{DiskError, DiskFault, DiskOp, FileName};
 
 use crate::blocking_fs;
-use crate::transfers::DirectFile;
+use crate::direct_io::DirectFile;
 
 /// An open file.
 #[derive(Clone, Debug)]

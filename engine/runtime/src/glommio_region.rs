@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::ffi::{c_int, c_uint, c_void};
 use std::ptr::NonNull;
 
-use crate::large_pages;
+use crate::huge_pages;
 
 /// `IORING_REGISTER_BUFFERS`: the argument is an array of `iovec`.
 const REGISTER_BUFFERS: c_uint = 0;
@@ -55,7 +55,7 @@ unsafe extern "C" fn __wrap___sys_io_uring_register(
         region.and_then(|region| Some((NonNull::new(region.iov_base.cast::<u8>())?, region.iov_len)));
     // glommio registers the same region with each of its rings, so handle only the first call.
     if let Some((start, bytes)) = region.filter(|(start, _)| !HERE.get().holds(start.as_ptr())) {
-        large_pages::fill(start, bytes);
+        huge_pages::fill(start, bytes);
         HERE.set(GlommioRegion { start: start.addr().get(), bytes, registered: true });
     }
     // SAFETY: the caller guarantees that the arguments are valid for this system call.

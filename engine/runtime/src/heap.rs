@@ -28,7 +28,7 @@ const EVERY: Duration = Duration::from_secs(1);
 
 /// Makes mimalloc return freed pages to the OS immediately. Every large allocation then pays for its page faults
 /// again.
-pub fn give_back_at_once() {
+pub fn purge_immediately() {
     mi_option_set(PURGE_DELAY, 0);
 }
 
@@ -37,7 +37,7 @@ pub fn give_back_at_once() {
 ///
 /// # Errors
 /// If the thread cannot be spawned.
-pub fn keep_lean() -> io::Result<()> {
+pub fn start_purge_thread() -> io::Result<()> {
     let work = || {
         mi_thread_init();
         loop {

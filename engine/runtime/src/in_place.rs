@@ -56,7 +56,7 @@ struct Extent {
 /// # Errors
 /// If flushing the file fails.
 pub(crate) fn bytes(root: impl AsFd, file: impl AsFd) -> io::Result<u64> {
-    if !is_told(&root, &file).unwrap_or(false) {
+    if !reports_layout(&root, &file).unwrap_or(false) {
         return Ok(0);
     }
     // Flush first, because an extent can be reported as written before that state is durable.
@@ -64,7 +64,7 @@ pub(crate) fn bytes(root: impl AsFd, file: impl AsFd) -> io::Result<u64> {
     Ok(written(&file).unwrap_or(0))
 }
 
-fn is_told(root: impl AsFd, file: impl AsFd) -> io::Result<bool> {
+fn reports_layout(root: impl AsFd, file: impl AsFd) -> io::Result<bool> {
     let direct = StatxFlags::from_bits_retain(libc::STATX_DIOALIGN);
     Ok(fstat(&root)?.st_dev == fstat(&file)?.st_dev
         && fstatfs(&file)?.f_type as i64 == EXT4

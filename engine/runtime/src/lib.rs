@@ -5,7 +5,7 @@
 //! | [`executor`] | starts executors |
 //! | `ring` | each core's I/O backend and task scheduler |
 //! | `rlimit` | raises resource limits |
-//! | [`large_pages`] | huge pages for I/O buffers |
+//! | [`huge_pages`] | huge pages for I/O buffers |
 //! | [`fairness`] | makes busy tasks yield, so that the ring is polled |
 //! | [`offload`] | background threads for work that would stall an executor |
 //! | [`heap`] | returns unused heap memory to the OS |
@@ -14,13 +14,14 @@
 //! | `glommio_region` | the buffer region when a core uses glommio's rings |
 //! | `pool` | credit-based buffer allocation |
 //! | `chunk` | writable buffers and their immutable, shared form |
-//! | `boxes` | reusable reference-counted allocations |
+//! | `pooled_rc` | reusable reference-counted allocations |
 //! | `file` | an open file |
-//! | `transfers` | reads, writes and flushes on every backend |
+//! | `direct_io` | reads, writes and flushes on every backend |
 //! | `page_cache` | buffered reads that use idle CPU time |
 //! | `write_back` | detects when the kernel throttles buffered writes |
 //! | `in_place` | finds the part of a file whose overwrites become durable with any flush of the device |
-//! | `disk` | [`RingDisk`]: implements `engine::io::Disk` |
+//! | `disk` | [`RingDisk`]: implements `base::io::Disk` |
+//! | `disk_settings` | a disk's timeouts and resource limits |
 //! | [`clock`] | the process's monotonic clock |
 //! | `failpoint`, `faults` | crash and fault injection for tests; compiled out of releases |
 //! | `watchdog` | detects operations that exceed their deadline |
@@ -45,15 +46,16 @@ pub mod executor;
 pub mod fairness;
 pub mod file_system;
 pub mod heap;
-pub mod large_pages;
+pub mod huge_pages;
 pub mod lend;
 pub mod offload;
 
 mod blocking_fs;
-mod boxes;
 mod chunk;
 mod dir_watch;
+mod direct_io;
 mod disk;
+mod disk_settings;
 mod failpoint;
 mod faults;
 mod file;
@@ -63,16 +65,17 @@ mod memory;
 mod page_cache;
 mod past_errors;
 mod pool;
+mod pooled_rc;
 mod read_only;
 mod ring;
 mod rlimit;
-mod transfers;
 mod watchdog;
 mod write_back;
 
 pub use chunk::{Buf, Chunk};
 pub use dir_watch::{DirCheck, DirWatch};
-pub use disk::{DiskSettings, OP_DEADLINE, RingDisk, SYNCFS_ABOVE, ops_in_flight};
+pub use disk::{RingDisk, SYNCFS_ABOVE, ops_in_flight};
+pub use disk_settings::{DiskSettings, OP_DEADLINE};
 pub use faults::{FaultPoints, SkippedSync};
 pub use file::File;
 pub use pool::PoolStats;

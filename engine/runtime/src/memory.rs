@@ -12,7 +12,7 @@ use buddy_alloc::buddy_alloc::{BuddyAlloc, BuddyAllocParam};
 use glommio::io::{DmaBuffer, ReadResult};
 
 use crate::glommio_region::GlommioRegion;
-use crate::large_pages;
+use crate::huge_pages;
 
 /// The largest buffer that io_uring can register. Larger regions are registered in pieces of this size.
 const PIECE: usize = 1 << 30;
@@ -52,7 +52,7 @@ impl Region {
             return Err(std::io::Error::last_os_error());
         }
         let start = NonNull::new(start.cast::<u8>()).expect("a mapping is not at 0");
-        large_pages::fill(start, bytes);
+        huge_pages::fill(start, bytes);
         // SAFETY: the mapping is exclusively owned, and `Region` keeps it alive for as long as the allocator.
         let blocks = unsafe { BuddyAlloc::new(BuddyAllocParam::new(start.as_ptr(), bytes, BLOCK)) };
         Ok(Rc::new(Region { start, bytes, blocks: RefCell::new(blocks), registered: Cell::new(false) }))

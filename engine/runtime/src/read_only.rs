@@ -73,7 +73,7 @@ impl Disk for ReadOnlyDisk {
     }
     async fn pause(&self) {}
 
-    async fn give_way(&self) {}
+    async fn yield_to_writes(&self) {}
 
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<Self::File> {
         match File::open(self.path(name)) {

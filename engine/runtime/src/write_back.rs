@@ -63,8 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn detects_sustained_throttling_but_not_occasional_slow_writes()
-    {
+    fn detects_sustained_throttling_but_not_occasional_slow_writes() {
         assert!(rests([(0, 200)]));
         assert!(rests((0..10).map(|n| (n * 20, 10))));
         assert!(!rests((0..50).map(|n| (n * 300, 20))));

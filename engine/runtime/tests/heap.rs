@@ -18,7 +18,7 @@ fn resident_bytes() -> usize {
 
 #[test]
 fn idle_process_returns_freed_memory_and_can_do_so_immediately() {
-    runtime::heap::keep_lean().unwrap();
+    runtime::heap::start_purge_thread().unwrap();
     let before = resident_bytes();
     for answer_bytes in [1 << 20, 28 << 20] {
         let answers: Vec<Vec<u8>> = (0..HELD_BYTES / answer_bytes).map(|_| vec![7; answer_bytes]).collect();
@@ -32,7 +32,7 @@ fn idle_process_returns_freed_memory_and_can_do_so_immediately() {
         }
     }
     // This setting cannot be undone, so it is tested last.
-    runtime::heap::give_back_at_once();
+    runtime::heap::purge_immediately();
     let answer = vec![7_u8; HELD_BYTES];
     assert!(resident_bytes() > before + HELD_BYTES / 2);
     drop(answer);

@@ -1,4 +1,4 @@
-//! Simulates a power loss under `store`, and checks which data survives.
+//! Simulates a power loss under `runtime`, and checks which data survives.
 //!
 //! The disk is an image file behind nbdkit's write-back cache, mounted through nbdfuse and a loop device. Killing
 //! nbdkit loses the cached writes, as a power loss loses a drive's cache. Each case runs twice. In the normal run,
@@ -6,7 +6,7 @@
 //! the setup can detect a loss.
 //!
 //! Needs root and the Debian packages nbdkit, libnbd-bin, fuse3 and e2fsprogs. Not part of `cargo test`; run it with
-//! `cargo test -p store --test power_loss`.
+//! `cargo test -p runtime --test power_loss`.
 
 mod common;
 

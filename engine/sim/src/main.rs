@@ -20,12 +20,12 @@ use std::time::{Duration, Instant};
 
 use base::{Bug, HAS_SITES};
 use clap::{Parser, ValueEnum};
+use sim::run::act_selection::ActSelection;
 use sim::run::cluster::features::{Feature, FeatureOverrides};
-use sim::run::keep::ActSelection;
+use sim::run::event_counts::EventCounts;
 use sim::run::plan::Plan;
 use sim::run::search::{complete_coverage, cores, search, stop_everywhere, try_plan};
 use sim::run::shrink::{kind, shrink};
-use sim::run::story::Story;
 use sim::run::{SimulationPlan, broker, cluster, transactions};
 use tracing_subscriber::fmt::format::Writer;
 
@@ -89,7 +89,7 @@ struct Args {
     /// Aim every seed at this coverage counter or buggify site
     #[arg(long, value_name = "EVENT", value_parser = event, conflicts_with = "every_step")]
     aim: Option<String>,
-    /// Plant this `engine::base::Bug`; needs a build with debug assertions
+    /// Plant this `base::Bug`; needs a build with debug assertions
     #[arg(long, value_name = "BUG", value_parser = bug, conflicts_with = "every_step")]
     plant: Option<Bug>,
     /// Simulate transactional producers on one machine's storage
@@ -121,7 +121,7 @@ fn time(text: &str) -> Result<Duration, String> {
 }
 
 fn event(name: &str) -> Result<String, String> {
-    match Story::has_event(name) {
+    match EventCounts::has_event(name) {
         true => Ok(name.to_owned()),
         false => Err("expected a coverage counter, such as copies_skipped, or a buggify site".to_owned()),
     }
@@ -373,7 +373,7 @@ fn many(args: &Args) -> ExitCode {
         println!("FAILED: coverage cannot be checked without buggify sites; build with `--profile sim`");
         return ExitCode::FAILURE;
     }
-    let missing = |story: &Story| match *kind {
+    let missing = |story: &EventCounts| match *kind {
         Kind { quorum: true, .. } => story.missing_by_quorum(runs),
         Kind { cluster: true, .. } => story.missing_by_cluster(runs),
         Kind { transactions: true, .. } => story.missing_by_transactions(runs),

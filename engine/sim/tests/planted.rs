@@ -1,4 +1,4 @@
-//! Checks that the simulator detects planted bugs. Each `engine::base::Bug` except the [`SCRIPTED`] ones is enabled
+//! Checks that the simulator detects planted bugs. Each `base::Bug` except the [`SCRIPTED`] ones is enabled
 //! by itself, and must cause a failure within [`SEEDS_MAX`] seeds from any starting seed.
 //!
 //! The suite takes minutes on two cores, so it runs only by name: `cargo test -p sim --test planted -- --nocapture`.
@@ -8,13 +8,13 @@
 
 #[path = "it/allocator.rs"]
 mod allocator;
-#[path = "it/lies.rs"]
-mod lies;
+#[path = "it/silent_faults.rs"]
+mod silent_faults;
 
 use std::sync::{Mutex, PoisonError};
 
 use base::{Bug, plant};
-use lies::{BASES, SEEDS_MAX};
+use silent_faults::{BASES, SEEDS_MAX};
 use sim::quorum;
 use sim::run::cluster::features::{Feature, FeatureOverrides};
 use sim::run::plan::Plan;
@@ -159,7 +159,7 @@ fn seeds_max(bug: Bug) -> u64 {
 
 fn find(bug: Bug, base: u64) -> Found {
     plant(Some(bug));
-    let shown = lies::find(base, seeds_max(bug), |seed| plan(bug, seed));
+    let shown = silent_faults::find(base, seeds_max(bug), |seed| plan(bug, seed));
     plant(None);
     let (seeds, failure) = shown.map_or((None, String::new()), |(seeds, failure)| (Some(seeds), failure));
     Found { bug, seeds, failure }
@@ -214,7 +214,7 @@ fn every_planted_bug_is_detected() {
 #[test]
 fn clients_detect_corrupt_records_that_the_broker_did_not_verify() {
     plant(Some(Bug::ReadUnchecked));
-    let shown = lies::find(BASES[0], SEEDS_MAX, |seed| Box::new(broker::plan::Plan::rough(seed)));
+    let shown = silent_faults::find(BASES[0], SEEDS_MAX, |seed| Box::new(broker::plan::Plan::rough(seed)));
     plant(None);
     println!("{shown:?}");
     let (_, failure) = shown.expect("damage that is given away as records shows");

@@ -8,9 +8,9 @@
 mod allocator;
 
 use sim::quorum;
+use sim::run::event_counts::EventCounts;
 use sim::run::plan::Plan;
 use sim::run::search::{complete_coverage, cores, search, stop_everywhere, try_plan};
-use sim::run::story::Story;
 use sim::run::{SimulationPlan, broker, cluster, transactions};
 
 /// The default number of seeds. CI uses more.
@@ -28,7 +28,11 @@ fn seeds() -> u64 {
 
 /// Runs `seeds` seeds and asserts that none fails. A failure prints a replay command with `flags`. Returns the event
 /// counts and the number of runs.
-fn none_fails(seeds: u64, flags: &str, one: impl Fn(u64) -> Result<Story, String> + Sync) -> (Story, u64) {
+fn none_fails(
+    seeds: u64,
+    flags: &str,
+    one: impl Fn(u64) -> Result<EventCounts, String> + Sync,
+) -> (EventCounts, u64) {
     let (story, runs, mut failures) = search(0..seeds, cores(), || true, one);
     println!("{runs} seeds: {story}");
     failures.sort_unstable();
@@ -44,7 +48,7 @@ fn holds_with_coverage<P: SimulationPlan>(
     seeds: u64,
     flags: &str,
     plan: impl Fn(u64) -> P + Sync,
-    missing: impl Fn(&Story, u64) -> Vec<String>,
+    missing: impl Fn(&EventCounts, u64) -> Vec<String>,
 ) {
     let (mut story, runs) = none_fails(seeds, flags, |seed| try_plan(&plan(seed)));
     let aimed = |event: &str, seed| {
@@ -70,17 +74,17 @@ fn all_hold(seeds: u64, rough: bool, plan: fn(u64) -> Plan, idle: &[&str]) {
 
 #[test]
 fn the_shortest_search_requires_the_same_events_as_the_longest() {
-    let modes: [fn(&Story, u64) -> Vec<String>; 7] = [
+    let modes: [fn(&EventCounts, u64) -> Vec<String>; 7] = [
         |story, runs| story.missing(runs, false),
         |story, runs| story.missing(runs, true),
         |story, runs| story.missing_by_backlog(runs, true),
         |story, runs| story.missing_by_frames(runs, true),
-        Story::missing_by_quorum,
-        Story::missing_by_transactions,
-        Story::missing_by_cluster,
+        EventCounts::missing_by_quorum,
+        EventCounts::missing_by_transactions,
+        EventCounts::missing_by_cluster,
     ];
     for missing in modes {
-        let idle = Story::default;
+        let idle = EventCounts::default;
         let unreached = complete_coverage(&mut idle(), 0, |story| missing(story, 1), |_, _| idle());
         assert_eq!(unreached, missing(&idle(), 1_000_000));
     }
@@ -123,7 +127,7 @@ const SHARDS_PER_CLUSTER: u64 = 60;
 #[test]
 fn cluster_keeps_acknowledged_records_despite_broker_failures() {
     let seeds = (seeds() / SHARDS_PER_CLUSTER).max(CLUSTERS);
-    holds_with_coverage(seeds, "--cluster", cluster::plan::Plan::of, Story::missing_by_cluster);
+    holds_with_coverage(seeds, "--cluster", cluster::plan::Plan::of, EventCounts::missing_by_cluster);
 }
 
 /// The number of quorum runs, regardless of `SIM_SEEDS`.
@@ -131,7 +135,7 @@ const QUORUMS: u64 = 400;
 
 #[test]
 fn quorum_never_loses_committed_entries() {
-    holds_with_coverage(QUORUMS, "--quorum", quorum::Plan::of, Story::missing_by_quorum);
+    holds_with_coverage(QUORUMS, "--quorum", quorum::Plan::of, EventCounts::missing_by_quorum);
 }
 
 /// To reproduce a failing seed, run `cargo run --profile sim -p sim -- --rough --seed N`.
@@ -171,7 +175,12 @@ fn deferred_records_survive_crashes_and_disk_faults() {
 #[test]
 fn transactions_survive_crashes_with_a_backlog_and_lane_changes() {
     let seeds = seeds() / FOCUSED_EVERY;
-    holds_with_coverage(seeds, "--transactions", transactions::Plan::of, Story::missing_by_transactions);
+    holds_with_coverage(
+        seeds,
+        "--transactions",
+        transactions::Plan::of,
+        EventCounts::missing_by_transactions,
+    );
 }
 
 /// The number of runs in which all topics are compacted.

@@ -22,7 +22,7 @@ impl<R: Runtime> Core<R> {
     /// Sends this core's audit events to the audit topic until the task is stopped.
     pub(super) async fn run_audit_writer(self: Rc<Self>, topic: String) {
         loop {
-            self.runtime.beat(SEND_INTERVAL).await;
+            self.runtime.sleep_until_tick(SEND_INTERVAL).await;
             let (events, dropped) = self.audit.take();
             self.counters.audit_events_dropped.add(dropped);
             while !events.is_empty() && !self.send_audit(&topic, &events).await {

@@ -170,7 +170,7 @@ impl<R: Runtime> CoreContext<R> {
 
     /// Waits for `event`, but not longer than `limit`.
     pub async fn wait_at_most(&self, limit: Duration, event: impl Future<Output = ()>) {
-        self.runtime.limited(limit, event).await;
+        self.runtime.run_with_timeout(limit, event).await;
     }
 
     /// The monotonic and wall-clock time. If the system clock was never set, the wall-clock time is derived from stored

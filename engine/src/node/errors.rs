@@ -18,7 +18,7 @@ pub(crate) type ApiError = (ErrorCode, String);
 
 /// Returns the error code for a batch that failed validation.
 pub(crate) fn from_batch_error(error: &BatchError) -> ErrorCode {
-    match error.blame() {
+    match error.error_kind_for_client() {
         BatchErrorKind::Corrupt => ErrorCode::CorruptMessage,
         BatchErrorKind::InvalidRecord => ErrorCode::InvalidRecord,
         BatchErrorKind::TooLarge => ErrorCode::MessageTooLarge,

@@ -15,7 +15,7 @@ use super::directory_status::DirectoryStatus;
 /// One log directory.
 #[derive(Clone, Debug)]
 pub struct LogDir {
-    /// The directory ID, or [`METADATA_DIRECTORY`](crate::metadata::METADATA_DIRECTORY).
+    /// The directory ID, or [`METADATA_DIRECTORY`](metadata::METADATA_DIRECTORY).
     pub id: Uuid,
     /// The absolute path.
     pub path: String,

@@ -1,7 +1,7 @@
 //! One broker: everything between its sockets and its disk.
 //!
 //! A [`Core`] owns the partitions, coordinators and connections of one thread. Cores communicate by message. A core
-//! reaches tasks, clocks and threads through [`crate::io::Runtime`], files through [`crate::io::Disk`], and each client
+//! reaches tasks, clocks and threads through [`base::io::Runtime`], files through [`base::io::Disk`], and each client
 //! through its [`Outbox`].
 //!
 //! # Components

@@ -12,7 +12,7 @@ use wire::{
     sasl_handshake,
 };
 
-use super::access::{CLIENT_ID, ConnectionConfig};
+use super::connection_config::{CLIENT_ID, ConnectionConfig};
 use super::login::{self, HANDSHAKE_VERSION, SaslSession};
 use super::stream::{Stream, is_hang_up, objection};
 

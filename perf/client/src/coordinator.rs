@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use wire::{ErrorCode, find_coordinator, init_producer_id};
 
-use crate::access::ConnectionConfig;
+use crate::connection_config::ConnectionConfig;
 use crate::retry::{BACKOFF, Retry, is_passing};
 use crate::{Client, ClientError, granted, host_port};
 

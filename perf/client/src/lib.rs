@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`address`] | Parsing of broker and admin addresses |
 //! | [`security`] | Client TLS and SASL settings |
-//! | `access` | A client's TLS configuration and credentials |
+//! | `connection_config` | A client's TLS configuration and credentials |
 //! | `stream` | Plaintext or TLS byte stream |
 //! | `login` | SASL authentication and re-authentication |
 //! | `connection` | [`Client`]: a blocking connection to one broker |
@@ -14,9 +14,9 @@
 //! | [`setup`] | Blocking requests for topic administration, metadata and producer IDs |
 //! | [`group`], [`share`] | The protocols of consumer groups and share groups |
 
-pub mod access;
 pub mod address;
 mod connection;
+pub mod connection_config;
 pub mod coordinator;
 pub mod group;
 pub mod login;

@@ -12,7 +12,7 @@ use wire::{
     sasl_authenticate, sasl_handshake,
 };
 
-use super::access::{Credentials, Sasl};
+use super::connection_config::{Credentials, Sasl};
 
 /// Distinguishes SASL responses from the responses to earlier requests. Java's client also reserves this ID for SASL.
 pub const CORRELATION_ID: i32 = i32::MAX;

@@ -107,7 +107,7 @@ pub fn delete_topic(client: &mut Client, name: &str) -> Result<(), ClientError> 
 }
 
 /// Requests a topic's metadata as a producer does, allowing the broker to create the topic automatically.
-pub fn ask_for_topic(client: &mut Client, name: &str) -> Result<(), ClientError> {
+pub fn request_auto_creation(client: &mut Client, name: &str) -> Result<(), ClientError> {
     let topic = metadata::RequestTopic { name: Some(name), ..metadata::RequestTopic::default() };
     let request = metadata::Request {
         topics: Some(vec![topic]),

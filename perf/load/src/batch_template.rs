@@ -250,7 +250,7 @@ impl BatchTemplate {
     }
 }
 
-/// Writes the 61-byte header described by `engine::record::BatchHeader`. The broker sets the base offset and leader
+/// Writes the 61-byte header described by `base::record::BatchHeader`. The broker sets the base offset and leader
 /// epoch.
 fn write_header(batch: &mut [u8], sender: BatchProducer, timestamp_ms: i64, codec: Codec, count: i32) {
     let length = (batch.len() - LOG_OVERHEAD) as i32;

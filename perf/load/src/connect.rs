@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 use client::login::SaslSession;
 use client::setup::producer_identity;
 use client::stream::{Stream, is_hang_up};

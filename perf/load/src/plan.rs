@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::record::Codec;
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 use client::group::GroupProtocol;
 
 pub use super::keys::KeySpread;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 use client::metadata::NO_LEADER;
 use client::setup::{
     LEADERS_TIMEOUT, TIMEOUT_MS, TopicMetadata, await_topic, configs_by_topic, creation_request,

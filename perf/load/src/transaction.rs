@@ -135,7 +135,7 @@ impl Transactor {
         self.state = match before {
             State::Idle if next == NextRecord::Now => match self.protocol.add_version {
                 Some(version) => {
-                    self.ask_to_add(run, version);
+                    self.request_add_partitions(run, version);
                     State::Adding { version }
                 }
                 None => open,
@@ -167,7 +167,7 @@ impl Transactor {
 
     /// Sends one AddPartitionsToTxn for all partitions, so that the generator does not add a round trip per
     /// partition.
-    fn ask_to_add(&mut self, run: &RunContext, version: i16) {
+    fn request_add_partitions(&mut self, run: &RunContext, version: i16) {
         let grouped =
             run.topics.group(self.partitions.clone().map(|flat| (flat, ())), |partition, ()| partition);
         let topic =

@@ -99,7 +99,7 @@ pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
 
 /// Computes percentiles and the verdict, and checks the limits.
 pub(super) fn judged(run: Run, outcome: &Outcome, slos: &[Slo]) -> Run {
-    let mut run = run.concluded();
+    let mut run = run.with_derived_fields();
     run.document.slo = slo::judge(slos, &run, outcome);
     run
 }

@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal};
 use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
 use crate::bench::certificate::Certificate;
-use crate::process::{end_within, last_words, signal};
+use crate::process::{end_within, last_output_line, signal};
 
 /// Timeout for a broker to print its `ready` line.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -230,7 +230,10 @@ impl StartingBroker {
             Err(_) => {
                 let _ = broker.child.kill();
                 let status = broker.child.wait()?;
-                bail!(BrokerStartError { code: status.code(), said: last_words(&broker.said()).to_string() })
+                bail!(BrokerStartError {
+                    code: status.code(),
+                    said: last_output_line(&broker.said()).to_string()
+                })
             }
         }
     }

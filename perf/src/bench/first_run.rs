@@ -23,7 +23,7 @@ mod tests {
         let mut run = sample::run(0);
         run.document.validity.steal_share = Some(0.08);
         run.document.validity.reasons = vec!["steal".to_string()];
-        let mut run = run.concluded();
+        let mut run = run.with_derived_fields();
         let (text, code) = conclusion(&run, exit::INVALID);
         assert_eq!((code, text.matches("steal").count()), (0, 1), "{text}");
         assert!(

@@ -82,7 +82,7 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
 fn given_up(last: &RunReport, missed: usize, runs: usize) -> String {
     let reason = last.validity.reasons.first().map_or("no reason given", String::as_str);
     let mut next = validity::rest(last).map(|rest| rest.next).unwrap_or_default();
-    if validity::is_only_taken(last) {
+    if validity::is_invalid_only_from_steal(last) {
         let why = "include runs with CPU steal time, since comparisons on this machine will have it too"
             .to_string();
         next.insert(0, (why, validity::command(last, "noise --disturbed", &[])));

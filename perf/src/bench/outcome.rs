@@ -13,7 +13,7 @@ use crate::report::data::CheckVerdict;
 use crate::report::generator::GeneratorThread;
 use crate::report::groups::ConsumerGroups;
 use crate::report::json::{Check, Percentiles, Rates, RunReport, Transactions, Validity};
-use crate::report::validity::{is_taken, was_mostly_idle};
+use crate::report::validity::{is_steal_excessive, was_mostly_idle};
 
 /// A thread that works for this share of the time has no headroom for bursts, so requests queue in the generator.
 const SATURATED_SHARE: f64 = 0.9;
@@ -190,7 +190,7 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         );
     }
     let steal_share = others.map(|others| others.steal);
-    if let Some(share) = steal_share.filter(|share| is_taken(*share)) {
+    if let Some(share) = steal_share.filter(|share| is_steal_excessive(*share)) {
         reasons.push(format!(
             "{:.1} % of CPU time was taken by the hypervisor (steal), for other virtual machines or for \
              this machine's virtual disk",

@@ -104,7 +104,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
             if !matches!(code, 0 | exit::INVALID | exit::SLO) {
                 return Ok(code);
             }
-            taken += usize::from(validity::is_only_taken(&document));
+            taken += usize::from(validity::is_invalid_only_from_steal(&document));
         }
         if pair == 0 && taken > 0 {
             terminal::note(

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 
 use crate::exit::PreconditionError;
 use crate::exit::sentence;
-use crate::process::{last_words, signal};
+use crate::process::{last_output_line, signal};
 use crate::report::profile::{HOT_MAX, HotFunction, Profile};
 
 /// Samples per second of CPU time. The odd value avoids sampling in lockstep with periodic timers.
@@ -87,7 +87,7 @@ impl RunningProfiler {
         let hot = hot(&String::from_utf8_lossy(&output.stdout));
         if hot.is_empty() {
             let said = String::from_utf8_lossy(&output.stderr);
-            bail!("perf recorded no samples; last output: {}", last_words(&said));
+            bail!("perf recorded no samples; last output: {}", last_output_line(&said));
         }
         Ok(Profile { hertz: HERTZ, file: FILE.to_string(), hot })
     }

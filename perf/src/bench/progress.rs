@@ -83,7 +83,8 @@ impl PhaseDisplay {
             records_in_per_s: per_s(self.counts.records_in),
             records_out_per_s: per_s(self.counts.records_out),
             lag_records: progress.lag_records,
-            p99_ns: quantile::is_carried(response.len(), 100).then(|| quantile::value_ns(response, 0.99)),
+            p99_ns: quantile::has_enough_samples(response.len(), 100)
+                .then(|| quantile::value_ns(response, 0.99)),
             late_share: self.phase_counts.late_sends as f64 / self.phase_counts.sends.max(1) as f64,
         }
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use base::record::Codec;
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 use load::plan::{
     Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, ProducerLimits,
     QueueSettings, Stage, TopicDurability,
@@ -38,7 +38,7 @@ const WARM_WINDOW: Duration = Duration::from_secs(5);
 const WARM_MAX: Duration = Duration::from_secs(120);
 
 /// How long to wait for outstanding responses. This matches Kafka's default `request.timeout.ms`.
-const ANSWERS_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Kafka's default `auto.commit.interval.ms`.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
@@ -229,7 +229,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         preload_bytes: preload_bytes(p, mode),
         fetch_bytes: p.pick("fetch-max-bytes", |k| &k.fetch_max_bytes, || Bytes(1 << 20)).0 as usize,
         rtt: p.maybe("rtt", |k| &k.rtt).map_or(Duration::ZERO, |rtt| rtt.0),
-        answers_max: ANSWERS_MAX,
+        answers_max: RESPONSE_WAIT_MAX,
         read_back: true,
         seed: p.pick("seed", |k| &k.seed, || 1),
         threads: 1,

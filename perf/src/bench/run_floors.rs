@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::Context;
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 use load::cpus::usable_cpus;
 use load::floors::budget::Budget;
 use load::floors::cores::Cores;
@@ -55,7 +55,7 @@ pub(super) fn null_options(plan: &Plan, cores: Cores) -> Options {
     Options {
         keep: plan.mode.fetches(),
         core: cores.server,
-        spin: cores.are_two(),
+        spin: cores.has_separate_cpus(),
         extra_threads: plan.threads - 1,
     }
 }

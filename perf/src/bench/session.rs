@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::Client;
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 use client::security::SecurityArgs;
 use client::security::secrets::redacted;
 use load::null::KEEP_BYTES_MAX;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::stats::BetterDirection;
 use crate::report::json::RunReport;
 use crate::report::percentile::Percentile;
-use crate::report::quantile::LADDER;
+use crate::report::quantile::STANDARD_PERCENTILES;
 
 /// Defines how to compute a metric from a run's report.
 #[derive(Deserialize, Debug, Clone)]
@@ -116,7 +116,7 @@ impl LatencyMetric {
 
     /// Whether `report.json` has it, so that no histogram is needed.
     pub(super) fn is_stored(self) -> bool {
-        LADDER.map(Percentile::from).contains(&self.percentile)
+        STANDARD_PERCENTILES.map(Percentile::from).contains(&self.percentile)
     }
 
     pub(super) fn value(self, latency: &LatencySet) -> Option<f64> {

@@ -248,7 +248,7 @@ pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
 /// Returns whether a run is usable for a noise floor. If `disturbed` is set, a run whose only problem is CPU steal
 /// time is usable too.
 pub fn counts(document: &RunReport, disturbed: bool) -> bool {
-    document.verdict == Verdict::Valid || (disturbed && validity::is_only_taken(document))
+    document.verdict == Verdict::Valid || (disturbed && validity::is_invalid_only_from_steal(document))
 }
 
 /// Computes noise floors from identical runs, by pairing consecutive ones. See [`counts`] for `disturbed`.

@@ -11,7 +11,7 @@ use super::verdict::{ComparisonDocument, MergedLatencies};
 use crate::report::data::displayed_durability;
 use crate::report::identity::workload_label;
 use crate::report::json::Percentiles;
-use crate::report::quantile::LADDER;
+use crate::report::quantile::STANDARD_PERCENTILES;
 use crate::report::terminal::Screen;
 use crate::report::units;
 
@@ -155,7 +155,7 @@ fn merged(out: &mut String, document: &ComparisonDocument) {
     let fetch: (&str, Of) = ("fetch", |m| m.fetch_us.as_ref());
     let measured = rows.iter().any(|(_, of)| of(&document.a.merged).is_some());
     let _ = write!(out, " all merged, ms");
-    for rung in LADDER {
+    for rung in STANDARD_PERCENTILES {
         let _ = write!(out, "{:>9}", rung.label);
     }
     let _ = writeln!(out, "{:>9}{:>11}", "max", "samples");

@@ -53,7 +53,7 @@ impl FloorSession {
         cores: Cores,
         budget: Budget,
     ) -> io::Result<FloorSession> {
-        specs.retain(|spec| cores.are_two() || !spec.spins());
+        specs.retain(|spec| cores.has_separate_cpus() || !spec.spins());
         let dir = create_unique_dir(&dir.join(format!("floors-{}", std::process::id())))?;
         let mut scratch = Scratch::new(dir, budget.space_bytes);
         if specs.iter().any(FloorSpec::needs_recycled) {
@@ -83,7 +83,7 @@ impl FloorSession {
     /// # Errors
     /// If a system call fails.
     pub fn add(&mut self, spec: FloorSpec, passes: u64, tell: &mut dyn FnMut(&str)) -> io::Result<()> {
-        if !self.cores.are_two() && spec.spins() {
+        if !self.cores.has_separate_cpus() && spec.spins() {
             return Ok(());
         }
         self.specs.push(spec);

@@ -24,7 +24,7 @@ use super::events::TimelineEvent;
 use super::faults::Faults;
 use super::generator::GeneratorFacts;
 use super::groups::ConsumerGroups;
-use super::quantile::{LADDER, carried_ns};
+use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::RemoteCluster;
 use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use super::units;
@@ -346,8 +346,8 @@ impl Percentiles {
 
     fn in_units(histogram: Option<&Histogram<u64>>, unit: f64) -> Option<Self> {
         let histogram = histogram.filter(|histogram| !histogram.is_empty())?;
-        let [p50, p90, p99, p999, p9999] =
-            LADDER.map(|rung| carried_ns(histogram, rung).map(|value| value as f64 / unit));
+        let [p50, p90, p99, p999, p9999] = STANDARD_PERCENTILES
+            .map(|rung| reportable_percentile_ns(histogram, rung).map(|value| value as f64 / unit));
         Some(Self {
             count: histogram.len(),
             mean: (histogram.mean()).round() / unit,
@@ -361,8 +361,8 @@ impl Percentiles {
         })
     }
 
-    /// Returns the percentiles in the order of [`LADDER`].
-    pub fn ladder(&self) -> [Option<f64>; LADDER.len()] {
+    /// Returns the percentiles in the order of [`STANDARD_PERCENTILES`].
+    pub fn ladder(&self) -> [Option<f64>; STANDARD_PERCENTILES.len()] {
         [self.p50, self.p90, self.p99, self.p999, self.p9999]
     }
 }

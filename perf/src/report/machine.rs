@@ -35,14 +35,14 @@ pub fn fingerprint(data_dir: &Path) -> MachineFingerprint {
         clocksource: line("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
         memlock_bytes: getrlimit(Resource::Memlock).current,
         governor: line("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"),
-        kernel_command_line: kernels_own(&line("/proc/cmdline")),
+        kernel_command_line: strip_init_args(&line("/proc/cmdline")),
     };
     machine.hardware_id = hardware_id(&machine);
     machine
 }
 
 /// Removes the init program and its arguments from a kernel command line, because they are not kernel settings.
-fn kernels_own(line: &str) -> String {
+fn strip_init_args(line: &str) -> String {
     let own = line.split(" -- ").next().unwrap_or_default().split(' ');
     own.filter(|word| !word.starts_with("init=") && !word.starts_with("rdinit="))
         .collect::<Vec<_>>()

@@ -21,7 +21,7 @@ pub struct PercentileSpec {
 }
 
 /// The standard percentiles, from p50 to p99.99.
-pub const LADDER: [PercentileSpec; 5] = [
+pub const STANDARD_PERCENTILES: [PercentileSpec; 5] = [
     PercentileSpec { label: "p50", quantile: 0.5, one_in: 2 },
     PercentileSpec { label: "p90", quantile: 0.9, one_in: 10 },
     PercentileSpec { label: "p99", quantile: 0.99, one_in: 100 },
@@ -30,18 +30,18 @@ pub const LADDER: [PercentileSpec; 5] = [
 ];
 
 /// Median.
-pub const P50: PercentileSpec = LADDER[0];
+pub const P50: PercentileSpec = STANDARD_PERCENTILES[0];
 /// 99th percentile.
-pub const P99: PercentileSpec = LADDER[2];
+pub const P99: PercentileSpec = STANDARD_PERCENTILES[2];
 
 /// Returns whether `samples` samples are enough to report the percentile that one in `one_in` samples exceeds.
-pub fn is_carried(samples: u64, one_in: u64) -> bool {
+pub fn has_enough_samples(samples: u64, one_in: u64) -> bool {
     samples >= one_in.saturating_mul(SAMPLES_BEYOND_MIN)
 }
 
 /// Returns the percentile in nanoseconds, or `None` if there are too few samples.
-pub fn carried_ns(histogram: &Histogram<u64>, rung: PercentileSpec) -> Option<u64> {
-    is_carried(histogram.len(), rung.one_in).then(|| value_ns(histogram, rung.quantile))
+pub fn reportable_percentile_ns(histogram: &Histogram<u64>, rung: PercentileSpec) -> Option<u64> {
+    has_enough_samples(histogram.len(), rung.one_in).then(|| value_ns(histogram, rung.quantile))
 }
 
 /// Returns the value at a quantile in nanoseconds, regardless of the sample count. It never exceeds the largest
@@ -59,16 +59,20 @@ mod tests {
     fn a_percentile_needs_ten_samples_beyond_it() {
         let mut histogram = latency_histogram();
         histogram.record_n(1_000_000, 999).expect("in range");
-        assert!(carried_ns(&histogram, LADDER[1]).is_some(), "p90 of 999");
-        assert_eq!(carried_ns(&histogram, P99), None, "p99 of 999");
+        assert!(reportable_percentile_ns(&histogram, STANDARD_PERCENTILES[1]).is_some(), "p90 of 999");
+        assert_eq!(reportable_percentile_ns(&histogram, P99), None, "p99 of 999");
         histogram.record(2_000_000).expect("in range");
-        assert!(carried_ns(&histogram, P99).is_some(), "p99 of 1000");
-        assert_eq!(carried_ns(&histogram, LADDER[3]), None, "p99.9 of 1000");
+        assert!(reportable_percentile_ns(&histogram, P99).is_some(), "p99 of 1000");
+        assert_eq!(reportable_percentile_ns(&histogram, STANDARD_PERCENTILES[3]), None, "p99.9 of 1000");
     }
 
     #[test]
     fn empty_histogram_has_no_percentiles() {
-        assert!(LADDER.iter().all(|rung| carried_ns(&latency_histogram(), *rung).is_none()));
+        assert!(
+            STANDARD_PERCENTILES
+                .iter()
+                .all(|rung| reportable_percentile_ns(&latency_histogram(), *rung).is_none())
+        );
     }
 
     #[test]

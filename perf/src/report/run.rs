@@ -35,7 +35,7 @@ impl Run {
     /// Computes the report's derived fields: percentiles and intervals from the samples, and verdicts from the counts
     /// and reasons. A failed data check takes precedence over an invalid run.
     #[must_use]
-    pub fn concluded(mut self) -> Run {
+    pub fn with_derived_fields(mut self) -> Run {
         let RunReport { check, validity, .. } = &mut self.document;
         if !check.found.clean() {
             check.verdict = CheckVerdict::Failed;

@@ -208,7 +208,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         disk: Some(disk(records)),
         intervals: Vec::new(),
     };
-    Run { document, latency, intervals }.concluded()
+    Run { document, latency, intervals }.with_derived_fields()
 }
 
 /// Returns a three-broker cluster in which replication accounts for a third of the response time.

@@ -78,7 +78,7 @@ impl SampleSystem {
         };
         (document.load.arrivals, document.load.groups) = (Arrivals::Poisson { records_per_s: rate }, 1);
         document.broker.cpu_seconds = Some(0.5 + 9.0 * produced / self.produce_max);
-        Run { document, latency, intervals }.concluded()
+        Run { document, latency, intervals }.with_derived_fields()
     }
 
     /// Writes a curve, or with a `limit` a search, and its runs.

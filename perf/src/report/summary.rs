@@ -12,7 +12,7 @@ use super::disk::per_s;
 use super::events::EventKind;
 use super::groups::{ConsumerGroups, share_sentence};
 use super::json::{Percentiles, RunReport, Transactions};
-use super::quantile::{LADDER, carried_ns};
+use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::{RemoteBroker, RemoteCluster};
 use super::{terminal, units, validity};
 
@@ -100,7 +100,7 @@ fn remote(out: &mut String, document: &RunReport) {
 
 fn table(out: &mut String, latency: &LatencySet) {
     let _ = write!(out, "{:10}", "");
-    for rung in LADDER {
+    for rung in STANDARD_PERCENTILES {
         let _ = write!(out, "{:>9}", rung.label);
     }
     let _ = writeln!(out, "{:>9}  ms", "max");
@@ -114,8 +114,9 @@ fn table(out: &mut String, latency: &LatencySet) {
     for (name, histogram, meaning) in rows.into_iter().chain((!measured).then_some(fetch)) {
         let Some(histogram) = histogram else { continue };
         let _ = write!(out, " {name:9}");
-        for rung in LADDER {
-            let value = carried_ns(histogram, rung).map_or_else(|| "-".to_string(), units::milliseconds);
+        for rung in STANDARD_PERCENTILES {
+            let value = reportable_percentile_ns(histogram, rung)
+                .map_or_else(|| "-".to_string(), units::milliseconds);
             let _ = write!(out, "{value:>9}");
         }
         let max = if histogram.is_empty() { "-".to_string() } else { units::milliseconds(histogram.max()) };
@@ -355,7 +356,7 @@ fn perf_test_line(out: &mut String, run: &Run) {
         for (quantile, one_in, name) in
             [(0.5, 2, "50th"), (0.95, 20, "95th"), (0.99, 100, "99th"), (0.999, 1_000, "99.9th")]
         {
-            if super::quantile::is_carried(histogram.len(), one_in) {
+            if super::quantile::has_enough_samples(histogram.len(), one_in) {
                 let _ = write!(
                     out,
                     ", {:.2} ms {name}",

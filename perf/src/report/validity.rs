@@ -53,7 +53,7 @@ impl Validity {
 
     /// The largest share of the measurement for which steal time may have stopped the broker; `None` if steal time was low.
     pub fn stalled_share(&self) -> Option<f64> {
-        self.steal_share.filter(|share| is_taken(*share)).map(|share| share * STEAL_REACH)
+        self.steal_share.filter(|share| is_steal_excessive(*share)).map(|share| share * STEAL_REACH)
     }
 
     /// Explains in parentheses why a rate outside the tolerance is accepted. Empty if there is nothing to explain.
@@ -73,30 +73,30 @@ pub fn was_mostly_idle(busy_shares: impl Iterator<Item = f64>) -> bool {
 }
 
 /// Returns whether CPU steal time was too high for a valid run.
-pub fn is_taken(steal_share: f64) -> bool {
+pub fn is_steal_excessive(steal_share: f64) -> bool {
     steal_share > STEAL_SHARE_MAX
 }
 
 /// Returns whether CPU steal time or late sends invalidate a run.
 pub fn is_disturbed(steal_share: f64, late_share: f64) -> bool {
-    is_taken(steal_share) || is_late(late_share)
+    is_steal_excessive(steal_share) || is_late(late_share)
 }
 
 /// Returns whether CPU steal time is the only reason that the run is invalid.
-pub fn is_only_taken(document: &RunReport) -> bool {
+pub fn is_invalid_only_from_steal(document: &RunReport) -> bool {
     let validity = &document.validity;
     document.verdict == Verdict::Invalid
         && validity.reasons.len() == 1
-        && is_taken(validity.steal_share.unwrap_or(0.0))
+        && is_steal_excessive(validity.steal_share.unwrap_or(0.0))
 }
 
-/// Like [`is_only_taken`], but also accepts late sends, which steal time causes unless the generator was saturated.
+/// Like [`is_invalid_only_from_steal`], but also accepts late sends, which steal time causes unless the generator was saturated.
 pub fn is_only_steal(document: &RunReport) -> bool {
     let validity = &document.validity;
     let is_open_loop = document.load.arrivals.records_per_s().is_some();
     let late_from_steal = is_open_loop && generator_was_late(document) && !document.generator.bottleneck;
     document.verdict == Verdict::Invalid
-        && is_taken(validity.steal_share.unwrap_or(0.0))
+        && is_steal_excessive(validity.steal_share.unwrap_or(0.0))
         && validity.reasons.len() == 1 + usize::from(late_from_steal)
 }
 
@@ -115,7 +115,8 @@ pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
         return None;
     }
     let validity = &document.validity;
-    let (taken, late) = (is_taken(validity.steal_share.unwrap_or(0.0)), generator_was_late(document));
+    let (taken, late) =
+        (is_steal_excessive(validity.steal_share.unwrap_or(0.0)), generator_was_late(document));
     let mut holds = Vec::new();
     if document.check.verdict == CheckVerdict::Passed {
         let read = units::grouped(document.check.found.read);
@@ -220,13 +221,13 @@ mod tests {
         let validity = &mut run.document.validity;
         (validity.steal_share, validity.achieved_share) = (Some(steal_share), achieved_share);
         validity.reasons = vec!["a reason".to_string()];
-        run.concluded().document
+        run.with_derived_fields().document
     }
 
     #[test]
     fn run_with_steal_time_keeps_its_data_check_and_gives_bounds() {
         let document = run(0.05, 1.0);
-        assert!(is_only_taken(&document));
+        assert!(is_invalid_only_from_steal(&document));
         let rest = rest(&document).expect("it does not count");
         for (holds, words) in rest.holds.iter().zip(["data check", "lower bound", "upper bounds"]) {
             assert!(holds.contains(words), "{holds}");
@@ -293,6 +294,6 @@ mod tests {
         assert_eq!(rest(&sample::run(7).document), None);
         let mut run = sample::run(7);
         run.document.check.found.lost = 1;
-        assert_eq!(rest(&run.concluded().document), None);
+        assert_eq!(rest(&run.with_derived_fields().document), None);
     }
 }

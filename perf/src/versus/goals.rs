@@ -28,7 +28,7 @@ pub(super) fn disturbed(report: &Value) -> bool {
 }
 
 /// Re-evaluates a previously measured row against the current goals and rules. `out` contains the row's reports.
-pub(super) fn judge_anew(lab: &Suite, row: &mut RowDocument, out: &Path) {
+pub(super) fn reevaluate_goals(lab: &Suite, row: &mut RowDocument, out: &Path) {
     for slot in row.slots.iter_mut().filter(|slot| slot.disturbed.is_none()) {
         let report = std::fs::read_to_string(out.join(&slot.folder).join("report.json"));
         let report = report.ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
@@ -200,12 +200,12 @@ mod tests {
         assert!(!disturbed(&report));
         report["validity"]["steal_share"] = json!(0.5);
         std::fs::write(&path, report.to_string()).expect("written");
-        judge_anew(&lab, &mut row, dir.path());
+        reevaluate_goals(&lab, &mut row, dir.path());
         assert_eq!(row.slots[0].disturbed, Some(true));
         assert!(row.slots[1..].iter().all(|slot| slot.disturbed == Some(false)));
         let judged: Vec<_> = row.goals.iter().map(|goal| (goal.text.as_str(), goal.verdict)).collect();
         assert_eq!(judged, [("twice", GoalVerdict::Missed)], "what the lab asks now, not what the row said");
-        judge_anew(&lab, &mut without, dir.path());
+        reevaluate_goals(&lab, &mut without, dir.path());
         assert!(without.goals.is_empty(), "no goal is set against that broker");
     }
 }

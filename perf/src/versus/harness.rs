@@ -68,7 +68,7 @@ impl Harness<'_> {
     }
 
     /// Makes `side` the active broker and pauses the other. Starts the broker if it is not running.
-    pub(super) fn turn_to(&mut self, side: Side) -> anyhow::Result<()> {
+    pub(super) fn activate_broker(&mut self, side: Side) -> anyhow::Result<()> {
         self.rest(Some(side));
         self.give_up_if_dead(side);
         if !self.running.contains_key(&side) {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use client::Client;
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 use rustix::process::{Pid, Signal, kill_process_group};
 use wire::metadata;
 
@@ -18,7 +18,7 @@ use super::peer::{BrokerDefinition, Placeholders};
 use crate::bench::certificate::Certificate;
 use crate::bench::child::ResourceUsage;
 use crate::exit::PreconditionError;
-use crate::process::{end_within, last_words};
+use crate::process::{end_within, last_output_line};
 use crate::scratch::ScratchDir;
 
 /// Polling interval while waiting for a broker to become ready.
@@ -60,7 +60,7 @@ pub(super) fn fetch(peer: &BrokerDefinition, place: &BrokerEnvironment) -> anyho
     words.set("here", peer.here.to_string_lossy());
     words.set("home", home.to_string_lossy());
     for step in &fetch.steps {
-        step_by(step, &words, &home)
+        run_setup_step(step, &words, &home)
             .with_context(|| format!("cannot fetch {} {}", peer.title, peer.version))?;
     }
     anyhow::ensure!(
@@ -78,7 +78,7 @@ fn on_path(program: &str) -> bool {
 }
 
 /// Runs one command to completion. If it fails, the error includes the end of its output.
-fn step_by(step: &[String], words: &Placeholders, dir: &Path) -> anyhow::Result<()> {
+fn run_setup_step(step: &[String], words: &Placeholders, dir: &Path) -> anyhow::Result<()> {
     let [program, arguments @ ..] = step else { bail!("the broker definition has an empty step") };
     let output = Command::new(words.fill(program))
         .args(arguments.iter().map(|argument| words.fill(argument)))
@@ -130,7 +130,7 @@ impl RunningBroker {
             std::fs::write(run.join(name), words.fill(&text))?;
         }
         for step in &peer.start.prepare {
-            step_by(step, &words, &run).with_context(|| format!("cannot prepare {}", peer.title))?;
+            run_setup_step(step, &words, &run).with_context(|| format!("cannot prepare {}", peer.title))?;
         }
         let log_path = place.logs.join(format!("{role}.log"));
         let log = File::options().create(true).append(true).open(&log_path)?;
@@ -167,7 +167,7 @@ impl RunningBroker {
         };
         running.await_ready(peer.start.ready_within.0).with_context(|| {
             let said = std::fs::read_to_string(&log_path).unwrap_or_default();
-            format!("{} did not become ready; last output: {}", peer.title, last_words(&said))
+            format!("{} did not become ready; last output: {}", peer.title, last_output_line(&said))
         })?;
         running.ready = begun.elapsed();
         Ok(running)

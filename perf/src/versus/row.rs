@@ -208,7 +208,7 @@ impl Harness<'_> {
             let waited = self.watch.await_space();
             let starting = Instant::now();
             match lane.row.kind {
-                Kind::Load => self.turn_to(lane.broker)?,
+                Kind::Load => self.activate_broker(lane.broker)?,
                 // A footprint slot starts its own broker, so pause both of the others.
                 Kind::Footprint => self.rest(None),
             }

@@ -215,7 +215,7 @@ fn save(
             None => document::read_row(&path)?,
         };
         let Some(mut finished) = finished else { continue };
-        goals::judge_anew(lab, &mut finished, out);
+        goals::reevaluate_goals(lab, &mut finished, out);
         document::write(&path, &finished)?;
         rows.push(finished);
     }

@@ -15,7 +15,7 @@ use super::suite::Rule;
 use crate::bench::certificate::Certificate;
 use crate::bench::quantity::{Bytes, DurationArg};
 use crate::bench::{Bench, generator_ceiling, workload};
-use crate::process::{end_within, last_words, signal};
+use crate::process::{end_within, last_output_line, signal};
 
 /// Polling interval for the child process and the stop flag.
 const LOOK: Duration = Duration::from_millis(100);
@@ -167,7 +167,7 @@ impl Load<'_> {
             let said = std::fs::read_to_string(out.join("bench.log")).unwrap_or_default();
             anyhow::anyhow!(
                 "the benchmark exited with {status} and wrote no report; last output: {}",
-                last_words(&said)
+                last_output_line(&said)
             )
         })?;
         let report: Value = serde_json::from_str(&text).context("cannot read the load's report")?;

@@ -6,7 +6,7 @@ use perf::report::remote::RemoteBroker;
 use perf::report::{Run, page, sample_distributed, summary};
 
 fn outputs(run: &Run) -> [String; 2] {
-    let run = run.clone().concluded();
+    let run = run.clone().with_derived_fields();
     [summary::summary(&run), page::page(&run)]
 }
 

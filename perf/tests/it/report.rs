@@ -22,7 +22,7 @@ static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample_distributed::run(7));
 /// Recomputes and writes the report of a possibly modified run. Returns its directory, JSON and HTML page.
 fn written(run: &Run) -> (tempfile::TempDir, Value, String) {
     let dir = tempfile::tempdir().expect("temporary directory");
-    run.clone().concluded().write(dir.path()).expect("the report is written");
+    run.clone().with_derived_fields().write(dir.path()).expect("the report is written");
     let document = serde_json::from_str(&read(dir.path(), "report.json")).expect("report.json is JSON");
     let page = read(dir.path(), "index.html");
     (dir, document, page)
@@ -313,7 +313,7 @@ fn page_shows_the_verdict_and_its_reasons() {
     run.document.partial = true;
     let (_dir, document, page) = written(&run);
     assert_eq!(
-        (run.clone().concluded().document.verdict.exit_code(), &document["verdict"]),
+        (run.clone().with_derived_fields().document.verdict.exit_code(), &document["verdict"]),
         (6, &Value::from("invalid"))
     );
     assert!(
@@ -324,7 +324,7 @@ fn page_shows_the_verdict_and_its_reasons() {
     run.document.check.found.lost = 3;
     let (_dir, document, page) = written(&run);
     assert_eq!(
-        (run.clone().concluded().document.verdict.exit_code(), &document["verdict"]),
+        (run.clone().with_derived_fields().document.verdict.exit_code(), &document["verdict"]),
         (5, &Value::from("data_check_failed"))
     );
     assert!(page.contains("DATA CHECK FAILED") && page.contains("value=\"3\">3</data> were lost"));
@@ -343,7 +343,7 @@ fn percentiles_with_too_few_samples_are_omitted_from_all_outputs() {
     assert!(document["end_to_end_us"].is_null());
     assert!(figures(&page).iter().all(|(key, ..)| key != "produce.response_us.p99"));
     assert!(page.contains("too few samples") && page.contains("not measured"));
-    let text = summary::summary(&run.clone().concluded());
+    let text = summary::summary(&run.clone().with_derived_fields());
     let row = text.lines().find(|line| line.starts_with(" response")).expect("the row");
     let cells: Vec<&str> = row.split_whitespace().take(7).collect();
     assert_eq!(cells, ["response", "0.500", "0.500", "-", "-", "-", "0.500"]);
@@ -359,7 +359,7 @@ fn fetch_latency_is_shown_only_for_read_only_runs() {
     run.intervals.iter_mut().for_each(|interval| interval.latency = only_fetch(&interval.latency));
     let (_dir, _, page) = written(&run);
     assert!(page.contains("data-key=\"fetch_us.p99\"") && page.contains("class=\"heat "));
-    assert!(summary::summary(&run.clone().concluded()).contains("\n fetch "));
+    assert!(summary::summary(&run.clone().with_derived_fields()).contains("\n fetch "));
 }
 
 #[test]
@@ -398,5 +398,5 @@ fn run_without_measurements_still_writes_a_report() {
     assert_eq!(document["check"]["verdict"], "not_checked");
     assert!(page.contains("No latency was recorded") && page.contains("the data was not verified"));
     assert!(!dir.path().join("end_to_end.hgrm").exists());
-    assert!(summary::summary(&run.clone().concluded()).contains("not read back"));
+    assert!(summary::summary(&run.clone().with_derived_fields()).contains("not read back"));
 }

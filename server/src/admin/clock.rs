@@ -34,7 +34,7 @@ impl ClockAcceptance {
     }
 
     /// Records that `core` has applied the accept request numbered `word`.
-    pub(super) fn heed(&self, core: usize, word: u64) {
+    pub(super) fn mark_applied(&self, core: usize, word: u64) {
         self.heeded[core].store(word, Ordering::Release);
     }
 

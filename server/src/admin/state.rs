@@ -192,7 +192,7 @@ impl AdminState {
 
     /// Records that this core has applied an acceptance and published the result.
     pub fn confirm_clock_acceptance(&self, core: &Core, acceptance: u64) {
-        self.clock.heed(usize::from(core.id.0), acceptance);
+        self.clock.mark_applied(usize::from(core.id.0), acceptance);
     }
 
     /// Asks all cores to accept the current wall clock, and returns whether they all have. Any remaining cores do so

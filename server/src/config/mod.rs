@@ -8,7 +8,7 @@
 //! | Variables of Kafka's container images | `KAFKA_NUM_PARTITIONS` |
 //! | File | A `server.properties`, or TOML with Ringlog's sections and Kafka's settings under `[kafka]` |
 //!
-//! `engine::config` defines all settings. An unknown setting is an error, except in a `server.properties` or a `KAFKA_`
+//! `metadata::config` defines all settings. An unknown setting is an error, except in a `server.properties` or a `KAFKA_`
 //! variable, which may contain settings that only Kafka has.
 
 mod container;

@@ -69,7 +69,7 @@ pub(super) struct ConnectionActivity {
     /// The bytes received so far of the incomplete frame.
     pub(super) frame_received: Cell<usize>,
     /// When the connection was opened. `None` once its handshake and authentication are complete.
-    pub(super) stranger_since: Cell<Option<Instant>>,
+    pub(super) unauthenticated_since: Cell<Option<Instant>>,
     /// Whether a complete frame has ever been received.
     pub(super) greeted: Cell<bool>,
     /// Whether the connection is waiting for receive memory that other connections hold.
@@ -99,7 +99,7 @@ impl Conn {
                 starved: Cell::new(false),
                 frame_bytes: Cell::new(0),
                 frame_received: Cell::new(0),
-                stranger_since: Cell::new(Some(now)),
+                unauthenticated_since: Cell::new(Some(now)),
                 greeted: Cell::new(false),
                 blocked_since: Cell::new(None),
                 busy: Cell::new(false),

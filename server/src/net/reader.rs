@@ -27,7 +27,7 @@ const FRAME_BYTES: (usize, usize) = (8, usize::MAX);
 
 /// The minimum and maximum frame size before authentication. Old clients send raw SASL messages without a header, and
 /// tokens are the largest messages.
-const STRANGERS_BYTES: (usize, usize) = (1, 64 * 1024);
+const UNAUTHENTICATED_FRAME_BYTES: (usize, usize) = (1, 64 * 1024);
 
 /// How much of an oversized frame is read in order to build its error response.
 const START_BYTES: usize = 4096;
@@ -96,7 +96,7 @@ async fn greet(
     let certificate = conn.socket.greet().await.map_err(|error| {
         if error.kind() == std::io::ErrorKind::InvalidData {
             conn.net.counters.tls_handshakes_failed.add(1);
-            connection_log::no_agreement(client.peer, &error);
+            connection_log::tls_handshake_failed(client.peer, &error);
         }
         CloseReason::Login
     })?;
@@ -123,70 +123,73 @@ async fn read_frames<S: Service<CoreRuntime>>(
     let marks = &conn.marks;
     loop {
         let is_stranger = service.is_unauthenticated(&session);
-        marks.stranger_since.set(marks.stranger_since.get().filter(|_| is_stranger));
-        let need =
-            match next_frame(inbox.bytes(), conn, if is_stranger { STRANGERS_BYTES } else { FRAME_BYTES })? {
-                Frame::Whole(len) => {
-                    let work = begin_work();
-                    marks.busy.set(true);
-                    marks.greeted.set(true);
-                    marks.frame_since.set(None);
-                    if !conn.out.has_space() {
-                        conn.clone().flush();
-                        conn.out.until_space().await;
-                    }
+        marks.unauthenticated_since.set(marks.unauthenticated_since.get().filter(|_| is_stranger));
+        let need = match next_frame(
+            inbox.bytes(),
+            conn,
+            if is_stranger { UNAUTHENTICATED_FRAME_BYTES } else { FRAME_BYTES },
+        )? {
+            Frame::Whole(len) => {
+                let work = begin_work();
+                marks.busy.set(true);
+                marks.greeted.set(true);
+                marks.frame_since.set(None);
+                if !conn.out.has_space() {
+                    conn.clone().flush();
+                    conn.out.until_space().await;
+                }
+                if conn.is_closed() || conn.net.is_draining() {
+                    return Ok(None);
+                }
+                inbox.pack_if_tight();
+                let frame = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + len];
+                // Pin the future in place, because every move would copy 2 KiB per request.
+                let handled =
+                    flush_if_it_waits(conn, pin!(service.handle(&mut session, frame, &conn.out))).await?;
+                if let FrameOutcome::MigrateTo(home) = handled {
+                    conn.clone().flush();
+                    conn.out.until_empty().await;
+                    conn.until_released().await;
                     if conn.is_closed() || conn.net.is_draining() {
                         return Ok(None);
                     }
-                    inbox.pack_if_tight();
-                    let frame = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + len];
-                    // Pin the future in place, because every move would copy 2 KiB per request.
-                    let handled =
-                        flush_if_it_waits(conn, pin!(service.handle(&mut session, frame, &conn.out))).await?;
-                    if let FrameOutcome::MigrateTo(home) = handled {
-                        conn.clone().flush();
-                        conn.out.until_empty().await;
-                        conn.until_released().await;
-                        if conn.is_closed() || conn.net.is_draining() {
-                            return Ok(None);
-                        }
-                        let (moved, known) = (Some(clock::monotonic()), service.identity(&session));
-                        let client = Client {
-                            migrated_at: moved,
-                            identity: known,
-                            software: service.software(&session),
-                            ..conn.client.clone()
-                        };
-                        let received = inbox.bytes();
-                        if received.len() <= CARRIED_BYTES_MAX
-                            && let Ok(socket) = conn.socket.hand_over()
-                        {
-                            return Ok(Some((home, Moving { socket, client, received: received.to_vec() })));
-                        }
-                        // The connection cannot migrate, because it has too much buffered data or no descriptor is
-                        // free. Continue on this core as if it had just migrated here.
-                        session = service.open(client);
-                        continue;
+                    let (moved, known) = (Some(clock::monotonic()), service.identity(&session));
+                    let client = Client {
+                        migrated_at: moved,
+                        identity: known,
+                        software: service.software(&session),
+                        ..conn.client.clone()
+                    };
+                    let received = inbox.bytes();
+                    if received.len() <= CARRIED_BYTES_MAX
+                        && let Ok(socket) = conn.socket.hand_over()
+                    {
+                        return Ok(Some((home, Moving { socket, client, received: received.to_vec() })));
                     }
-                    conn.net.counters.requests.add(1);
-                    inbox.consume(LENGTH_BYTES + len);
-                    fair(work).await;
+                    // The connection cannot migrate, because it has too much buffered data or no descriptor is
+                    // free. Continue on this core as if it had just migrated here.
+                    session = service.open(client);
                     continue;
                 }
-                Frame::TooLarge(len) => {
-                    let start = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + START_BYTES.min(len)];
-                    let refusal =
-                        service.oversized_response(start, len, &conn.out).ok_or(CloseReason::BadFrame)?;
-                    conn.net.counters.frames_bad.add(1);
-                    if !discard(conn, &mut inbox, LENGTH_BYTES + len).await? {
-                        return Ok(None);
-                    }
-                    conn.out.reply(refusal);
-                    marks.frame_since.set(None);
-                    continue;
+                conn.net.counters.requests.add(1);
+                inbox.consume(LENGTH_BYTES + len);
+                fair(work).await;
+                continue;
+            }
+            Frame::TooLarge(len) => {
+                let start = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + START_BYTES.min(len)];
+                let refusal =
+                    service.oversized_response(start, len, &conn.out).ok_or(CloseReason::BadFrame)?;
+                conn.net.counters.frames_bad.add(1);
+                if !discard(conn, &mut inbox, LENGTH_BYTES + len).await? {
+                    return Ok(None);
                 }
-                Frame::Needs(bytes) => bytes,
-            };
+                conn.out.reply(refusal);
+                marks.frame_since.set(None);
+                continue;
+            }
+            Frame::Needs(bytes) => bytes,
+        };
         conn.clone().flush();
         marks.busy.set(false);
         let now = clock::monotonic();

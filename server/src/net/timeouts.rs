@@ -29,7 +29,7 @@ const SWEEP_EVERY: Duration = Duration::from_millis(500);
 
 /// The timeout for a slow frame or a stalled send while memory is short. A frame gets another second for every
 /// [`BYTES_PER_SECOND_MIN`] bytes received, so a large frame can finish as long as it keeps making progress.
-const PATIENCE_WHEN_TIGHT: Duration = Duration::from_secs(2);
+const TIMEOUT_UNDER_MEMORY_PRESSURE: Duration = Duration::from_secs(2);
 
 /// The minimum receive rate of a frame while memory is short.
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
@@ -46,7 +46,7 @@ enum TimeoutKind {
     /// A request is arriving slowly while receive memory is short.
     Slow,
     /// A large request is arriving slowly while other large requests wait for its reservation.
-    InTheWay,
+    SlowLargeRequest,
     /// The client does not read its responses.
     StalledReader,
     /// The connection exceeded the idle timeout.
@@ -56,7 +56,7 @@ enum TimeoutKind {
 impl TimeoutKind {
     fn reason(self) -> CloseReason {
         match self {
-            TimeoutKind::Silent | TimeoutKind::Slow | TimeoutKind::InTheWay => CloseReason::SlowFrame,
+            TimeoutKind::Silent | TimeoutKind::Slow | TimeoutKind::SlowLargeRequest => CloseReason::SlowFrame,
             TimeoutKind::StalledReader => CloseReason::SlowReader,
             TimeoutKind::Idle => CloseReason::Idle,
         }
@@ -68,7 +68,7 @@ impl TimeoutKind {
             TimeoutKind::Silent => Some(
                 "timed out waiting for a request or login to complete (net.frame_ms, net.first_frame_ms)",
             ),
-            TimeoutKind::Slow | TimeoutKind::InTheWay => Some(
+            TimeoutKind::Slow | TimeoutKind::SlowLargeRequest => Some(
                 "the request arrives too slowly while other connections wait for memory (net.receive_bytes)",
             ),
             TimeoutKind::StalledReader => Some("the client is not reading its responses (net.send_stall_ms)"),
@@ -90,9 +90,9 @@ impl Net {
             // Close only the least complete of the slow large requests, which frees enough memory for one waiter. If
             // all were closed, they would all start over and none would complete.
             late.sort_by_key(|(conn, _)| conn.marks.frame_received.get());
-            let first = late.iter().position(|(_, why)| *why == TimeoutKind::InTheWay);
+            let first = late.iter().position(|(_, why)| *why == TimeoutKind::SlowLargeRequest);
             let mut at = 0..;
-            late.retain(|(_, why)| at.next() == first || *why != TimeoutKind::InTheWay);
+            late.retain(|(_, why)| at.next() == first || *why != TimeoutKind::SlowLargeRequest);
             for (conn, late) in late {
                 if let Some(why) = late.why() {
                     let marks = &conn.marks;
@@ -107,13 +107,13 @@ impl Net {
     fn send_stall_limit(&self) -> Duration {
         let limit = self.settings.send_stall;
         let is_memory_short = self.leases.is_under_pressure() || self.buffers.has_response_backlog();
-        if is_memory_short { limit.min(PATIENCE_WHEN_TIGHT) } else { limit }
+        if is_memory_short { limit.min(TIMEOUT_UNDER_MEMORY_PRESSURE) } else { limit }
     }
 
     /// Returns the timeout that the connection has exceeded, if any.
     fn late(&self, conn: &Conn, now: Instant) -> Option<TimeoutKind> {
         let (settings, marks) = (&self.settings, &conn.marks);
-        if marks.stranger_since.get().is_some_and(|since| now.since(since) > settings.first_frame) {
+        if marks.unauthenticated_since.get().is_some_and(|since| now.since(since) > settings.first_frame) {
             return Some(TimeoutKind::Silent);
         }
         let send_waits = [marks.blocked_since.get(), conn.sample_pinned_progress(now)];
@@ -135,11 +135,11 @@ impl Net {
                 return Some(TimeoutKind::Silent);
             }
             let is_slow = |bytes_per_second: usize| {
-                let earned = match !starved && still_for > PATIENCE_WHEN_TIGHT {
+                let earned = match !starved && still_for > TIMEOUT_UNDER_MEMORY_PRESSURE {
                     true => Duration::ZERO,
                     false => Duration::from_secs_f64(received as f64 / bytes_per_second as f64),
                 };
-                now.since(since) > settings.frame.min(PATIENCE_WHEN_TIGHT) + earned
+                now.since(since) > settings.frame.min(TIMEOUT_UNDER_MEMORY_PRESSURE) + earned
             };
             if self.buffers.is_under_pressure() && (large || !starved) && is_slow(BYTES_PER_SECOND_MIN) {
                 return Some(TimeoutKind::Slow);
@@ -147,7 +147,7 @@ impl Net {
             let alone = self.buffers.is_only_reservation(bytes);
             let least = if alone { BYTES_PER_SECOND_ALONE } else { BYTES_PER_SECOND_MIN };
             let in_the_way = large && !starved && self.buffers.has_waiters(bytes) && is_slow(least);
-            return in_the_way.then_some(TimeoutKind::InTheWay);
+            return in_the_way.then_some(TimeoutKind::SlowLargeRequest);
         }
         let idle = settings.idle.filter(|_| conn.is_quiet())?;
         (still_for > idle).then_some(TimeoutKind::Idle)

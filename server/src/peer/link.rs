@@ -70,7 +70,7 @@ impl PeerLink {
     async fn greeted(&self) -> Result<(), LinkError> {
         match &self.socket {
             AnySocket::Tls(socket) if socket.is_new() => socket.greet().await.map_err(|error| {
-                connection_log::no_agreement(self.peer, &error);
+                connection_log::tls_handshake_failed(self.peer, &error);
                 LinkError::Ended
             }),
             _ => Ok(()),

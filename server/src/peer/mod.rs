@@ -1,11 +1,11 @@
-//! Inter-broker connections: implements [`engine::io::Network`] on sockets. Frames are carried without being decoded.
+//! Inter-broker connections: implements [`base::io::Network`] on sockets. Frames are carried without being decoded.
 //!
 //! | File | Purpose |
 //! |---|---|
 //! | `link` | One connection, with a four-byte length before each frame |
 //! | `resolver` | Resolves host names without blocking the core |
 //!
-//! `server/tests/it/peers.rs` runs the contract tests in `sim::contract::links`, which the simulated network also passes.
+//! `server/tests/it/peers.rs` runs the contract tests in `sim_machine::contract::links`, which the simulated network also passes.
 
 mod link;
 mod resolver;

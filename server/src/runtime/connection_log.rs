@@ -32,7 +32,7 @@ pub(crate) fn foreign_protocol(first: [u8; 4], peer: SocketAddr) {
 }
 
 /// Logs a failed TLS handshake.
-pub(crate) fn no_agreement(peer: SocketAddr, error: &std::io::Error) {
+pub(crate) fn tls_handshake_failed(peer: SocketAddr, error: &std::io::Error) {
     static LAST: AtomicU64 = AtomicU64::new(0);
     if may(&LAST) {
         tracing::warn!(%peer, %error, "TLS handshake failed; check the peer's security.protocol and certificates");

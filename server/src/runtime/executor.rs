@@ -1,4 +1,4 @@
-//! Implements [`Runtime`] with the executor from the `store` crate.
+//! Implements [`Runtime`] with the executor from the `runtime` crate.
 
 use std::future::Future;
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl Runtime for CoreRuntime {
         work.end().await;
     }
 
-    async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+    async fn run_offloaded<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         runtime::offload::run(work).await
     }
 

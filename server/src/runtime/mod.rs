@@ -2,7 +2,7 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `executor` | Implements [`engine::io::Runtime`] on an executor of `store` |
+//! | `executor` | Implements [`base::io::Runtime`] on an executor of `runtime` |
 //! | `clock` | Reads the wall clock and the monotonic clock for the engine |
 //! | `moving` | A socket that is being transferred to another core |
 //! | `connection_log` | Rate-limited log lines that unauthenticated clients can trigger |

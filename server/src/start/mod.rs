@@ -189,7 +189,7 @@ fn try_start(
     let sizes = memory::fit(&mut config, cores, memory_limit)?;
     sizes.cut.iter().for_each(|cut| tracing::warn!("{cut}"));
     if !sizes.keeps_freed {
-        runtime::heap::give_back_at_once();
+        runtime::heap::purge_immediately();
     }
     let descriptors = DescriptorBudget::of_process(cores)?;
     let BoundPorts { bound, advertised, direct, peers, per_core } = ports::open(&config, cores as u16)?;
@@ -418,7 +418,7 @@ where
 
 /// Signals within this interval of the first count as the same stop request. Duplicates come from `timeout`, an init
 /// process that signals a whole group, or a hook that runs alongside the container's supervisor.
-const SAME_WISH: Duration = Duration::from_secs(1);
+const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 
 /// Runs a broker until it receives a signal. Prints one line once it is serving, and returns after a clean shutdown.
 /// Another signal, at least a second after the first, exits the process immediately without losing acknowledged
@@ -433,7 +433,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
             .map_err(|e| StartError::failed(format!("failed to install signal handlers: {e}")))?;
     let began = Instant::now();
     keep_pages_small();
-    if let Err(error) = runtime::heap::keep_lean() {
+    if let Err(error) = runtime::heap::start_purge_thread() {
         tracing::warn!(%error, "failed to start the thread that returns unused memory to the operating system");
     }
     let (wish, wishes) = mpsc::channel();
@@ -471,7 +471,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     let told = directory::wait_for_stop(&running.log_dirs, &wishes);
     tracing::info!("stopping");
     std::thread::spawn(move || {
-        wishes.iter().find(|again| again.duration_since(told) >= SAME_WISH);
+        wishes.iter().find(|again| again.duration_since(told) >= DUPLICATE_SIGNAL_WINDOW);
         tracing::warn!("received a second signal, stopping at once; the next startup replays the journals");
         std::process::exit(130);
     });

@@ -87,7 +87,7 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
             (file, false)
         }
         Err(e) if e.kind() == ErrorKind::NotFound => {
-            refuse_strangers(data)?;
+            reject_foreign_data(data)?;
             let file = NodeFile {
                 version: VERSION,
                 cluster_id: Uuid::new_v4(),
@@ -192,7 +192,7 @@ pub(super) fn inspect(data: &Path) -> DirContents {
             directory: file.directory_id,
             metadata_directory: file.metadata_directory_id,
         }),
-        Err(e) if e.kind() == ErrorKind::NotFound => match refuse_strangers(data) {
+        Err(e) if e.kind() == ErrorKind::NotFound => match reject_foreign_data(data) {
             Ok(()) => DirContents::Empty,
             Err(refusal) => DirContents::Unreadable(refusal.to_string()),
         },
@@ -212,7 +212,7 @@ fn read(data: &Path) -> io::Result<NodeFile> {
 
 /// Rejects a directory that has data but no `node.json`. Giving a new cluster ID to old data, or to another program's
 /// data, would go unnoticed until too late.
-fn refuse_strangers(data: &Path) -> Result<(), StartError> {
+fn reject_foreign_data(data: &Path) -> Result<(), StartError> {
     let shown = data.display();
     if data.join("meta.properties").exists() {
         return Err(StartError::precondition(format!(

@@ -163,7 +163,7 @@ fn cannot_listen(core: CoreId, error: std::io::Error) -> StartError {
 async fn open_disk(shared: &BrokerContext, dir: &LogDir) -> Result<RingDisk, StartError> {
     let settings = DiskSettings {
         files_max: shared.descriptors.files_per_core,
-        beside_bytes_max: shared.setup.sizes.requests_bytes_max,
+        outside_pool_bytes_max: shared.setup.sizes.requests_bytes_max,
         ..DiskSettings::default()
     };
     RingDisk::open(&dir.path, settings).await.map_err(|e| {

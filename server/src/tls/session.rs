@@ -12,7 +12,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::sync::Arc;
 
 use auth::handshake::{CompletedHandshake, Handshake};
-use auth::records::{RECORD_BYTES_MAX, Records, announced};
+use auth::records::{RECORD_BYTES_MAX, Records, declared_record_len};
 use auth::rustls::pki_types::{CertificateDer, ServerName};
 use auth::rustls::{ClientConfig, ServerConfig};
 
@@ -183,7 +183,8 @@ impl TlsSession {
             received[..there].copy_from_slice(&self.raw);
             let outcome = loop {
                 // Read little more than fits in `into`, because any excess must be copied into `raw`.
-                let (room, missing) = (into.len() - given, announced(&received[..there]).unwrap_or(0));
+                let (room, missing) =
+                    (into.len() - given, declared_record_len(&received[..there]).unwrap_or(0));
                 let end = (there + (room + room / 256).max(RECEIVED_MIN)).max(missing).min(received.len());
                 match receive(&mut received[there..end]) {
                     // Kafka clients close without sending `close_notify`. That is safe, because length-prefixed
@@ -253,7 +254,7 @@ impl TlsSession {
     /// Sends `close_notify` if the socket accepts it without blocking.
     pub fn end(&mut self, send: Send<'_>) {
         if let TlsStage::Agreed(records) = &mut self.stage {
-            records.say_last(&mut self.unsent.bytes);
+            records.send_closing_alert(&mut self.unsent.bytes);
         }
         let _ = self.flush(send);
     }

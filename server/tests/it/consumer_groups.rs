@@ -41,7 +41,11 @@ fn started_with(settings: &[&str]) -> (Broker, Client) {
     (broker, client)
 }
 
-fn beat(client: &mut Client, version: i16, request: &heartbeat::Request<'_>) -> heartbeat::Response<'static> {
+fn sleep_until_tick(
+    client: &mut Client,
+    version: i16,
+    request: &heartbeat::Request<'_>,
+) -> heartbeat::Response<'static> {
     let began = Instant::now();
     loop {
         let body = client.call(version, request);
@@ -68,12 +72,12 @@ fn beat(client: &mut Client, version: i16, request: &heartbeat::Request<'_>) -> 
 #[test]
 fn member_id_is_assigned_in_version_0_and_required_in_version_1() {
     let (_broker, mut client) = started();
-    let told = beat(&mut client, 0, &joins("", "orders"));
+    let told = sleep_until_tick(&mut client, 0, &joins("", "orders"));
     assert_eq!((told.error_code, told.member_epoch, told.heartbeat_interval_ms), (ErrorCode::None, 2, 5000));
     assert!(Uuid::parse_str(&told.member_id.unwrap()).is_ok());
     let owned: usize = told.assignment.unwrap().topic_partitions.iter().map(|t| t.partitions.len()).sum();
     assert_eq!(owned, 4);
-    let told = beat(&mut client, 1, &joins("", "orders"));
+    let told = sleep_until_tick(&mut client, 1, &joins("", "orders"));
     assert_eq!(told.error_code, ErrorCode::InvalidRequest);
     assert_eq!(told.error_message.as_deref(), Some("MemberId can't be empty."));
 }
@@ -81,14 +85,14 @@ fn member_id_is_assigned_in_version_0_and_required_in_version_1() {
 #[test]
 fn group_is_listed_and_described_as_a_consumer_group() {
     let (mut broker, mut client) = started();
-    assert_eq!(beat(&mut client, 1, &joins("one", "orders")).error_code, ErrorCode::None);
+    assert_eq!(sleep_until_tick(&mut client, 1, &joins("one", "orders")).error_code, ErrorCode::None);
     for restarted in [false, true] {
         if restarted {
             broker.restart();
             client = broker.client();
             // The coordinator must reload the group before it handles this heartbeat.
             let again = heartbeat::Request { member_epoch: 2, ..joins("one", "orders") };
-            assert_eq!(beat(&mut client, 1, &again).member_epoch, 2);
+            assert_eq!(sleep_until_tick(&mut client, 1, &again).member_epoch, 2);
         }
         let request = list_groups::Request { types_filter: vec!["Consumer"], ..Default::default() };
         let body = client.call(5, &request);
@@ -120,7 +124,7 @@ fn leave_group_evicts_a_member_by_member_id_or_instance_id() {
     let (_broker, mut client) = started();
     for (member, member_id, group_instance_id) in [("one", "one", None), ("two", "", Some("host-2"))] {
         let join = heartbeat::Request { instance_id: group_instance_id, ..joins(member, "orders") };
-        let joined = beat(&mut client, 1, &join);
+        let joined = sleep_until_tick(&mut client, 1, &join);
         assert_eq!(joined.error_code, ErrorCode::None);
         let members = vec![leave_group::Member { member_id, group_instance_id, ..Default::default() }];
         let request = leave_group::Request { group_id: GROUP, members, ..Default::default() };
@@ -130,14 +134,14 @@ fn leave_group_evicts_a_member_by_member_id_or_instance_id() {
             assert_eq!(response.members[0].error_code, expected, "{member}");
         }
         let next = heartbeat::Request { member_epoch: joined.member_epoch, ..join };
-        assert_eq!(beat(&mut client, 1, &next).error_code, ErrorCode::UnknownMemberId);
+        assert_eq!(sleep_until_tick(&mut client, 1, &next).error_code, ErrorCode::UnknownMemberId);
     }
 }
 
 #[test]
 fn offset_commit_and_fetch_reject_a_stale_member_epoch() {
     let (_broker, mut client) = started();
-    assert_eq!(beat(&mut client, 1, &joins("one", "orders")).member_epoch, 2);
+    assert_eq!(sleep_until_tick(&mut client, 1, &joins("one", "orders")).member_epoch, 2);
     let commit = |client: &mut Client, version: i16, epoch: i32| {
         let partition = offset_commit::Partition { committed_offset: 7, ..Default::default() };
         let topic =
@@ -179,7 +183,7 @@ fn heartbeat_with_too_many_items_closes_only_its_connection() {
         heartbeat::Request { topic_partitions: Some(vec![partitions]), ..joins("hostile", "orders") };
     hostile.send(1, &request);
     assert!(hostile.is_closed());
-    assert_eq!(beat(&mut client, 1, &joins("one", "orders")).error_code, ErrorCode::None);
+    assert_eq!(sleep_until_tick(&mut client, 1, &joins("one", "orders")).error_code, ErrorCode::None);
 }
 
 #[test]
@@ -190,7 +194,7 @@ fn topic_created_later_is_assigned_to_a_regex_subscription() {
         subscribed_topic_regex: Some("pay.*"),
         ..joins("one", "")
     };
-    let told = beat(&mut client, 1, &request);
+    let told = sleep_until_tick(&mut client, 1, &request);
     assert_eq!((told.error_code, told.member_epoch), (ErrorCode::None, 2));
     assert_eq!(client.create_topic("payments", 2, &[]), ErrorCode::None);
     let began = Instant::now();
@@ -202,7 +206,7 @@ fn topic_created_later_is_assigned_to_a_regex_subscription() {
             topic_partitions: Some(Vec::new()),
             ..heartbeat::Request::default()
         };
-        let told = beat(&mut client, 1, &again);
+        let told = sleep_until_tick(&mut client, 1, &again);
         if told.member_epoch == 3 {
             assert_eq!(told.assignment.unwrap().topic_partitions[0].partitions, [0, 1]);
             return;
@@ -245,7 +249,7 @@ fn a_regex_subscription_reveals_no_topic_that_the_client_may_not_describe() {
         subscribed_topic_regex: Some("[a-z]+"),
         ..joins("one", "")
     };
-    assert_eq!(beat(&mut client, 1, &request).assignment.unwrap().topic_partitions.len(), 1);
+    assert_eq!(sleep_until_tick(&mut client, 1, &request).assignment.unwrap().topic_partitions.len(), 1);
     assert_eq!(described(&mut client), (ErrorCode::None, vec!["orders".to_owned()]));
     hide(&mut client, "orders");
     assert_eq!(described(&mut client), (ErrorCode::TopicAuthorizationFailed, Vec::new()));

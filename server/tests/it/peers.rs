@@ -1,4 +1,4 @@
-//! Runs the contract tests of `engine::io::Network` on real loopback sockets.
+//! Runs the contract tests of `base::io::Network` on real loopback sockets.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

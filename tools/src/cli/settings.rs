@@ -15,7 +15,7 @@ pub(super) fn list(config: &Config) -> String {
     let (works, idle): (Vec<&Def>, Vec<&Def>) = broker::defs()
         .iter()
         .copied()
-        .partition(|def| def.support == Support::Works && def.other_name_of.is_none());
+        .partition(|def| def.support == Support::Works && def.alias_of.is_none());
     for def in works {
         line(&mut out, config, def);
         let range = match def.kind.range() {

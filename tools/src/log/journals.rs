@@ -1,4 +1,4 @@
-//! Reads a single journal file for `dump`. The engine's [`JournalReader`](engine::shard::JournalReader) determines which
+//! Reads a single journal file for `dump`. The engine's [`JournalReader`](storage::shard::JournalReader) determines which
 //! of its frames recovery replays.
 
 use std::fs;

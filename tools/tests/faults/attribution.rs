@@ -8,11 +8,11 @@ use std::{fs, thread};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::hardship::SMALL;
-use crate::hardship::memory::Cage;
+use crate::faulty_disk::{Fault, Rig};
 use crate::harness::{directory, until_within};
 use crate::process::{PATIENCE, Process};
-use crate::rig::{Fault, Rig};
+use crate::resource_limits::SMALL;
+use crate::resource_limits::memory::MemoryCgroup;
 
 /// The duration of a fault. It is much longer than the scheduling delays of a busy machine.
 const FAULT: Duration = Duration::from_secs(3);
@@ -139,7 +139,7 @@ fn a_paused_follower_is_attributed_to_replication() {
 
 #[test]
 fn a_cpu_quota_is_reported_and_attributed_to_throttling() {
-    let cage = Cage::for_cpu("attribution");
+    let cage = MemoryCgroup::for_cpu("attribution");
     let mut bench = Bench::start("--data data --min-free 100MB --broker-cores 0");
     cage.admit(bench.report()["broker"]["pid"].as_u64().expect("a local broker"));
     // The kernel's lowest quota, which is far below what this load needs on any machine.

@@ -10,11 +10,11 @@ use base::record::{BatchHeader, crc_matches};
 use rustix::process::Signal;
 use wire::ErrorCode;
 
+use crate::checked_producer::{Lane as Producer, Log, Shape};
 use crate::crash_points::steps::{Phase, cases};
+use crate::faulty_disk::{Fault, Rig};
 use crate::harness::{samples, until_within};
-use crate::lane::{Lane as Producer, Log, Shape};
 use crate::process::{PATIENCE, Process, serve};
-use crate::rig::{Fault, Rig};
 
 const SETTINGS: [&str; 6] = [
     "memory.pool_bytes=8388608",
@@ -36,7 +36,7 @@ fn start(data: &Path, settings: &[&str]) -> Process {
     Process::start(data, "0", &[&SETTINGS, settings].concat())
 }
 
-/// Runs a broker until it kills itself at a step, as `store::failpoint` names it.
+/// Runs a broker until it kills itself at a step, as `runtime::failpoint` names it.
 fn crash_at(data: &Path, step: &str) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     command.args(serve(data, "0", &SETTINGS)).env("FAILPOINT", step);

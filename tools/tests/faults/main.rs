@@ -4,20 +4,20 @@
 mod attribution;
 mod backlog;
 mod broken_disk;
+mod checked_producer;
 mod crash_points;
 mod disk_faults;
+mod faulty_disk;
 mod full_disk;
 mod group_crash;
-mod hardship;
 #[path = "../../../server/tests/harness/mod.rs"]
 mod harness;
-mod lane;
 mod lost_directory;
 mod many_partitions;
+mod old_data_formats;
 mod process;
 mod recompression;
 mod relaxed;
-mod rig;
+mod resource_limits;
 mod salvage;
 mod several_disks;
-mod stored_before;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use rustix::process::Signal;
 use wire::ErrorCode;
 
-use crate::hardship::memory::{Cage, LIMIT};
+use crate::checked_producer::{Lane, Log, Shape};
+use crate::faulty_disk::{Fault, Rig};
 use crate::harness::{directory, until_within};
-use crate::lane::{Lane, Log, Shape};
 use crate::process::{PATIENCE, Process};
-use crate::rig::{Fault, Rig};
+use crate::resource_limits::memory::{LIMIT, MemoryCgroup};
 
 const SMALL: [&str; 4] = [
     "journal.first_file_bytes=4194304",
@@ -85,7 +85,7 @@ fn slow_disk_applies_backpressure_to_producers() {
 
 #[test]
 fn journal_larger_than_the_cgroup_limit_causes_no_oom_kill() {
-    let cage = Cage::build("relaxed");
+    let cage = MemoryCgroup::build("relaxed");
     let dir = directory();
     let data = dir.path().join("data");
     let mut lanes = load(cage.start(&data, &[]), NEVER, &[SIZES[0]; 2], LIMIT + LIMIT / 4, || {});

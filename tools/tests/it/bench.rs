@@ -5,7 +5,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::place::directory;
+use crate::bench_dir::directory;
 
 /// Runs a short benchmark that keeps its data and report in `dir`.
 fn bench(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {

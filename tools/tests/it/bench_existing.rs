@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use crate::bench_dir::directory;
 use crate::brokers::{Broker, ports};
-use crate::place::directory;
 
 fn run(dir: &Path, port: u16, line: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::bench::{bench_with, is_clean};
-use crate::place::directory;
+use crate::bench_dir::directory;
 
 #[test]
 fn commands_run_in_order_of_time_and_a_stall_follows_the_baseline() {

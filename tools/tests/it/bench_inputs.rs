@@ -8,8 +8,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
+use crate::bench_dir::directory;
 use crate::brokers::{Broker, ports};
-use crate::place::directory;
 
 fn bench(dir: &Path, flags: &str) -> (Broker, Command) {
     let [port] = ports();

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use crate::bench::{bench_with, is_clean};
+use crate::bench_dir::directory;
 use crate::brokers::{Broker, ports};
-use crate::place::directory;
 
 fn report(port: u16, flags: &str) -> Value {
     let dir = crate::harness::directory();

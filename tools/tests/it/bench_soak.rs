@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use perf::report::json::RunReport;
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::bench_dir::directory;
 use crate::brokers::ringlog;
 use crate::harness::Broker;
-use crate::place::directory;
 
 const BENCH: &str =
     "bench --rate 200 --warmup 0s --duration 8h --report-interval 500ms --data data --out run";

@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::bench::{bench_with, is_clean};
-use crate::place::directory;
+use crate::bench_dir::directory;
 
 /// Runs a short benchmark, asserts that every record was read back, and returns the report.
 #[track_caller]

@@ -6,8 +6,8 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
+use crate::bench_dir::directory;
 use crate::brokers::{Broker, ports};
-use crate::place::directory;
 
 /// A run, a curve and a search saved by an earlier build, without whitespace and details of the host.
 const SAVED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/reports-6fe3e52");

@@ -2,6 +2,8 @@
 
 mod bench;
 mod bench_cleanup;
+#[path = "../lab/bench_dir.rs"]
+mod bench_dir;
 mod bench_existing;
 mod bench_faults;
 mod bench_groups;
@@ -13,16 +15,14 @@ mod bench_verdicts;
 mod brokers;
 mod cli;
 mod client_matrix;
+mod cluster_resize;
 mod commands;
 mod commands_page;
 mod data_dir;
-mod growth;
 #[path = "../../../server/tests/harness/mod.rs"]
 mod harness;
 mod log;
 mod lost_quorum;
-#[path = "../lab/place.rs"]
-mod place;
 #[path = "../faults/process.rs"]
 mod process;
 mod ringlog;

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::place::directory;
+use crate::bench_dir::directory;
 
 /// The exit code and standard output.
 fn ringlog(dir: &Path, line: &str) -> (i32, String) {

@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::place::{Place, directory};
+use crate::bench_dir::{Place, directory};
 
 /// Runs `ringlog` in `place`, with its `home` subdirectory as `XDG_DATA_HOME`.
 fn ringlog(place: &Place, args: &[&str]) -> Output {

@@ -50,7 +50,7 @@ fn a_run(position: u64, factor: f64) -> Run {
 
 /// Recomputes the summary of a modified run, and writes the run to its own directory in `dir`.
 fn keep(dir: &Path, run: &Run) {
-    run.clone().concluded().write(&dir.join(&run.document.run_id)).expect("written");
+    run.clone().with_derived_fields().write(&dir.join(&run.document.run_id)).expect("written");
 }
 
 /// Writes `runs` to the directory `name` in `root`, and returns its path.

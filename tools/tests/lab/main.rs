@@ -1,13 +1,13 @@
 //! Tests of the benchmark commands that make or compare many runs. They run in real time and need two cores, so they
 //! must be selected by name: `cargo test --workspace --test lab`.
 
+mod bench_dir;
 mod calibration;
 mod capacity;
 mod commands;
 mod compare;
 #[path = "../../../server/tests/harness/mod.rs"]
 mod harness;
-mod place;
 mod self_check;
 mod series;
 mod versus;

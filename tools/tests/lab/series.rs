@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::place::directory;
+use crate::bench_dir::directory;
 
 #[test]
 fn ten_identical_runs_store_a_noise_floor_and_clean_up_their_data() {

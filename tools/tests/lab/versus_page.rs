@@ -23,7 +23,7 @@ fn a_run(position: u64, slowness: f64) -> Run {
     run.latency = LatencySet { produce_response: Some(histogram), ..LatencySet::default() };
     let first = run.intervals[0].clone();
     run.intervals = vec![Interval { start: Duration::ZERO, latency: run.latency.clone(), ..first }];
-    run.concluded()
+    run.with_derived_fields()
 }
 
 /// Writes a sample report, modified by `change`, to a temporary directory. Returns the directory, the JSON and the

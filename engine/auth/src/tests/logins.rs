@@ -39,8 +39,8 @@ fn scram_accepts_only_the_right_password_with_both_hashes() {
     for hash in [Hash::Sha256, Hash::Sha512] {
         log_in(hash, "al,ice=", "se,cret", salted(hash, "se,cret")).unwrap();
         assert_eq!(log_in(hash, "alice", "wrong", salted(hash, "right")), Err(ScramError::Proof));
-        let nobody = Credential::of_nobody(hash, b"known to the broker", "bob");
-        assert_eq!(nobody, Credential::of_nobody(hash, b"known to the broker", "bob"));
+        let nobody = Credential::for_unknown_user(hash, b"known to the broker", "bob");
+        assert_eq!(nobody, Credential::for_unknown_user(hash, b"known to the broker", "bob"));
         assert_eq!(log_in(hash, "bob", "", nobody), Err(ScramError::Proof));
     }
 }

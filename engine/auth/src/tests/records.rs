@@ -245,7 +245,7 @@ fn corrupt_record_triggers_a_bad_record_mac_alert() {
     *pair.wire.last_mut().unwrap() ^= 1;
     assert_eq!(pair.receive(b"behind", 999, 99), (Vec::new(), Some(Error::DecryptError)));
     let mut out = Vec::new();
-    pair.ours.say_last(&mut out);
+    pair.ours.send_closing_alert(&mut out);
     assert_eq!(hear(&mut pair.theirs, &out), Err(Error::AlertReceived(AlertDescription::BadRecordMac)));
     assert!(pair.send(&[b"more"], 1).is_err());
 

@@ -103,7 +103,7 @@ impl Credits {
 
     /// Returns a credit for memory outside the pool. The caller must limit the total.
     #[must_use]
-    pub fn take_beside(self: &Rc<Self>, bytes: usize) -> Credit {
+    pub fn take_outside_pool(self: &Rc<Self>, bytes: usize) -> Credit {
         self.credit(bytes, Account::Beside)
     }
 
@@ -140,7 +140,7 @@ impl Credits {
 
     /// Reserves memory outside the pool for a large read, and returns one credit per entry of `costs`. Waits until
     /// all large reads together fit in `max` bytes, or until no other large read holds memory.
-    pub async fn lease_beside(self: &Rc<Self>, costs: Vec<usize>, max: usize) -> Vec<Credit> {
+    pub async fn lease_outside_pool(self: &Rc<Self>, costs: Vec<usize>, max: usize) -> Vec<Credit> {
         let (bytes, place) = (costs.iter().sum::<usize>(), self.join(1));
         loop {
             let freed = self.freed.wait();

@@ -1,7 +1,7 @@
 //! The traits through which the engine performs I/O.
 //!
-//! All file access goes through [`Disk`]. The `store` crate implements it with direct I/O, and `sim` with a
-//! simulated disk that can lose unflushed writes. Both must pass the tests in `sim::contract`, so that simulation
+//! All file access goes through [`Disk`]. The `runtime` crate implements it with direct I/O, and `sim` with a
+//! simulated disk that can lose unflushed writes. Both must pass the tests in `sim_machine::contract`, so that simulation
 //! results apply to production. [`Runtime`] and [`Network`] abstract the executor and inter-broker connections in
 //! the same way.
 //!
@@ -10,7 +10,7 @@
 
 mod credit;
 mod network;
-mod presence;
+mod path_loss;
 mod rewrite;
 mod runtime;
 
@@ -19,8 +19,8 @@ use std::ops::{Deref, DerefMut};
 
 pub use credit::{Credit, Credits};
 pub use network::{Address, Link, LinkError, Network, Pieces};
-pub use presence::{FileId, PathLoss, PathState, loss};
-pub use rewrite::write_again;
+pub use path_loss::{FileId, PathLoss, PathState, loss};
+pub use rewrite::rewrite_and_flush;
 pub use runtime::{Chunk, Loan, Runtime};
 
 use crate::{CoreId, Instant, PartitionKey, TopicId};
@@ -230,13 +230,13 @@ pub trait Disk: Clone + 'static {
 
     /// Like `take`, but allocates outside the pool, for a batch that does not fit in it. The caller must limit the
     /// number of such buffers.
-    fn take_beside(&self, len: usize) -> Self::Buf {
+    fn take_outside_pool(&self, len: usize) -> Self::Buf {
         self.take(len).expect("a disk without memory beside its pool is given batches that fit it")
     }
 
     /// Waits for a buffer that counts against the readers' share of the pool, like the result of [`Disk::read`].
     async fn lease(&self, len: usize) -> Self::Buf {
-        self.take_beside(len)
+        self.take_outside_pool(len)
     }
 
     /// Like [`Disk::lease`], but returns `None` instead of waiting.
@@ -259,7 +259,7 @@ pub trait Disk: Clone + 'static {
     fn files_max(&self) -> usize;
 
     /// Returns the time at which the last I/O completion was seen, on the same monotonic clock as
-    /// [`crate::base::Now`]. The engine uses it to measure I/O latency and to choose between I/O paths. No
+    /// [`crate::Now`]. The engine uses it to measure I/O latency and to choose between I/O paths. No
     /// correctness guarantee depends on it.
     fn now(&self) -> Instant;
 
@@ -269,7 +269,7 @@ pub trait Disk: Clone + 'static {
 
     /// Yields to other tasks if this core is writing and has used up its time slice. Long foreground jobs call this
     /// before each step. Unlike `pause`, it never sleeps.
-    async fn give_way(&self);
+    async fn yield_to_writes(&self);
 
     /// Opens a file for direct reads and writes.
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<Self::File>;
@@ -324,7 +324,11 @@ pub trait Disk: Clone + 'static {
     ///
     /// All memory is reserved before the first read starts. If these large reads would hold too much memory together,
     /// they wait until earlier ones release theirs. They never block other operations.
-    async fn read_beside(&self, file: &Self::File, parts: &[(u64, usize)]) -> Vec<DiskResult<Self::Chunk>> {
+    async fn read_outside_pool(
+        &self,
+        file: &Self::File,
+        parts: &[(u64, usize)],
+    ) -> Vec<DiskResult<Self::Chunk>> {
         let mut chunks = Vec::with_capacity(parts.len());
         for &(at, len) in parts {
             chunks.push(self.read(file, at, len).await);

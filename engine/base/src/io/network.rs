@@ -1,7 +1,7 @@
 //! The traits for connections to the other brokers of the cluster.
 //!
 //! `server` implements them with TCP. `sim` implements them with simulated connections that are refused, stall and
-//! break according to a seed. The tests in `sim::contract` run against both.
+//! break according to a seed. The tests in `sim_machine::contract` run against both.
 
 use std::fmt;
 

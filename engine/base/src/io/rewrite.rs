@@ -11,10 +11,10 @@ use super::{BLOCK, Disk, DiskResult, IO_BYTES_MAX};
 ///
 /// # Errors
 /// If the write or the flush fails.
-pub async fn write_again<D: Disk>(disk: &D, file: &D::File, at: u64, bytes: &[u8]) -> DiskResult<()> {
+pub async fn rewrite_and_flush<D: Disk>(disk: &D, file: &D::File, at: u64, bytes: &[u8]) -> DiskResult<()> {
     for (part, at) in bytes.chunks(IO_BYTES_MAX).zip((at..).step_by(IO_BYTES_MAX)) {
         let padded = part.len().next_multiple_of(BLOCK);
-        let mut buffer = disk.take(padded).unwrap_or_else(|| disk.take_beside(padded));
+        let mut buffer = disk.take(padded).unwrap_or_else(|| disk.take_outside_pool(padded));
         buffer[..part.len()].copy_from_slice(part);
         buffer[part.len()..padded].fill(0);
         disk.write(file, at, disk.seal(buffer, padded)).await?;

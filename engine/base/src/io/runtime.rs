@@ -54,13 +54,13 @@ pub trait Runtime: Clone + 'static {
 
     /// Sleeps until the next multiple of `every` on the monotonic clock. This aligns periodic tasks, so that they
     /// wake an idle core only once.
-    async fn beat(&self, every: Duration) {
+    async fn sleep_until_tick(&self, every: Duration) {
         let every = every.as_nanos().max(1) as u64;
         self.sleep(Duration::from_nanos(every - self.monotonic().0 % every)).await;
     }
 
     /// Runs `job` with a timeout. Cancels it and returns `None` if it takes longer than `limit`.
-    async fn limited<T>(&self, limit: Duration, job: impl Future<Output = T>) -> Option<T> {
+    async fn run_with_timeout<T>(&self, limit: Duration, job: impl Future<Output = T>) -> Option<T> {
         let (mut job, mut timer) = (pin!(job), pin!(self.sleep(limit)));
         poll_fn(|cx| match job.as_mut().poll(cx) {
             Poll::Ready(value) => Poll::Ready(Some(value)),
@@ -78,7 +78,7 @@ pub trait Runtime: Clone + 'static {
 
     /// Runs `work` off the core's thread, so that it cannot stall the core. The caller must limit how many such calls
     /// are in flight.
-    async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T;
+    async fn run_offloaded<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T;
 
     /// Returns a UUID with 122 unpredictable random bits.
     fn random_id(&self) -> Uuid;

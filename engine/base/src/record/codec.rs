@@ -84,7 +84,7 @@ const LZ4_CONTENT_CHECKSUM: u8 = 1 << 2;
 
 /// Returns whether Kafka's Java decoder accepts this LZ4 data: a single frame of independent blocks, with an end mark
 /// and no dictionary. Ringlog's decoder is more lenient, but storing any other batch would stall every Java consumer.
-pub(super) fn is_lz4_for_all(bytes: &[u8]) -> bool {
+pub(super) fn is_java_compatible_lz4(bytes: &[u8]) -> bool {
     let flags = bytes.strip_prefix(&LZ4_MAGIC).and_then(|rest| rest.first());
     flags.is_some_and(|&flags| flags & LZ4_FLAGS_CHECKED == LZ4_FLAGS_WANTED && lz4_frame_ends(bytes, flags))
 }
@@ -125,7 +125,7 @@ pub(super) fn inflate_single_lz4_block(frame: &[u8], out: &mut [u8]) -> Option<u
 }
 
 /// Returns whether snappy-java accepts the start of this data: a header with version 1 or later, or no header.
-pub(super) fn is_snappy_for_all(bytes: &[u8]) -> bool {
+pub(super) fn is_java_compatible_snappy(bytes: &[u8]) -> bool {
     let header = bytes.strip_prefix(&XERIAL_HEADER[..XERIAL_MAGIC_BYTES]);
     header.is_none_or(|rest| rest.first_chunk::<4>().is_some_and(|version| i32::from_be_bytes(*version) >= 1))
 }

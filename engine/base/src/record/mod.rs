@@ -9,7 +9,7 @@
 //! | `varint` | zigzag varints |
 //! | `records` | zero-copy record iteration |
 //! | `codec` | compression, and decompression with a size limit |
-//! | `codecs` | reusable compression and decompression contexts |
+//! | `reusable_codecs` | reusable compression and decompression contexts |
 //! | `streaming` | reads compressed records through a fixed-size window |
 //! | `validate` | validates produced batches |
 //! | `recompress` | converts a batch to the topic's `compression.type` |
@@ -23,13 +23,13 @@
 
 mod build;
 mod codec;
-mod codecs;
 mod header;
 mod marker;
 mod patch;
 mod recompress;
 mod records;
 mod retain;
+mod reusable_codecs;
 mod streaming;
 #[cfg(test)]
 mod tests;
@@ -38,7 +38,6 @@ pub mod varint;
 
 pub use build::BatchBuilder;
 pub use codec::{Compression, InflateError, compress, inflate};
-pub use codecs::{Deflater, Inflater};
 pub use header::CRC_FROM;
 pub use header::{
     Attributes, BatchHeader, Codec, HEADER_BYTES, LOG_OVERHEAD, MAGIC, TimestampType, crc_matches,
@@ -47,6 +46,7 @@ pub use marker::EndMarker;
 pub use patch::{Patch, Stamp, restamp, stamp_append_time};
 pub use records::{Header, Headers, Record, RecordError, RecordFault, Records, payload};
 pub use retain::{Retained, RetainedRecord, empty_batch, gap_batch};
+pub use reusable_codecs::{Deflater, Inflater};
 pub use validate::{
     BadTimestamp, BatchError, BatchErrorKind, BatchSummary, BatchValidator, Limits, ProducerFields, validate,
 };

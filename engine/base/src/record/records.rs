@@ -200,8 +200,8 @@ impl<'a> Records<'a> {
 
     /// Parses the next record for validation. The caller must track the record count and check the offset delta.
     #[inline(always)]
-    pub(super) fn take_seen(&mut self) -> Result<RecordSummary, RecordFault> {
-        match self.take_usual() {
+    pub(super) fn next_summary(&mut self) -> Result<RecordSummary, RecordFault> {
+        match self.next_summary_fast() {
             Some(seen) => Ok(seen),
             None => self.take_record().map(|record| RecordSummary::of(&record)),
         }
@@ -213,7 +213,7 @@ impl<'a> Records<'a> {
     /// Parsing is half of the broker's work for small records, so this uses byte positions and builds no slices for
     /// the key and value.
     #[inline(always)]
-    fn take_usual(&mut self) -> Option<RecordSummary> {
+    fn next_summary_fast(&mut self) -> Option<RecordSummary> {
         let mut at = 0;
         let length = varint::short_at(self.bytes, &mut at)?;
         let end = at + usize::try_from(length).ok()?;

@@ -5,8 +5,8 @@
 
 use zerocopy::IntoBytes;
 
-use super::codecs::Deflater;
 use super::header::{Attributes, BatchHeader, Body, Codec, Fields, HEADER_BYTES, TimestampType, seal_crc};
+use super::reusable_codecs::Deflater;
 use super::varint;
 use crate::{LeaderEpoch, Offset};
 

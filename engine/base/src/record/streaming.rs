@@ -9,9 +9,9 @@ use std::io::{self, Read};
 use zstd::stream::raw::{Decoder, InBuffer, Operation, OutBuffer};
 
 use super::codec::{InflateError, SnappyBlocks, inflate_single_lz4_block};
-use super::codecs::new_zstd_decoder;
 use super::header::{BatchHeader, Codec, TimestampType};
 use super::records::{HEADER_BYTES_MIN, RecordFault, RecordSummary};
+use super::reusable_codecs::new_zstd_decoder;
 use super::varint;
 
 /// The size of the decompression window. A typical batch fits in it whole, and the data is still in the CPU cache

@@ -4,7 +4,7 @@
 //! checksum, header, and then every record. Compressed records are checked too, because the broker must not
 //! acknowledge data that consumers cannot read.
 
-use super::codec::{InflateError, is_lz4_for_all, is_snappy_for_all};
+use super::codec::{InflateError, is_java_compatible_lz4, is_java_compatible_snappy};
 use super::header::{BatchHeader, Codec, HEADER_BYTES, MAGIC, TimestampType, crc_matches};
 use super::patch::Patch;
 use super::records::{RecordError, RecordFault, RecordSummary, Records, bytes_of_next, check_length};
@@ -166,7 +166,7 @@ pub enum BatchError {
 impl BatchError {
     /// Returns the error's category, which determines the Kafka error code.
     #[must_use]
-    pub fn blame(&self) -> BatchErrorKind {
+    pub fn error_kind_for_client(&self) -> BatchErrorKind {
         match self {
             BatchError::Truncated { .. } | BatchError::Length { .. } | BatchError::Checksum => {
                 BatchErrorKind::Corrupt
@@ -240,8 +240,8 @@ impl BatchValidator {
         let records = &bytes[HEADER_BYTES..];
         let (max, plain_bytes) = match codec {
             Codec::None => (walk(header, records, limits)?, records.len()),
-            Codec::Lz4 if !is_lz4_for_all(records) => return Err(BatchError::Lz4Frame),
-            Codec::Snappy if !is_snappy_for_all(records) => return Err(InflateError::Damaged.into()),
+            Codec::Lz4 if !is_java_compatible_lz4(records) => return Err(BatchError::Lz4Frame),
+            Codec::Snappy if !is_java_compatible_snappy(records) => return Err(InflateError::Damaged.into()),
             codec => {
                 let mut plain =
                     DecompressedStream::of(codec, records, limits.inflate_bytes_max, &mut self.scratch)?;
@@ -424,7 +424,7 @@ fn walk(header: &BatchHeader, records: &[u8], limits: &Limits) -> Result<i64, Ba
     let mut records = Records::of(header, records);
     for index in 0..header.record_count() {
         let of = |fault| RecordError { index, fault };
-        let RecordSummary { offset_delta, timestamp, has_key } = records.take_seen().map_err(of)?;
+        let RecordSummary { offset_delta, timestamp, has_key } = records.next_summary().map_err(of)?;
         if offset_delta != index {
             return Err(of(RecordFault::OffsetDelta { claimed: offset_delta }).into());
         }
@@ -458,7 +458,7 @@ fn walk_plain(
     mut judge: RecordValidator,
     record_bytes_max: usize,
 ) -> Result<i64, BatchError> {
-    let blame = |index: i32, stop: WalkError| match stop {
+    let to_batch_error = |index: i32, stop: WalkError| match stop {
         WalkError::Inflate(error) => BatchError::Inflate(error),
         WalkError::Record(fault) => BatchError::Record(RecordError { index, fault }),
     };
@@ -469,11 +469,11 @@ fn walk_plain(
         let mut stopped = None;
         while judge.index < header.record_count() {
             let left = records.bytes_left();
-            match records.take_seen() {
+            match records.next_summary() {
                 Ok(record) => {
                     if left - records.bytes_left() > record_bytes_max {
                         check_length(&ahead[ahead.len() - left..], record_bytes_max)
-                            .map_err(|fault| blame(judge.index, fault.into()))?;
+                            .map_err(|fault| to_batch_error(judge.index, fault.into()))?;
                     }
                     judge.see(record)?;
                 }
@@ -490,15 +490,15 @@ fn walk_plain(
         let Some(fault) = stopped else { break };
         if next.is_some_and(|bytes| plain.is_long(bytes)) {
             check_length(plain.ahead(), record_bytes_max)
-                .map_err(|fault| blame(judge.index, fault.into()))?;
-            judge.see(plain.long_record(header).map_err(|stop| blame(judge.index, stop))?)?;
+                .map_err(|fault| to_batch_error(judge.index, fault.into()))?;
+            judge.see(plain.long_record(header).map_err(|stop| to_batch_error(judge.index, stop))?)?;
         } else if next.is_some_and(|bytes| bytes <= there) || !plain.more()? {
-            return Err(blame(judge.index, WalkError::Record(fault)));
+            return Err(to_batch_error(judge.index, WalkError::Record(fault)));
         }
     }
     // The compressed stream must end here. Reading to its end also verifies its checksum.
     if plain.ahead().is_empty() && !plain.more()? {
         return judge.end();
     }
-    Err(blame(judge.index, WalkError::Record(RecordFault::Leftover { bytes: plain.ahead().len() })))
+    Err(to_batch_error(judge.index, WalkError::Record(RecordFault::Leftover { bytes: plain.ahead().len() })))
 }

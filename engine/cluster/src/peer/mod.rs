@@ -1,6 +1,6 @@
 //! The inter-broker transport protocol: handshake, framing and flow control.
 //!
-//! This module performs no I/O. `node` connects it to [`crate::io::Network`].
+//! This module performs no I/O. `node` connects it to [`base::io::Network`].
 //!
 //! | File | Contents |
 //! |---|---|

@@ -18,7 +18,7 @@ use super::response::{Effect, GroupError, GroupRejection, GroupResponse, LeaveRe
 impl Coordinator {
     /// Handles a classic protocol request that is addressed to a consumer group. Returns any other request for the
     /// caller to handle.
-    pub(super) fn across(
+    pub(super) fn handle_classic_in_consumer_group(
         &mut self,
         now: Now,
         token: Token,
@@ -82,7 +82,7 @@ impl Coordinator {
     }
 
     fn alive(&mut self, now: Now, who: &MemberRef, is_alive: bool, out: &mut Vec<Effect>) {
-        let (groups, desk) = self.desk(now, out);
+        let (groups, desk) = self.groups_and_context(now, out);
         if let Some(consumer) = groups.get_mut(&who.group).and_then(|g| g.consumer.as_mut())
             && is_alive
         {

@@ -6,7 +6,7 @@ use wire::stored::group::Key;
 use super::classic::Group;
 use super::managed::{ChangeKind, ManagedChange, ManagedGroup, Record};
 use super::timers::Timers;
-use super::{consumer, share, stored, streams};
+use super::{consumer, records, share, streams};
 
 #[derive(Debug)]
 pub(super) enum GroupChange {
@@ -52,8 +52,8 @@ impl GroupChange {
             GroupChange::Consumer(change) => change.to_record(group),
             GroupChange::Share(change) => change.to_record(group),
             GroupChange::Streams(change) => change.to_record(group),
-            GroupChange::ClassicGone => Some(stored::group_tombstone(group)),
-            GroupChange::BecomeClassic(classic) => Some(stored::group_record(classic, None)),
+            GroupChange::ClassicGone => Some(records::group_tombstone(group)),
+            GroupChange::BecomeClassic(classic) => Some(records::group_record(classic, None)),
         }
     }
 }

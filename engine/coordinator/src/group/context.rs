@@ -88,7 +88,7 @@ impl GroupContext<'_> {
 impl GroupContext<'_> {
     /// Appends independent tombstones, split into several appends if they are large. `after` runs once the last
     /// append is durable.
-    pub(super) fn append_ends(&mut self, records: Vec<Record>, after: AfterAppend) {
+    pub(super) fn append_tombstones(&mut self, records: Vec<Record>, after: AfterAppend) {
         let (mut part, mut bytes) = (Vec::new(), 0);
         for record in records {
             if bytes >= ENDS_BYTES {

@@ -24,7 +24,7 @@ use super::response::{
 };
 use super::share::ShareStateStore;
 use super::timers::{Timer, Timers};
-use super::{consumer, join, stored};
+use super::{consumer, join, records};
 
 /// The result of replaying a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -112,7 +112,6 @@ impl Coordinator {
     pub fn set_authorizer(&mut self, authorizer: Option<Rc<Authorizer>>) {
         self.authorizer = authorizer;
     }
-
 
     /// Lists all groups of this coordinator.
     pub fn list(&self) -> impl Iterator<Item = GroupListing> + '_ {
@@ -204,7 +203,7 @@ impl Coordinator {
                 self.open.pass_over(key.group, &place);
                 match value {
                     Some(value) => {
-                        let committed = stored::committed(value)?;
+                        let committed = records::committed(value)?;
                         let offsets = &mut self.group_mut(key.group, WallMs(committed.timestamp)).offsets;
                         if !planted(Bug::LoseCommits) || !offsets.contains_key(&place) {
                             offsets.insert(place, committed);
@@ -220,7 +219,7 @@ impl Coordinator {
                 }
             }
             Key::Group(key) => match value {
-                Some(value) => stored::restore(self.group_mut(key.group, WallMs(0)), value)?,
+                Some(value) => records::restore(self.group_mut(key.group, WallMs(0)), value)?,
                 // Keep the offsets. They have their own records, and survive a change of the group's protocol.
                 None => {
                     if let Some(group) = self.groups.get_mut(key.group) {
@@ -253,7 +252,7 @@ impl Coordinator {
         match (Key::read(key)?, value) {
             (Key::Offset(key), Some(value)) => {
                 let place = (key.topic.to_owned(), key.partition);
-                self.open.keep(producer, key.group, place, stored::committed(value)?);
+                self.open.keep(producer, key.group, place, records::committed(value)?);
                 Ok(ReplayOutcome::Applied)
             }
             _ => self.replay(key, value),
@@ -279,7 +278,7 @@ impl Coordinator {
         }
         let damaged = self.groups.values_mut().filter_map(|g| g.repair().then(|| g.name.clone())).collect();
         self.groups.retain(|_, g| !g.is_nothing());
-        let (groups, mut desk) = self.desk(now, &mut out);
+        let (groups, mut desk) = self.groups_and_context(now, &mut out);
         for (name, group) in groups {
             for member in group.members.values_mut() {
                 *desk.member_bytes += member.bytes();
@@ -306,7 +305,7 @@ impl Coordinator {
             return out.push(Effect::Answer(token, answer));
         }
         let Some(ask) = self.admit(now, token, ask, out) else { return };
-        let Some(ask) = self.across(now, token, ask, out) else { return };
+        let Some(ask) = self.handle_classic_in_consumer_group(now, token, ask, out) else { return };
         match ask {
             GroupRequest::ConsumerHeartbeat(ask) => self.consumer_heartbeat(now, token, &ask, out),
             GroupRequest::ShareHeartbeat(request) => self.share_heartbeat(now, token, &request, out),
@@ -320,14 +319,14 @@ impl Coordinator {
             }
             GroupRequest::Join(ask) => self.join(now, token, &ask, out),
             GroupRequest::Sync(ask) => {
-                let (groups, mut desk) = self.desk(now, out);
+                let (groups, mut desk) = self.groups_and_context(now, out);
                 match groups.get_mut(&ask.who.group) {
                     Some(group) => group.sync(token, ask, &mut desk),
                     None => desk.answer(token, GroupResponse::Sync(Err(GroupError::UnknownMemberId))),
                 }
             }
             GroupRequest::Heartbeat(who) => {
-                let (groups, mut desk) = self.desk(now, out);
+                let (groups, mut desk) = self.groups_and_context(now, out);
                 let group = groups.get_mut(&who.group).ok_or(GroupError::UnknownMemberId);
                 let result = group.and_then(|group| group.heartbeat(&who, &mut desk));
                 desk.answer(token, GroupResponse::Heartbeat(result));
@@ -379,7 +378,7 @@ impl Coordinator {
             }
             self.group_mut(name, now.wall);
         }
-        let (groups, mut desk) = self.desk(now, out);
+        let (groups, mut desk) = self.groups_and_context(now, out);
         groups.get_mut(name).expect("it exists").join(token, ask, &mut desk);
     }
 
@@ -391,7 +390,7 @@ impl Coordinator {
         members: Vec<LeavingMember>,
         out: &mut Vec<Effect>,
     ) {
-        let (groups, mut desk) = self.desk(now, out);
+        let (groups, mut desk) = self.groups_and_context(now, out);
         let answer = match groups.get_mut(name) {
             Some(group) => group.leave(members, &mut desk),
             None => {
@@ -423,7 +422,7 @@ impl Coordinator {
             return;
         }
         self.group_mut(name, now.wall);
-        let (groups, mut desk) = self.desk(now, out);
+        let (groups, mut desk) = self.groups_and_context(now, out);
         groups.get_mut(&ask.who.group).expect("it exists").commit(token, ask, &mut desk);
     }
 
@@ -452,7 +451,7 @@ impl Coordinator {
                 self.stepped(now, token, &group, step, result, out)
             }
             AfterAppend::Assigned { group, generation, assignments } => {
-                let (groups, mut desk) = self.desk(now, out);
+                let (groups, mut desk) = self.groups_and_context(now, out);
                 if let Some(group) = groups.get_mut(&group) {
                     group.assigned(generation, assignments, result, &mut desk);
                 }
@@ -519,7 +518,7 @@ impl Coordinator {
     }
 
     fn classic_time_is_over(&mut self, now: Now, at: Instant, timer: Timer, out: &mut Vec<Effect>) {
-        let (groups, mut desk) = self.desk(now, out);
+        let (groups, mut desk) = self.groups_and_context(now, out);
         if groups.get(timer.group()).is_some_and(|g| g.is_stepping) {
             // The group is changing its protocol, which cancels this timer. Check again later, in case the change
             // fails.
@@ -559,7 +558,7 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn desk<'a>(
+    pub(super) fn groups_and_context<'a>(
         &'a mut self,
         now: Now,
         out: &'a mut Vec<Effect>,

@@ -16,7 +16,7 @@ use super::response::{Effect, GroupError, GroupResponse, OffsetResult};
 impl Coordinator {
     pub(super) fn delete(&mut self, now: Now, token: Token, name: String, out: &mut Vec<Effect>) {
         let open: Vec<_> = self.open.places(&name).cloned().collect();
-        let (groups, mut desk) = self.desk(now, out);
+        let (groups, mut desk) = self.groups_and_context(now, out);
         let refused = match groups.get(&name) {
             None => Some(GroupError::GroupIdNotFound),
             Some(group) if !group.is_empty() => Some(GroupError::NonEmptyGroup),
@@ -33,8 +33,8 @@ impl Coordinator {
         coming.extend(open);
         let end = end_of(group, coming);
         let records = self.share_states.tombstones(&name).chain(end).collect();
-        let (_, mut desk) = self.desk(now, out);
-        desk.append_ends(records, AfterAppend::Gone { token: Some(token), group: name });
+        let (_, mut desk) = self.groups_and_context(now, out);
+        desk.append_tombstones(records, AfterAppend::Gone { token: Some(token), group: name });
     }
 
     pub(super) fn delete_offsets(
@@ -45,7 +45,7 @@ impl Coordinator {
         partitions: Vec<(String, i32)>,
         out: &mut Vec<Effect>,
     ) {
-        let (groups, mut desk) = self.desk(now, out);
+        let (groups, mut desk) = self.groups_and_context(now, out);
         let Some(group) = groups.get(name).filter(|g| g.share.is_none()) else {
             return desk.answer(token, GroupResponse::DeleteOffsets(Err(GroupError::GroupIdNotFound)));
         };
@@ -66,7 +66,7 @@ impl Coordinator {
         }
         let records = group.tombstones(&gone);
         let group = name.to_owned();
-        desk.append_ends(
+        desk.append_tombstones(
             records,
             AfterAppend::Forgotten { answer: Some((token, results)), group, partitions: gone },
         );
@@ -79,7 +79,7 @@ impl Coordinator {
         // The offsets of an open transaction are not known yet, and share state never expires.
         let in_transactions = self.open.all().map(|(group, _)| group);
         let kept: BTreeSet<String> = in_transactions.chain(self.share_states.groups()).cloned().collect();
-        let (groups, mut desk) = self.desk(now, out);
+        let (groups, mut desk) = self.groups_and_context(now, out);
         let in_use = desk.appends.groups_that_commit();
         for group in groups.values_mut().filter(|g| !g.is_stepping && !kept.contains(&g.name)) {
             let mut old = group.expired(retention, now.wall);
@@ -96,14 +96,14 @@ impl Coordinator {
                 }
                 (group.is_stepping, group.is_deleting) = (true, true);
                 let records = end_of(group, BTreeSet::new());
-                desk.append_ends(records, AfterAppend::Gone { token: None, group: group.name.clone() });
+                desk.append_tombstones(records, AfterAppend::Gone { token: None, group: group.name.clone() });
             } else if !old.is_empty() {
                 let after = AfterAppend::Forgotten {
                     answer: None,
                     group: group.name.clone(),
                     partitions: old.clone(),
                 };
-                desk.append_ends(group.tombstones(&old), after);
+                desk.append_tombstones(group.tombstones(&old), after);
             }
         }
     }
@@ -112,7 +112,7 @@ impl Coordinator {
     pub fn forget_topic(&mut self, now: Now, topic: &str, out: &mut Vec<Effect>) {
         let in_transactions = self.open.all().filter(|(_, (t, _))| t == topic);
         let open: Vec<_> = in_transactions.map(|(group, place)| (group.clone(), place.clone())).collect();
-        let (groups, mut desk) = self.desk(now, out);
+        let (groups, mut desk) = self.groups_and_context(now, out);
         // Include the commits that are still in flight.
         let mut coming = desk.appends.commits_to(topic);
         for (group, place) in open {
@@ -125,7 +125,7 @@ impl Coordinator {
             if !partitions.is_empty() {
                 let partitions: Vec<_> = partitions.into_iter().collect();
                 let records = group.tombstones(&partitions);
-                desk.append_ends(
+                desk.append_tombstones(
                     records,
                     AfterAppend::Forgotten { answer: None, group: group.name.clone(), partitions },
                 );

@@ -168,7 +168,7 @@ impl Coordinator {
         at: Instant,
         out: &mut Vec<Effect>,
     ) {
-        let (groups, cx) = self.desk(now, out);
+        let (groups, cx) = self.groups_and_context(now, out);
         let Some(group) = groups.get_mut(name) else { return };
         let is_stepping = group.is_stepping;
         let Some(managed) = group.managed_mut() else { return };
@@ -186,7 +186,7 @@ impl Coordinator {
         member: &str,
         out: &mut Vec<Effect>,
     ) {
-        let (groups, cx) = self.desk(now, out);
+        let (groups, cx) = self.groups_and_context(now, out);
         let Some(group) = groups.get(name) else { return };
         let Some(managed) = group.managed().filter(|g| g.is_revocation_overdue(member, cx.now)) else {
             return;

@@ -12,10 +12,10 @@ use super::classic::{Group, release};
 use super::context::{AfterAppend, GroupContext};
 use super::limits::{MEMBER_BYTES_MAX, NEW_MEMBER_JOIN};
 use super::member::Member;
+use super::records;
 use super::request::JoinGroupRequest;
 use super::response::{GroupError, GroupResponse, JoinGroupResponse, JoinedMember};
 use super::state::State;
-use super::stored;
 use super::timers::Timer;
 
 impl Group {
@@ -164,7 +164,7 @@ impl Group {
                 answer.leader = old.to_owned();
                 answer.members.clear();
             }
-            let record = stored::group_record(self, None);
+            let record = records::group_record(self, None);
             desk.append(vec![record], AfterAppend::Answer(token, GroupResponse::Join(Ok(answer))));
             return;
         }
@@ -239,7 +239,7 @@ impl Group {
             self.protocol = None;
             self.leader = None;
             self.set_state(State::Empty, desk);
-            let record = stored::group_record(self, None);
+            let record = records::group_record(self, None);
             desk.append(vec![record], AfterAppend::Nothing);
             return;
         }

@@ -25,7 +25,7 @@
 //! | `activity` | ranks groups for the lag metrics |
 //! | `pending_offsets`, `transactions` | transactional offset commits and their completion |
 //! | `timers` | deadlines, which exclude any time that the broker was stalled |
-//! | `stored` | encodes groups and offsets as records |
+//! | `records` | encodes groups and offsets as records |
 //! | `consumer` | the consumer group protocol (KIP-848) |
 //! | `share`, `share_offsets` | share groups (KIP-932), and the requests for their stored delivery state |
 //! | `streams` | streams groups (KIP-1071) |
@@ -61,6 +61,7 @@ mod migrate;
 mod offsets;
 mod pending_offsets;
 mod reconcile;
+mod records;
 mod request;
 mod response;
 mod sessions;
@@ -68,7 +69,6 @@ mod share;
 mod share_offsets;
 mod state;
 mod steps;
-mod stored;
 mod streams;
 mod sync;
 mod timers;

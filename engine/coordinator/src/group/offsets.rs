@@ -10,7 +10,7 @@ use super::managed::Record;
 use super::request::{CommitOffset, OffsetCommitRequest};
 use super::response::{Effect, GroupError, GroupResponse, OffsetAndMetadata, OffsetResult};
 use super::state::State;
-use super::{pending_offsets, stored};
+use super::{pending_offsets, records};
 
 impl Coordinator {
     /// Lists the committed offsets as group, topic, partition and offset.
@@ -47,7 +47,7 @@ impl Group {
             let result = self.admit(&offset, desk);
             results.push(result);
             if result.is_ok() {
-                records.push(stored::offset_record(&self.name, &offset, desk.wall, expires));
+                records.push(records::offset_record(&self.name, &offset, desk.wall, expires));
                 kept.push(offset);
             }
         }
@@ -151,7 +151,7 @@ impl Group {
     pub(super) fn tombstones(&self, partitions: &[(String, i32)]) -> Vec<Record> {
         partitions
             .iter()
-            .map(|(topic, partition)| stored::offset_tombstone(&self.name, topic, *partition))
+            .map(|(topic, partition)| records::offset_tombstone(&self.name, topic, *partition))
             .collect()
     }
 }

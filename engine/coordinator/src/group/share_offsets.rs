@@ -235,7 +235,7 @@ impl Coordinator {
         if updates.records.is_empty() {
             return self.share_state_appended(&[], response, Ok(()), out);
         }
-        let (_, mut cx) = self.desk(now, out);
+        let (_, mut cx) = self.groups_and_context(now, out);
         cx.append(updates.records, AfterAppend::ShareState { staged: updates.partitions, response });
     }
 

@@ -37,7 +37,7 @@ impl Coordinator {
             return Some(request);
         }
         let waiting_bytes = self.waiting_bytes;
-        let (groups, mut cx) = self.desk(now, out);
+        let (groups, mut cx) = self.groups_and_context(now, out);
         let Some(group) = groups.get_mut(request.group()).filter(|g| g.is_stepping) else {
             return Some(request);
         };
@@ -90,10 +90,10 @@ impl Coordinator {
         let records: Vec<_> = step.changes.iter().filter_map(|change| change.to_record(name)).collect();
         if !records.is_empty() {
             self.group_mut(name, now.wall).is_stepping = true;
-            let (_, mut cx) = self.desk(now, out);
+            let (_, mut cx) = self.groups_and_context(now, out);
             return cx.append(records, AfterAppend::Stepped { token, group: name.to_owned(), step });
         }
-        let (groups, mut cx) = self.desk(now, out);
+        let (groups, mut cx) = self.groups_and_context(now, out);
         let response = token.zip(step.response.take());
         if let Some(group) = groups.get_mut(name) {
             apply_step(name, group, step, &mut cx);
@@ -111,7 +111,7 @@ impl Coordinator {
         result: Result<(), GroupError>,
         out: &mut Vec<Effect>,
     ) {
-        let (groups, mut cx) = self.desk(now, out);
+        let (groups, mut cx) = self.groups_and_context(now, out);
         let group = groups.get_mut(name).expect("a group with a step in flight is kept");
         group.is_stepping = false;
         let response = token.zip(step.response.take());

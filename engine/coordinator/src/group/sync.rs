@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::classic::Group;
 use super::context::{AfterAppend, GroupContext};
 use super::limits::ASSIGNED_BYTES_MAX;
+use super::records;
 use super::request::{MemberRef, SyncGroupRequest};
 use super::response::{GroupError, GroupResponse, SyncGroupResponse};
 use super::state::State;
-use super::stored;
 
 impl Group {
     /// Handles SyncGroup. The leader's request carries the assignments of all members.
@@ -58,7 +58,7 @@ impl Group {
                         return Err(GroupError::CoordinatorNotAvailable);
                     }
                     self.is_writing = true;
-                    let record = stored::group_record(self, Some(&ask.assignments));
+                    let record = records::group_record(self, Some(&ask.assignments));
                     let (group, generation) = (self.name.clone(), self.generation);
                     let assignments = ask.assignments;
                     desk.append(vec![record], AfterAppend::Assigned { group, generation, assignments });

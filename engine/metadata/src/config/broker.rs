@@ -23,7 +23,7 @@ use super::roles::{self, ProcessRoles};
 use super::security::SecuritySettings;
 use super::share::ShareSettings;
 use super::streams::StreamsSettings;
-pub use super::tables::{check_of_listener, def, defs, of_our_own};
+pub use super::tables::{check_of_listener, def, defs, ringlog_specific_defs};
 use super::topic::{self, TopicSettings};
 use super::transaction::TransactionSettings;
 use super::{interbroker_security, security_values, store_reload, tables};
@@ -157,7 +157,7 @@ impl BrokerSettings {
                 let def = tables::find(name, value)?;
                 let value = value.trim().to_owned();
                 def.check(&value)?;
-                let name = match def.other_name_of {
+                let name = match def.alias_of {
                     None => def.name,
                     // Skip an alias if the main name is also set, or if it is `broker.id=-1`, which means unset in
                     // Kafka.
@@ -285,7 +285,7 @@ impl BrokerSettings {
     #[must_use]
     pub fn given(&self, name: &str) -> Option<ConfiguredValue> {
         let def = match def(name)? {
-            Def { other_name_of: Some(main), .. } => def(main)?,
+            Def { alias_of: Some(main), .. } => def(main)?,
             def => def,
         };
         if let Some(given) = self.given.get(def.name).and_then(|list| list.first()) {
@@ -320,7 +320,7 @@ impl BrokerSettings {
     #[must_use]
     pub fn describe(&self) -> Vec<DescribedSetting> {
         let known = defs().iter().map(|def| {
-            let main = def.other_name_of.unwrap_or(def.name);
+            let main = def.alias_of.unwrap_or(def.name);
             let default =
                 def.default.map(|value| ConfiguredValue { value: value.to_owned(), origin: Origin::Default });
             let set = self.given.get(main).into_iter().flatten().cloned();

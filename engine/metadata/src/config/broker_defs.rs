@@ -47,7 +47,7 @@ pub(super) const DEFS: &[Def] = &[
         .support(OWN_THREADS),
     Def::new("broker.id", Kind::Int(-1, NODE_ID_MAX), Some("-1"), "Legacy alias of node.id. -1 means unset.")
         .fixed()
-        .other_name_of("node.id"),
+        .alias_of("node.id"),
     Def::new(super::roles::MAINTENANCE, Kind::Bool, Some("false"), "Ringlog only. Moves all leadership off this broker, \
         except where no other replica can lead. It can only be set dynamically, for one broker."),
     Def::new("broker.rack", Kind::Text, None, "This broker's rack, which is reported to clients. A partition's replicas are placed in different \
@@ -301,7 +301,7 @@ pub(super) const DEFS: &[Def] = &[
     Def::new("log.dir", Kind::Text, Some("data"), "Alias of log.dirs.")
         .fixed()
         .refuse(refuse_no_directory)
-        .other_name_of("log.dirs"),
+        .alias_of("log.dirs"),
     Def::new("log.dirs", Kind::Text, Some("data"), "The data directories, comma-separated. Use one per disk.").fixed().refuse(refuse_no_directory),
     Def::new(
         "log.flush.interval.messages",

@@ -195,7 +195,7 @@ pub struct Def {
     /// Whether the setting can be changed while the broker runs.
     pub dynamic: bool,
     /// The setting that this one is an alias of. That setting wins if both are set.
-    pub other_name_of: Option<&'static str>,
+    pub alias_of: Option<&'static str>,
     /// An extra check beyond type and range, which returns the reason for rejecting a value.
     pub refusal: Option<fn(&str) -> Option<&'static str>>,
 }
@@ -215,7 +215,7 @@ impl Def {
             support: Support::Works,
             synonyms: &[],
             dynamic: true,
-            other_name_of: None,
+            alias_of: None,
             refusal: None,
         }
     }
@@ -225,8 +225,8 @@ impl Def {
         self
     }
 
-    pub(super) const fn other_name_of(mut self, name: &'static str) -> Def {
-        self.other_name_of = Some(name);
+    pub(super) const fn alias_of(mut self, name: &'static str) -> Def {
+        self.alias_of = Some(name);
         self
     }
 

@@ -60,7 +60,7 @@ pub fn page() -> String {
 }
 
 fn write(out: &mut String) -> fmt::Result {
-    let ours = broker::of_our_own();
+    let ours = broker::ringlog_specific_defs();
     let is_ours = |def: &&Def| ours.iter().any(|own| own.name == def.name);
     let kafka: Vec<&Def> = broker::defs().iter().copied().filter(|def| !is_ours(def)).collect();
     let topics: Vec<&Def> = topic::DEFS.iter().collect();

@@ -33,7 +33,7 @@ pub fn defs() -> &'static [&'static Def] {
 
 /// Returns the Ringlog-specific settings, sorted by name.
 #[must_use]
-pub fn of_our_own() -> &'static [Def] {
+pub fn ringlog_specific_defs() -> &'static [Def] {
     ringlog_defs::DEFS
 }
 
@@ -50,7 +50,7 @@ pub fn def(name: &str) -> Option<&'static Def> {
 pub(super) fn find(name: &str, value: &str) -> Result<&'static Def, ConfigError> {
     def(name).ok_or_else(|| {
         let section = |name: &str| name.split_once('.').map(|(section, _)| section.to_owned());
-        let ours = of_our_own().iter().map(|def| def.name);
+        let ours = ringlog_specific_defs().iter().map(|def| def.name);
         let near: Vec<&str> = ours.filter(|ours| section(ours) == section(name)).collect();
         let error = def::unknown(name, value, ALL.iter().map(|def| def.name));
         match error.reason.contains("did you mean") || near.is_empty() {

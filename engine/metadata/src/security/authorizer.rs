@@ -12,7 +12,7 @@ use super::identity::ClientIdentity;
 use crate::{Acl, Operation, PatternType, ResourceType, WILDCARD};
 
 /// The wildcard principal.
-const EVERYBODY: &str = "User:*";
+const WILDCARD_PRINCIPAL: &str = "User:*";
 
 /// Authorizes operations against all ACLs, which are indexed by resource.
 #[derive(Debug, Default)]
@@ -41,7 +41,8 @@ struct Entry {
 
 impl Entry {
     fn is_for(&self, who: &ClientIdentity) -> bool {
-        (self.principal == *who.principal || self.principal == EVERYBODY) && self.hosts.contains(who.address)
+        (self.principal == *who.principal || self.principal == WILDCARD_PRINCIPAL)
+            && self.hosts.contains(who.address)
     }
 
     /// Returns whether this entry applies to the `wanted` operation. Allowing a read or change implies allowing the

@@ -15,7 +15,7 @@ pub trait CredentialStore {
     fn is_password(&self, user: &str, password: &str) -> bool;
 
     /// Returns the SCRAM credential of a user or delegation token. An unknown name gets a dummy credential; see
-    /// [`Credential::of_nobody`].
+    /// [`Credential::for_unknown_user`].
     fn credential(&self, hash: Hash, user: &str, is_token: bool) -> Credential;
 
     /// Verifies an OAuth bearer token and returns its claims.
@@ -127,7 +127,7 @@ impl Login {
 
     /// Returns whether an authentication has started and not yet finished.
     #[must_use]
-    pub fn is_under_way(&self) -> bool {
+    pub fn is_in_progress(&self) -> bool {
         !matches!(self.step, Step::None)
     }
 

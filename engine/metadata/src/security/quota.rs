@@ -16,14 +16,14 @@ use rustc_hash::FxHashMap;
 use crate::{QuotaEntity, QuotaEntityName, QuotaValue, Quotas};
 
 /// The burst allowance: how far usage may run ahead of the quota without throttling.
-const AHEAD: Duration = Duration::from_secs(1);
+const BURST_ALLOWANCE: Duration = Duration::from_secs(1);
 
 /// The maximum debt that a client can accumulate.
-const OWED_MAX: Duration = Duration::from_hours(1);
+const QUOTA_DEBT_MAX: Duration = Duration::from_hours(1);
 
 /// The maximum debt for the request time quota. Without this lower cap, a stall of the core would be charged to the
 /// client that it was serving.
-const OWED_OF_TIME_MAX: Duration = Duration::from_secs(2);
+const REQUEST_TIME_DEBT_MAX: Duration = Duration::from_secs(2);
 
 /// The maximum delay for a new connection. A connection that would wait longer is closed (KIP-612).
 const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -134,7 +134,7 @@ impl Meter {
         let cost = (amount / self.rate * 1e9) as u64;
         let due = |before: u64| before.max(now.0).saturating_add(cost).min(now.after(self.owed_max).0);
         let before = self.due.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(due(before)));
-        Duration::from_nanos(due(before.unwrap_or_default()) - now.0).saturating_sub(AHEAD)
+        Duration::from_nanos(due(before.unwrap_or_default()) - now.0).saturating_sub(BURST_ALLOWANCE)
     }
 }
 
@@ -153,7 +153,7 @@ impl Meters {
         if meters.len() >= METERS_MAX {
             meters.retain(|_, meter| Arc::strong_count(meter) > 1);
         }
-        let owed_max = if quota == Quota::Requests { OWED_OF_TIME_MAX } else { OWED_MAX };
+        let owed_max = if quota == Quota::Requests { REQUEST_TIME_DEBT_MAX } else { QUOTA_DEBT_MAX };
         meters
             .entry(key)
             .or_insert_with(|| Arc::new(Meter { rate, owed_max, due: AtomicU64::new(0) }))

@@ -6,7 +6,7 @@
 //! task needs glommio. Without `--wrap`, the wrapper would never run, so executors refuse to start.
 //!
 //! glommio is suspended in the middle of a call meanwhile, so the core's tasks may use its rings, timers and tasks
-//! only through [`unattended`]. On a core without its own ring (`fallback`), the wrapper only keeps glommio from
+//! only through [`run_on_glommio`]. On a core without its own ring (`fallback`), the wrapper only keeps glommio from
 //! sleeping.
 
 use std::any::Any;
@@ -54,11 +54,11 @@ pub(super) fn is_at_work() -> bool {
 
 /// Runs a blocking call on one of glommio's helper threads.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    unattended(async move { glommio::executor().spawn_blocking(work).await }).await
+    run_on_glommio(async move { glommio::executor().spawn_blocking(work).await }).await
 }
 
 /// Runs a file operation as a glommio task. The operation runs to completion even if the returned future is dropped.
-pub(crate) async fn unattended<T: 'static>(work: impl Future<Output = T> + 'static) -> T {
+pub(crate) async fn run_on_glommio<T: 'static>(work: impl Future<Output = T> + 'static) -> T {
     let (tell, told) = oneshot::channel();
     let under_way = InFlightGuard::begin();
     let job = async move {

@@ -46,7 +46,7 @@ use std::time::{Duration, Instant};
 pub use counters::IoCounter;
 use epoll::Epoll;
 pub(crate) use file_op::FileOp;
-pub(crate) use glommio_bridge::{host, is_linked, unattended};
+pub(crate) use glommio_bridge::{host, is_linked, run_on_glommio};
 pub use kind::{IoUringUnavailable, RingKind, probe_io_uring};
 use ops::Op;
 pub use ops::Readiness;
@@ -138,7 +138,7 @@ impl Ring {
             wakes: RefCell::new(wake_reader),
         });
         tasks::begin(wake_writer, kind == RingKind::Glommio);
-        ring.hear_wakes();
+        ring.arm_wakeup_read();
         HERE.set(Some(ring.clone()));
         Ok(ring)
     }
@@ -184,9 +184,9 @@ impl Ring {
         Some(epoll.borrow_mut())
     }
 
-    fn hear_wakes(&self) {
+    fn arm_wakeup_read(&self) {
         if self.has_uring() {
-            tasks::with_wakes(|event| self.uring().hear_wakes(event));
+            tasks::with_wakes(|event| self.uring().arm_wakeup_read(event));
         }
     }
 
@@ -267,7 +267,7 @@ impl Ring {
                 CompletionTarget::Guest => glommio_bridge::call(),
                 CompletionTarget::Tasks => {
                     tasks::take_woken();
-                    self.hear_wakes();
+                    self.arm_wakeup_read();
                 }
                 CompletionTarget::Op(slot) => ops::complete(&self.ops, slot, result),
                 CompletionTarget::Send(slot) => self.pinned.release(slot, result),

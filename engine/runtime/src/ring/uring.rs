@@ -147,7 +147,7 @@ impl Uring {
     }
 
     /// Arms a one-shot read that completes when another thread wakes a task.
-    pub(super) fn hear_wakes(&mut self, event: BorrowedFd<'_>) {
+    pub(super) fn arm_wakeup_read(&mut self, event: BorrowedFd<'_>) {
         let count = (&raw mut *self.wakes).cast();
         let read = opcode::Read::new(Fd(event.as_raw_fd()), count, size_of::<u64>() as u32).build();
         // SAFETY: the buffer is boxed and lives as long as the ring.
@@ -199,7 +199,7 @@ impl Uring {
             self.fill();
             let result = match wait {
                 _ if !self.queue.is_empty() => self.ring.submit(),
-                None if self.has_nothing_to_say() => Ok(0),
+                None if self.can_skip_enter() => Ok(0),
                 None => self.ring.submit(),
                 Some(limit) => self.wait(limit),
             };
@@ -223,7 +223,7 @@ impl Uring {
     }
 
     /// Returns whether the system call can be skipped, because there is nothing to submit or collect.
-    fn has_nothing_to_say(&mut self) -> bool {
+    fn can_skip_enter(&mut self) -> bool {
         let asked = self.ring.submission();
         asked.is_empty() && !asked.taskrun() && !asked.cq_overflow()
     }

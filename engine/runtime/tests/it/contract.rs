@@ -1,4 +1,4 @@
-//! Runs the contract tests of `engine::io::Disk` on a real file system, with every I/O backend.
+//! Runs the contract tests of `base::io::Disk` on a real file system, with every I/O backend.
 
 use runtime::executor::{ExecutorSettings, RingKind};
 use runtime::{DiskSettings, RingDisk};

@@ -1,4 +1,4 @@
-//! Integration tests of files, buffers and I/O backends on a real disk. `large_pages` and `power_loss` are separate
+//! Integration tests of files, buffers and I/O backends on a real disk. `huge_pages` and `power_loss` are separate
 //! binaries, because they change process-wide or machine-wide state.
 
 #[path = "../common/mod.rs"]
@@ -8,4 +8,4 @@ mod flushes;
 mod page_cache;
 mod pool;
 mod stress;
-mod turns;
+mod time_slices;

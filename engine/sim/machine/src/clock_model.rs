@@ -28,7 +28,7 @@ impl ClockModel {
 impl World {
     /// Resets the model for a new incarnation. Returns whether it distrusts the wall clock and uses the persisted
     /// time.
-    pub fn begin_life(&self, synchronised: bool) -> bool {
+    pub fn begin_incarnation(&self, synchronised: bool) -> bool {
         let (believed, recalled) = self.belief_at_start(synchronised);
         self.inner.belief.set(believed);
         recalled
@@ -61,7 +61,7 @@ impl World {
 
     /// Returns the earliest and latest time that the broker may trust, in ms. A forward jump during this incarnation
     /// is ignored, but after a day of uptime the broker may have accepted it as steady.
-    pub fn believable(&self) -> (i64, i64) {
+    pub fn trusted_time_range(&self) -> (i64, i64) {
         let ClockModel { born, least, most } = self.inner.belief.get();
         let now = self.now();
         let passed_ms = (now.mono.0 / 1_000_000) as i64;

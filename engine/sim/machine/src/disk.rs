@@ -24,7 +24,7 @@ use crate::memory::check_transfer;
 pub use crate::memory::{Buf, Chunk};
 use crate::world::World;
 
-/// The time after which a stalled operation returns a timeout error, as in `store`.
+/// The time after which a stalled operation returns a timeout error, as in `runtime`.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// The probability of a spurious allocation failure with `refuse_memory`, in parts per million. A higher rate would
@@ -207,7 +207,7 @@ impl SimDisk {
         }
         for (file, mark) in files.iter().zip(marks) {
             match &result {
-                Ok(()) if self.world().volume.faults.borrow().lies_of_flush(&file.name, alone) => {}
+                Ok(()) if self.world().volume.faults.borrow().skips_flush(&file.name, alone) => {}
                 Ok(()) => file.inode.borrow_mut().flushed(mark),
                 Err(_) if self.world().volume.faults.borrow().drops_cache => {
                     file.inode.borrow_mut().dropped(mark);
@@ -245,9 +245,9 @@ impl Disk for SimDisk {
         credit.map(|credit| Buf::new(credit, noise))
     }
 
-    fn take_beside(&self, len: usize) -> Buf {
+    fn take_outside_pool(&self, len: usize) -> Buf {
         let noise = self.world().random(|r| r.bits() as u8);
-        Buf::new(self.inner.pool.take_beside(Credits::cost(len)), noise)
+        Buf::new(self.inner.pool.take_outside_pool(Credits::cost(len)), noise)
     }
 
     async fn lease(&self, len: usize) -> Buf {
@@ -351,10 +351,10 @@ impl Disk for SimDisk {
         Ok(if self.world().volume.faults.borrow().cache_rots { chunk.rotten() } else { chunk })
     }
 
-    async fn read_beside(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {
+    async fn read_outside_pool(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {
         let (costs, pool) = (parts.iter().map(|(_, len)| Credits::cost(*len)).collect(), &self.inner.pool);
         let mut chunks = Vec::new();
-        for (credit, &(at, len)) in pool.lease_beside(costs, pool.size()).await.into_iter().zip(parts) {
+        for (credit, &(at, len)) in pool.lease_outside_pool(costs, pool.size()).await.into_iter().zip(parts) {
             chunks.push(self.read_blocks(credit, file, at, len).await);
         }
         chunks
@@ -373,7 +373,7 @@ impl Disk for SimDisk {
         let marks: Vec<u64> = others.iter().map(|f| f.inode.borrow().mark()).collect();
         let flushed = self.flush(file).await;
         for (other, mark) in others.iter().zip(marks) {
-            if flushed.is_ok() && !self.world().volume.faults.borrow().lies_of_flush(&file.name, true) {
+            if flushed.is_ok() && !self.world().volume.faults.borrow().skips_flush(&file.name, true) {
                 other.inode.borrow_mut().flushed_in_place(mark);
             }
         }
@@ -428,7 +428,7 @@ impl Disk for SimDisk {
     }
 
     async fn sync_all(&self, files: &[File]) -> DiskResult<()> {
-        self.storage(|s| s.counters.syncs_of_all += 1);
+        self.storage(|s| s.counters.file_system_syncs += 1);
         let names = self.storage(|s| s.all_names());
         self.world().write_back(self.storage(|s| s.take_dirty_bytes())).await;
         if files.is_empty() {
@@ -512,7 +512,7 @@ impl Disk for SimDisk {
         self.world().sleep(Duration::from_micros(1)).await;
     }
 
-    async fn give_way(&self) {
+    async fn yield_to_writes(&self) {
         crate::runtime::maybe_take_turns(self.world()).await;
     }
 
@@ -572,7 +572,7 @@ impl SimDisk {
             if self.world().random(|r| r.coin()) {
                 self.world().volume.in_flight.borrow_mut().remove(&number);
             }
-            if self.world().volume.faults.borrow().lies_of_write(&file.name) {
+            if self.world().volume.faults.borrow().hides_write_error(&file.name) {
                 return Ok(());
             }
             return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Io, EIO));

@@ -183,7 +183,7 @@ impl Faults {
 
     /// Returns whether the flush of this file is silently skipped. `alone` is false if several files are flushed
     /// together.
-    pub(crate) fn lies_of_flush(&self, name: &FileName, alone: bool) -> bool {
+    pub(crate) fn skips_flush(&self, name: &FileName, alone: bool) -> bool {
         let (name, of_segment) = (name.as_str(), name.as_str().ends_with(".log"));
         match self.lie {
             Some(SilentFault::Flush) => true,
@@ -196,7 +196,7 @@ impl Faults {
     }
 
     /// Returns whether a failed write to this file is reported as successful.
-    pub(crate) fn lies_of_write(&self, name: &FileName) -> bool {
+    pub(crate) fn hides_write_error(&self, name: &FileName) -> bool {
         self.lie == Some(SilentFault::JournalWrite) && is_journal(name.as_str())
     }
 

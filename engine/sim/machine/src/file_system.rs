@@ -37,7 +37,7 @@ pub struct Counters {
     /// Bytes of dirty pages that flushes and file system syncs wrote from the page cache to the device.
     pub bytes_written_back: u64,
     /// Syncs of the whole file system, each of which writes back all dirty pages.
-    pub syncs_of_all: u64,
+    pub file_system_syncs: u64,
     /// File flushes.
     pub flushes: u64,
     /// Waits for the device to make data durable. Flushing several files together counts once.
@@ -417,7 +417,7 @@ impl Storage {
         self.counters.crashes += 1;
         let luck = WriteSurvival::draw(random);
         for (inode, write) in under_way {
-            inode.borrow_mut().write_under_way(write);
+            inode.borrow_mut().record_in_flight_write(write);
         }
         for i in (0..self.unsure.len()).rev() {
             let survives = match luck {

@@ -299,7 +299,7 @@ impl Inode {
     }
 
     /// Records a write that was in flight. Reads do not see it, but parts of it may survive a crash.
-    pub(crate) fn write_under_way(&mut self, write: Write) {
+    pub(crate) fn record_in_flight_write(&mut self, write: Write) {
         self.unsure.push((self.next, Change::Write(write)));
         self.next += 1;
     }

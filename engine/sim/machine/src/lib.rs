@@ -16,6 +16,7 @@
 //! | [`file_system`], `inode` | directory entries and file contents, split into durable and cached state |
 //! | `volume` | one of a machine's disks |
 //! | `memory` | the I/O buffer pool |
+//! | `timer` | a pending wake-up in virtual time |
 //! | `trace` | the event trace and its hash |
 //! | [`faults`] | disk fault configuration |
 //! | `tamper` | disk snapshots, rollback and file corruption |
@@ -47,6 +48,7 @@ pub mod script;
 pub mod sites;
 pub mod start;
 mod tamper;
+mod timer;
 mod trace;
 pub mod universe;
 mod volume;

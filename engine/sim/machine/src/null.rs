@@ -250,7 +250,7 @@ impl Disk for NullDisk {
 
     async fn pause(&self) {}
 
-    async fn give_way(&self) {}
+    async fn yield_to_writes(&self) {}
 
     async fn space(&self) -> DiskResult<DiskSpace> {
         Ok(DiskSpace { free: u64::MAX, total: u64::MAX })

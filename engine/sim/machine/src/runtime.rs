@@ -1,4 +1,4 @@
-//! [`SimRuntime`] implements `engine::io::Runtime` on a [`World`]. Time is virtual, randomness comes from the seed,
+//! [`SimRuntime`] implements `base::io::Runtime` on a [`World`]. Time is virtual, randomness comes from the seed,
 //! and work for a helper thread completes after a short delay.
 
 use std::future::Future;
@@ -96,7 +96,7 @@ impl Runtime for SimRuntime {
         maybe_take_turns(&self.world).await;
     }
 
-    async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+    async fn run_offloaded<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let took = self.world.random(|r| r.within(0..ASIDE_US_MAX));
         self.world.sleep(Duration::from_micros(took)).await;
         work()

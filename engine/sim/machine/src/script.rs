@@ -115,7 +115,12 @@ pub async fn produce(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, b
 
 /// Appends a batch and retries until it is acknowledged, as a producer would. Returns its offset and the number of
 /// attempts.
-pub async fn insist(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, batch: &[u8]) -> (Offset, u32) {
+pub async fn produce_with_retries(
+    world: &World,
+    shard: &Shard<SimDisk>,
+    key: PartitionKey,
+    batch: &[u8],
+) -> (Offset, u32) {
     for tries in 1..2_000 {
         match shard.append(world.now(), key, batch) {
             Ok(appended) => match shard.until_durable(appended.ticket).await {

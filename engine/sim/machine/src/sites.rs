@@ -1,4 +1,4 @@
-//! Decides which rare code paths (`engine::base::Site`) the engine takes in a simulation, and counts how often it
+//! Decides which rare code paths (`base::Site`) the engine takes in a simulation, and counts how often it
 //! takes each.
 //!
 //! Each site is enabled in a quarter of the runs. An enabled site takes its rare path a quarter of the times that it

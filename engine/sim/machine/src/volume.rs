@@ -12,7 +12,7 @@ pub(crate) struct Volume {
     pub(crate) storage: RefCell<Storage>,
     pub(crate) faults: RefCell<Faults>,
     pub(crate) in_flight: RefCell<BTreeMap<u64, InFlightWrite>>,
-    pub(crate) cut_at: Cell<Option<CrashPoint>>,
+    pub(crate) set_crash_point: Cell<Option<CrashPoint>>,
 }
 
 impl Volume {
@@ -21,7 +21,7 @@ impl Volume {
             storage: RefCell::new(Storage::new()),
             faults: RefCell::default(),
             in_flight: RefCell::default(),
-            cut_at: Cell::new(None),
+            set_crash_point: Cell::new(None),
         }
     }
 

@@ -20,6 +20,7 @@ use crate::faults::{CrashPoint, Faults};
 use crate::file_system::{Counters, Storage};
 use crate::inode::PageCorruption;
 use crate::random::Random;
+use crate::timer::Timer;
 use crate::trace::Trace;
 use crate::volume::Volume;
 
@@ -118,34 +119,6 @@ impl Wake for TaskWaker {
                 ready.push(self.task);
             }
         });
-    }
-}
-
-struct Timer {
-    at: u64,
-    number: u64,
-    waker: Waker,
-}
-
-impl PartialEq for Timer {
-    fn eq(&self, other: &Timer) -> bool {
-        self.number == other.number
-    }
-}
-
-impl Eq for Timer {}
-
-impl PartialOrd for Timer {
-    fn partial_cmp(&self, other: &Timer) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Timer {
-    /// Reverses the order, so that the max-heap yields the earliest timer first. Ties go to the timer that was
-    /// created first.
-    fn cmp(&self, other: &Timer) -> std::cmp::Ordering {
-        (other.at, other.number).cmp(&(self.at, self.number))
     }
 }
 
@@ -274,19 +247,19 @@ impl World {
     }
 
     /// Sets the crash point. If the machine reaches that step, it halts and the operation never returns.
-    pub fn cut_at(&self, cut: Option<CrashPoint>) {
-        self.volume.cut_at.set(cut);
+    pub fn set_crash_point(&self, cut: Option<CrashPoint>) {
+        self.volume.set_crash_point.set(cut);
     }
 
-    /// Returns whether the machine halted at the crash point set by [`World::cut_at`]. It runs again only after a
+    /// Returns whether the machine halted at the crash point set by [`World::set_crash_point`]. It runs again only after a
     /// crash.
     #[must_use]
-    pub fn is_cut(&self) -> bool {
+    pub fn is_at_crash_point(&self) -> bool {
         self.inner.is_cut.get()
     }
 
     pub(crate) fn stops_at(&self, here: CrashPoint) -> bool {
-        let stops = self.volume.cut_at.get() == Some(here);
+        let stops = self.volume.set_crash_point.get() == Some(here);
         self.inner.is_cut.set(self.inner.is_cut.get() || stops);
         stops
     }
@@ -362,7 +335,7 @@ impl World {
 
     /// Disables all invariant checks, also after restarts, so that they do not distort measurements of the broker's
     /// work.
-    pub fn check_nothing(&self) {
+    pub fn disable_invariant_checks(&self) {
         self.inner.never_checks.set(true);
         self.inner.checks.borrow_mut().clear();
     }
@@ -403,14 +376,14 @@ impl World {
     }
 
     /// Like [`World::run_until`], but returns `None` if the machine first reaches the crash point set by
-    /// [`World::cut_at`].
+    /// [`World::set_crash_point`].
     ///
     /// # Panics
     /// See [`World::run_until`].
-    pub fn run_until_cut<T: 'static>(&self, main: impl Future<Output = T> + 'static) -> Option<T> {
+    pub fn run_until_crash_point<T: 'static>(&self, main: impl Future<Output = T> + 'static) -> Option<T> {
         let running = self.start(main);
         loop {
-            if self.is_cut() {
+            if self.is_at_crash_point() {
                 return None;
             }
             if let Some(value) = running.take() {
@@ -427,7 +400,7 @@ impl World {
     /// If the simulation takes more than [`STEPS_MAX`] steps.
     pub fn pass(&self, time: Duration) {
         let end = self.inner.clock.get().saturating_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
-        while !self.is_cut() {
+        while !self.is_at_crash_point() {
             if !self.is_ready() && self.next_timer().is_none_or(|at| at > end) {
                 self.inner.clock.set(end);
                 return;
@@ -508,13 +481,13 @@ impl World {
     }
 
     /// Simulates a power loss and replaces the disk with an empty one.
-    pub fn exchange_disk(&self) {
+    pub fn swap_in_empty_disk(&self) {
         self.crash();
         self.volume.storage.replace(Storage::new());
     }
 
     fn stop(&self) {
-        self.inner.volumes.borrow().values().for_each(|volume| volume.cut_at.set(None));
+        self.inner.volumes.borrow().values().for_each(|volume| volume.set_crash_point.set(None));
         self.inner.is_cut.set(false);
         let checks = std::mem::take(&mut *self.inner.checks.borrow_mut());
         drop(checks);

@@ -140,7 +140,7 @@ impl LargeCluster {
         };
         let setup = setup(self.shape.cores, &[("node.id", &REAL.0.to_string())]);
         // Checking the invariants of every core after every step would dominate the run time.
-        world.check_nothing();
+        world.disable_invariant_checks();
         let real =
             self.universe.run_until(0, async move { SimNode::join(&world, (&net, 0), setup, peers).await });
         self.real = Some(real.expect("it starts"));

@@ -172,7 +172,7 @@ impl StubBroker {
                     PeerFrame::Probe.encode()
                 }
                 (None, left) => {
-                    runtime.limited(left, changed).await;
+                    runtime.run_with_timeout(left, changed).await;
                     continue;
                 }
             };

@@ -8,7 +8,9 @@ use base::{Instant, VoterId};
 use cluster::quorum::{
     CommittedMetadata, MetadataCatchUpError, QuorumMember as Part, RaftMessage, Voter, VoterError,
 };
-use metadata::{MetadataRecord, OpenError, Position, QuorumMembership, ReplicaKey, belongs, bind};
+use metadata::{
+    MetadataRecord, OpenError, Position, QuorumMembership, ReplicaKey, bind, read_quorum_membership,
+};
 use sim_machine::PageCorruption;
 use sim_machine::disk::SimDisk;
 use sim_machine::faults::{CrashPoint, StepSide};
@@ -78,8 +80,8 @@ impl Member {
     /// the machine crashes during startup.
     pub(super) fn start(&mut self, founders: &[ReplicaKey]) -> Option<Result<(), OpenError>> {
         let (disk, own, founders) = (self.world.disk(POOL_BYTES), self.key, founders.to_vec());
-        let opened = self.world.run_until_cut(async move {
-            let voters = match belongs(&disk).await? {
+        let opened = self.world.run_until_crash_point(async move {
+            let voters = match read_quorum_membership(&disk).await? {
                 QuorumMembership::Nowhere => {
                     let voters = if founders.contains(&own) { founders } else { Vec::new() };
                     bind(&disk, &voters).await?;
@@ -125,7 +127,7 @@ impl Member {
     pub(super) fn stop_at(&self, step: u64) {
         let side =
             if self.world.random(sim_machine::Random::coin) { StepSide::Before } else { StepSide::After };
-        self.world.cut_at(Some(CrashPoint { step: self.world.persist_steps() + step, side }));
+        self.world.set_crash_point(Some(CrashPoint { step: self.world.persist_steps() + step, side }));
     }
 
     /// Runs the member's pending work at time `now`, in µs. Returns the messages that it sends with their times, and
@@ -140,7 +142,7 @@ impl Member {
         let passed = move |world: &World| now + (world.now().mono.0 - began) / 1_000;
         let (inner, saying) = (world.clone(), said.clone());
         let (told, own) = (std::mem::take(&mut self.told), self.key);
-        let done = world.run_until_cut(async move {
+        let done = world.run_until_crash_point(async move {
             let mut taken = Ok(());
             for news in told {
                 let one = match &mut part {
@@ -202,7 +204,7 @@ impl Member {
 
     /// Gives a stopped member an empty disk, and with it a new identity.
     pub(super) fn exchange(&mut self, key: ReplicaKey) {
-        self.world.exchange_disk();
+        self.world.swap_in_empty_disk();
         (self.key, self.id, self.is_damaged) = (key, key.voter(), false);
     }
 }

@@ -26,7 +26,7 @@ mod voters;
 
 pub use plan::{Act, Plan};
 
-use crate::run::keep::ActSelection;
+use crate::run::act_selection::ActSelection;
 use crate::run::{Outcome, SimulationPlan};
 
 impl SimulationPlan for Plan {

@@ -17,8 +17,8 @@ use super::member::{Input, Member, SettleOutcome};
 use super::plan::{Act, Plan};
 use super::voters::{Voters, other_directory};
 use crate::run::Outcome;
-use crate::run::keep::ActSelection;
-use crate::run::story::Story;
+use crate::run::act_selection::ActSelection;
+use crate::run::event_counts::EventCounts;
 
 /// The range of intervals between a voter's ticks, in µs, as on a busy core.
 const TICK_US: std::ops::Range<u64> = 20_000..70_000;
@@ -54,7 +54,7 @@ struct Run {
     asked: Vec<(usize, Position)>,
     changes: u64,
     now: u64,
-    story: Story,
+    story: EventCounts,
     hash: u64,
     printed: bool,
 }
@@ -78,7 +78,7 @@ impl Run {
             asked: Vec::new(),
             changes: 0,
             now: 0,
-            story: Story::default(),
+            story: EventCounts::default(),
             hash: 0,
             printed,
         }
@@ -427,7 +427,7 @@ impl Run {
         self.heal();
         for member in &mut self.members {
             member.world.faults(|faults| faults.eio_ppm = 0);
-            member.world.cut_at(None);
+            member.world.set_crash_point(None);
             member.busy_until = member.busy_until.min(self.now);
             member.starts_at = member.starts_at.min(self.now);
         }

@@ -75,7 +75,7 @@ impl CompactionModel {
     }
 
     /// Records the earliest and the latest time that the broker may trust.
-    pub(super) fn told_time(&mut self, (earliest, latest): (i64, i64)) {
+    pub(super) fn observe_time(&mut self, (earliest, latest): (i64, i64)) {
         if earliest < self.time {
             self.told.values_mut().for_each(|told| told.since = told.since.min(earliest));
         }

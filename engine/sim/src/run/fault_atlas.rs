@@ -21,7 +21,7 @@ use sim_machine::world::World;
 use storage::journal::{FileHeader, Lane, file_number};
 use storage::log::CorruptRange;
 
-use super::plan::{CorruptionTarget, Rot};
+use super::plan::{CorruptionTarget, OfflineCorruption};
 use super::stored_journal::{SegmentPages, StoredBacklog, core_dirs, covered_files, frames};
 
 /// One in this many journal corruptions hits a page that recovery never reads.
@@ -55,7 +55,7 @@ impl PageLocation {
 
 impl FaultAtlas {
     /// Corrupts a page of the requested kind, if there is one, and describes its location.
-    pub(super) fn damage(&mut self, world: &World, rot: &Rot) -> Option<String> {
+    pub(super) fn damage(&mut self, world: &World, rot: &OfflineCorruption) -> Option<String> {
         let mut random = Random::new(rot.draw);
         let place = match rot.part {
             CorruptionTarget::Journal => journal_page(world, &mut random)?,
@@ -87,7 +87,7 @@ impl FaultAtlas {
     }
 
     /// Returns whether a partition may lose acknowledged records and reuse their offsets.
-    pub(super) fn may_give_again(&self) -> bool {
+    pub(super) fn may_reuse_offsets(&self) -> bool {
         self.checkpoints > 0
     }
 

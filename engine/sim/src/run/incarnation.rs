@@ -45,7 +45,7 @@ impl Machine {
         let mut erred = false;
         for (steps, side) in crash.iter().flat_map(|c| &c.recoveries) {
             let step = self.world.persist_steps() + steps;
-            self.world.cut_at(Some(CrashPoint { step, side: *side }));
+            self.world.set_crash_point(Some(CrashPoint { step, side: *side }));
             let booted = self.boot();
             erred |= self.world.has_errors();
             match booted {
@@ -136,7 +136,8 @@ impl Machine {
     }
 
     fn boot(&mut self) -> Start {
-        self.story.holds_recalled += u64::from(self.world.begin_life(self.scene.settings.clock_synchronised));
+        self.story.clock_distrusted_starts +=
+            u64::from(self.world.begin_incarnation(self.scene.settings.clock_synchronised));
         // Nothing else runs during recovery, so an injected allocation failure would wait forever.
         self.world.faults(|f| {
             f.buggify = Buggify { refuse_memory: false, ..self.scene.buggify };
@@ -146,7 +147,7 @@ impl Machine {
         let hosted: Vec<HostedPartition> = self.topics.iter().map(|t| t.hosted.borrow().clone()).collect();
         let (world, cores, settings) = (self.world.clone(), self.cores, self.scene.settings.clone());
         let cleaner = self.scene.cleaner;
-        let started = self.world.run_until_cut(async move {
+        let started = self.world.run_until_crash_point(async move {
             let disks: Vec<SimDisk> = (0..cores).map(|_| world.disk(POOL_BYTES)).collect();
             let recovered = recover_each(&disks, &hosted, world.now()).await;
             let Recovered { cores, report } = recovered.map_err(|e| format!("recovery: {e}"))?;
@@ -188,7 +189,7 @@ impl Machine {
             let end = shard.bounds(topic.key()).map_or(0, |bounds| bounds.high_watermark.0);
             match self.world.run_until(async move { client.verify(world, shard).await }) {
                 Ok(()) => {}
-                Err(e) if told && end < promised && !torn && !self.atlas.may_give_again() => {
+                Err(e) if told && end < promised && !torn && !self.atlas.may_reuse_offsets() => {
                     return Err(format!("{e}, and offsets from {end} on are given again: {report:?}"));
                 }
                 Err(_) if told && self.atlas.is_suspect(&topic.key()) => topic.given_up.set(true),

@@ -273,15 +273,15 @@ impl Ledger {
     }
 
     /// Resets the high watermark for a new incarnation.
-    pub(crate) fn begin_life(&mut self) {
+    pub(crate) fn begin_incarnation(&mut self) {
         self.high_watermark = 0;
     }
 
     /// Records the earliest and the latest time that the machine may trust.
-    pub(crate) fn told_time(&mut self, times: (i64, i64)) {
+    pub(crate) fn observe_time(&mut self, times: (i64, i64)) {
         self.time_max = self.time_max.max(times.1);
         if let Some(fold) = &mut self.fold {
-            fold.told_time(times);
+            fold.observe_time(times);
         }
     }
 

@@ -12,13 +12,13 @@ use sim_machine::random::Random;
 use sim_machine::world::World;
 use storage::shard::Shard;
 
+use super::act_selection::ActSelection;
 use super::backlog::check_limit;
 use super::durability::awaits_checkpoint;
+use super::event_counts::EventCounts;
 use super::fault_atlas::FaultAtlas;
 use super::incarnation::MachineIncarnation;
-use super::keep::ActSelection;
-use super::plan::{Act, Crash, FaultProfile, MachineSetup, Plan, Rot, StopKind};
-use super::story::Story;
+use super::plan::{Act, Crash, FaultProfile, MachineSetup, OfflineCorruption, Plan, StopKind};
 use super::topic::{CheckResult, Topic};
 use super::{Outcome, maintenance};
 
@@ -48,7 +48,7 @@ pub(super) struct Machine {
     pub(super) topics: Vec<Rc<Topic>>,
     pub(super) cores: u16,
     verdict: Verdict,
-    pub(super) story: Story,
+    pub(super) story: EventCounts,
     /// The injected corruption. It may cause data loss, but the loss must be reported.
     pub(super) atlas: FaultAtlas,
     pub(super) errors: Act,
@@ -81,7 +81,7 @@ impl Machine {
             topics: scene.topics.iter().map(|t| Rc::new(Topic::new(t))).collect(),
             cores: scene.cores,
             verdict: Rc::default(),
-            story: Story::default(),
+            story: EventCounts::default(),
             atlas: FaultAtlas::default(),
             errors: NO_ERRORS,
             awaits_checkpoint: false,
@@ -97,7 +97,7 @@ impl Machine {
             }
             self.world.pass(op.after);
             self.judge()?;
-            if self.world.is_cut() {
+            if self.world.is_at_crash_point() {
                 let Some(next) = self.stopped_by_itself(life)? else { return Ok(()) };
                 life = next;
             }
@@ -243,7 +243,7 @@ impl Machine {
                 world.faults(|f| f.stray_ppm = *ppm);
             }
             Act::StopAt { step, side } => {
-                world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side: *side }));
+                world.set_crash_point(Some(CrashPoint { step: world.persist_steps() + step, side: *side }));
             }
             Act::Crash(_) => {}
         }
@@ -252,8 +252,8 @@ impl Machine {
 
     /// Passes the range of times that the machine may trust to the ledgers.
     pub(super) fn tell_time(&self) {
-        let times = self.world.believable();
-        self.topics.iter().for_each(|t| t.ledger.borrow_mut().told_time(times));
+        let times = self.world.trusted_time_range();
+        self.topics.iter().for_each(|t| t.ledger.borrow_mut().observe_time(times));
     }
 
     pub(super) fn guard(&self, client: impl Future<Output = CheckResult> + 'static) {
@@ -269,12 +269,12 @@ impl Machine {
     fn stop(&mut self, life: &MachineIncarnation, crash: &Crash) -> CheckResult {
         if let Some((steps, side)) = crash.stop {
             let step = self.world.persist_steps() + steps;
-            self.world.cut_at(Some(CrashPoint { step, side }));
+            self.world.set_crash_point(Some(CrashPoint { step, side }));
         }
         if crash.end == StopKind::Close {
             for shard in &life.shards {
                 let (closing, now) = (shard.clone(), self.world.now());
-                match self.world.run_until_cut(async move { closing.close(now).await }) {
+                match self.world.run_until_crash_point(async move { closing.close(now).await }) {
                     Some(Err(error)) if self.scene.weather == FaultProfile::Fair => {
                         return Err(format!("close: {error}"));
                     }
@@ -288,7 +288,7 @@ impl Machine {
         } else if crash.stop.is_some() {
             self.world.pass(STOP_WITHIN);
         }
-        self.story.stops_at_steps += u64::from(self.world.is_cut());
+        self.story.stops_at_steps += u64::from(self.world.is_at_crash_point());
         self.judge()?;
         for shard in &life.shards {
             let stats = shard.stats();
@@ -339,14 +339,14 @@ impl Machine {
         }
     }
 
-    fn rot(&mut self, rot: Option<&Rot>) {
+    fn rot(&mut self, rot: Option<&OfflineCorruption>) {
         let Some(rot) = rot else { return };
         if let Some(place) = self.atlas.damage(&self.world, rot) {
             self.world.note(&[8], || format!("{place} is damaged: {:?}", rot.harm));
         }
     }
 
-    fn finish(mut self) -> Story {
+    fn finish(mut self) -> EventCounts {
         let counters = self.world.counters();
         self.story.writes_lost = counters.writes_lost;
         self.story.writes_torn = counters.writes_torn;

@@ -6,7 +6,7 @@ use sim_machine::disk::SimDisk;
 use sim_machine::world::World;
 use storage::shard::{KnownCorruption, Shard};
 
-use super::story::Story;
+use super::event_counts::EventCounts;
 use super::topic::CheckResult;
 
 /// The polling interval for checking that an ignored clock jump is persisted, and the number of polls allowed. The
@@ -16,7 +16,7 @@ const WRITTEN_WITHIN: u32 = 30;
 
 /// Checks a shard's background work at the end of an incarnation. On a disk that `works`, none of it may fail or find
 /// corruption.
-pub(super) fn judge(shard: &Shard<SimDisk>, works: bool, story: &mut Story) -> CheckResult {
+pub(super) fn judge(shard: &Shard<SimDisk>, works: bool, story: &mut EventCounts) -> CheckResult {
     let (stats, scrub) = (shard.stats(), shard.scrubber().scrub_report());
     story.compactions += stats.compactions;
     story.scrubbed += u64::from(scrub.pass > 0);

@@ -17,9 +17,9 @@
 //! | `durability` | changes of `flush.messages`, and the records that a power loss may take |
 //! | `fault_atlas` | injected disk corruption and the data loss that it may cause |
 //! | `maintenance` | checks of a shard's background work |
-//! | [`story`] | coverage counters, which detect runs that exercised too little |
+//! | [`event_counts`] | coverage counters, which detect runs that exercised too little |
 //! | [`search`] | runs many seeds in parallel |
-//! | [`keep`], [`shrink`] | selects a subset of a plan's actions, and minimizes a failing run |
+//! | [`act_selection`], [`shrink`] | selects a subset of a plan's actions, and minimizes a failing run |
 //!
 //! Invariants after every recovery:
 //! - Each acknowledged batch is at its offset, unchanged and in order. It has its leader epoch and can be found
@@ -31,14 +31,15 @@
 //! - Corruption may lose data, but the loss is always reported.
 //! - Once faults stop, the machine accepts new records.
 
+pub mod act_selection;
 mod backlog;
 pub mod broker;
 pub mod cluster;
 mod compaction_model;
 mod durability;
+pub mod event_counts;
 mod fault_atlas;
 mod incarnation;
-pub mod keep;
 mod ledger;
 mod machine;
 mod maintenance;
@@ -46,17 +47,16 @@ pub mod plan;
 pub mod search;
 pub mod shrink;
 mod stored_journal;
-pub mod story;
 mod topic;
 mod topic_plan;
 pub mod transactions;
 
 use std::time::Duration;
 
-use keep::ActSelection;
+use act_selection::ActSelection;
+use event_counts::EventCounts;
 use plan::Plan;
 use sim_machine::sites::{SiteRates, Sites};
-use story::Story;
 
 /// One act of a plan and the delay before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,7 +73,7 @@ pub struct Outcome {
     /// The failure, if a check failed.
     pub failure: Option<String>,
     /// The counts of the events in the run.
-    pub story: Story,
+    pub story: EventCounts,
     /// A hash of all events and their times, which is equal for identical runs.
     pub hash: u64,
 }
@@ -107,7 +107,7 @@ pub trait SimulationPlan {
         Vec::new()
     }
 
-    /// Sets up the conditions for `event`, a counter of [`Story`] or a buggify site. The plan stays as it is for events
+    /// Sets up the conditions for `event`, a counter of [`EventCounts`] or a buggify site. The plan stays as it is for events
     /// that need no special conditions.
     fn aim_at(&mut self, _event: &str) {}
 

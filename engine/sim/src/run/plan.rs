@@ -111,7 +111,7 @@ pub struct Crash {
     /// If set, the seed for redistributing the partitions over the cores.
     pub spread: Option<u64>,
     /// The corruption to inject while the machine is down.
-    pub rot: Option<Rot>,
+    pub rot: Option<OfflineCorruption>,
 }
 
 impl Crash {
@@ -133,7 +133,7 @@ pub enum CorruptionTarget {
 
 /// Corruption that is injected while the machine is down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rot {
+pub struct OfflineCorruption {
     /// The kind of file to corrupt.
     pub part: CorruptionTarget,
     /// The way in which the page is corrupted.
@@ -301,7 +301,7 @@ impl Plan {
 
     /// Makes the disk skip the operation `lie` while reporting success.
     #[must_use]
-    pub fn lied_to(mut self, lie: SilentFault) -> Plan {
+    pub fn with_silent_fault(mut self, lie: SilentFault) -> Plan {
         self.scene.lie = Some(lie);
         self
     }
@@ -517,7 +517,7 @@ impl Crash {
     }
 }
 
-fn rot(random: &mut Random) -> Rot {
+fn rot(random: &mut Random) -> OfflineCorruption {
     let part = match random.within(0..8) {
         0..3 => CorruptionTarget::Journal,
         3 => CorruptionTarget::Checkpoint,
@@ -530,5 +530,5 @@ fn rot(random: &mut Random) -> Rot {
     } else {
         PageCorruption::ALL.len()
     };
-    Rot { part, harm: PageCorruption::ALL[random.index(kinds)], draw: random.bits() }
+    OfflineCorruption { part, harm: PageCorruption::ALL[random.index(kinds)], draw: random.bits() }
 }

@@ -6,8 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use sim_machine::faults::StepSide;
 
 use super::SimulationPlan;
+use super::event_counts::EventCounts;
 use super::plan::Plan;
-use super::story::Story;
 
 /// A failing seed and its failure message.
 pub type Failure = (u64, String);
@@ -16,7 +16,7 @@ pub type Failure = (u64, String);
 ///
 /// # Errors
 /// The failure message.
-pub fn try_plan(plan: &(impl SimulationPlan + ?Sized)) -> Result<Story, String> {
+pub fn try_plan(plan: &(impl SimulationPlan + ?Sized)) -> Result<EventCounts, String> {
     match catch_unwind(AssertUnwindSafe(|| super::run(plan, None, false))) {
         Ok(outcome) => outcome.failure.map_or(Ok(outcome.story), Err),
         Err(panic) => {
@@ -32,10 +32,10 @@ pub fn search(
     seeds: impl Iterator<Item = u64> + Send,
     jobs: usize,
     goes_on: impl Fn() -> bool + Sync,
-    one: impl Fn(u64) -> Result<Story, String> + Sync,
-) -> (Story, u64, Vec<Failure>) {
+    one: impl Fn(u64) -> Result<EventCounts, String> + Sync,
+) -> (EventCounts, u64, Vec<Failure>) {
     let next = Mutex::new(seeds);
-    let result = Mutex::new((Story::default(), 0, Vec::new()));
+    let result = Mutex::new((EventCounts::default(), 0, Vec::new()));
     let worker = || {
         while goes_on() {
             let seed = next.lock().unwrap_or_else(PoisonError::into_inner).next();
@@ -64,10 +64,10 @@ const AIMED_RUNS_MAX: u64 = 400;
 /// `missing` from `story`, calls `aimed` with the event and further seeds until its minimum is reached. Returns the
 /// events that remain missing.
 pub fn complete_coverage(
-    story: &mut Story,
+    story: &mut EventCounts,
     first_seed: u64,
-    missing: impl Fn(&Story) -> Vec<String>,
-    aimed: impl Fn(&str, u64) -> Story,
+    missing: impl Fn(&EventCounts) -> Vec<String>,
+    aimed: impl Fn(&str, u64) -> EventCounts,
 ) -> Vec<String> {
     let mut seed = first_seed;
     for event in missing(story) {
@@ -86,8 +86,11 @@ pub fn complete_coverage(
 
 /// Runs the first acts of a plan and the following recovery repeatedly, crashing before or after a different disk
 /// modification each time. Returns the summed event counts and the first failure.
-pub fn stop_everywhere(plan: &Plan, one: impl Fn(&Plan) -> Result<Story, String>) -> (Story, Option<String>) {
-    let mut all = Story::default();
+pub fn stop_everywhere(
+    plan: &Plan,
+    one: impl Fn(&Plan) -> Result<EventCounts, String>,
+) -> (EventCounts, Option<String>) {
+    let mut all = EventCounts::default();
     for (recovery, side) in
         [false, true].into_iter().flat_map(|r| [(r, StepSide::Before), (r, StepSide::After)])
     {

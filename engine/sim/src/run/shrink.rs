@@ -1,6 +1,6 @@
 //! Shrinks a failing run by removing the acts that the failure does not need.
 
-use super::keep::ActSelection;
+use super::act_selection::ActSelection;
 
 /// Returns the first line of a failure message without its numbers, so that similar failures compare equal.
 #[must_use]

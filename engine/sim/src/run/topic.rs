@@ -153,7 +153,7 @@ impl Topic {
         if self.producer.is_none() {
             self.unanswered.borrow_mut().clear();
         }
-        self.ledger.borrow_mut().begin_life();
+        self.ledger.borrow_mut().begin_incarnation();
         if power && self.was_relaxed.get() {
             self.ledger.borrow_mut().forgive(awaits_checkpoint);
             self.hosted.borrow_mut().leader_epoch.0 += 1;
@@ -247,7 +247,7 @@ impl Topic {
             let epoch = self.hosted.borrow().leader_epoch;
             let mut bytes = sent.bytes.clone();
             BatchHeader::peek_mut(&mut bytes).expect("a batch has a header").stamp(base, epoch);
-            ledger.told_time(world.believable());
+            ledger.observe_time(world.trusted_time_range());
             ledger.give(base, sent.records, bytes, epoch, sent.time).map_err(|e| format!("{key}: {e}"))?;
             sent.base = Some(base);
         }
@@ -417,7 +417,7 @@ impl Topic {
                 });
                 let bytes = joined::<SimDisk>(&fetched);
                 let mut ledger = self.ledger.borrow_mut();
-                ledger.told_time(world.believable());
+                ledger.observe_time(world.trusted_time_range());
                 ledger.show(began, from, high_watermark, &bytes).map_err(told)?;
             }
             // Retention has deleted this offset meanwhile.

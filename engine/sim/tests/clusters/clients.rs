@@ -72,7 +72,8 @@ impl Cluster {
                 topics: vec![topic],
                 ..Default::default()
             };
-            let bytes = runtime.limited(SOON, connection.call(8, &request)).await?.expect("an answer");
+            let bytes =
+                runtime.run_with_timeout(SOON, connection.call(8, &request)).await?.expect("an answer");
             let response = offset_commit::Response::decode(8, &mut Reader::new(&bytes)).expect("it parses");
             Some(response.topics[0].partitions[0].error_code)
         })
@@ -170,7 +171,7 @@ fn produce_is_not_blocked_by_another_partition_waiting_for_offline_replicas() {
     let runtime = SimRuntime::new(cluster.universe.machine(leader).clone(), true);
     let told = cluster.universe.run_until(leader, async move {
         let answer = connection.receive(wire::ApiKey::Produce, 9, connection.correlation());
-        runtime.limited(SOON, answer).await.map(|answer| answer.is_ok())
+        runtime.run_with_timeout(SOON, answer).await.map(|answer| answer.is_ok())
     });
     assert_eq!(told, Some(true));
 }

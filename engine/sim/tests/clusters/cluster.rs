@@ -2,14 +2,14 @@
 
 #[path = "cluster/audit.rs"]
 mod audit;
+#[path = "cluster/bootstrap.rs"]
+mod bootstrap;
 #[path = "cluster/elections.rs"]
 mod elections;
 #[path = "cluster/failover.rs"]
 mod failover;
 #[path = "cluster/fencing.rs"]
 mod fencing;
-#[path = "cluster/founding.rs"]
-mod founding;
 
 use std::time::Duration;
 
@@ -63,12 +63,12 @@ impl Cluster {
 
     /// Starts a cluster in which the first `founders` machines are the initial voters.
     pub(crate) fn found(seed: u64, founders: usize, machines: usize) -> Cluster {
-        Cluster::found_with(seed, (founders, machines), &[])
+        Cluster::bootstrap_with_settings(seed, (founders, machines), &[])
     }
 
     /// Like `found`, but applies `settings` to every broker and puts each in its own rack: `rack-1`, `rack-2` and so
     /// on.
-    pub(crate) fn found_with(
+    pub(crate) fn bootstrap_with_settings(
         seed: u64,
         (founders, machines): (usize, usize),
         settings: &[(&'static str, &'static str)],
@@ -76,7 +76,7 @@ impl Cluster {
         Cluster::with_cores(seed, founders, vec![2; machines], settings)
     }
 
-    /// Like [`Cluster::found_with`], with the given core count on each machine.
+    /// Like [`Cluster::bootstrap_with_settings`], with the given core count on each machine.
     pub(crate) fn with_cores(
         seed: u64,
         founders: usize,
@@ -103,7 +103,7 @@ impl Cluster {
         let log_dirs = vec![(0..dirs).collect(); machines];
         let universe = Universe::new(seed, machines);
         // Every core is checked after every step, which takes quadratic time.
-        (0..machines).filter(|&m| cores[m] > 4).for_each(|m| universe.machine(m).check_nothing());
+        (0..machines).filter(|&m| cores[m] > 4).for_each(|m| universe.machine(m).disable_invariant_checks());
         let (nodes, directories) = ((0..machines).map(|_| None).collect(), vec![None; machines]);
         let settings = settings.to_vec();
         let mut cluster = Cluster { universe, nodes, directories, founders, settings, cores, log_dirs };
@@ -414,7 +414,7 @@ impl Cluster {
                 Some((told.error_code, told.base_offset))
             };
             // The response may never arrive.
-            SimRuntime::new(world, true).limited(Duration::from_secs(8), send).await.flatten()
+            SimRuntime::new(world, true).run_with_timeout(Duration::from_secs(8), send).await.flatten()
         })
     }
 
@@ -480,7 +480,7 @@ fn acknowledged_records_survive_the_loss_of_any_broker() {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
         cluster.universe.net().faults(|faults| {
-            (faults.refused_ppm, faults.unheard_ppm, faults.slow_ppm) = (50_000, 50_000, 20_000);
+            (faults.refused_ppm, faults.dial_timeout_ppm, faults.slow_ppm) = (50_000, 50_000, 20_000);
             (faults.stalled_ppm, faults.cut_ppm) = (1_000, 1_000);
         });
         let (mut acknowledged, mut gone): (Vec<Acknowledged>, Option<usize>) = (Vec::new(), None);

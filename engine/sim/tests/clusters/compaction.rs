@@ -24,7 +24,7 @@ fn start() -> Cluster {
 }
 
 fn start_on(replicas: &[usize]) -> Cluster {
-    let cluster = Cluster::found_with(
+    let cluster = Cluster::bootstrap_with_settings(
         1,
         (BROKERS, BROKERS),
         &[NO_VERIFICATION, ("log.cleaner.backoff.ms", "100"), ("log.scrub.interval.ms", "86400000")],

@@ -33,7 +33,7 @@ fn create_on(
 /// A cluster with three records on machine 0.
 fn start(brokers: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
     let settings = [settings, &[("offsets.topic.num.partitions", "1")]].concat();
-    let cluster = Cluster::found_with(1191, (brokers, brokers), &settings);
+    let cluster = Cluster::bootstrap_with_settings(1191, (brokers, brokers), &settings);
     create_on(&cluster, 0, SOURCE, ("cleanup.policy", "delete"));
     coordinator(&cluster, "workers");
     for text in ["a", "b", "c"] {

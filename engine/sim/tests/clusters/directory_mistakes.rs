@@ -232,10 +232,13 @@ fn a_power_loss_while_the_counter_advances_makes_no_directory_stale() {
     for (disk, step) in [(0, 1), (1, 1), (2, 1), (0, 2)] {
         for side in [StepSide::Before, StepSide::After] {
             let (node, disk) = (start(), world.log_dir(disk));
-            disk.cut_at(Some(CrashPoint { step: disk.persist_steps() + step, side }));
-            assert_eq!(world.run_until_cut(async move { node.cores[0].record_shutdown().await }), None);
+            disk.set_crash_point(Some(CrashPoint { step: disk.persist_steps() + step, side }));
+            assert_eq!(
+                world.run_until_crash_point(async move { node.cores[0].record_shutdown().await }),
+                None
+            );
             world.crash();
-            disk.cut_at(None);
+            disk.set_crash_point(None);
         }
     }
     start();
@@ -265,7 +268,7 @@ fn a_member_serves_its_data_disk_while_its_metadata_disk_is_lost_and_after_it_re
     let mut fixture = Fixture::member();
     fixture.0.crash(0);
     let (original, id) = (fixture.disk(0).snapshot_disk(), fixture.0.directories[0].expect("a directory"));
-    fixture.disk(0).exchange_disk();
+    fixture.disk(0).swap_in_empty_disk();
     // The IDs of the data directories derive from the XOR of the halves, which this keeps.
     let (high, low) = id.as_u64_pair();
     fixture.0.directories[0] = Some(Uuid::from_u64_pair(!high, !low));

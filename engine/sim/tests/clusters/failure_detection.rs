@@ -17,7 +17,7 @@ fn fill_disk(cluster: &Cluster, machine: usize) {
 }
 
 fn with_orders(seed: u64, settings: &[(&'static str, &'static str)]) -> Cluster {
-    let cluster = Cluster::found_with(seed, (BROKERS, BROKERS), settings);
+    let cluster = Cluster::bootstrap_with_settings(seed, (BROKERS, BROKERS), settings);
     cluster.create_replicated("orders", 3, 3);
     cluster.universe.pass(Duration::from_secs(1));
     assert_eq!(writable_partitions(&cluster), 3);

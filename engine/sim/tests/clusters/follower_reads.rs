@@ -61,7 +61,7 @@ impl Cluster {
 #[test]
 fn consumer_is_redirected_to_the_replica_in_its_rack() {
     for seed in 0..4 {
-        let mut cluster = Cluster::found_with(seed, (BROKERS, BROKERS), &[BY_RACK]);
+        let mut cluster = Cluster::bootstrap_with_settings(seed, (BROKERS, BROKERS), &[BY_RACK]);
         cluster.create_replicated("orders", 1, 3);
         assert_eq!(cluster.produce("orders", "first"), Some(0));
         let leader = cluster.leader("orders").expect("somebody leads");
@@ -88,7 +88,7 @@ fn consumer_is_redirected_to_the_replica_in_its_rack() {
 
 #[test]
 fn leader_serves_all_consumers_without_a_replica_selector() {
-    let cluster = Cluster::found_with(1, (BROKERS, BROKERS), &[("replica.selector.class", "")]);
+    let cluster = Cluster::bootstrap_with_settings(1, (BROKERS, BROKERS), &[("replica.selector.class", "")]);
     cluster.create_replicated("orders", 1, 3);
     assert_eq!(cluster.produce("orders", "first"), Some(0));
     let leader = cluster.leader("orders").expect("somebody leads");

@@ -54,7 +54,7 @@ fn replace_disks(is_healthy: impl Fn(&Cluster, usize) -> bool) {
         cluster.universe.pass(SETTLED);
         cluster.crash(0);
         for (machine, topic) in ["a", "b", "c"].into_iter().enumerate() {
-            cluster.universe.machine(machine).exchange_disk();
+            cluster.universe.machine(machine).swap_in_empty_disk();
             cluster.give_directory(machine);
             cluster.start_all();
             let has_healed = (0..2000).any(|_| {

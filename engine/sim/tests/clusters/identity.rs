@@ -55,7 +55,7 @@ fn with_one_record(founders: usize, machines: usize) -> Cluster {
 
 fn replace_first_disk(cluster: &mut Cluster) {
     cluster.kill(0);
-    cluster.universe.machine(0).exchange_disk();
+    cluster.universe.machine(0).swap_in_empty_disk();
     cluster.give_directory(0);
     let starting = start(cluster, 0, id(0), cluster.peers_of(0));
     cluster.universe.pass(WHOLE);
@@ -158,7 +158,7 @@ fn a_sole_initial_voter_waits_for_its_bootstrap_servers_and_rejoins_their_cluste
     let mut cluster = with_one_record(1, BROKERS);
     (0..BROKERS).for_each(|machine| cluster.universe.net().close_port(machine, true));
     cluster.kill(0);
-    cluster.universe.machine(0).exchange_disk();
+    cluster.universe.machine(0).swap_in_empty_disk();
     cluster.give_directory(0);
     let peers = PeerSetup { bootstrap: (1..BROKERS).map(Net::address).collect(), ..cluster.peers_of(0) };
     let starting = start(&cluster, 0, id(0), peers);

@@ -200,7 +200,7 @@ fn broker_with_a_replaced_disk_leaves_every_isr() {
         };
         assert_eq!(send(&cluster, "before"), [Some(0); 4], "seed {seed}");
         cluster.kill(machine);
-        cluster.universe.machine(machine).exchange_disk();
+        cluster.universe.machine(machine).swap_in_empty_disk();
         cluster.give_directory(machine);
         cluster.start_all();
         cluster.universe.pass(WHOLE);
@@ -223,7 +223,7 @@ fn disk_replaced_during_a_full_outage_does_not_produce_an_empty_leader() {
             assert_eq!(cluster.produce_to("orders", partition, "order"), Some(0), "seed {seed}");
         }
         (0..=FOURTH).for_each(|machine| cluster.crash(machine));
-        cluster.universe.machine(FOURTH).exchange_disk();
+        cluster.universe.machine(FOURTH).swap_in_empty_disk();
         cluster.give_directory(FOURTH);
         cluster.start_all();
         cluster.universe.pass(WHOLE);

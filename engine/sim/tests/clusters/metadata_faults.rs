@@ -339,7 +339,7 @@ fn a_repair_does_not_make_an_empty_replacement_wait_for_a_lost_voter() {
     // Four of seven voters are a quorum without the replaced, the corrupt and the lost one.
     let mut cluster = Cluster::found(13, 7, 7);
     (0..7).for_each(|machine| cluster.kill(machine));
-    cluster.universe.machine(0).exchange_disk();
+    cluster.universe.machine(0).swap_in_empty_disk();
     cluster.give_directory(0);
     cluster.universe.machine(1).remove_file("meta/quorum");
     let mut starting = begin_start(&cluster, &[0, 1]);
@@ -422,7 +422,7 @@ fn a_lone_survivor_serves_its_records_read_only_and_after_recovery_takes_replace
     start(&mut cluster, &[0]);
     assert_eq!(values(&cluster, "orders"), ["first"]);
     for machine in 1..3 {
-        cluster.universe.machine(machine).exchange_disk();
+        cluster.universe.machine(machine).swap_in_empty_disk();
         cluster.give_directory(machine);
     }
     start(&mut cluster, &[1, 2]);

@@ -128,7 +128,7 @@ fn replacing_the_disk_of_the_only_in_sync_replica_leaves_no_clean_leader() {
         assert_eq!(cluster.produce("orders", "the only copy"), Some(0));
         cluster.kill(OBSERVER);
         cluster.universe.pass(SETTLED);
-        cluster.universe.machine(OBSERVER).exchange_disk();
+        cluster.universe.machine(OBSERVER).swap_in_empty_disk();
         cluster.give_directory(OBSERVER);
         cluster.start_all();
         cluster.universe.pass(WHOLE);

@@ -27,7 +27,7 @@ impl Cluster {
     }
 
     /// Lists the reassignments in progress, each as its replicas, adding replicas and removing replicas.
-    fn on_their_way(&self, machine: usize) -> Vec<(Vec<i32>, Vec<i32>, Vec<i32>)> {
+    fn list_ongoing_reassignments(&self, machine: usize) -> Vec<(Vec<i32>, Vec<i32>, Vec<i32>)> {
         self.ask(machine, async move |connection| {
             let bytes = connection.call(0, &list::Request::default()).await.expect("an answer");
             let response = list::Response::decode(0, &mut Reader::new(&bytes)).expect("it parses");
@@ -76,7 +76,11 @@ fn replicas_added_under_load_survive_the_loss_of_the_original_broker() {
         );
         written.extend(cluster.write("orders", 20, "meanwhile"));
         cluster.universe.pass(SETTLED);
-        assert_eq!((cluster.on_their_way(first), cluster.in_sync("orders")), (vec![], 3), "seed {seed}");
+        assert_eq!(
+            (cluster.list_ongoing_reassignments(first), cluster.in_sync("orders")),
+            (vec![], 3),
+            "seed {seed}"
+        );
         cluster.kill(first);
         cluster.universe.pass(SETTLED);
         written.extend(cluster.write("orders", 3, "without it"));
@@ -122,11 +126,15 @@ fn reassignment_is_listed_and_can_be_cancelled() {
     assert_eq!(cluster.reassign(third, "orders", Some(&[there])), ErrorCode::None);
     cluster.universe.pass(SETTLED);
     let expected = (vec![id(there), id(here)], vec![id(there)], vec![id(here)]);
-    assert_eq!(cluster.on_their_way(third), [expected], "it waits for a broker that is not there");
+    assert_eq!(
+        cluster.list_ongoing_reassignments(third),
+        [expected],
+        "it waits for a broker that is not there"
+    );
     assert_eq!(cluster.reassign(third, "orders", None), ErrorCode::None);
     cluster.start_all();
     cluster.universe.pass(WHOLE);
-    assert_eq!((cluster.on_their_way(there), cluster.leader("orders")), (vec![], Some(here)));
+    assert_eq!((cluster.list_ongoing_reassignments(there), cluster.leader("orders")), (vec![], Some(here)));
     assert_eq!(cluster.read("orders"), written);
 }
 
@@ -148,7 +156,11 @@ fn reassignment_completes_despite_the_failure_of_any_broker() {
         cluster.start_all();
         cluster.universe.pass(WHOLE);
         written.extend(cluster.write("orders", 3, "behind"));
-        assert_eq!((cluster.on_their_way(leader), cluster.in_sync("orders")), (vec![], 2), "seed {seed}");
+        assert_eq!(
+            (cluster.list_ongoing_reassignments(leader), cluster.in_sync("orders")),
+            (vec![], 2),
+            "seed {seed}"
+        );
         assert_eq!(cluster.read("orders"), written, "seed {seed}");
     }
 }
@@ -173,7 +185,7 @@ fn offsets_topic_gains_replicas_as_brokers_join() {
     cluster.start_all();
     cluster.universe.pass(Duration::from_secs(60));
     assert_eq!(replicas(&cluster), [(3, 3)]);
-    assert_eq!(cluster.on_their_way(here), []);
+    assert_eq!(cluster.list_ongoing_reassignments(here), []);
 }
 
 #[test]
@@ -209,10 +221,10 @@ fn new_replica_respects_the_replication_throttle() {
     let all: Vec<usize> = (0..BROKERS).map(|at| (here + at) % BROKERS).collect();
     assert_eq!(cluster.reassign(here, "orders", Some(&all)), ErrorCode::None);
     cluster.universe.pass(Duration::from_secs(30));
-    assert_eq!((cluster.on_their_way(here).len(), cluster.in_sync("orders")), (1, 1));
+    assert_eq!((cluster.list_ongoing_reassignments(here).len(), cluster.in_sync("orders")), (1, 1));
     throttle(OPERATION_DELETE, None);
     cluster.universe.pass(SETTLED);
-    assert_eq!((cluster.on_their_way(here), cluster.in_sync("orders")), (vec![], 3));
+    assert_eq!((cluster.list_ongoing_reassignments(here), cluster.in_sync("orders")), (vec![], 3));
 }
 
 #[test]

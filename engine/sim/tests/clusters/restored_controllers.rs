@@ -94,7 +94,7 @@ fn empty_controllers_join_the_recovered_cluster_or_go_offline_if_they_started_be
     let replace_controllers = |cluster: &mut Cluster| {
         for machine in BROKERS..BROKERS + 3 {
             cluster.kill(machine);
-            cluster.universe.machine(machine).exchange_disk();
+            cluster.universe.machine(machine).swap_in_empty_disk();
             cluster.give_directory(machine);
         }
         start_role(cluster, "controller");

@@ -17,7 +17,7 @@ use crate::roles::start_isolated;
 fn unmount(cluster: &mut Cluster, machine: usize) -> impl FnOnce(&mut Cluster) + use<> {
     cluster.kill(machine);
     let (disk, directory) = (cluster.universe.machine(machine).snapshot_disk(), cluster.directories[machine]);
-    cluster.universe.machine(machine).exchange_disk();
+    cluster.universe.machine(machine).swap_in_empty_disk();
     cluster.give_directory(machine);
     move |cluster| {
         cluster.kill(machine);

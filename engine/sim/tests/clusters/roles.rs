@@ -106,7 +106,7 @@ fn dedicated_controllers_survive_failovers_a_replaced_disk_and_an_outage() {
     cluster.universe.pass(WHOLE);
     assert_eq!(cluster.produce("orders", "second"), Some(1));
 
-    cluster.universe.machine(active).exchange_disk();
+    cluster.universe.machine(active).swap_in_empty_disk();
     cluster.give_directory(active);
     start_isolated(&mut cluster);
     assert_eq!(quorum(&cluster).1, [4, 5, 6]);

@@ -18,7 +18,7 @@ fn total_cost(client: &ShardClient) -> Cost {
     let [mut messages, mut wakeups, mut flushes, mut copied] = [0; 4];
     for machine in 0..BROKERS {
         let disk = client.cluster.universe.machine(machine).counters();
-        flushes += disk.flushes + disk.syncs_of_all;
+        flushes += disk.flushes + disk.file_system_syncs;
         for core in &client.node(machine).cores {
             messages += core.counters.core_messages.get();
             wakeups += core.counters.mails_sent.get();

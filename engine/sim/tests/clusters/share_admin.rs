@@ -69,7 +69,7 @@ fn first_deliveries(cluster: &Cluster, consumer: &mut ShareConsumer) -> Vec<(i64
 
 pub(crate) fn broker_with_acls() -> Cluster {
     let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
-    Cluster::found_with(
+    Cluster::bootstrap_with_settings(
         932,
         (1, 1),
         &[ONE_COORDINATOR, authorizer, ("allow.everyone.if.no.acl.found", "true")],
@@ -94,7 +94,7 @@ pub(crate) fn restrict(cluster: &Cluster, resource: ResourceType, resource_name:
 
 #[test]
 fn offsets_and_lag_follow_resets_and_survive_a_coordinator_crash() {
-    let mut cluster = Cluster::found_with(932, (BROKERS, BROKERS), &[ONE_COORDINATOR]);
+    let mut cluster = Cluster::bootstrap_with_settings(932, (BROKERS, BROKERS), &[ONE_COORDINATOR]);
     cluster.create_replicated(TOPIC, 2, 3);
     for text in ["a", "b", "c", "d"] {
         eventually(&cluster, "an append", || cluster.produce(TOPIC, text));
@@ -133,7 +133,7 @@ fn offsets_and_lag_follow_resets_and_survive_a_coordinator_crash() {
 #[test]
 fn only_added_partitions_start_at_their_first_record() {
     for is_stopped in [false, true] {
-        let mut cluster = Cluster::found_with(932, (BROKERS, BROKERS), &[ONE_COORDINATOR]);
+        let mut cluster = Cluster::bootstrap_with_settings(932, (BROKERS, BROKERS), &[ONE_COORDINATOR]);
         cluster.create_replicated(TOPIC, 2, 3);
         eventually(&cluster, "an append", || cluster.produce_to(TOPIC, 1, "older than the group"));
         assert_eq!(ShareConsumer::new(&cluster, GROUP, "first", TOPIC).fetch(&cluster, &[]).deliveries(), []);
@@ -168,7 +168,7 @@ fn only_added_partitions_start_at_their_first_record() {
 
 #[test]
 fn lag_excludes_deleted_records() {
-    let cluster = Cluster::found_with(932, (BROKERS, BROKERS), &[ONE_COORDINATOR]);
+    let cluster = Cluster::bootstrap_with_settings(932, (BROKERS, BROKERS), &[ONE_COORDINATOR]);
     cluster.create_replicated(TOPIC, 1, 3);
     for _ in 0..4 {
         eventually(&cluster, "an append", || cluster.produce(TOPIC, "delivered"));

@@ -29,7 +29,7 @@ fn start(brokers: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
         ("group.share.min.record.lock.duration.ms", "1000"),
         NO_VERIFICATION,
     ];
-    let cluster = Cluster::found_with(1, (brokers, brokers), &[&common, settings].concat());
+    let cluster = Cluster::bootstrap_with_settings(1, (brokers, brokers), &[&common, settings].concat());
     cluster.universe.pass(Duration::from_secs(1));
     configure(&cluster, "share.auto.offset.reset", "earliest");
     join(&cluster, GROUP, "a", &[TOPIC]);

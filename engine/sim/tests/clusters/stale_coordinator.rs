@@ -95,8 +95,11 @@ fn start_produce(
 /// Without that confirmation the error must be retriable, or the producer would abort a valid transaction.
 #[test]
 fn an_isolated_coordinator_does_not_reject_a_partition_that_its_successor_added() {
-    let cluster =
-        Cluster::found_with(1, (BROKERS, BROKERS), &[("transaction.state.log.num.partitions", "1")]);
+    let cluster = Cluster::bootstrap_with_settings(
+        1,
+        (BROKERS, BROKERS),
+        &[("transaction.state.log.num.partitions", "1")],
+    );
     cluster.create_replicated(TOPIC, 3, 3);
     coordinator(&cluster, 0);
     cluster.universe.pass(SETTLED);

@@ -12,7 +12,7 @@ fn start(brokers: usize, extra: &[(&'static str, &'static str)]) -> Cluster {
     let settings =
         [&[("offsets.topic.num.partitions", "1"), ("group.streams.initial.rebalance.delay.ms", "0")], extra]
             .concat();
-    let cluster = Cluster::found_with(1, (brokers, brokers), &settings);
+    let cluster = Cluster::bootstrap_with_settings(1, (brokers, brokers), &settings);
     cluster.universe.pass(SETTLED);
     assert_eq!(cluster.create(0, "orders", 4), ErrorCode::None);
     cluster

@@ -168,8 +168,11 @@ fn a_coordinator_that_moves_to_another_core_fences_its_earlier_markers() {
 
 #[test]
 fn a_verification_covers_only_its_own_producer() {
-    let cluster =
-        Cluster::found_with(1, (BROKERS, BROKERS), &[("transaction.state.log.num.partitions", "1")]);
+    let cluster = Cluster::bootstrap_with_settings(
+        1,
+        (BROKERS, BROKERS),
+        &[("transaction.state.log.num.partitions", "1")],
+    );
     create(&cluster, "orders", &[0], &[]);
     let find = find_coordinator::Request {
         key_type: 1,

@@ -40,7 +40,7 @@ impl Cluster {
     }
 
     /// Produces three records to both replicas, then kills one replica and produces four more.
-    fn part_ways(&mut self) {
+    fn let_one_replica_fall_behind(&mut self) {
         (0..3).for_each(|at| assert_eq!(self.produce("orders", "kept"), Some(at)));
         self.kill(HAS_SOME);
         self.universe.pass(SETTLED);
@@ -112,7 +112,7 @@ impl Cluster {
 #[test]
 fn out_of_sync_replica_is_elected_only_on_request() {
     let mut cluster = Cluster::start_with_two_replicas(1);
-    cluster.part_ways();
+    cluster.let_one_replica_fall_behind();
     let directory = cluster.lose(HAS_ALL);
     cluster.start_all();
     cluster.universe.pass(LOST + LOST);
@@ -141,7 +141,7 @@ fn enabling_unclean_elections_elects_a_leader_for_an_offline_partition() {
     // Test the topic setting and the cluster-wide default.
     for (seed, (kind, name)) in [(2, "orders"), (4, "")].into_iter().enumerate() {
         let mut cluster = Cluster::start_with_two_replicas(seed as u64);
-        cluster.part_ways();
+        cluster.let_one_replica_fall_behind();
         cluster.lose(HAS_ALL);
         cluster.start_all();
         cluster.universe.pass(LOST);
@@ -157,7 +157,7 @@ fn quick_leader_restart_does_not_trigger_an_unclean_election() {
     for seed in 0..3 {
         let mut cluster = Cluster::start_with_two_replicas(seed);
         cluster.allow(2, "orders");
-        cluster.part_ways();
+        cluster.let_one_replica_fall_behind();
         let directory = cluster.lose(HAS_ALL);
         cluster.start_all();
         cluster.universe.pass(SETTLED);
@@ -190,7 +190,7 @@ fn records_are_readable_below_min_isr_after_an_unclean_election() {
 fn isolated_leader_truncates_committed_records_after_an_unclean_election() {
     for seed in 0..3 {
         let mut cluster = Cluster::start_with_two_replicas(seed);
-        cluster.part_ways();
+        cluster.let_one_replica_fall_behind();
         assert_eq!(cluster.texts().len(), 7, "consumers have seen all of it");
         let apart = |cluster: &Cluster, blocked| {
             for other in [HAS_SOME, OTHER] {
@@ -215,7 +215,7 @@ fn isolated_leader_truncates_committed_records_after_an_unclean_election() {
 fn follower_resets_a_log_that_starts_after_the_leaders_log_end() {
     for is_killed in [false, true] {
         let mut cluster = Cluster::start_with_two_replicas(5);
-        cluster.part_ways();
+        cluster.let_one_replica_fall_behind();
         // Like retention, this advances the log start offset without a record in the metadata.
         let (shard, key) = replica(&cluster, HAS_ALL, "orders");
         let deletion = [DeleteRecords { key, before: Some(Offset(6)) }];
@@ -248,9 +248,9 @@ fn replica_on_an_empty_disk_is_not_elected_over_one_with_records() {
         if is_allowed {
             cluster.allow(2, "orders");
         }
-        cluster.part_ways();
+        cluster.let_one_replica_fall_behind();
         cluster.kill(HAS_ALL);
-        cluster.universe.machine(HAS_ALL).exchange_disk();
+        cluster.universe.machine(HAS_ALL).swap_in_empty_disk();
         cluster.give_directory(HAS_ALL);
         cluster.start_all();
         cluster.universe.pass(LOST);
@@ -270,7 +270,7 @@ fn an_unclean_election_waits_for_the_timeout_of_its_request() {
         [(60_000, LOST + SETTLED, ErrorCode::None), (500, SETTLED / 4, ErrorCode::RequestTimedOut)]
     {
         let mut cluster = Cluster::start_with_two_replicas(1);
-        cluster.part_ways();
+        cluster.let_one_replica_fall_behind();
         cluster.lose(HAS_ALL);
         cluster.start_all();
         cluster.universe.pass(SETTLED);

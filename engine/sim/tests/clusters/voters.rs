@@ -55,7 +55,7 @@ fn voter_with_a_replaced_disk_votes_again_after_catching_up() {
         assert_eq!(cluster.create(0, "before", 1), ErrorCode::None);
         let exchanged = seed as usize % 3;
         cluster.kill(exchanged);
-        cluster.universe.machine(exchanged).exchange_disk();
+        cluster.universe.machine(exchanged).swap_in_empty_disk();
         cluster.give_directory(exchanged);
         cluster.start_all();
         cluster.universe.pass(WHOLE);
@@ -153,7 +153,7 @@ fn initial_voter_with_a_replaced_disk_rejoins_after_another_was_removed() {
         cluster.universe.pass(SETTLED);
         assert_eq!(cluster.remove(1, 1).0, ErrorCode::None, "seed {seed}");
         cluster.kill(2);
-        cluster.universe.machine(2).exchange_disk();
+        cluster.universe.machine(2).swap_in_empty_disk();
         cluster.give_directory(2);
         cluster.start_some(vec![2]);
         cluster.universe.pass(WHOLE);

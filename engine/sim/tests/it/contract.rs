@@ -1,4 +1,4 @@
-//! Runs the contract tests of `engine::io::Disk` and `engine::io::Network` against the simulator, with several seeds.
+//! Runs the contract tests of `base::io::Disk` and `base::io::Network` against the simulator, with several seeds.
 
 use base::io::Address;
 use sim_machine::contract::{POOL_BYTES, links};

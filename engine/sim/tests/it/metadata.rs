@@ -271,13 +271,13 @@ fn log_file_created_just_before_a_kill_survives_a_later_power_loss() {
             });
         };
         change_to(1);
-        world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side: StepSide::After }));
+        world.set_crash_point(Some(CrashPoint { step: world.persist_steps() + step, side: StepSide::After }));
         let stopped = disk();
-        world.run_until_cut(async move {
+        world.run_until_crash_point(async move {
             let Ok((mut log, _)) = open(stopped).await else { return };
             let _ = log.snapshot().await;
         });
-        world.cut_at(None);
+        world.set_crash_point(None);
         world.kill();
         change_to(2);
         world.crash();
@@ -325,13 +325,13 @@ fn lives(seed: u64, lying: bool) -> Result<u64, String> {
     for life in 0..6 {
         let step = world.persist_steps() + 1 + world.random(|r| r.index(40)) as u64;
         let side = if life % 2 == 0 { StepSide::Before } else { StepSide::After };
-        world.cut_at(Some(CrashPoint { step, side }));
+        world.set_crash_point(Some(CrashPoint { step, side }));
         world.faults(|faults| {
             (faults.lie, faults.eio_ppm) =
                 (lying.then_some(SilentFault::Flush), if life % 3 == 0 { 50_000 } else { 0 });
         });
         let (w, told, sent) = (world.clone(), acknowledged.clone(), tried.clone());
-        world.run_until_cut(async move {
+        world.run_until_crash_point(async move {
             let Ok((mut log, image)) = open(w.disk(POOL_BYTES)).await else { return };
             let found = ends_with(&image);
             // A recovered change must survive later crashes too.

@@ -297,8 +297,8 @@ fn partition_moved_at_startup_keeps_records_that_are_only_in_the_journal() {
         });
         world.crash();
         // Interrupt the startup at an arbitrary step. The next startup must recover from that state.
-        world.cut_at(Some(CrashPoint { step: world.persist_steps() + seed, side: StepSide::After }));
-        cut += u64::from(world.run_until_cut(start(world.clone(), 2)).is_none());
+        world.set_crash_point(Some(CrashPoint { step: world.persist_steps() + seed, side: StepSide::After }));
+        cut += u64::from(world.run_until_crash_point(start(world.clone(), 2)).is_none());
         world.crash();
         let node = world.run_until(start(world.clone(), 2));
         moved += u64::from(node.cores.iter().all(|core| core.shard.stats().partitions == 1));

@@ -109,7 +109,7 @@ impl Cluster {
     fn suffer(&mut self) {
         self.universe.net().faults(|faults| {
             faults.refused_ppm = 100_000;
-            faults.unheard_ppm = 100_000;
+            faults.dial_timeout_ppm = 100_000;
             faults.slow_ppm = 100_000;
             faults.stalled_ppm = 5_000;
             faults.cut_ppm = 5_000;

@@ -30,8 +30,8 @@ use cluster::peer::{
 };
 use futures_util::future::{Either, join, select, select_all};
 use metadata::{
-    Broker, BrokerSession, OpenError, QuorumMembership, ReplicaKey, StoredMetadata, belongs, bind,
-    cluster_of, is_offered, offer,
+    Broker, BrokerSession, OpenError, QuorumMembership, ReplicaKey, StoredMetadata, bind, cluster_of,
+    is_offered, offer, read_quorum_membership,
 };
 use uuid::Uuid;
 
@@ -140,7 +140,7 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
     let is_initial_voter = !other_initial_voters(peers).is_empty();
     let knows_others = !peers.brokers.is_empty() || peers.other_bootstrap_servers().next().is_some();
     let joins = knows_others && !peers.is_listed_voter;
-    let (cluster, voters) = match belongs(disk).await? {
+    let (cluster, voters) = match read_quorum_membership(disk).await? {
         QuorumMembership::Alone if is_initial_voter || joins => return Err(MembershipError::Standalone),
         // The stored metadata has the cluster id.
         QuorumMembership::Observes => (Uuid::nil(), Vec::new()),
@@ -227,7 +227,7 @@ async fn discover<R: Runtime, N: Network>(
             let (acceptor, own) = (InboundHandshake::new(runtime.random_id()), (&myself, &peers.secret));
             let handshake =
                 accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
-            let peer = runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.flatten();
+            let peer = runtime.run_with_timeout(HANDSHAKE_TIMEOUT, handshake).await.flatten();
             if let Some(ConnectingBroker { cluster: Some(cluster), target_node: Some(_), node, .. }) = peer {
                 log_rejoin(node);
                 return Some(cluster);
@@ -340,7 +340,7 @@ async fn bootstrap_cluster<R: Runtime, N: Network>(
             let own = (&myself, &peers.secret);
             let handshake =
                 accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
-            let peer = runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.flatten();
+            let peer = runtime.run_with_timeout(HANDSHAKE_TIMEOUT, handshake).await.flatten();
             // This directory has never registered, so the peer's cluster must know this node under another directory
             // ID.
             if let Some(ConnectingBroker { cluster: Some(cluster), target_is_member: true, node, .. }) = peer
@@ -410,7 +410,7 @@ async fn refuse_peers<R: Runtime, N: Network, T>(
         let link = network.accept().await;
         let (acceptor, own) = (InboundHandshake::new(runtime.random_id()), (&myself, &peers.secret));
         let handshake = accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
-        runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
+        runtime.run_with_timeout(HANDSHAKE_TIMEOUT, handshake).await;
     }
 }
 
@@ -444,8 +444,10 @@ async fn probe_once<R: Runtime, N: Network>(
     let initiator =
         OutboundHandshake::new(myself, peers.secret.clone(), CoreId(0), connection, target, nonce);
     let handshake = initiate_handshake(network, address, initiator);
-    let result =
-        runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or(Err(PeerConnectError::TimedOut));
+    let result = runtime
+        .run_with_timeout(HANDSHAKE_TIMEOUT, handshake)
+        .await
+        .unwrap_or(Err(PeerConnectError::TimedOut));
     match &result {
         Ok(_) => peers.status.clear_peer_error(address),
         Err(error) if peers.status.set_peer_error(address, error) => {

@@ -181,7 +181,7 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
             OutboundHandshake::new(myself, secret, CoreId(0), 0, target, self.runtime.random_id());
         let (link, remote) = self
             .runtime
-            .limited(HANDSHAKE_TIMEOUT, initiate_handshake(self.network, address, initiator))
+            .run_with_timeout(HANDSHAKE_TIMEOUT, initiate_handshake(self.network, address, initiator))
             .await?
             .ok()?;
         if remote.protocol < ProtocolVersions::REPLICA_RECOVERY {
@@ -223,7 +223,7 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
                 }
             };
             if let Some(Some(RpcMessage::AnnounceAddress(address))) =
-                self.runtime.limited(HANDSHAKE_TIMEOUT, announced).await
+                self.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, announced).await
             {
                 self.add_source(address);
             }

@@ -10,7 +10,7 @@ use cluster::peer::{DialTarget, LocalBroker, OutboundHandshake, ProtocolVersions
 use futures_util::future::join_all;
 use metadata::{
     Image, MetadataProgress, OpenError, ProgressFile, QuorumMembership, ReplicaKey, StartHistory,
-    StoredMetadata, belongs,
+    StoredMetadata, read_quorum_membership,
 };
 use uuid::Uuid;
 
@@ -32,7 +32,7 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     myself: LocalBroker,
 ) -> Result<(), OpenError> {
     let own = ReplicaKey { node: myself.node, directory: myself.directory };
-    if belongs(disk).await? != QuorumMembership::To(vec![own]) {
+    if read_quorum_membership(disk).await? != QuorumMembership::To(vec![own]) {
         return Ok(());
     }
     let mut stored = StoredMetadata::read(disk).await?;
@@ -66,7 +66,7 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
                 }
             }
         };
-        let (link, remote) = runtime.limited(PEER_WAIT, connect).await?;
+        let (link, remote) = runtime.run_with_timeout(PEER_WAIT, connect).await?;
         if remote.protocol < ProtocolVersions::REPLICA_RECOVERY || remote.cluster != local.cluster() {
             return None;
         }

@@ -1,5 +1,5 @@
 //! [`ClusterController`](state::ClusterController) runs the background tasks of the active controller on core 0. It
-//! collects the inputs for the decisions in [`crate::controller`] and commits their records.
+//! collects the inputs for the decisions in [`cluster::controller`] and commits their records.
 //!
 //! | file | responsibility |
 //! |---|---|

@@ -179,8 +179,11 @@ impl<R: Runtime> DeadLetterWriter<R> {
             }
             Err(error) => return Err(error),
         }
-        let batch =
-            self.context.runtime.aside(move || DeadLetterBatch::build(&context, &pending, &originals)).await;
+        let batch = self
+            .context
+            .runtime
+            .run_offloaded(move || DeadLetterBatch::build(&context, &pending, &originals))
+            .await;
         if batch.as_ref().is_some_and(|batch| batch.without_copy > 0)
             && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
         {
@@ -231,7 +234,8 @@ impl<R: Runtime> DeadLetterWriter<R> {
             .map(|state| node.core_of(state));
         let Some(core) = core else { return ErrorCode::NotLeaderOrFollower };
         let append = move |writer: Rc<Self>| async move {
-            let committed = writer.context.runtime.limited(APPEND_TIMEOUT, writer.commit(key, &batch)).await;
+            let committed =
+                writer.context.runtime.run_with_timeout(APPEND_TIMEOUT, writer.commit(key, &batch)).await;
             committed.unwrap_or(ErrorCode::RequestTimedOut)
         };
         self.context.call(self, core, append).await

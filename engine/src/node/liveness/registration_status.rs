@@ -23,7 +23,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             loop {
                 status.set(self.registration_obstacle(registration));
                 let registered = self.context.until_registered(&registration.session);
-                if runtime.limited(UPDATE_INTERVAL, registered).await.is_some() {
+                if runtime.run_with_timeout(UPDATE_INTERVAL, registered).await.is_some() {
                     return;
                 }
             }

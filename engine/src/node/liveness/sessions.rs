@@ -198,7 +198,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         // When each degraded disk was first noticed.
         let mut slow: BTreeMap<NodeId, Instant> = BTreeMap::new();
         loop {
-            self.context.runtime.beat(POLL_INTERVAL).await;
+            self.context.runtime.sleep_until_tick(POLL_INTERVAL).await;
             let stalled = self.context.monotonic().since(checked_at).saturating_sub(2 * POLL_INTERVAL);
             checked_at = self.context.monotonic();
             if self.quorum.leader() != Some(self.context.node.id) {

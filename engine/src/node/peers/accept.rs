@@ -120,7 +120,7 @@ impl<R: Runtime> PeerRpc<R> {
                     &peers.context.log_limiter,
                     peers.context.monotonic(),
                 );
-                let peer = peers.context.runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
+                let peer = peers.context.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, handshake).await;
                 handshakes.count.set(handshakes.count.get() - 1);
                 handshakes.ended.notify();
                 if let Some(Some(peer)) = peer {

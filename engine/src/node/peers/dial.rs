@@ -83,7 +83,7 @@ impl<R: Runtime> PeerRpc<R> {
             match self
                 .context
                 .runtime
-                .limited(HANDSHAKE_TIMEOUT, handshake)
+                .run_with_timeout(HANDSHAKE_TIMEOUT, handshake)
                 .await
                 .unwrap_or(Err(PeerConnectError::TimedOut))
             {

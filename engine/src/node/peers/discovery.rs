@@ -87,7 +87,7 @@ impl<R: Runtime> PeerRpc<R> {
                     nonce,
                 );
                 let handshake = initiate_handshake(&network, address, initiator);
-                let result = self.context.runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
+                let result = self.context.runtime.run_with_timeout(HANDSHAKE_TIMEOUT, handshake).await;
                 match result.unwrap_or(Err(PeerConnectError::TimedOut)) {
                     Ok((_, remote)) => self.record_peer_address(remote.node, address.clone()),
                     Err(error) => {

@@ -1,4 +1,4 @@
-//! Connections to the other brokers of the cluster, over [`crate::io::Network`].
+//! Connections to the other brokers of the cluster, over [`base::io::Network`].
 //!
 //! | file | responsibility |
 //! |---|---|

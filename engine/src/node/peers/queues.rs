@@ -150,7 +150,7 @@ impl<R: Runtime> PeerRpc<R> {
         self.progress_messages.borrow_mut().insert(node, message);
     }
 
-    /// Sends a message of up to [`MESSAGE_BYTES_MAX`](crate::peer::MESSAGE_BYTES_MAX) to core 0 of another broker.
+    /// Sends a message of up to [`MESSAGE_BYTES_MAX`](cluster::peer::MESSAGE_BYTES_MAX) to core 0 of another broker.
     /// Messages arrive in order and at most once. Those in flight when a connection closes are lost.
     ///
     /// # Errors

@@ -2,12 +2,12 @@
 //!
 //! | u8 kind | message | fields |
 //! |---|---|---|
-//! | 1 | `Quorum` | a Raft [message](crate::quorum::RaftMessage) |
+//! | 1 | `Quorum` | a Raft [message](cluster::quorum::RaftMessage) |
 //! | 2 | `Propose` | u64 request id · u64 index, u64 term of the base entry · records, as in a log entry |
 //! | 3 | `ProposeResponse` | u64 request id · u8 result · u64 index |
-//! | 4, 5 | `Replicate`, `ReplicateResponse` | see [`crate::replica`]; between any cores |
+//! | 4, 5 | `Replicate`, `ReplicateResponse` | see [`cluster::replica`]; between any cores |
 //! | 6 | `DiskProblem` | u8: 0 failed, 1 slow |
-//! | 7, 8 | `Repair`, `RepairResponse` | see [`crate::replica`]; between any cores |
+//! | 7, 8 | `Repair`, `RepairResponse` | see [`cluster::replica`]; between any cores |
 //! | 9 | `AnnounceAddress` | string host, u16 port |
 //! | 10 | `FetchMetadata` | u64 request id · u64 index, u64 term of the sender's last committed entry |
 //! | 11 | `FetchMetadataResponse` | u64 request id · i32 active controller or −1 · list of i32 voters · u8 tag · if 0: list of {u64 index, u64 term, u32 length, records} · if 1: snapshot bytes |

@@ -65,8 +65,8 @@ pub(in crate::node) async fn request_newer(
 }
 
 async fn exchange(runtime: &impl Runtime, link: &impl Link, request: &[&[u8]]) -> Option<CopyResponse> {
-    runtime.limited(FRAME_TIMEOUT, link.send(request)).await?.ok()?;
-    let head = runtime.limited(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
+    runtime.run_with_timeout(FRAME_TIMEOUT, link.send(request)).await?.ok()?;
+    let head = runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
     let mut r = Reader(&head);
     match r.u8().ok()? {
         REDIRECT => Some(CopyResponse::Redirect(Address { host: r.string().ok()?, port: r.u16().ok()? })),
@@ -75,7 +75,9 @@ async fn exchange(runtime: &impl Runtime, link: &impl Link, request: &[&[u8]]) -
             let (ballot, voters) = decode_ballot(r.0)?;
             let mut snapshot = Vec::new();
             while snapshot.len() < len {
-                snapshot.extend(runtime.limited(FRAME_TIMEOUT, link.receive(PART_BYTES_MAX)).await?.ok()?);
+                snapshot.extend(
+                    runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(PART_BYTES_MAX)).await?.ok()?,
+                );
             }
             Some(CopyResponse::Copy(MetadataCopy { image: decode_snapshot(&snapshot).ok()?, ballot, voters }))
         }
@@ -90,7 +92,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         peer: &ConnectingBroker,
         link: &impl Link,
     ) -> Option<()> {
-        let request = self.context.runtime.limited(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
+        let request =
+            self.context.runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
         let mut r = Reader(&request);
         let copy = match r.u8().ok()? {
             REQUEST => self.metadata_copy(ReplicaKey { node: peer.node, directory: peer.directory }).await,
@@ -103,8 +106,9 @@ impl<R: Runtime> MetadataQuorum<R> {
             }
             _ => return None,
         };
-        let send =
-            async |frame: &[&[u8]]| self.context.runtime.limited(FRAME_TIMEOUT, link.send(frame)).await?.ok();
+        let send = async |frame: &[&[u8]]| {
+            self.context.runtime.run_with_timeout(FRAME_TIMEOUT, link.send(frame)).await?.ok()
+        };
         if let Some(copy) = copy {
             let snapshot = encode_snapshot(&copy.image);
             let len = u32::try_from(snapshot.len()).ok()?.to_be_bytes();
@@ -120,7 +124,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             send(&[&frame, &address.port.to_be_bytes()]).await?;
         }
         // The requester closes the connection once it has read everything.
-        self.context.runtime.limited(FRAME_TIMEOUT, link.receive(0)).await.map(drop)
+        self.context.runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(0)).await.map(drop)
     }
 
     /// `None` unless this broker can prove that it has every committed entry.

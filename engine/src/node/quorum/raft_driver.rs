@@ -111,7 +111,7 @@ impl<R: Runtime> MetadataQuorum<R> {
     /// Ticks the voter until the task is stopped.
     pub(in crate::node) async fn run_raft_ticks(self: Rc<Self>) {
         loop {
-            self.context.runtime.beat(TICK).await;
+            self.context.runtime.sleep_until_tick(TICK).await;
             self.snapshot.release_if_unused();
             let now = self.context.monotonic();
             if self.is_voter()

@@ -110,7 +110,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             };
             let turn = self.client_change_lock.lock();
             let Some(turn) =
-                self.context.runtime.limited(deadline.since(self.context.monotonic()), turn).await
+                self.context.runtime.run_with_timeout(deadline.since(self.context.monotonic()), turn).await
             else {
                 break;
             };

@@ -16,7 +16,7 @@ impl<R: Runtime> ReplicaManager<R> {
     /// Appends a producer's batch. The first batch of a transaction in a partition requires a `verification`.
     ///
     /// # Errors
-    /// As [`Shard::append`](crate::shard::Shard::append).
+    /// As [`Shard::append`](storage::shard::Shard::append).
     pub(in crate::node) fn append_produced(
         &self,
         now: Now,

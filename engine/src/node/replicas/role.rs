@@ -183,7 +183,7 @@ impl<R: Runtime> ReplicaManager<R> {
     /// its task is cancelled.
     pub(in crate::node) async fn run_isr_maintenance(self: Rc<Self>) {
         loop {
-            self.context.runtime.beat(TICK_INTERVAL).await;
+            self.context.runtime.sleep_until_tick(TICK_INTERVAL).await;
             if !self.has_followers() {
                 continue;
             }

@@ -147,7 +147,7 @@ impl<R: Runtime> ShareStateClient<R> {
         };
         let submit = move |client: Rc<Self>| async move {
             let response = client.coordinators.submit(partition, GroupRequest::ShareState(requests));
-            match client.context.runtime.limited(TIMEOUT, response).await?.ok()? {
+            match client.context.runtime.run_with_timeout(TIMEOUT, response).await?.ok()? {
                 GroupResponse::ShareState(results) => Some(results),
                 other => unreachable!("unexpected response to ShareState: {other:?}"),
             }

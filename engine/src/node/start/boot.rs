@@ -14,7 +14,7 @@ use cluster::quorum::{QuorumMember, Voter};
 use metadata::config::BrokerSettings;
 use metadata::{
     AppendError, Broker, ConfigResource, Image, METADATA_DIRECTORY, MetadataRecord, MoveIntent, OpenError,
-    ProgressFile, QuorumMembership, ReplicaKey, StartHistory, belongs, read_unflushed,
+    ProgressFile, QuorumMembership, ReplicaKey, StartHistory, read_quorum_membership, read_unflushed,
 };
 use storage::shard::{CoreJournal, LossPolicy, StrayFilter, prepare_recovery};
 
@@ -60,7 +60,7 @@ pub(super) async fn boot<D: Disk>(
 ) -> Result<Booted<D>, BootError> {
     let disk = &disks[0];
     let own = ReplicaKey { node: setup.settings.node_id, directory: setup.directory };
-    let read_only = if setup.read_only { Some(belongs(disk).await?) } else { None };
+    let read_only = if setup.read_only { Some(read_quorum_membership(disk).await?) } else { None };
     let mut member = match read_only {
         Some(QuorumMembership::To(voters)) => open_read_only(setup, disk, own, &voters).await?,
         Some(QuorumMembership::Observes) => open_read_only(setup, disk, own, &[]).await?,

@@ -1,4 +1,4 @@
-//! Limits the work that one core offloads to worker threads with [`crate::io::Runtime::aside`].
+//! Limits the work that one core offloads to worker threads with [`base::io::Runtime::run_offloaded`].
 //!
 //! | input size | concurrent tasks per core |
 //! |---|---|

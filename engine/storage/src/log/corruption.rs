@@ -18,7 +18,7 @@ use super::cursor::Cursor;
 
 /// The maximum number of ranges tracked per partition. Further corruption still fails reads, but has to be detected
 /// again each time.
-pub const DAMAGED_RANGES_MAX: usize = 1024;
+pub const CORRUPT_RANGES_MAX: usize = 1024;
 
 const RANGE_ENCODED_BYTES: usize = 41;
 
@@ -132,7 +132,7 @@ impl CorruptRanges {
             whole.first = whole.first.min(old.first);
             whole.end = whole.end.max(old.end);
         }
-        if self.list.len() - overlapped.len() >= DAMAGED_RANGES_MAX {
+        if self.list.len() - overlapped.len() >= CORRUPT_RANGES_MAX {
             return false;
         }
         self.list.splice(from..to, [whole]);
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn number_of_ranges_is_bounded() {
         let mut damages = CorruptRanges::new();
-        for i in 0..DAMAGED_RANGES_MAX as i64 {
+        for i in 0..CORRUPT_RANGES_MAX as i64 {
             assert!(damages.add(range(0, 10 * i, 10 * i + 5)));
         }
         assert!(!damages.add(range(0, 1_000_000, 1_000_001)));

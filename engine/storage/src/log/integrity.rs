@@ -86,7 +86,7 @@ pub fn check<S: Deref<Target = [u8]>>(
         }
         let due = Expectation { next: checked.next, ..expectation };
         let flaw = header_flaw(&found.header, due)
-            .or_else(|| (!crc_holds(slices, checked.bytes, &found)).then_some(CorruptionCause::Checksum));
+            .or_else(|| (!crc_is_valid(slices, checked.bytes, &found)).then_some(CorruptionCause::Checksum));
         if let Some(cause) = flaw {
             checked.stop = IntegrityStop::Flaw(cause);
             return checked;
@@ -105,7 +105,7 @@ pub fn check<S: Deref<Target = [u8]>>(
 ///
 /// # Errors
 /// [`CorruptBatch`] with the crossing batch's position, if its CRC is wrong.
-pub fn check_way_in<S: Deref<Target = [u8]>>(
+pub fn check_crossing_batch<S: Deref<Target = [u8]>>(
     slices: &[S],
     position: u64,
     found: u64,
@@ -116,7 +116,7 @@ pub fn check_way_in<S: Deref<Target = [u8]>>(
         && passed.position < block
     {
         let start = (passed.position - position) as usize;
-        if passed.position + passed.bytes as u64 > block && !crc_holds(slices, start, &passed) {
+        if passed.position + passed.bytes as u64 > block && !crc_is_valid(slices, start, &passed) {
             return Err(CorruptBatch { position: passed.position });
         }
     }
@@ -134,7 +134,7 @@ pub fn header_flaw(header: &BatchHeader, expectation: Expectation<'_>) -> Option
 }
 
 /// Returns whether the batch at byte `start` of `slices` matches the CRC in its header.
-fn crc_holds<S: Deref<Target = [u8]>>(slices: &[S], start: usize, batch: &ScannedBatch) -> bool {
+fn crc_is_valid<S: Deref<Target = [u8]>>(slices: &[S], start: usize, batch: &ScannedBatch) -> bool {
     crc_of(slices, start + CRC_FROM, batch.bytes - CRC_FROM) == batch.header.crc()
         || planted(Bug::ReadUnchecked)
 }

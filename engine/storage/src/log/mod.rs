@@ -27,7 +27,7 @@ pub mod scan;
 pub mod scrub;
 pub mod segments;
 pub mod set_aside;
-pub mod times;
+pub mod timestamp_lookup;
 
 pub use corruption::{CorruptRange, CorruptRanges, CorruptionCause};
 pub use cursor::Malformed;

@@ -20,7 +20,7 @@
 //!   only copy of acknowledged data is never overwritten.
 //! - A journal file is reused only after a checkpoint covers all its frames and the backlog no longer needs it.
 //!
-//! Background tasks are `async` over [`crate::io::Disk`]. They never hold a `RefCell` borrow across an await.
+//! Background tasks are `async` over [`base::io::Disk`]. They never hold a `RefCell` borrow across an await.
 //!
 //! # Components
 //!

@@ -95,7 +95,7 @@ impl<D: Disk> Shard<D> {
         let (shard, time) = (self.clone(), runtime.clone());
         runtime.start(async move {
             loop {
-                time.beat(tick).await;
+                time.sleep_until_tick(tick).await;
                 let now = time.now();
                 before_tick(now);
                 shard.inner.clock.set_suspended_time(time.asleep());

@@ -150,7 +150,7 @@ fn a_durable_batch_waits_for_its_relaxed_predecessors_if_their_flush_is_slow_or_
                 healing.sleep(SLOW).await;
                 healing.faults(|f| f.eio_writes_of = None);
             });
-            storage::insist(&w, &shard, key(RELAXED), &batch(5, 100)).await;
+            storage::produce_with_retries(&w, &shard, key(RELAXED), &batch(5, 100)).await;
             assert_eq!(
                 (shard.stats().journals_failed, shard.stats().checkpoints_failed.min(1)),
                 (seed % 2, seed % 2)
@@ -209,11 +209,11 @@ fn a_power_loss_at_any_step_of_a_shutdown_keeps_flushed_relaxed_batches() {
             shard
         });
         let (cut, now) = (world.persist_steps() + step, world.now());
-        world.cut_at(Some(CrashPoint { step: cut, side: StepSide::Before }));
+        world.set_crash_point(Some(CrashPoint { step: cut, side: StepSide::Before }));
         world.spawn(async move { shard.close(now).await.expect("closed") });
         world.pass(SLOW);
         let completed = world.persist_steps() + 1 < cut;
-        world.cut_at(None);
+        world.set_crash_point(None);
         world.crash();
         world.run(async |w| send(&w, &open(&w).await, RELAXED, 70..71).await);
         world.kill();

@@ -65,8 +65,8 @@ fn written_once(seed: u64) -> World {
         let cached = after.bytes_written_cached - before.bytes_written_cached;
         assert!(frames.contains(&cached), "{cached} bytes, not {frames:?}");
         assert_eq!(
-            (after.syncs_of_all, stats.flushes),
-            (before.syncs_of_all, 0),
+            (after.file_system_syncs, stats.flushes),
+            (before.file_system_syncs, 0),
             "nothing wrote the journal"
         );
     });
@@ -98,19 +98,19 @@ fn power_loss_loses_at_most_the_contents_of_the_journal() {
 
 #[test]
 fn checkpoint_syncs_the_file_system_only_for_hundreds_of_files() {
-    let syncs_of_all = |partitions: i32| {
+    let file_system_syncs = |partitions: i32| {
         World::new(1).run(|w| async move {
             let settings = journals(32 * JOURNAL);
             let (shard, _) = open(&w, POOL, &hosted(partitions), settings).await;
-            let (before, checkpoints) = (w.counters().syncs_of_all, shard.stats().checkpoints);
+            let (before, checkpoints) = (w.counters().file_system_syncs, shard.stats().checkpoints);
             while shard.stats().checkpoints == checkpoints {
                 load(&w, &shard, partitions, 1).await;
             }
-            w.counters().syncs_of_all - before
+            w.counters().file_system_syncs - before
         })
     };
     // Each partition needs two flushes, for its new file and its new directory.
-    assert_eq!((syncs_of_all(125), syncs_of_all(131)), (0, 1));
+    assert_eq!((file_system_syncs(125), file_system_syncs(131)), (0, 1));
 }
 
 #[test]

@@ -17,7 +17,7 @@ const POOL: usize = 8 << 20;
 fn kill_during_journal_switch(seed: u64, steps: u64, acknowledged: i64) -> World {
     let world = World::new(seed);
     let w = world.clone();
-    world.run_until_cut(async move {
+    world.run_until_crash_point(async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &TopicSettings::default()), journals(64 * 1024)).await;
         for _ in 0..acknowledged {
             produce(&w, &shard, key(0), &batch(0, 600)).await;
@@ -33,7 +33,7 @@ fn kill_during_journal_switch(seed: u64, steps: u64, acknowledged: i64) -> World
             w.sleep(Duration::from_micros(5)).await;
         }
         w.faults(|f| f.eio_ppm = 0);
-        w.cut_at(Some(CrashPoint { step: w.persist_steps() + steps, side: StepSide::Before }));
+        w.set_crash_point(Some(CrashPoint { step: w.persist_steps() + steps, side: StepSide::Before }));
         w.sleep(Duration::from_secs(1)).await;
     });
     world.kill();

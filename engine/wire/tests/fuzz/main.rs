@@ -15,7 +15,7 @@ use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
 use bolero::{TypeGenerator, check};
 use common::for_each_message;
-use common::spoil::Edits;
+use common::mutation::Edits;
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use wire::stored::{consumer_group, consumer_protocol, group, transaction};
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer, sample};

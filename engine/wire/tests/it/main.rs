@@ -3,4 +3,4 @@
 mod common;
 mod golden;
 mod oracle;
-mod scatter;
+mod splices;

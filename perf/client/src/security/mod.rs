@@ -31,8 +31,8 @@ use std::sync::Arc;
 use anyhow::bail;
 use auth::rustls::ClientConfig;
 
-use crate::access::ConnectionConfig;
 use crate::address::broker_address;
+use crate::connection_config::ConnectionConfig;
 use names::Key;
 pub use names::displayed as displayed_name;
 use settings::Settings;

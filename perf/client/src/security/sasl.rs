@@ -7,7 +7,7 @@ use auth::scram::Hash;
 
 use super::names::Key;
 use super::settings::Settings;
-use crate::access::{Credentials, Sasl};
+use crate::connection_config::{Credentials, Sasl};
 
 pub(super) fn login(settings: &Settings) -> anyhow::Result<Sasl> {
     let module = settings.get(Key::Jaas).map(LoginModule::parse).transpose();

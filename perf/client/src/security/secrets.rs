@@ -13,7 +13,7 @@ use auth::config_provider::{ConfigProvider, ValueLocation, expand};
 
 use super::names::is_secret;
 
-/// Prefix of the environment variables to which [`leave_process_list`] moves secrets. It avoids `RINGLOG_`, which
+/// Prefix of the environment variables to which [`hide_secret_arguments`] moves secrets. It avoids `RINGLOG_`, which
 /// brokers read as settings.
 const MOVED: &str = "HIDDEN_ARGUMENT_";
 
@@ -47,7 +47,7 @@ pub fn resolve(value: &str) -> anyhow::Result<String> {
     })
 }
 
-/// Returns `NAME=VALUE` as the user typed it, before [`leave_process_list`] moved its value to the environment in
+/// Returns `NAME=VALUE` as the user typed it, before [`hide_secret_arguments`] moved its value to the environment in
 /// this process or a parent.
 #[must_use]
 pub fn as_typed(setting: &str) -> String {
@@ -100,7 +100,7 @@ pub fn redacted(word: &str) -> String {
 ///
 /// # Errors
 /// If the program cannot be re-executed.
-pub fn leave_process_list(password_flags: &[&str]) -> std::io::Result<()> {
+pub fn hide_secret_arguments(password_flags: &[&str]) -> std::io::Result<()> {
     let mut words: Vec<OsString> = std::env::args_os().collect();
     let mut moved = Vec::new();
     for index in 1..words.len() {

@@ -14,7 +14,7 @@ pub struct Cores {
 impl Cores {
     /// Returns whether each side has its own CPU, so that one can busy-poll without starving the other.
     #[must_use]
-    pub fn are_two(self) -> bool {
+    pub fn has_separate_cpus(self) -> bool {
         match (self.server, self.client) {
             (Some(server), Some(client)) => server != client,
             _ => usable_cpus().len() > 1,

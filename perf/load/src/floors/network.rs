@@ -22,7 +22,7 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
 const SPIN_HINTS: usize = 4;
 
 /// Number of polls between two clock reads.
-const LOOKS_PER_GLANCE: u32 = 4_096;
+const POLLS_PER_CLOCK_READ: u32 = 4_096;
 
 /// How an endpoint waits for data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,7 +58,7 @@ impl SpinTimeout {
     pub(super) fn again(&mut self) -> io::Result<()> {
         (0..SPIN_HINTS).for_each(|_| std::hint::spin_loop());
         self.looks = self.looks.wrapping_add(1);
-        if self.looks.is_multiple_of(LOOKS_PER_GLANCE) && self.begun.elapsed() > SILENCE_MAX {
+        if self.looks.is_multiple_of(POLLS_PER_CLOCK_READ) && self.begun.elapsed() > SILENCE_MAX {
             return Err(io::ErrorKind::TimedOut.into());
         }
         Ok(())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 use client::setup::{await_topic, create_topic, delete_topic, view_topic};
 use client::{Client, ClientError};
 use uuid::Uuid;

@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use client::Client;
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 
 use super::LoadError;
 use super::barrier::{BarrierState, SupervisorEvent};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use client::Client;
-use client::access::ConnectionConfig;
+use client::connection_config::ConnectionConfig;
 use client::security::SecurityArgs;
 
 use super::args::{AdminOverride, RemoteArgs};

@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use anyhow::{Context, bail, ensure};
 use client::Client;
-use client::access::ConnectionConfig;
 use client::address::HTTPS;
+use client::connection_config::ConnectionConfig;
 use wire::describe_configs::RESOURCE_BROKER;
 
 use super::args::AdminOverride;

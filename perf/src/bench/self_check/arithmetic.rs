@@ -22,7 +22,7 @@ pub(super) const TOLERANCE: f64 = 0.02;
 
 /// Returns the theoretical latency at quantile `q` for a pause of length `stop` within `window`. Returns `None` if
 /// the pause is too short to affect that quantile.
-pub(super) fn demanded(q: f64, window: Duration, stop: Duration) -> Option<Duration> {
+pub(super) fn theoretical_latency(q: f64, window: Duration, stop: Duration) -> Option<Duration> {
     let beyond = window.mul_f64(1.0 - q);
     stop.checked_sub(beyond).filter(|left| !left.is_zero())
 }
@@ -107,7 +107,11 @@ mod tests {
             recorder.latency(LatencyKind::Response, due * MS, due * MS, acknowledged);
             recorder.latency(LatencyKind::Service, due * MS, sent * MS, acknowledged);
         }
-        Row::of(("p99", 0.99), &recorder.finish(60_000 * MS), demanded(0.99, 60 * second, second).unwrap())
+        Row::of(
+            ("p99", 0.99),
+            &recorder.finish(60_000 * MS),
+            theoretical_latency(0.99, 60 * second, second).unwrap(),
+        )
     }
 
     #[test]
@@ -122,7 +126,7 @@ mod tests {
     #[test]
     fn one_second_pause_in_a_minute_gives_a_p99_of_400_ms() {
         let second = Duration::from_secs(1);
-        let at = |q| demanded(q, Duration::from_secs(60), second).map(|d| d.as_millis());
+        let at = |q| theoretical_latency(q, Duration::from_secs(60), second).map(|d| d.as_millis());
         assert_eq!((at(0.99), at(0.999), at(0.9)), (Some(400), Some(940), None));
         // Cross-check by simulation: one record per millisecond for 60 s, with a pause from 20 s to 21 s.
         let mut waits: Vec<u64> =

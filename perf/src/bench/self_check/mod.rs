@@ -27,7 +27,7 @@ use crate::default_dirs;
 use crate::exit;
 use crate::report::units;
 use crate::scratch::ScratchDir;
-use arithmetic::{Row, TOLERANCE, demanded, elsewhere_max_us};
+use arithmetic::{Row, TOLERANCE, elsewhere_max_us, theoretical_latency};
 
 /// Interval length, matching that of tools that average percentiles.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -87,7 +87,7 @@ struct SelfCheckResult {
 pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
     let (window, stop) = (args.duration.0, args.stop.0);
     for (name, q) in PERCENTILES {
-        if demanded(q, window, stop).is_none() {
+        if theoretical_latency(q, window, stop).is_none() {
             let least = window.mul_f64(1.0 - q);
             let reason = format!(
                 "--stop {stop:?} is too short to affect {name} in a run of {window:?}; it must exceed \
@@ -109,7 +109,9 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
     }
     let rows: Vec<Row> = PERCENTILES
         .into_iter()
-        .filter_map(|(name, q)| Some(Row::of((name, q), &outcome.measured, demanded(q, window, stopped)?)))
+        .filter_map(|(name, q)| {
+            Some(Row::of((name, q), &outcome.measured, theoretical_latency(q, window, stopped)?))
+        })
         .collect();
     let response = outcome.measured.latency.of(LatencyKind::Response);
     let proof = SelfCheckResult {
@@ -177,7 +179,7 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
         Ok(()) => {
             // Pause mid-run, so that the whole effect falls within the measurement.
             std::thread::sleep(plan.duration / 3);
-            Some(stand_still(pid, args.stop.0)?)
+            Some(pause_process(pid, args.stop.0)?)
         }
         // The generator exited early. Joining it below returns its error.
         Err(_) => None,
@@ -188,7 +190,7 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
 }
 
 /// Pauses the process for `length`, and returns the actual length of the pause.
-fn stand_still(pid: Pid, length: Duration) -> anyhow::Result<Duration> {
+fn pause_process(pid: Pid, length: Duration) -> anyhow::Result<Duration> {
     kill_process(pid, Signal::STOP).context("cannot pause the broker")?;
     let asked = Instant::now();
     let stat = format!("/proc/{}/stat", pid.as_raw_nonzero());

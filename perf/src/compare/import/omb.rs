@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::argument::InputArgument;
 use crate::compare::source::{Distribution, LatencySummary, Operation, Source, SourceFacts};
-use crate::report::quantile::LADDER;
+use crate::report::quantile::STANDARD_PERCENTILES;
 use crate::report::units;
 
 /// The prefix of each latency's keys, and how it differs from the closest Ringlog measurement.
@@ -114,7 +114,7 @@ fn distribution(mut points: Vec<(f64, f64)>) -> Option<Distribution> {
         let near = wanted - 1e-12..=wanted + (1.0 - wanted) * TAIL_TOLERANCE;
         points.iter().find(|(quantile, _)| near.contains(quantile)).map(|(_, ns)| ns / 1e3)
     };
-    let [p50, p90, p99, p999, p9999] = LADDER.map(|percentile| at(percentile.quantile));
+    let [p50, p90, p99, p999, p9999] = STANDARD_PERCENTILES.map(|percentile| at(percentile.quantile));
     let summary = LatencySummary { count: None, p50, p90, p99, p999, p9999, max: at(1.0) };
     // Without a sample count, the maximum has no position on the percentile axis.
     points.retain(|(quantile, _)| *quantile < 1.0);

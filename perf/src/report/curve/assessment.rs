@@ -68,7 +68,7 @@ fn objection(
         // Latency counts from the schedule, so late sends and steal time can only make results worse. A rate that passes
         // despite them is sustainable, as is one at which the cluster even cleared a backlog from the warm-up.
         let cleared_backlog = !report.validity.kept_up();
-        let excused: usize = [validity::is_late(late), validity::is_taken(steal), cleared_backlog]
+        let excused: usize = [validity::is_late(late), validity::is_steal_excessive(steal), cleared_backlog]
             .map(usize::from)
             .iter()
             .sum();

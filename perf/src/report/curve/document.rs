@@ -8,7 +8,7 @@ use crate::exit;
 use crate::report::data::{BrokerFacts, MachineFingerprint, SloResult};
 use crate::report::json::{Durability, RunReport};
 use crate::report::percentile::Percentile;
-use crate::report::quantile::{LADDER, P50, P99};
+use crate::report::quantile::{P50, P99, STANDARD_PERCENTILES};
 use crate::report::{units, validity};
 
 /// Schema version of `curve.json`. It is incremented when a key is removed or changes its meaning.
@@ -252,7 +252,7 @@ impl CurveDocument {
         let known = |percentile| {
             points().filter_map(|point| point.latency_us(PointLatency::Response, percentile)).count()
         };
-        let usual = LADDER
+        let usual = STANDARD_PERCENTILES
             .into_iter()
             .rev()
             .map(Percentile::from)

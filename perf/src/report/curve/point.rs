@@ -8,7 +8,7 @@ use super::consumers::ConsumerProgress;
 use crate::report::data::{LatencySet, SloResult};
 use crate::report::json::Percentiles;
 use crate::report::percentile::Percentile;
-use crate::report::quantile::LADDER;
+use crate::report::quantile::STANDARD_PERCENTILES;
 use crate::report::units;
 
 /// One tested rate.
@@ -106,7 +106,7 @@ impl CurvePoint {
 }
 
 fn ladder_index(percentile: Percentile) -> Option<usize> {
-    LADDER.iter().position(|spec| Percentile::from(*spec) == percentile)
+    STANDARD_PERCENTILES.iter().position(|spec| Percentile::from(*spec) == percentile)
 }
 
 /// Records per second as a whole number: `20,000`.

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::html::{escaped, figure};
 use crate::report::cluster::{ReplicationRun, sentences};
 use crate::report::json::RunReport;
-use crate::report::quantile::LADDER;
+use crate::report::quantile::STANDARD_PERCENTILES;
 use crate::report::units;
 
 /// Renders the cluster section. Empty for a single broker without leader changes.
@@ -17,7 +17,7 @@ pub(super) fn cluster(document: &RunReport) -> String {
     let lines: String = said.iter().map(|line| format!("<li>{}</li>", escaped(line))).collect();
     let both = document.cluster.as_ref().and_then(|cluster| cluster.replication.as_ref());
     let table = both.map_or_else(String::new, |both| {
-        let heads: String = LADDER.iter().map(|rung| format!("<th class=\"num\">{}</th>", rung.label)).collect();
+        let heads: String = STANDARD_PERCENTILES.iter().map(|rung| format!("<th class=\"num\">{}</th>", rung.label)).collect();
         format!(
             "<div class=\"card\"><table>\n<thead><tr><th>response, milliseconds</th>{heads}<th class=\"num\">max</th>\
              <th class=\"num\">MB/s</th></tr></thead>\n<tbody>\n{}{}</tbody>\n</table></div>\n",

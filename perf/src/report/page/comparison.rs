@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use load::interval::coarsened;
 
+use super::broker_events::Marks;
 use super::facts::shortened;
 use super::heatmap::{HeatScale, heatmap};
 use super::html::{address, escaped, figure};
-use super::marks::Marks;
 use super::ratios::{Line, TableHeadings};
 use super::timeline::{self, RunLine};
 use super::{facts, overlay_chart, ratios, shell};

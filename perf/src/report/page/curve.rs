@@ -10,7 +10,7 @@ use super::axis::{Scale, log_range, log_ticks};
 use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
 use super::html::{escaped, path, place};
 use crate::report::data::{LatencySet, SamplesOf};
-use crate::report::quantile::{LADDER, SAMPLES_BEYOND_MIN, is_carried, value_ns};
+use crate::report::quantile::{SAMPLES_BEYOND_MIN, STANDARD_PERCENTILES, has_enough_samples, value_ns};
 use crate::report::units;
 
 const HEIGHT: f64 = 470.0;
@@ -238,7 +238,9 @@ pub(super) fn draw(
     for (x, y) in thin.iter().filter(|_| detailed) {
         frame::hollow(out, series.class, *x, *y);
     }
-    for rung in LADDER.iter().filter(|rung| detailed && is_carried(samples, rung.one_in)) {
+    for rung in
+        STANDARD_PERCENTILES.iter().filter(|rung| detailed && has_enough_samples(samples, rung.one_in))
+    {
         let (x, y) = point(rung.one_in as f64);
         let _ = write!(
             out,

@@ -6,10 +6,10 @@ use std::fmt::Write;
 use hdrhistogram::Histogram;
 
 use super::axis::{Scale, log_range, log_ticks};
+use super::broker_events::Marks;
 use super::distribution::binned;
 use super::frame::{self, Band, LEFT, RIGHT, WIDTH};
 use super::html::place;
-use super::marks::Marks;
 use super::timeline::time_scale;
 use crate::report::data::{Interval, SamplesOf};
 use crate::report::units;

@@ -16,7 +16,7 @@
 //! | `breakdown`, `distribution`, `events` | Latency per broker and partition, the distribution chart, and timeline events |
 //! | `attribution` | The sections on the worst intervals and on container limits |
 //! | `axis`, `frame` | Chart scales, ticks and plot area |
-//! | `curve`, `timeline`, `marks`, `heatmap`, `forest`, `slots`, `spread` | SVG charts |
+//! | `curve`, `timeline`, `broker_events`, `heatmap`, `forest`, `slots`, `spread` | SVG charts |
 //! | `table`, `stacked` | Tables, and their layout for narrow screens |
 //! | `html` | Escaping, and `<data>` elements that carry a value's JSON key |
 //!
@@ -26,6 +26,7 @@
 mod attribution;
 mod axis;
 mod breakdown;
+mod broker_events;
 mod budget;
 mod capacity;
 mod cluster;
@@ -47,7 +48,6 @@ mod html;
 mod index;
 mod listing;
 mod load_curve;
-mod marks;
 mod overlay;
 mod overlay_chart;
 mod profile;

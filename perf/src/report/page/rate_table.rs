@@ -8,7 +8,7 @@ use super::listing;
 use super::table::{number, text};
 use crate::report::curve::{CurveDocument, CurvePoint, PointLatency, RateStatus, rate_text};
 use crate::report::percentile::Percentile;
-use crate::report::quantile::{LADDER, P50, P99};
+use crate::report::quantile::{P50, P99, STANDARD_PERCENTILES};
 use crate::report::units;
 
 /// Entries for a page's glossary.
@@ -45,7 +45,7 @@ pub(super) fn plotted_percentiles<'a>(
     sweeps: impl Iterator<Item = &'a CurveDocument>,
 ) -> BTreeSet<Percentile> {
     let limited = sweeps.flat_map(CurveDocument::latency_limits).map(|(_, percentile, _)| percentile);
-    limited.chain(LADDER.map(Percentile::from)).collect()
+    limited.chain(STANDARD_PERCENTILES.map(Percentile::from)).collect()
 }
 
 /// One point of a table.
@@ -91,7 +91,7 @@ pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> St
         ),
         plain("MB/s", "mb_per_s", |point| Some(point.mb_per_s), units::significant),
     ];
-    let produce = BTreeSet::from([P50.into(), P99.into(), LADDER[3].into(), main]);
+    let produce = BTreeSet::from([P50.into(), P99.into(), STANDARD_PERCENTILES[3].into(), main]);
     columns.extend(produce.into_iter().map(|percentile| timed(PointLatency::Response, percentile)));
     columns.push(timed(PointLatency::EndToEnd, main));
     columns.push(plain(

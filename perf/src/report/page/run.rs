@@ -5,10 +5,10 @@ use std::fmt::Write;
 use load::interval::coarsened;
 
 use super::attribution::{containers, worst_intervals};
+use super::broker_events::Marks;
 use super::curve::{Series, percentile_curve};
 use super::heatmap::{HeatScale, heatmap};
 use super::html::figure;
-use super::marks::Marks;
 use super::{
     breakdown, cluster, disk, distribution, events, facts, faults, floors, generator, groups, header,
     profile, remote, shell, stages, timeline, transactions, warm,
@@ -16,7 +16,7 @@ use super::{
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
 use crate::report::json::{Percentiles, RunReport};
-use crate::report::quantile::LADDER;
+use crate::report::quantile::STANDARD_PERCENTILES;
 use crate::report::units;
 
 /// One kind of latency, with its key in the report, its colour and its labels.
@@ -145,7 +145,8 @@ fn percentiles(series: &[Series<'_>], document: &RunReport) -> String {
         return "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">No latency was recorded.</p>\n</section>\n"
             .to_string();
     }
-    let heads: String = LADDER.iter().map(|rung| format!("<th class=\"num\">{}</th>", rung.label)).collect();
+    let heads: String =
+        STANDARD_PERCENTILES.iter().map(|rung| format!("<th class=\"num\">{}</th>", rung.label)).collect();
     format!(
         "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">Each step to the right covers ten \
          times fewer samples. Filled points are the percentiles of the table; hollow points are the nine \

@@ -3,7 +3,7 @@
 use super::facts::shortened;
 use super::html::{escaped, figure};
 use crate::report::json::Percentiles;
-use crate::report::quantile::LADDER;
+use crate::report::quantile::STANDARD_PERCENTILES;
 use crate::report::units;
 
 /// Characters shown of a text that came from another host.
@@ -61,7 +61,8 @@ pub(super) fn titled(title: &str, detail: &str) -> String {
 
 /// Latencies in milliseconds. Each row has a key in `report.json`, a name, its figures and their meaning.
 pub(super) fn latencies<'a>(rows: impl Iterator<Item = (String, &'a str, Percentiles, &'a str)>) -> String {
-    let heads: Vec<&str> = LADDER.iter().map(|rung| rung.label).chain(["max", "mean", "samples"]).collect();
+    let heads: Vec<&str> =
+        STANDARD_PERCENTILES.iter().map(|rung| rung.label).chain(["max", "mean", "samples"]).collect();
     let rows = rows.map(|(key, name, figures, meaning)| {
         let values = figures.ladder().into_iter().chain([Some(figures.max), Some(figures.mean)]);
         let cells = ["p50", "p90", "p99", "p999", "p9999", "max", "mean"].into_iter().zip(values).map(

@@ -6,14 +6,14 @@ use std::fmt::Write;
 use hdrhistogram::Histogram;
 
 use super::axis::{Scale, linear_ticks, log_range, log_ticks};
+use super::broker_events::Marks;
 use super::events;
 use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
 use super::html::{path, place};
-use super::marks::Marks;
 use crate::report::data::{INTERVALS_MAX, Interval, SamplesOf};
 use crate::report::events::TimelineEvent;
 use crate::report::json::IntervalDocument;
-use crate::report::quantile::{P50, P99, carried_ns, is_carried, value_ns};
+use crate::report::quantile::{P50, P99, has_enough_samples, reportable_percentile_ns, value_ns};
 use crate::report::tail::ConsumerLag;
 use crate::report::units;
 
@@ -134,8 +134,8 @@ pub(super) fn latency(
             .filter_map(|(second, histogram)| Some((across.at(*second), upward.at(value(histogram)? as f64))))
             .collect()
     };
-    let median = points(|histogram| carried_ns(histogram, P50));
-    let high = points(|histogram| carried_ns(histogram, P99));
+    let median = points(|histogram| reportable_percentile_ns(histogram, P50));
+    let high = points(|histogram| reportable_percentile_ns(histogram, P99));
     let largest = points(|histogram| Some(histogram.max()));
 
     let mut out = String::new();
@@ -153,7 +153,9 @@ pub(super) fn latency(
     }
     frame::line(&mut out, class, &high);
     frame::line(&mut out, &format!("{class} thin"), &median);
-    for (second, histogram) in rows.iter().filter(|(_, histogram)| !is_carried(histogram.len(), P99.one_in)) {
+    for (second, histogram) in
+        rows.iter().filter(|(_, histogram)| !has_enough_samples(histogram.len(), P99.one_in))
+    {
         let value = value_ns(histogram, P99.quantile) as f64;
         frame::hollow(&mut out, class, across.at(*second), upward.at(value));
     }

@@ -78,7 +78,7 @@ async fn build_report(
         cores.into_iter().for_each(|status| builder.add_core(status));
         Bytes::from(serde_json::to_vec(&builder.report).unwrap_or_default())
     };
-    core.runtime.aside(encode).await
+    core.runtime.run_offloaded(encode).await
 }
 
 async fn core_status(core: &Core, query: &StatusQuery, cache: &mut LagTimestampCache) -> CoreStatus {

@@ -28,7 +28,7 @@ pub(in crate::config) fn explain(env: &Environment<'_>, layers: &[Layer], error:
         if let Some((variable, ..)) = assignments.iter().rfind(|(_, setting, _)| setting == name) {
             return Some((*variable).to_owned());
         }
-        let prefix = match broker::of_our_own().iter().any(|def| def.name == name) {
+        let prefix = match broker::ringlog_specific_defs().iter().any(|def| def.name == name) {
             true => "RINGLOG",
             false if is_bitnami => "KAFKA_CFG",
             false => "KAFKA",

@@ -7,7 +7,7 @@ use wire::{
 };
 
 use crate::harness::Client;
-use crate::semantics::member::{Join, Who, alone, broker, committed, ready};
+use crate::semantics::member::{Join, TestGroupMember, alone, broker, committed, ready};
 use crate::semantics::naming::topic_id;
 
 #[test]
@@ -19,7 +19,7 @@ fn dynamic_member_must_rejoin_with_an_assigned_id_from_version_4() {
         let group = format!("g{version}");
         ready(&mut client, &group);
         let join = Join { version, ..Join::default() };
-        let first = Who::new(&group).join(&mut client, join);
+        let first = TestGroupMember::new(&group).join(&mut client, join);
         assert_eq!((first.error, first.who.generation), (ErrorCode::MemberIdRequired, -1));
         assert!(!first.who.member.is_empty());
         let second = first.who.join(&mut client, join);
@@ -27,10 +27,15 @@ fn dynamic_member_must_rejoin_with_an_assigned_id_from_version_4() {
         assert_eq!(second.members, [first.who.member]);
         let fixed = format!("s{version}");
         ready(&mut client, &fixed);
-        let at_once = Who::instance(&fixed, "i").join(&mut client, Join { version: version.max(5), ..join });
+        let at_once = TestGroupMember::instance(&fixed, "i")
+            .join(&mut client, Join { version: version.max(5), ..join });
         assert_eq!((at_once.error, at_once.who.generation), (ErrorCode::None, 1));
     }
-    assert_eq!(Who::new("g").join(&mut client, Join::default()).error, ErrorCode::None, "before version 4");
+    assert_eq!(
+        TestGroupMember::new("g").join(&mut client, Join::default()).error,
+        ErrorCode::None,
+        "before version 4"
+    );
 }
 
 #[test]
@@ -41,17 +46,17 @@ fn invalid_group_requests_return_the_matching_error_codes() {
     ready(&mut client, "g");
     let who = alone(&mut client, "g");
     assert_eq!(who.heartbeat(&mut client), ErrorCode::None);
-    let wrong = Who { generation: 7, ..who.clone() };
+    let wrong = TestGroupMember { generation: 7, ..who.clone() };
     assert_eq!(wrong.heartbeat(&mut client), ErrorCode::IllegalGeneration);
     assert_eq!(wrong.sync(&mut client, &[]).0, ErrorCode::IllegalGeneration);
     assert_eq!(wrong.commit(&mut client, 1, None), ErrorCode::IllegalGeneration);
-    let stranger = Who { member: "nobody".to_owned(), ..who.clone() };
+    let stranger = TestGroupMember { member: "nobody".to_owned(), ..who.clone() };
     assert_eq!(stranger.heartbeat(&mut client), ErrorCode::UnknownMemberId);
     assert_eq!(stranger.sync(&mut client, &[]).0, ErrorCode::UnknownMemberId);
     assert_eq!(stranger.commit(&mut client, 1, None), ErrorCode::UnknownMemberId);
     assert_eq!(stranger.leave(&mut client), ErrorCode::UnknownMemberId);
     assert_eq!(stranger.join(&mut client, Join::default()).error, ErrorCode::UnknownMemberId);
-    let new = Who::new("g");
+    let new = TestGroupMember::new("g");
     for session_ms in [0, 999, 60_001, -1, i32::MIN, i32::MAX] {
         let join = Join { session_ms, ..Join::default() };
         assert_eq!(new.join(&mut client, join).error, ErrorCode::InvalidSessionTimeout, "{session_ms}");
@@ -75,12 +80,12 @@ fn heartbeats_signal_a_rebalance_and_commits_fail_while_it_completes() {
     one.create_topic("t", 1, &[]);
     ready(&mut one, "g");
     let first = alone(&mut one, "g");
-    Who::new("g").send_join(&mut two, Join::default());
+    TestGroupMember::new("g").send_join(&mut two, Join::default());
     while first.heartbeat(&mut one) == ErrorCode::None {}
     assert_eq!(first.heartbeat(&mut one), ErrorCode::RebalanceInProgress);
     assert_eq!(first.commit(&mut one, 3, None), ErrorCode::None, "what was read may still be committed");
     let joined = first.join(&mut one, Join::default());
-    let second = Who::new("g").joined(&mut two, 3);
+    let second = TestGroupMember::new("g").joined(&mut two, 3);
     assert_eq!((joined.who.generation, second.who.generation), (2, 2), "once for both");
     assert_eq!((joined.leads, second.leads), (true, false));
     assert_eq!((joined.members.len(), second.members.len()), (2, 0), "only the leader is told who is in");
@@ -103,9 +108,9 @@ fn static_member_keeps_its_assignment_and_fences_its_old_instance() {
     let (mut one, mut two) = (broker.client(), broker.client());
     ready(&mut one, "g");
     let join = Join { version: 5, ..Join::default() };
-    let old = Who::instance("g", "i").join(&mut one, join);
+    let old = TestGroupMember::instance("g", "i").join(&mut one, join);
     assert_eq!(old.who.sync(&mut one, &[(&old.who.member, b"mine")]).0, ErrorCode::None);
-    let new = Who::instance("g", "i").join(&mut two, join);
+    let new = TestGroupMember::instance("g", "i").join(&mut two, join);
     assert_eq!((new.error, new.who.generation), (ErrorCode::None, 1), "no rebalance");
     assert_ne!(new.who.member, old.who.member);
     assert_eq!(new.who.sync(&mut two, &[]), (ErrorCode::None, b"mine".to_vec()));
@@ -117,7 +122,7 @@ fn static_member_keeps_its_assignment_and_fences_its_old_instance() {
     assert_eq!(old.who.leave(&mut one), ErrorCode::FencedInstanceId);
 }
 
-impl Who {
+impl TestGroupMember {
     /// Creates topic `t`, commits an offset for it, and returns the error code.
     fn commit_code(&self, client: &mut Client) -> ErrorCode {
         client.create_topic("t", 1, &[]);
@@ -131,7 +136,7 @@ fn non_member_can_commit_offsets_only_while_the_group_is_empty() {
     let mut client = broker.client();
     client.create_topic("t", 1, &[]);
     ready(&mut client, "g");
-    let outsider = Who::new("g");
+    let outsider = TestGroupMember::new("g");
     assert_eq!(committed(&mut client, "g"), (ErrorCode::None, -1, -1, String::new()), "none is no error");
     assert_eq!(outsider.commit(&mut client, 3, Some("at three")), ErrorCode::None);
     assert_eq!(committed(&mut client, "g"), (ErrorCode::None, 3, 5, "at three".to_owned()));
@@ -254,7 +259,7 @@ fn active_groups_and_subscribed_offsets_cannot_be_deleted() {
     assert_eq!(who.leave(&mut client), ErrorCode::None);
     assert_eq!(delete_offset(&mut client, "g", 0), ErrorCode::None);
     assert_eq!(committed(&mut client, "g").1, -1);
-    assert_eq!(Who::new("g").commit(&mut client, 9, None), ErrorCode::None);
+    assert_eq!(TestGroupMember::new("g").commit(&mut client, 9, None), ErrorCode::None);
     assert_eq!(delete(&mut client, "g"), ErrorCode::None);
     assert_eq!(committed(&mut client, "g").1, -1);
     let body = client.call(5, &list_groups::Request::default());
@@ -262,7 +267,7 @@ fn active_groups_and_subscribed_offsets_cannot_be_deleted() {
 }
 
 /// Creates a stable group with one member that subscribes to `t`.
-fn subscribed(client: &mut Client, group: &str) -> Who {
+fn subscribed(client: &mut Client, group: &str) -> TestGroupMember {
     use wire::join_group::{Protocol, Request, Response};
     // A version 0 consumer subscription, with one topic and no user data.
     let metadata = [&[0, 0, 0, 0, 0, 1, 0, 1, b't'][..], &[0xff; 4]].concat();
@@ -277,8 +282,11 @@ fn subscribed(client: &mut Client, group: &str) -> Who {
     let body = client.call(3, &request);
     let joined = Response::decode(3, &mut Reader::new(&body)).unwrap();
     assert_eq!(joined.error_code, ErrorCode::None);
-    let who =
-        Who { member: joined.member_id.to_string(), generation: joined.generation_id, ..Who::new(group) };
+    let who = TestGroupMember {
+        member: joined.member_id.to_string(),
+        generation: joined.generation_id,
+        ..TestGroupMember::new(group)
+    };
     assert_eq!(who.sync(client, &[(&who.member, b"t-0")]).0, ErrorCode::None);
     who
 }

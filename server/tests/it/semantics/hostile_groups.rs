@@ -7,7 +7,7 @@ use wire::{
 };
 
 use crate::harness::{Broker, Client, Want, batch};
-use crate::semantics::member::{Join, Who, alone, broker, committed, ready};
+use crate::semantics::member::{Join, TestGroupMember, alone, broker, committed, ready};
 
 /// Asserts that the broker still serves other groups and producers.
 fn is_alive(broker: &Broker) {
@@ -35,17 +35,17 @@ fn empty_or_oversized_group_ids_are_rejected() {
         ready(&mut client, group);
         // Only flexible versions can encode a string this long.
         let join = Join { version: 6, ..Join::default() };
-        let who = Who { member: "m".to_owned(), generation: 1, ..Who::new(group) };
-        assert_eq!(Who::new(group).join(&mut client, join).error, ErrorCode::InvalidGroupId);
+        let who = TestGroupMember { member: "m".to_owned(), generation: 1, ..TestGroupMember::new(group) };
+        assert_eq!(TestGroupMember::new(group).join(&mut client, join).error, ErrorCode::InvalidGroupId);
         // The oversized ID never created a group, so the member is unknown.
         let expected = if group.is_empty() { ErrorCode::InvalidGroupId } else { ErrorCode::UnknownMemberId };
         assert_eq!(who.heartbeat(&mut client), expected);
         assert_eq!(who.sync(&mut client, &[]).0, expected);
         assert_eq!(who.leave(&mut client), expected);
     }
-    assert_eq!(Who::new(&endless).commit(&mut client, 1, None), ErrorCode::InvalidGroupId);
+    assert_eq!(TestGroupMember::new(&endless).commit(&mut client, 1, None), ErrorCode::InvalidGroupId);
     // Kafka accepts offset commits for the empty group ID, for legacy consumers.
-    assert_eq!(Who::new("").commit(&mut client, 1, None), ErrorCode::None);
+    assert_eq!(TestGroupMember::new("").commit(&mut client, 1, None), ErrorCode::None);
     is_alive(&broker);
 }
 
@@ -117,10 +117,10 @@ fn invalid_assignments_do_not_affect_other_members() {
     let (mut one, mut two) = (broker.client(), broker.client());
     ready(&mut one, "g");
     let first = alone(&mut one, "g");
-    Who::new("g").send_join(&mut two, Join::default());
+    TestGroupMember::new("g").send_join(&mut two, Join::default());
     while first.heartbeat(&mut one) == ErrorCode::None {}
     let leader = first.join(&mut one, Join::default()).who;
-    let other = Who::new("g").joined(&mut two, 3).who;
+    let other = TestGroupMember::new("g").joined(&mut two, 3).who;
     // The follower's assignments must be ignored. The leader assigns to unknown members, and to itself twice.
     other.send_sync(&mut two, &[(&leader.member, b"stolen"), (&other.member, b"mine, all of it")]);
     let lies: [(&str, &[u8]); 4] =
@@ -130,7 +130,7 @@ fn invalid_assignments_do_not_affect_other_members() {
     assert!(own == b"first" || own == b"second", "{own:?}");
     assert_eq!(other.synced(&mut two), (ErrorCode::None, vec![]), "who was left out has nothing");
     assert_eq!(other.heartbeat(&mut two), ErrorCode::None);
-    let stranger = Who { member: "stranger".to_owned(), ..leader.clone() };
+    let stranger = TestGroupMember { member: "stranger".to_owned(), ..leader.clone() };
     assert_eq!(stranger.heartbeat(&mut one), ErrorCode::UnknownMemberId);
     is_alive(&broker);
 }
@@ -148,7 +148,7 @@ fn thousands_of_abandoned_joins_do_not_lock_out_other_members() {
     for _ in 0..MEMBERS {
         // Use a long session timeout, so that no pending member ID expires during the test.
         let join = Join { version: 4, session_ms: 300_000, ..Join::default() };
-        Who::new("crowd").send_join(&mut pipelines[0], join);
+        TestGroupMember::new("crowd").send_join(&mut pipelines[0], join);
     }
     let mut full = 0;
     for number in 0..MEMBERS {
@@ -166,7 +166,7 @@ fn thousands_of_abandoned_joins_do_not_lock_out_other_members() {
     for number in 0..200 {
         let group = format!("crowd-{number}");
         let mut hasty = broker.client();
-        Who::new(&group).send_join(&mut hasty, Join::default());
+        TestGroupMember::new(&group).send_join(&mut hasty, Join::default());
     }
     is_alive(&broker);
     let body = client.call(5, &list_groups::Request::default());
@@ -185,7 +185,7 @@ fn response_for_a_disconnected_member_is_not_sent_to_another_client() {
         ready(&mut client, &group);
         let stays = alone(&mut client, &group);
         let mut hasty = broker.client();
-        Who::new(&group).send_join(&mut hasty, Join::default());
+        TestGroupMember::new(&group).send_join(&mut hasty, Join::default());
         while stays.heartbeat(&mut client) == ErrorCode::None {}
         drop(hasty);
         // Wait briefly, so that the broker notices the disconnect.
@@ -203,10 +203,10 @@ fn vanished_member_loses_its_assignment_after_the_session_timeout() {
     ready(&mut client, "g");
     let short = Join { session_ms: 300, ..Join::default() };
     let mut hasty = broker.client();
-    let gone = Who::new("g").join(&mut hasty, short);
+    let gone = TestGroupMember::new("g").join(&mut hasty, short);
     assert_eq!(gone.who.sync(&mut hasty, &[(&gone.who.member, b"all")]).0, ErrorCode::None);
     drop(hasty);
-    let heir = Who::new("g").join(&mut client, Join::default());
+    let heir = TestGroupMember::new("g").join(&mut client, Join::default());
     assert_eq!((heir.error, heir.leads, heir.members.len()), (ErrorCode::None, true, 1));
     assert_eq!(heir.who.sync(&mut client, &[(&heir.who.member, b"all")]), (ErrorCode::None, b"all".to_vec()));
     assert_eq!(gone.who.heartbeat(&mut client), ErrorCode::UnknownMemberId);

@@ -16,7 +16,7 @@ pub(crate) fn broker(set: &[&str]) -> Broker {
 
 /// The identity of a group member.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Who {
+pub(crate) struct TestGroupMember {
     pub(crate) group: String,
     pub(crate) member: String,
     pub(crate) instance: Option<String>,
@@ -43,23 +43,23 @@ impl Default for Join<'_> {
 #[derive(Debug)]
 pub(crate) struct Joined {
     pub(crate) error: ErrorCode,
-    pub(crate) who: Who,
+    pub(crate) who: TestGroupMember,
     pub(crate) leads: bool,
     pub(crate) members: Vec<String>,
 }
 
-impl Who {
+impl TestGroupMember {
     /// Creates a client that has not joined the group yet.
-    pub(crate) fn new(group: &str) -> Who {
-        Who { group: group.to_owned(), generation: -1, ..Who::default() }
+    pub(crate) fn new(group: &str) -> TestGroupMember {
+        TestGroupMember { group: group.to_owned(), generation: -1, ..TestGroupMember::default() }
     }
 
     /// Creates a static member with the given instance ID.
-    pub(crate) fn instance(group: &str, instance: &str) -> Who {
-        Who { instance: Some(instance.to_owned()), ..Who::new(group) }
+    pub(crate) fn instance(group: &str, instance: &str) -> TestGroupMember {
+        TestGroupMember { instance: Some(instance.to_owned()), ..TestGroupMember::new(group) }
     }
 
-    /// Sends JoinGroup without waiting. [`Who::joined`] reads the response.
+    /// Sends JoinGroup without waiting. [`TestGroupMember::joined`] reads the response.
     pub(crate) fn send_join(&self, client: &mut Client, join: Join<'_>) {
         let protocols = join.protocols.iter();
         let protocols = protocols.map(|name| join_group::Protocol { name, metadata: b"about me" });
@@ -81,8 +81,11 @@ impl Who {
         let correlation = client.correlation();
         let body = client.receive(ApiKey::JoinGroup, version, correlation);
         let answer = join_group::Response::decode(version, &mut Reader::new(&body)).unwrap();
-        let who =
-            Who { member: answer.member_id.to_string(), generation: answer.generation_id, ..self.clone() };
+        let who = TestGroupMember {
+            member: answer.member_id.to_string(),
+            generation: answer.generation_id,
+            ..self.clone()
+        };
         Joined {
             error: answer.error_code,
             leads: answer.leader == answer.member_id && answer.error_code == ErrorCode::None,
@@ -197,7 +200,7 @@ pub(crate) fn ready(client: &mut Client, group: &str) {
     let body = client.call(3, &find_coordinator::Request { key: group, ..Default::default() });
     let found = find_coordinator::Response::decode(3, &mut Reader::new(&body)).unwrap();
     assert_eq!(found.error_code, ErrorCode::None);
-    let stranger = Who { member: "nobody".to_owned(), ..Who::new(group) };
+    let stranger = TestGroupMember { member: "nobody".to_owned(), ..TestGroupMember::new(group) };
     loop {
         match stranger.heartbeat(client) {
             ErrorCode::CoordinatorLoadInProgress
@@ -209,8 +212,8 @@ pub(crate) fn ready(client: &mut Client, group: &str) {
 }
 
 /// Creates a stable group with one member, whose assignment is the bytes `all`.
-pub(crate) fn alone(client: &mut Client, group: &str) -> Who {
-    let joined = Who::new(group).join(client, Join::default());
+pub(crate) fn alone(client: &mut Client, group: &str) -> TestGroupMember {
+    let joined = TestGroupMember::new(group).join(client, Join::default());
     assert_eq!((joined.error, joined.leads), (ErrorCode::None, true));
     let synced = joined.who.sync(client, &[(&joined.who.member, b"all")]);
     assert_eq!(synced, (ErrorCode::None, b"all".to_vec()));

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use crate::harness::{Broker, Client};
-use crate::semantics::member::{Who, broker, ready};
+use crate::semantics::member::{TestGroupMember, broker, ready};
 use wire::{
     ErrorCode, Message, Reader, alter_client_quotas, alter_user_scram_credentials, consumer_group_describe,
     consumer_group_heartbeat, create_acls, delete_acls, describe_acls, describe_client_quotas,
@@ -229,7 +229,7 @@ fn all_group_operations_are_reported_as_authorized() {
     client.create_topic("t", 1, &[]);
     ready(&mut client, "classic");
     ready(&mut client, "consumer");
-    assert_eq!(Who::new("classic").commit(&mut client, 1, None), ErrorCode::None);
+    assert_eq!(TestGroupMember::new("classic").commit(&mut client, 1, None), ErrorCode::None);
     let joins = consumer_group_heartbeat::Request {
         group_id: "consumer",
         member_id: "m",

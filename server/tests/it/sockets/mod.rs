@@ -3,9 +3,9 @@
 //! The rules use only the [`Listener`] and [`Socket`] traits. To test another backend, add a line at the end of this
 //! file, with a function that runs a task on that backend's executor.
 
+mod lifecycle;
 mod receiving;
 mod sending;
-mod whole;
 
 use std::io::{IoSlice, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -120,13 +120,13 @@ async fn reads_to_end<L: Listener>(port: &Port<L>, mut theirs: TcpStream) -> L::
 macro_rules! held_to_the_contract {
     ($listener:ty, $run:path) => {
         held_to_the_contract! { $listener, $run;
-            whole: connections_come_in_their_order,
-            whole: accepting_waits_for_a_client,
-            whole: who_dials_has_a_connection_like_any_other,
-            whole: dialling_where_nobody_listens_is_refused,
-            whole: a_dropped_connection_ends_for_its_peer,
-            whole: closing_wakes_who_waits,
-            whole: a_connection_that_is_handed_over_goes_on,
+            lifecycle: connections_come_in_their_order,
+            lifecycle: accepting_waits_for_a_client,
+            lifecycle: who_dials_has_a_connection_like_any_other,
+            lifecycle: dialling_where_nobody_listens_is_refused,
+            lifecycle: a_dropped_connection_ends_for_its_peer,
+            lifecycle: closing_wakes_who_waits,
+            lifecycle: a_connection_that_is_handed_over_goes_on,
             receiving: nothing_there_is_no_end,
             receiving: bytes_come_in_order_however_they_are_asked_for,
             receiving: giving_up_takes_nothing,

@@ -75,7 +75,7 @@ fn take(
         .collect();
     patiently(cluster, |cluster| reassign(cluster, &wanted))?;
     let is_ours = |place: &NamedPartition| wanted.contains_key(place);
-    if until_still(cluster, stop, is_ours)? == PlanOutcome::Stopped {
+    if wait_for_reassignments(cluster, stop, is_ours)? == PlanOutcome::Stopped {
         return Ok(PlanOutcome::Stopped);
     }
     // Elect the preferred leaders now, instead of waiting for the cluster's next leader rebalance.
@@ -85,7 +85,7 @@ fn take(
 }
 
 /// Waits until no partition that matches `is_meant` is being reassigned.
-pub(super) fn until_still(
+pub(super) fn wait_for_reassignments(
     cluster: &mut Cluster,
     stop: &AtomicBool,
     is_meant: impl Fn(&NamedPartition) -> bool,

@@ -1,6 +1,6 @@
 //! The commands that move replicas and leadership while the cluster stays online.
 //!
-//! `engine::controller::balance` computes the plan. This module collects its input and executes it with standard Kafka
+//! `cluster::controller::balance` computes the plan. This module collects its input and executes it with standard Kafka
 //! admin requests.
 //!
 //! | File | Purpose |

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use clap::Args;
 
 use super::ReassignmentArgs;
-use super::execute::{PlanOutcome, execute, patiently, take_back, until_still};
+use super::execute::{PlanOutcome, execute, patiently, take_back, wait_for_reassignments};
 use super::show::PlanSummary;
 use super::survey::survey;
 use super::throttle;
@@ -94,7 +94,7 @@ pub(super) fn clean_up(cluster: &mut Cluster, stop: &AtomicBool) -> anyhow::Resu
              with `ringlog cluster rebalance --cancel`",
             counted(under_way, "partition")
         );
-        if until_still(cluster, stop, |_| true)? == PlanOutcome::Stopped {
+        if wait_for_reassignments(cluster, stop, |_| true)? == PlanOutcome::Stopped {
             return Ok(PlanOutcome::Stopped);
         }
     }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::{Args, ValueEnum};
-use client::setup::{ask_for_topic, await_topic};
+use client::setup::{await_topic, request_auto_creation};
 use encoding_rs::Encoding;
 use perf::bench::quantity::{AcksArg, CodecArg};
 use perf::text::TextDecoder;
@@ -127,7 +127,7 @@ fn encoding(label: &str) -> Result<&'static Encoding, String> {
 /// Runs `ringlog produce` and returns the exit code.
 pub fn run(args: &ProduceArgs) -> anyhow::Result<u8> {
     let mut cluster = Cluster::connect(&args.brokers)?;
-    ask_for_topic(cluster.first(), args.topic())?;
+    request_auto_creation(cluster.first(), args.topic())?;
     // Offline partitions do not matter to a producer that names another one.
     let topics = cluster.existing(&[args.topic().to_owned()]).unwrap_or_default();
     if !topics

@@ -289,7 +289,9 @@ impl<'a> Sender<'a> {
                 Err(error) => error,
             };
             match &error {
-                ClientError::Refused { code, .. } if is_about_us(*code) && !self.is_transactional() => {
+                ClientError::Refused { code, .. }
+                    if is_producer_state_error(*code) && !self.is_transactional() =>
+                {
                     self.identify();
                 }
                 ClientError::Refused { code, .. } if !code.is_retriable() => return Err(error.into()),
@@ -423,7 +425,7 @@ fn is_about_records(code: ErrorCode) -> bool {
 
 /// Returns whether the error means that the broker has lost the producer's state, so that a new producer ID is
 /// needed.
-fn is_about_us(code: ErrorCode) -> bool {
+fn is_producer_state_error(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::OutOfOrderSequenceNumber

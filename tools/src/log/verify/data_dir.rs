@@ -237,7 +237,7 @@ pub(in crate::log) fn image<W: Write>(
 
 /// Reads a core's journal with the engine's own reader, and applies it to the partitions in memory.
 ///
-/// This cannot use [`engine::shard::recover`]. Recovery stops at the first error, whereas verification must report
+/// This cannot use [`storage::shard::recover`]. Recovery stops at the first error, whereas verification must report
 /// all of them. Recovery also writes the data that it replays, which would have to be kept in memory.
 fn overlay<W: Write>(
     disk: &ReadOnlyDisk,
@@ -290,7 +290,7 @@ async fn replay<W: Write>(
                 report.frames += 1;
                 for entry in view.entries() {
                     for end in entry.log_ends().iter().filter(|_| !unflushed[lane]) {
-                        hear_of_end(core, end, known, report, out)?;
+                        check_journaled_log_end(core, end, known, report, out)?;
                     }
                     if holds(disk, core, &entry, proven, known, report, out).await? {
                         apply(core, &entry, known, report, out)?;
@@ -356,7 +356,7 @@ async fn holds<W: Write>(
 
 /// Checks a partition against a journaled log end offset. A shorter log has lost records in a corrupt frame, and
 /// recovery would quarantine it.
-fn hear_of_end<W: Write>(
+fn check_journaled_log_end<W: Write>(
     core: u16,
     told: &LogEnd,
     known: &mut BTreeMap<PartitionKey, ReplayedPartition>,

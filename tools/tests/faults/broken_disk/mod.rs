@@ -6,9 +6,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::faulty_disk::Rig;
 use crate::harness::{Client, Want, batch, directory, fetched, produced, until, values};
 use crate::process::Process;
-use crate::rig::Rig;
 use wire::{ApiKey, ErrorCode, find_coordinator};
 
 const SETTINGS: [&str; 3] =

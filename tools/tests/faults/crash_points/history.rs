@@ -11,8 +11,8 @@ use wire::{
     metadata,
 };
 
+use crate::checked_producer::{Lane, Log, Shape};
 use crate::harness::{Client, Gone, until};
-use crate::lane::{Lane, Log, Shape};
 use crate::process::Process;
 
 const GROUPS: usize = 3;

@@ -2,7 +2,7 @@
 //! duplicated, and a second restart must find the same state as the first.
 //!
 //! Run it with `cargo test -p ringlog --test faults crash_points`. The steps are the failpoints in
-//! `store::failpoint`, and the `steps` module selects which to try in each phase. A case fails if its step is never
+//! `runtime::failpoint`, and the `steps` module selects which to try in each phase. A case fails if its step is never
 //! reached. `ONLY="write journal,swap"` runs only the cases whose name contains either string.
 
 mod history;

@@ -34,7 +34,7 @@ use Phase::{Backfill, Delete, First, Full, Leftovers, Load, Shrink, Start, Stop,
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) phase: Phase,
-    /// The step's name in `store::failpoint`.
+    /// The step's name in `runtime::failpoint`.
     pub(crate) step: String,
     /// The occurrence of the step at which the broker dies, starting at 1.
     pub(crate) hit: u64,

@@ -6,10 +6,10 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::checked_producer::{Lane, Log, Shape};
+use crate::faulty_disk::{Fault, Rig};
 use crate::harness::{Client, Want, batch, until, values};
-use crate::lane::{Lane, Log, Shape};
 use crate::process::Process;
-use crate::rig::{Fault, Rig};
 use rustix::process::Signal;
 use wire::{ApiKey, ErrorCode};
 

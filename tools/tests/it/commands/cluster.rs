@@ -82,7 +82,7 @@ fn unreachable_broker_appears_in_status_output_metrics_and_health() {
 }
 
 /// Binds a local address without listening, so that connections to it are refused while the socket exists.
-fn nobody_at(address: &str) -> Option<(socket2::Socket, String)> {
+fn refusing_address(address: &str) -> Option<(socket2::Socket, String)> {
     let address: std::net::SocketAddr = address.parse().expect("an address");
     let socket =
         socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::STREAM, None).ok()?;
@@ -95,11 +95,11 @@ fn nobody_at(address: &str) -> Option<(socket2::Socket, String)> {
 #[test]
 fn broker_addresses_are_accepted_in_common_forms() {
     let world = World::start();
-    let [(_one, one), (_two, two)] = [0, 1].map(|_| nobody_at("127.0.0.1:0").expect("a free port"));
+    let [(_one, one), (_two, two)] = [0, 1].map(|_| refusing_address("127.0.0.1:0").expect("a free port"));
     world.ok(&["topic", "create", "orders"]);
     let port = world.address.rsplit(':').next().expect("a port");
     // `localhost` resolves to this IPv6 address first, but the broker listens on IPv4.
-    let _six = nobody_at(&format!("[::1]:{port}"));
+    let _six = refusing_address(&format!("[::1]:{port}"));
     let lists = [
         format!("{one}, {}", world.address),
         format!("{one},{two},PLAINTEXT://{}", world.address),

@@ -1,7 +1,7 @@
 //! Tests `ringlog log` on complete data directories, written by shards on the simulated disk.
 
 mod backlog;
-mod sentences;
+mod corruption_reports;
 mod swap;
 
 use std::fs;

@@ -65,7 +65,7 @@ fn dirty() -> World {
 /// Runs compaction until it finishes or the simulated machine stops. Returns whether the machine stopped.
 fn compact(world: &World) -> bool {
     let inner = world.clone();
-    let done = world.run_until_cut(async move {
+    let done = world.run_until_crash_point(async move {
         let shard = open(&inner, true).await;
         while shard.stats().compactions == 0 {
             inner.sleep(Duration::from_millis(5)).await;
@@ -85,7 +85,7 @@ fn swap_interrupted_at_any_step_is_reported_but_is_not_corruption() {
     for step in 1..=steps {
         for side in [StepSide::Before, StepSide::After] {
             let world = dirty();
-            world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side }));
+            world.set_crash_point(Some(CrashPoint { step: world.persist_steps() + step, side }));
             if !compact(&world) {
                 continue;
             }

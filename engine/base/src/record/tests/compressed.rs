@@ -1,6 +1,6 @@
 //! Tests that compressed batches are validated like uncompressed ones, whatever they decompress to.
 
-use super::super::codec::{compress, inflate_single_lz4_block, is_lz4_for_all};
+use super::super::codec::{compress, inflate_single_lz4_block, is_java_compatible_lz4};
 use super::super::records::bytes_of_next;
 use super::super::streaming::WINDOW_BYTES;
 use super::*;
@@ -44,7 +44,10 @@ fn batch_that_fails_to_decompress_is_rejected() {
         for cut in HEADER_BYTES..batch.len() {
             let error = validate(&resealed(batch[..cut].to_vec()), &limits()).expect_err("it was cut");
             assert!(
-                matches!(error.blame(), BatchErrorKind::Corrupt | BatchErrorKind::InvalidRecord),
+                matches!(
+                    error.error_kind_for_client(),
+                    BatchErrorKind::Corrupt | BatchErrorKind::InvalidRecord
+                ),
                 "{codec:?} {cut}: {error}"
             );
         }
@@ -53,7 +56,7 @@ fn batch_that_fails_to_decompress_is_rejected() {
         let noise: Vec<u8> = (0..300_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
         let noise = resealed([&batch[..HEADER_BYTES], &noise].concat());
         assert_eq!(
-            validate(&noise, &limits()).expect_err("noise").blame(),
+            validate(&noise, &limits()).expect_err("noise").error_kind_for_client(),
             BatchErrorKind::Corrupt,
             "{codec:?}"
         );
@@ -69,11 +72,15 @@ fn decompression_bomb_is_rejected() {
         let bomb = packed(codec, &plain);
         let error = validate(&bomb, &limits()).expect_err("8 MiB where 4 are allowed");
         assert_eq!(error, BatchError::Inflate(InflateError::TooLarge { max: INFLATE_MAX }), "{codec:?}");
-        assert_eq!(error.blame(), BatchErrorKind::TooLarge);
+        assert_eq!(error.error_kind_for_client(), BatchErrorKind::TooLarge);
         let all = Limits { inflate_bytes_max: plain.len() - HEADER_BYTES, ..limits() };
         assert_eq!(validate(&bomb, &all).map(|s| s.plain_bytes), Ok(plain.len() - HEADER_BYTES), "{codec:?}");
         let less = Limits { inflate_bytes_max: plain.len() - HEADER_BYTES - 1, ..limits() };
-        assert_eq!(validate(&bomb, &less).map_err(|e| e.blame()), Err(BatchErrorKind::TooLarge), "{codec:?}");
+        assert_eq!(
+            validate(&bomb, &less).map_err(|e| e.error_kind_for_client()),
+            Err(BatchErrorKind::TooLarge),
+            "{codec:?}"
+        );
     }
 }
 
@@ -91,7 +98,7 @@ fn decompressed_record_above_the_topic_limit_is_rejected_as_in_kafka() {
             assert!(judged(length).is_ok(), "{codec:?} {size}");
             let error = judged(length - 1).expect_err("one byte too long");
             assert_eq!(
-                (error.blame(), error.records()),
+                (error.error_kind_for_client(), error.records()),
                 (BatchErrorKind::InvalidRecord, vec![1]),
                 "{codec:?} {size}"
             );
@@ -109,7 +116,7 @@ fn wrong_record_count_is_rejected() {
         let lie = tampered(&lie, 57, &count.to_be_bytes());
         let error = judged_alike("count", &lie, &limits()).expect_err("three records");
         assert_eq!(
-            (error.blame(), error.records()),
+            (error.error_kind_for_client(), error.records()),
             (BatchErrorKind::InvalidRecord, vec![count.min(3)]),
             "{count}"
         );
@@ -126,7 +133,10 @@ fn wrong_offset_delta_is_rejected() {
         let delta = HEADER_BYTES + 8 * index + 3;
         let lie = tampered(&batch, delta, &[batch[delta] + 2]);
         let error = judged_alike("offset", &lie, &limits()).expect_err("not its place");
-        assert_eq!((error.blame(), error.records()), (BatchErrorKind::InvalidRecord, vec![index as i32]));
+        assert_eq!(
+            (error.error_kind_for_client(), error.records()),
+            (BatchErrorKind::InvalidRecord, vec![index as i32])
+        );
     }
 }
 
@@ -140,7 +150,10 @@ fn out_of_range_timestamps_are_reported_despite_a_plausible_header() {
     // Make the header claim that the maximum timestamp is the current time.
     let batch = tampered(&builder.finish(), 35, &NOW.0.to_be_bytes());
     let error = judged_alike("timestamps", &batch, &tight).expect_err("two are outside");
-    assert_eq!((error.blame(), error.records()), (BatchErrorKind::InvalidTimestamp, vec![1, 2]));
+    assert_eq!(
+        (error.error_kind_for_client(), error.records()),
+        (BatchErrorKind::InvalidTimestamp, vec![1, 2])
+    );
 }
 
 #[test]
@@ -185,7 +198,7 @@ fn record_larger_than_the_window_is_fully_validated() {
         for batch in [lie.clone()].into_iter().chain(PACKED.map(|codec| packed(codec, &lie))) {
             let error = validate(&batch, &limits()).expect_err(what);
             assert_eq!(
-                (error.blame(), error.records()),
+                (error.error_kind_for_client(), error.records()),
                 (BatchErrorKind::InvalidRecord, vec![0]),
                 "{what}: {error}"
             );
@@ -233,7 +246,7 @@ fn recompression_honors_levels_size_limit_and_log_append_time() {
             assert_eq!((header.max_timestamp(), crc_matches(&stored)), (NOW.0, true));
             let plain = payload(&stored, INFLATE_MAX).expect("it inflates");
             assert!(*plain == batch[HEADER_BYTES..], "{codec:?} {level}");
-            assert!(codec != Codec::Lz4 || is_lz4_for_all(&stored[HEADER_BYTES..]), "{level}");
+            assert!(codec != Codec::Lz4 || is_java_compatible_lz4(&stored[HEADER_BYTES..]), "{level}");
             stored.len()
         });
         assert!(sizes[0] > sizes[1] && sizes[1] > sizes[2], "{codec:?}: {sizes:?}");
@@ -246,7 +259,7 @@ fn recompression_honors_levels_size_limit_and_log_append_time() {
     for to in CODECS {
         let error = inspector.recompress(&packed, &summary, Compression::of(to), 100).expect_err("100 bytes");
         assert_eq!(
-            (&error, error.blame()),
+            (&error, error.error_kind_for_client()),
             (&BatchError::RecompressedTooLarge { codec: to, max: 100 }, BatchErrorKind::TooLarge)
         );
     }

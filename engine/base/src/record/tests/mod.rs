@@ -2,7 +2,7 @@
 //! neither panics nor exceeds the decompression limit.
 
 mod compressed;
-mod hostile;
+mod fuzz;
 mod round_trip;
 mod validation;
 

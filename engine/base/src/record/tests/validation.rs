@@ -41,7 +41,7 @@ fn each_invalid_header_field_is_rejected_with_the_right_error() {
     ];
     for (what, at, bytes, blame) in cases {
         let bad = tampered(&batch, *at, bytes);
-        assert_eq!(refusal(&bad, &limits()).blame(), *blame, "{what}");
+        assert_eq!(refusal(&bad, &limits()).error_kind_for_client(), *blame, "{what}");
     }
     // The record count matches the last offset delta, but not the actual records.
     let mut bad = tampered(&batch, 23, &0x7fff_fffei32.to_be_bytes());
@@ -66,7 +66,11 @@ fn lz4_frame_that_java_clients_cannot_read_is_rejected_as_corrupt() {
     ];
     for (what, at, bytes) in frames {
         let error = refusal(&tampered(&batch, HEADER_BYTES + at, bytes), &limits());
-        assert_eq!((&error, error.blame()), (&BatchError::Lz4Frame, BatchErrorKind::Corrupt), "{what}");
+        assert_eq!(
+            (&error, error.error_kind_for_client()),
+            (&BatchError::Lz4Frame, BatchErrorKind::Corrupt),
+            "{what}"
+        );
     }
     for cut in HEADER_BYTES..HEADER_BYTES + 5 {
         assert_eq!(refusal(&resealed(batch[..cut].to_vec()), &limits()), BatchError::Lz4Frame);
@@ -85,16 +89,20 @@ fn lz4_frame_that_java_clients_cannot_read_is_rejected_as_corrupt() {
 fn size_and_framing_are_checked_first() {
     let batch = sample(Codec::None);
     assert_eq!(refusal(&[], &limits()), BatchError::Empty);
-    assert_eq!(refusal(&[], &limits()).blame(), BatchErrorKind::InvalidRecord);
+    assert_eq!(refusal(&[], &limits()).error_kind_for_client(), BatchErrorKind::InvalidRecord);
     for cut in 1..batch.len() {
-        assert_eq!(refusal(&batch[..cut], &limits()).blame(), BatchErrorKind::Corrupt, "cut at {cut}");
+        assert_eq!(
+            refusal(&batch[..cut], &limits()).error_kind_for_client(),
+            BatchErrorKind::Corrupt,
+            "cut at {cut}"
+        );
     }
     let two = [batch.clone(), batch.clone()].concat();
     assert_eq!(refusal(&two, &limits()), BatchError::Trailing { bytes: batch.len() });
     let short = tampered(&batch, 8, &10i32.to_be_bytes());
-    assert_eq!(refusal(&short, &limits()).blame(), BatchErrorKind::Corrupt);
+    assert_eq!(refusal(&short, &limits()).error_kind_for_client(), BatchErrorKind::Corrupt);
     let negative = tampered(&batch, 8, &(-1i32).to_be_bytes());
-    assert_eq!(refusal(&negative, &limits()).blame(), BatchErrorKind::Corrupt);
+    assert_eq!(refusal(&negative, &limits()).error_kind_for_client(), BatchErrorKind::Corrupt);
 
     let mut flipped = batch.clone();
     *flipped.last_mut().unwrap() ^= 1;
@@ -103,16 +111,16 @@ fn size_and_framing_are_checked_first() {
     let max = batch.len() as u32;
     validate(&batch, &Limits { max_bytes: max, segment_bytes: max, ..limits() }).unwrap();
     let tight = Limits { max_bytes: max - 1, ..limits() };
-    assert_eq!(refusal(&flipped, &tight).blame(), BatchErrorKind::TooLarge);
+    assert_eq!(refusal(&flipped, &tight).error_kind_for_client(), BatchErrorKind::TooLarge);
     let tight = Limits { segment_bytes: max - 1, ..limits() };
-    assert_eq!(refusal(&batch, &tight).blame(), BatchErrorKind::LargerThanSegment);
+    assert_eq!(refusal(&batch, &tight).error_kind_for_client(), BatchErrorKind::LargerThanSegment);
 }
 
 #[test]
 fn zstd_requires_produce_version_7() {
     let batch = sample(Codec::Zstd);
     let old = Limits { produce_version: 6, ..limits() };
-    assert_eq!(refusal(&batch, &old).blame(), BatchErrorKind::UnsupportedCompression);
+    assert_eq!(refusal(&batch, &old).error_kind_for_client(), BatchErrorKind::UnsupportedCompression);
     validate(&batch, &Limits { produce_version: 7, ..limits() }).unwrap();
     validate(&sample(Codec::Lz4), &old).unwrap();
 }
@@ -143,7 +151,10 @@ fn each_invalid_record_field_is_reported_with_the_record_index() {
         let bad = tampered(&batch, second + at, &[*byte]);
         let error = refusal(&bad, &limits());
         assert_eq!(error, BatchError::Record(RecordError { index: 1, fault: *fault }), "{what}");
-        assert_eq!((error.blame(), error.records()), (BatchErrorKind::InvalidRecord, vec![1]));
+        assert_eq!(
+            (error.error_kind_for_client(), error.records()),
+            (BatchErrorKind::InvalidRecord, vec![1])
+        );
     }
     let trailing = resealed([batch.as_slice(), &[0]].concat());
     let leftover = RecordError { index: 2, fault: RecordFault::Leftover { bytes: 1 } };
@@ -165,7 +176,7 @@ fn records_without_a_key_are_reported_individually_if_keys_are_required() {
         let compacted = Limits { keys_required: true, ..limits() };
         let error = refusal(&batch, &compacted);
         assert_eq!(
-            (error.blame(), error.records()),
+            (error.error_kind_for_client(), error.records()),
             (BatchErrorKind::InvalidRecord, vec![1, 3]),
             "{codec:?}"
         );
@@ -180,7 +191,10 @@ fn out_of_range_timestamps_are_reported_individually() {
     }
     let batch = builder.finish();
     let error = refusal(&batch, &Limits { timestamp_before_max_ms: 10, ..limits() });
-    assert_eq!((error.blame(), error.records()), (BatchErrorKind::InvalidTimestamp, vec![1, 3, 4]));
+    assert_eq!(
+        (error.error_kind_for_client(), error.records()),
+        (BatchErrorKind::InvalidTimestamp, vec![1, 3, 4])
+    );
     let open = Limits { timestamp_after_max_ms: u64::MAX, ..limits() };
     validate(&batch, &open).unwrap();
 }

@@ -12,8 +12,8 @@ use metadata::Image;
 use wire::stored::consumer_protocol::{Subscription, assignment_bytes};
 
 use super::change::Change;
-use super::draft::{Draft, Step};
 use super::member::{ClassicMemberState, CurrentAssignment, Member, PartitionSet, Phase};
+use super::member_update::{Draft, Step};
 use super::state::ConsumerGroup;
 use crate::group::managed::StepContext;
 use crate::group::request::{JoinGroupRequest, LeavingMember, MemberRef, SyncGroupRequest};
@@ -79,7 +79,7 @@ impl ConsumerGroup {
             PartitionSet::new()
         };
         let draft = Draft { group: self, place, was: known, replaces, member, holding, step };
-        let (mut step, holding) = draft.carry_on(Some(&owned)).map_err(|refusal| refusal.error)?;
+        let (mut step, holding) = draft.compute_step(Some(&owned)).map_err(|refusal| refusal.error)?;
         step.response = Some(GroupResponse::Join(Ok(JoinGroupResponse {
             generation: holding.epoch,
             protocol_type: CONSUMER.to_owned(),

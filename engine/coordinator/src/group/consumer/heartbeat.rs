@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use metadata::config::GroupSettings;
 
 use super::change::Change;
-use super::draft::{Draft, Step};
 use super::member::{CurrentAssignment, Member, PartitionSet, Phase};
+use super::member_update::{Draft, Step};
 use super::state::ConsumerGroup;
 use crate::group::GroupError;
 use crate::group::managed::{StepContext, check_ids};
@@ -109,7 +109,7 @@ impl ConsumerGroup {
         let mut member = known.or(replaces).cloned().unwrap_or_default();
         update(&mut member, ask);
         let draft = Draft { group: self, place, was: known, replaces, member, holding, step };
-        let (mut step, holding) = draft.carry_on(ask.owned.as_ref())?;
+        let (mut step, holding) = draft.compute_step(ask.owned.as_ref())?;
         let is_full =
             ask.rebalance.is_some() && (ask.names.is_some() || ask.regex.is_some()) && ask.owned.is_some();
         let tells = ask.epoch == JOINS || is_full || is_late || before != holding.assigned;

@@ -16,7 +16,7 @@
 //! | `state` | the group's members and target assignment |
 //! | `change` | state changes and their records |
 //! | `heartbeat` | validates and handles ConsumerGroupHeartbeat |
-//! | `draft` | computes a step: epoch, target assignment and reconciliation |
+//! | `member_update` | computes a step: epoch, target assignment and reconciliation |
 //! | `classic` | classic protocol members during a migration |
 //! | `topics` | resolves subscriptions to topics and hashes them |
 //! | `patterns` | matches regular expression subscriptions |
@@ -32,10 +32,10 @@
 mod assign;
 mod change;
 mod classic;
-mod draft;
 mod heartbeat;
 mod managed;
 mod member;
+mod member_update;
 mod patterns;
 mod repair;
 mod state;

@@ -2,8 +2,8 @@
 
 use coordinator::group::{GroupError, MemberRef};
 
-use crate::groups::crew::*;
-use crate::groups::world::*;
+use crate::groups::harness::*;
+use crate::groups::test_members::*;
 
 const TOPICS: &[(&str, i32)] = &[("orders", 1), ("payments", 1)];
 
@@ -16,7 +16,7 @@ fn accepted_epochs(world: &mut World, member: &str) -> Vec<i32> {
     (-1..9).filter(is_accepted).collect()
 }
 
-fn subscribe(world: &mut World, mate: &mut Mate, topic: &str) {
+fn subscribe(world: &mut World, mate: &mut TestMember, topic: &str) {
     let mut ask = mate.asks();
     ask.names = Some([topic.to_owned()].into());
     mate.takes(&world.beat_as(ask).expect("a member"));
@@ -26,10 +26,10 @@ fn subscribe(world: &mut World, mate: &mut Mate, topic: &str) {
 fn a_commit_may_name_any_epoch_since_the_partition_was_assigned() {
     let mut world = World::new(settings());
     world.topics(TOPICS);
-    let (mut one, mut two) = (Mate::new("one", &["orders"]), Mate::new("two", &["payments"]));
-    world.beat(&mut one);
-    world.beat(&mut two);
-    world.beat(&mut one);
+    let (mut one, mut two) = (TestMember::new("one", &["orders"]), TestMember::new("two", &["payments"]));
+    world.sleep_until_tick(&mut one);
+    world.sleep_until_tick(&mut two);
+    world.sleep_until_tick(&mut one);
     assert_eq!(accepted_epochs(&mut world, "one"), [2, 3]);
     assert_eq!(accepted_epochs(&mut world, "two"), [3], "it never owned the partition");
 
@@ -37,7 +37,7 @@ fn a_commit_may_name_any_epoch_since_the_partition_was_assigned() {
     let mut world = world.restart(settings());
     world.topics(TOPICS);
     assert_eq!(accepted_epochs(&mut world, "one"), [2, 3], "pending revocation, after a restart");
-    world.beat(&mut one);
+    world.sleep_until_tick(&mut one);
     assert_eq!(accepted_epochs(&mut world, "one"), [4], "revoked");
     subscribe(&mut world, &mut one, "orders");
     assert_eq!(accepted_epochs(&mut world, "one"), [5], "assigned again");

@@ -7,8 +7,8 @@ use base::PartitionKey;
 use coordinator::group::{ConsumerHeartbeatRequest, GroupError, GroupRequest, GroupResponse, MemberRef};
 use metadata::config::{Assignor, GroupSettings};
 
-use crate::groups::crew::*;
-use crate::groups::world::*;
+use crate::groups::harness::*;
+use crate::groups::test_members::*;
 
 const CONSUMER_SESSION: Duration = Duration::from_secs(45);
 
@@ -21,11 +21,11 @@ fn world(topics: &[(&str, i32)]) -> World {
     world
 }
 
-fn sizes(crew: &[Mate]) -> Vec<usize> {
+fn sizes(crew: &[TestMember]) -> Vec<usize> {
     crew.iter().map(|m| m.owned.len()).collect()
 }
 
-fn member(mate: &Mate) -> MemberRef {
+fn member(mate: &TestMember) -> MemberRef {
     MemberRef {
         group: GROUP.to_owned(),
         generation: mate.epoch,
@@ -37,8 +37,8 @@ fn member(mate: &Mate) -> MemberRef {
 #[test]
 fn first_member_gets_all_partitions_and_the_group_is_stable() {
     let mut world = world(&[("orders", 6)]);
-    let mut one = Mate::new("one", &["orders"]);
-    let answer = world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    let answer = world.sleep_until_tick(&mut one);
     assert_eq!((answer.epoch, answer.interval), (2, Duration::from_secs(5)));
     assert_eq!(one.owned, keys("orders", 0..6));
     assert_eq!((world.group_state(), world.group_type()), (Some("Stable"), Some("consumer")));
@@ -47,9 +47,9 @@ fn first_member_gets_all_partitions_and_the_group_is_stable() {
 #[test]
 fn partition_is_reassigned_only_after_its_owner_confirms_revocation() {
     let mut world = world(&[("orders", 6)]);
-    let (mut one, mut two) = (Mate::new("one", &["orders"]), Mate::new("two", &["orders"]));
-    world.beat(&mut one);
-    world.beat(&mut two);
+    let (mut one, mut two) = (TestMember::new("one", &["orders"]), TestMember::new("two", &["orders"]));
+    world.sleep_until_tick(&mut one);
+    world.sleep_until_tick(&mut two);
     assert_eq!((two.epoch, two.owned.len()), (3, 0), "in the epoch, but nothing is free");
     let ask = one.asks();
     let told = world.beat_as(ask.clone()).expect("alive");
@@ -61,11 +61,11 @@ fn partition_is_reassigned_only_after_its_owner_confirms_revocation() {
     assert_eq!(world.group_state(), Some("Reconciling"));
     // The owner sends a heartbeat without revoking, so the other member still gets nothing.
     assert_eq!(world.beat_as(ask).expect("alive").assignment, None);
-    world.beat(&mut two);
+    world.sleep_until_tick(&mut two);
     assert!(two.owned.is_empty());
     one.takes(&told);
-    assert_eq!(world.beat(&mut one).epoch, 3);
-    world.beat(&mut two);
+    assert_eq!(world.sleep_until_tick(&mut one).epoch, 3);
+    world.sleep_until_tick(&mut two);
     assert_eq!(sizes(&[one.clone(), two.clone()]), [3, 3]);
     nothing_twice(&[one, two]);
     assert_eq!(world.group_state(), Some("Stable"));
@@ -74,7 +74,8 @@ fn partition_is_reassigned_only_after_its_owner_confirms_revocation() {
 #[test]
 fn assignment_is_balanced_and_sticky_when_a_member_leaves() {
     let mut world = world(&[("orders", 7), ("payments", 5)]);
-    let mut crew: Vec<Mate> = ["a", "b", "c"].map(|id| Mate::new(id, &["orders", "payments"])).into();
+    let mut crew: Vec<TestMember> =
+        ["a", "b", "c"].map(|id| TestMember::new(id, &["orders", "payments"])).into();
     world.settle(&mut crew);
     assert_eq!(sizes(&crew), [4, 4, 4]);
     let before = crew.clone();
@@ -92,7 +93,7 @@ fn range_assignor_gives_contiguous_copartitioned_ranges() {
     settings.consumer.assignors = vec![Assignor::Range];
     let mut world = World::new(settings);
     world.topics(&[("orders", 5), ("payments", 5)]);
-    let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders", "payments"])).into();
+    let mut crew: Vec<TestMember> = ["a", "b"].map(|id| TestMember::new(id, &["orders", "payments"])).into();
     world.settle(&mut crew);
     assert_eq!(crew[0].owned, &keys("orders", 0..3) | &keys("payments", 0..3));
     assert_eq!(crew[1].owned, &keys("orders", 3..5) | &keys("payments", 3..5));
@@ -101,7 +102,7 @@ fn range_assignor_gives_contiguous_copartitioned_ranges() {
 #[test]
 fn assignor_preferred_by_most_members_is_used() {
     let mut world = world(&[("orders", 4)]);
-    let mut crew: Vec<Mate> = ["a", "b", "c"].map(|id| Mate::new(id, &["orders"])).into();
+    let mut crew: Vec<TestMember> = ["a", "b", "c"].map(|id| TestMember::new(id, &["orders"])).into();
     crew[1].ask.assignor = Some("range".to_owned());
     crew[2].ask.assignor = Some("range".to_owned());
     world.settle(&mut crew);
@@ -112,7 +113,7 @@ fn assignor_preferred_by_most_members_is_used() {
 #[test]
 fn unknown_assignor_is_rejected() {
     let mut world = world(&[("orders", 1)]);
-    let mut one = Mate::new("one", &["orders"]);
+    let mut one = TestMember::new("one", &["orders"]);
     one.ask.assignor = Some("sticky".to_owned());
     assert_eq!(world.beat_as(one.asks()), Err(GroupError::UnsupportedAssignor));
 }
@@ -120,7 +121,7 @@ fn unknown_assignor_is_rejected() {
 #[test]
 fn different_subscriptions_get_a_balanced_assignment_of_subscribed_topics() {
     let mut world = world(&[("orders", 6), ("payments", 2)]);
-    let mut crew = vec![Mate::new("a", &["orders"]), Mate::new("b", &["orders", "payments"])];
+    let mut crew = vec![TestMember::new("a", &["orders"]), TestMember::new("b", &["orders", "payments"])];
     world.settle(&mut crew);
     assert_eq!(sizes(&crew), [4, 4]);
     assert!(crew[0].owned.is_subset(&keys("orders", 0..6)));
@@ -129,9 +130,9 @@ fn different_subscriptions_get_a_balanced_assignment_of_subscribed_topics() {
 #[test]
 fn assignment_is_sent_only_when_changed_or_on_a_full_heartbeat() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    assert!(world.beat(&mut one).assignment.is_some(), "it joins");
-    assert_eq!(world.beat(&mut one).assignment, None, "nothing new");
+    let mut one = TestMember::new("one", &["orders"]);
+    assert!(world.sleep_until_tick(&mut one).assignment.is_some(), "it joins");
+    assert_eq!(world.sleep_until_tick(&mut one).assignment, None, "nothing new");
     let full =
         ConsumerHeartbeatRequest { rebalance: Some(REBALANCE), names: one.ask.names.clone(), ..one.asks() };
     assert!(world.beat_as(full).expect("alive").assignment.is_some(), "it asks for everything");
@@ -140,7 +141,7 @@ fn assignment_is_sent_only_when_changed_or_on_a_full_heartbeat() {
 #[test]
 fn heartbeat_response_waits_until_the_change_is_durable() {
     let mut world = world(&[("orders", 2)]);
-    let one = Mate::new("one", &["orders"]);
+    let one = TestMember::new("one", &["orders"]);
     world.hold();
     let id = world.send(one.asks());
     assert!(world.waits(id));
@@ -152,19 +153,19 @@ fn heartbeat_response_waits_until_the_change_is_durable() {
 #[test]
 fn failed_append_leaves_the_group_unchanged() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
+    let mut one = TestMember::new("one", &["orders"]);
     world.hold();
     let id = world.send(one.asks());
     world.let_go(Err(GroupError::NotCoordinator));
     assert_eq!(world.told(id), Err(GroupError::NotCoordinator));
     assert_eq!(world.group_state(), None);
-    assert_eq!(world.beat(&mut one).epoch, 2);
+    assert_eq!(world.sleep_until_tick(&mut one).epoch, 2);
 }
 
 #[test]
 fn heartbeats_during_an_append_are_queued_and_handled_in_order() {
     let mut world = world(&[("orders", 2)]);
-    let (one, two) = (Mate::new("one", &["orders"]), Mate::new("two", &["orders"]));
+    let (one, two) = (TestMember::new("one", &["orders"]), TestMember::new("two", &["orders"]));
     world.hold();
     let ids = [world.send(one.asks()), world.send(two.asks()), world.send(two.asks())];
     assert!(ids.iter().all(|id| world.waits(*id)));
@@ -176,10 +177,10 @@ fn heartbeats_during_an_append_are_queued_and_handled_in_order() {
 #[test]
 fn consumer_group_state_survives_a_restart() {
     let mut world = world(&[("orders", 6)]);
-    let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
+    let mut crew: Vec<TestMember> = ["a", "b"].map(|id| TestMember::new(id, &["orders"])).into();
     world.settle(&mut crew);
-    let mut third = Mate::new("c", &["orders"]);
-    world.beat(&mut third);
+    let mut third = TestMember::new("c", &["orders"]);
+    world.sleep_until_tick(&mut third);
     let before = world.coordinator.describe_consumer(GROUP);
     let mut world = world.restart(settings());
     assert_eq!(world.coordinator.describe_consumer(GROUP), before);
@@ -193,12 +194,12 @@ fn consumer_group_state_survives_a_restart() {
 #[test]
 fn silent_member_expires_and_its_partitions_are_reassigned() {
     let mut world = world(&[("orders", 4)]);
-    let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
+    let mut crew: Vec<TestMember> = ["a", "b"].map(|id| TestMember::new(id, &["orders"])).into();
     world.settle(&mut crew);
     let silent = crew.remove(0);
     for _ in 0..12 {
         world.pass(CONSUMER_SESSION / 9);
-        world.beat(&mut crew[0]);
+        world.sleep_until_tick(&mut crew[0]);
     }
     world.settle(&mut crew);
     assert_eq!(sizes(&crew), [4]);
@@ -208,19 +209,19 @@ fn silent_member_expires_and_its_partitions_are_reassigned() {
 #[test]
 fn broker_pause_does_not_expire_members() {
     let mut world = world(&[("orders", 1)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     world.now += CONSUMER_SESSION * 3;
     world.look();
-    world.beat(&mut one);
+    world.sleep_until_tick(&mut one);
     assert_eq!(one.epoch, 2);
 }
 
 #[test]
 fn restart_resets_session_timers_which_then_expire_normally() {
     let mut world = world(&[("orders", 1)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     world.pass(CONSUMER_SESSION - Duration::from_secs(1));
     let mut world = world.restart(settings());
     world.pass(CONSUMER_SESSION - Duration::from_secs(1));
@@ -232,24 +233,24 @@ fn restart_resets_session_timers_which_then_expire_normally() {
 #[test]
 fn member_that_does_not_revoke_within_the_rebalance_timeout_is_removed() {
     let mut world = world(&[("orders", 2)]);
-    let (mut one, mut two) = (Mate::new("one", &["orders"]), Mate::new("two", &["orders"]));
-    world.beat(&mut one);
-    world.beat(&mut two);
+    let (mut one, mut two) = (TestMember::new("one", &["orders"]), TestMember::new("two", &["orders"]));
+    world.sleep_until_tick(&mut one);
+    world.sleep_until_tick(&mut two);
     let clinging = one.asks();
     for _ in 0..13 {
         let _ = world.beat_as(clinging.clone());
-        world.beat(&mut two);
+        world.sleep_until_tick(&mut two);
         world.pass(REBALANCE / 12);
     }
     assert_eq!(world.beat_as(clinging), Err(GroupError::UnknownMemberId));
-    world.beat(&mut two);
+    world.sleep_until_tick(&mut two);
     assert_eq!(two.owned.len(), 2);
 }
 
 #[test]
 fn future_or_stale_member_epoch_is_fenced() {
     let mut world = world(&[("orders", 2)]);
-    let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
+    let mut crew: Vec<TestMember> = ["a", "b"].map(|id| TestMember::new(id, &["orders"])).into();
     world.settle(&mut crew);
     let mut ask = crew[0].asks();
     ask.epoch = 99;
@@ -262,7 +263,7 @@ fn future_or_stale_member_epoch_is_fenced() {
 #[test]
 fn previous_member_epoch_is_accepted_after_a_lost_response() {
     let mut world = world(&[("orders", 2)]);
-    let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
+    let mut crew: Vec<TestMember> = ["a", "b"].map(|id| TestMember::new(id, &["orders"])).into();
     world.settle(&mut crew);
     let mut ask = crew[0].asks();
     ask.epoch -= 1;
@@ -273,12 +274,12 @@ fn previous_member_epoch_is_accepted_after_a_lost_response() {
 #[test]
 fn fenced_member_rejoins_with_its_id_and_regains_its_partitions() {
     let mut world = world(&[("orders", 4)]);
-    let mut crew: Vec<Mate> = ["a", "b"].map(|id| Mate::new(id, &["orders"])).into();
+    let mut crew: Vec<TestMember> = ["a", "b"].map(|id| TestMember::new(id, &["orders"])).into();
     world.settle(&mut crew);
     let before = crew[0].owned.clone();
     crew[0].epoch = 0;
     crew[0].owned.clear();
-    world.beat(&mut crew[0]);
+    world.sleep_until_tick(&mut crew[0]);
     assert_eq!(crew[0].owned, before);
     assert_eq!(crew[0].epoch, 3, "nobody else has to move");
 }
@@ -286,10 +287,10 @@ fn fenced_member_rejoins_with_its_id_and_regains_its_partitions() {
 #[test]
 fn unknown_members_and_groups_are_rejected() {
     let mut world = world(&[("orders", 2)]);
-    let mut stranger = Mate::new("stranger", &["orders"]);
+    let mut stranger = TestMember::new("stranger", &["orders"]);
     stranger.epoch = 3;
     assert_eq!(world.beat_as(stranger.asks()), Err(GroupError::GroupIdNotFound));
-    world.beat(&mut Mate::new("one", &["orders"]));
+    world.sleep_until_tick(&mut TestMember::new("one", &["orders"]));
     assert_eq!(world.beat_as(stranger.asks()), Err(GroupError::UnknownMemberId));
     assert_eq!(world.beat_as(stranger.goes(-1)), Err(GroupError::UnknownMemberId));
     assert_eq!(world.group_state(), Some("Stable"));
@@ -298,7 +299,7 @@ fn unknown_members_and_groups_are_rejected() {
 #[test]
 fn invalid_heartbeat_requests_are_rejected() {
     let mut world = world(&[("orders", 2)]);
-    let joins = Mate::new("one", &["orders"]).asks();
+    let joins = TestMember::new("one", &["orders"]).asks();
     let wrong: [(&str, Spoil); 9] = [
         ("no group", |a| a.group.clear()),
         ("no member", |a| a.member.clear()),
@@ -326,70 +327,73 @@ fn full_group_rejects_new_members_but_lets_existing_ones_rejoin() {
     settings.consumer.members_max = 1;
     let mut world = World::new(settings);
     world.topics(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
-    assert_eq!(world.beat_as(Mate::new("two", &["orders"]).asks()), Err(GroupError::GroupMaxSizeReached));
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
+    assert_eq!(
+        world.beat_as(TestMember::new("two", &["orders"]).asks()),
+        Err(GroupError::GroupMaxSizeReached)
+    );
     one.epoch = 0;
-    world.beat(&mut one);
+    world.sleep_until_tick(&mut one);
 }
 
 #[test]
 fn new_partitions_and_topics_trigger_a_rebalance() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders", "payments"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders", "payments"]);
+    world.sleep_until_tick(&mut one);
     world.pass(Duration::from_secs(2));
     world.topics(&[("orders", 3), ("other", 4)]);
-    world.beat(&mut one);
+    world.sleep_until_tick(&mut one);
     assert_eq!((one.epoch, one.owned.clone()), (3, keys("orders", 0..3)));
     world.pass(Duration::from_secs(2));
     world.topics(&[("orders", 3), ("payments", 1), ("other", 4)]);
-    world.beat(&mut one);
+    world.sleep_until_tick(&mut one);
     assert_eq!((one.epoch, one.owned.len()), (4, 4));
 }
 
 #[test]
 fn unsubscribed_topic_does_not_trigger_a_rebalance() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     world.pass(Duration::from_secs(2));
     world.topics(&[("orders", 2), ("other", 9)]);
     let written = world.log.len();
-    world.beat(&mut one);
+    world.sleep_until_tick(&mut one);
     assert_eq!((one.epoch, world.log.len()), (2, written));
 }
 
 #[test]
 fn partitions_of_a_deleted_topic_are_revoked() {
     let mut world = world(&[("orders", 2), ("payments", 2)]);
-    let mut one = Mate::new("one", &["orders", "payments"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders", "payments"]);
+    world.sleep_until_tick(&mut one);
     world.pass(Duration::from_secs(2));
     world.topics(&[("orders", 2)]);
-    world.beat(&mut one);
+    world.sleep_until_tick(&mut one);
     assert_eq!(one.owned, keys("orders", 0..2));
-    assert_eq!(world.beat(&mut one).epoch, 3);
+    assert_eq!(world.sleep_until_tick(&mut one).epoch, 3);
 }
 
 #[test]
 fn subscription_change_triggers_a_rebalance() {
     let mut world = world(&[("orders", 2), ("payments", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     let ask = ConsumerHeartbeatRequest { names: Some(["payments".to_owned()].into()), ..one.asks() };
     let answer = world.beat_as(ask).expect("alive");
     assert_eq!(answer.assignment, Some(BTreeSet::new()), "first it gives up");
     one.takes(&answer);
-    world.beat(&mut one);
+    world.sleep_until_tick(&mut one);
     assert_eq!(one.owned, keys("payments", 0..2));
 }
 
 #[test]
 fn offset_commit_requires_the_current_member_epoch() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     let commit = |world: &mut World, who: MemberRef| {
         let id = world.commit(who, 7);
         world.committed(id)
@@ -408,8 +412,8 @@ fn offset_commit_requires_the_current_member_epoch() {
 #[test]
 fn offset_fetch_by_a_member_requires_its_current_epoch() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     let may = |member, epoch| world.coordinator.may_fetch(GROUP, member, epoch);
     assert_eq!(may(Some("one"), 2), Ok(()));
     assert_eq!(may(Some("one"), 3), Err(GroupError::StaleMemberEpoch));
@@ -421,8 +425,8 @@ fn offset_fetch_by_a_member_requires_its_current_epoch() {
 #[test]
 fn only_an_empty_group_can_be_deleted_with_all_its_records() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     let id = world.commit(member(&one), 7);
     world.committed(id).expect("a member commits");
     let delete = |world: &mut World| {
@@ -440,12 +444,12 @@ fn only_an_empty_group_can_be_deleted_with_all_its_records() {
 #[test]
 fn member_that_joins_during_group_deletion_gets_a_new_group() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     world.beat_as(one.goes(-1)).expect("it leaves");
     world.hold();
     world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
-    let id = world.send(Mate::new("two", &["orders"]).asks());
+    let id = world.send(TestMember::new("two", &["orders"]).asks());
     world.let_go(Ok(()));
     assert_eq!(world.told(id).expect("joined").epoch, 2);
 }
@@ -455,8 +459,8 @@ fn only_offsets_of_unsubscribed_topics_expire() {
     let retention = Duration::from_secs(3600);
     let mut world = World::new(GroupSettings { offsets_retention: retention, ..settings() });
     world.topics(&[("orders", 1), ("payments", 1)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     let id = world.commit(member(&one), 7);
     world.committed(id).expect("a member commits");
     world.now += retention;
@@ -476,7 +480,7 @@ fn empty_classic_group_converts_to_a_consumer_group_with_its_offsets() {
     let id = world.commit(who(&joined), 7);
     world.committed(id).expect("a member commits");
     world.ask(leave(&joined));
-    world.beat(&mut Mate::new("one", &["orders"]));
+    world.sleep_until_tick(&mut TestMember::new("one", &["orders"]));
     assert_eq!((world.group_type(), world.offset()), (Some("consumer"), Some(7)));
     let world = world.restart(settings());
     assert_eq!((world.group_type(), world.offset()), (Some("consumer"), Some(7)));
@@ -485,8 +489,8 @@ fn empty_classic_group_converts_to_a_consumer_group_with_its_offsets() {
 #[test]
 fn empty_consumer_group_converts_to_a_classic_group_with_its_offsets() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     let id = world.commit(member(&one), 7);
     world.committed(id).expect("a member commits");
     world.beat_as(one.goes(-1)).expect("it leaves");
@@ -501,7 +505,7 @@ fn empty_consumer_group_converts_to_a_classic_group_with_its_offsets() {
 fn many_members_that_join_and_expire_leave_no_state_behind() {
     let mut world = world(&[("orders", 50)]);
     for n in 0..1_000 {
-        world.beat(&mut Mate::new(&format!("m{n}"), &["orders"]));
+        world.sleep_until_tick(&mut TestMember::new(&format!("m{n}"), &["orders"]));
     }
     let held: usize = {
         let group = world.coordinator.describe_consumer(GROUP).expect("a group");
@@ -517,8 +521,8 @@ fn many_members_that_join_and_expire_leave_no_state_behind() {
 #[test]
 fn owned_partitions_of_unknown_topics_are_ignored() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     let strange: BTreeSet<PartitionKey> = keys("nowhere", -5..5);
     let ask = ConsumerHeartbeatRequest { owned: Some(strange), ..one.asks() };
     let answer = world.beat_as(ask).expect("alive");
@@ -528,35 +532,35 @@ fn owned_partitions_of_unknown_topics_are_ignored() {
 #[test]
 fn rebalance_timeout_restarts_for_each_revocation() {
     let mut world = world(&[("orders", 6)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
-    let mut others = vec![Mate::new("two", &["orders"])];
-    world.beat(&mut others[0]);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
+    let mut others = vec![TestMember::new("two", &["orders"])];
+    world.sleep_until_tick(&mut others[0]);
     let told = world.beat_as(one.asks()).expect("it is to give three up");
     for _ in 0..5 {
         world.pass(REBALANCE / 6);
         world.beat_as(one.asks()).expect("it has time");
-        others.iter_mut().for_each(|mate| drop(world.beat(mate)));
+        others.iter_mut().for_each(|mate| drop(world.sleep_until_tick(mate)));
     }
-    others.push(Mate::new("three", &["orders"]));
-    world.beat(&mut others[1]);
+    others.push(TestMember::new("three", &["orders"]));
+    world.sleep_until_tick(&mut others[1]);
     one.takes(&told);
     let told = world.beat_as(one.asks()).expect("it gave them up");
     assert_eq!((told.epoch, told.assignment.as_ref().map(BTreeSet::len)), (2, Some(2)), "one more");
     for _ in 0..2 {
         world.pass(REBALANCE / 6);
         world.beat_as(one.asks()).expect("it has time again");
-        others.iter_mut().for_each(|mate| drop(world.beat(mate)));
+        others.iter_mut().for_each(|mate| drop(world.sleep_until_tick(mate)));
     }
     one.takes(&told);
-    assert_eq!(world.beat(&mut one).epoch, 4);
+    assert_eq!(world.sleep_until_tick(&mut one).epoch, 4);
 }
 
 #[test]
 fn failed_topic_metadata_update_is_not_retried_on_every_heartbeat() {
     let mut world = world(&[("orders", 2)]);
-    let mut one = Mate::new("one", &["orders"]);
-    world.beat(&mut one);
+    let mut one = TestMember::new("one", &["orders"]);
+    world.sleep_until_tick(&mut one);
     world.pass(Duration::from_secs(2));
     world.topics(&[("orders", 3)]);
     world.hold();
@@ -568,6 +572,6 @@ fn failed_topic_metadata_update_is_not_retried_on_every_heartbeat() {
     assert!(world.told(id).is_ok(), "it is told at once what it was told before");
     world.let_go(Ok(()));
     world.pass(Duration::from_secs(2));
-    world.beat(&mut one);
+    world.sleep_until_tick(&mut one);
     assert_eq!(one.owned.len(), 3);
 }

@@ -11,8 +11,8 @@ use coordinator::group::{
 use metadata::config::{GroupSettings, Migration};
 use wire::stored::consumer_protocol::{assignment, assignment_bytes};
 
-use crate::groups::crew::*;
-use crate::groups::world::*;
+use crate::groups::harness::*;
+use crate::groups::test_members::*;
 
 fn world() -> World {
     world_with(true, true)
@@ -109,14 +109,14 @@ impl Old {
 }
 
 /// Creates a group with one member of each protocol, both with assigned partitions.
-fn mixed(world: &mut World) -> (Old, Mate) {
+fn mixed(world: &mut World) -> (Old, TestMember) {
     let mut old = classic(world);
-    let mut new = Mate::new("new", &["orders"]);
-    world.beat(&mut new);
+    let mut new = TestMember::new("new", &["orders"]);
+    world.sleep_until_tick(&mut new);
     assert_eq!(world.group_type(), Some("consumer"));
     assert_eq!(world.heartbeat(&old.joined), Err(GroupError::RebalanceInProgress));
     old.rejoin(world);
-    world.beat(&mut new);
+    world.sleep_until_tick(&mut new);
     assert_eq!((old.owned.len(), new.owned.len()), (2, 2));
     assert!(old.parts().is_disjoint(&new.owned));
     assert_eq!(world.heartbeat(&old.joined), Ok(()));
@@ -129,8 +129,8 @@ fn classic_group_is_upgraded_when_a_consumer_protocol_member_joins() {
     let old = classic(&mut world);
     let id = world.commit(who(&old.joined), 7);
     world.committed(id).expect("a member commits");
-    let mut new = Mate::new("new", &["orders"]);
-    world.beat(&mut new);
+    let mut new = TestMember::new("new", &["orders"]);
+    world.sleep_until_tick(&mut new);
     assert!(new.owned.is_empty(), "the other still has everything");
     assert_eq!((world.group_type(), world.offset()), (Some("consumer"), Some(7)));
     let id = world.commit(who(&old.joined), 8);
@@ -151,7 +151,7 @@ fn mixed_group_survives_a_restart() {
     assert_eq!(world.heartbeat(&old.joined), Ok(()));
     let before = (old.parts(), new.owned.clone());
     old.rejoin(&mut world);
-    world.beat(&mut new);
+    world.sleep_until_tick(&mut new);
     assert_eq!((old.parts(), new.owned), before);
 }
 
@@ -185,7 +185,7 @@ fn group_is_downgraded_when_the_last_consumer_protocol_member_expires() {
 fn upgrade_is_rejected_if_the_migration_policy_forbids_it() {
     let mut world = world_with(false, true);
     let old = classic(&mut world);
-    let ask = Mate::new("new", &["orders"]).asks();
+    let ask = TestMember::new("new", &["orders"]).asks();
     assert_eq!(world.beat_as(ask), Err(GroupError::GroupIdNotFound));
     assert_eq!(world.heartbeat(&old.joined), Ok(()));
 }
@@ -204,7 +204,7 @@ fn group_is_not_downgraded_if_the_migration_policy_forbids_it() {
 fn group_with_unparsable_subscriptions_is_not_upgraded() {
     let mut world = world();
     let joined = world.stable();
-    let ask = Mate::new("new", &["orders"]).asks();
+    let ask = TestMember::new("new", &["orders"]).asks();
     assert_eq!(world.beat_as(ask), Err(GroupError::GroupIdNotFound));
     assert_eq!(world.heartbeat(&joined), Ok(()));
 }
@@ -216,7 +216,7 @@ fn group_is_not_upgraded_while_its_assignment_is_being_written() {
     let joined = world.joined(id);
     world.hold();
     let sync = world.sync(&joined, &[]);
-    let ask = Mate::new("new", &["orders"]).asks();
+    let ask = TestMember::new("new", &["orders"]).asks();
     assert_eq!(world.beat_as(ask), Err(GroupError::CoordinatorNotAvailable));
     world.let_go(Ok(()));
     world.synced(sync);
@@ -228,7 +228,7 @@ fn pending_join_must_retry_when_the_group_is_upgraded() {
         World::new(GroupSettings { initial_rebalance_delay: Duration::from_secs(3), ..settings() });
     world.topics(&[("orders", 4)]);
     let waiting = join_old(&mut world, 1);
-    world.beat(&mut Mate::new("new", &["orders"]));
+    world.sleep_until_tick(&mut TestMember::new("new", &["orders"]));
     let (error, member) = world.join_error(waiting);
     assert_eq!(error, GroupError::RebalanceInProgress);
     let id = world.ask(GroupRequest::Join(join_as(&member, subscription(&[], -1), 2)));
@@ -240,7 +240,7 @@ fn failed_upgrade_append_leaves_the_classic_group_unchanged() {
     let mut world = world();
     let old = classic(&mut world);
     world.hold();
-    let id = world.send(Mate::new("new", &["orders"]).asks());
+    let id = world.send(TestMember::new("new", &["orders"]).asks());
     world.pass(Duration::from_secs(1));
     world.let_go(Err(GroupError::UnknownServerError));
     assert_eq!(world.told(id), Err(GroupError::UnknownServerError));
@@ -253,13 +253,13 @@ fn failed_upgrade_append_leaves_the_classic_group_unchanged() {
 fn classic_member_of_a_mixed_group_is_removed_if_it_does_not_rejoin() {
     let mut world = world();
     let (old, mut new) = mixed(&mut world);
-    let mut third = Mate::new("third", &["orders"]);
-    world.beat(&mut third);
+    let mut third = TestMember::new("third", &["orders"]);
+    world.sleep_until_tick(&mut third);
     for _ in 0..14 {
         world.pass(REBALANCE / 12);
         let _ = world.heartbeat(&old.joined);
-        world.beat(&mut new);
-        world.beat(&mut third);
+        world.sleep_until_tick(&mut new);
+        world.sleep_until_tick(&mut third);
     }
     assert_eq!(world.heartbeat(&old.joined), Err(GroupError::UnknownMemberId));
     assert_eq!((new.owned.len(), third.owned.len()), (2, 2));
@@ -282,7 +282,7 @@ fn classic_member_can_leave_a_mixed_group() {
     let mut world = world();
     let (old, mut new) = mixed(&mut world);
     world.ask(leave(&old.joined));
-    world.beat(&mut new);
+    world.sleep_until_tick(&mut new);
     assert_eq!(new.owned.len(), 4);
     assert_eq!(world.group_type(), Some("consumer"));
 }
@@ -305,7 +305,7 @@ fn upgrade_drops_duplicate_and_unknown_partitions_from_assignments() {
             assignments,
         }));
     }
-    world.beat(&mut Mate::new("new", &["orders"]));
+    world.sleep_until_tick(&mut TestMember::new("new", &["orders"]));
     let group = world.coordinator.describe_consumer(GROUP).expect("upgraded");
     assert_eq!(group.members.iter().map(|m| m.assigned.len()).sum::<usize>(), 4);
 }
@@ -341,7 +341,7 @@ fn rejected_consumer_heartbeat_leaves_a_classic_group_unchanged() {
         |ask| ask.regex = Some("(".to_owned()),
     ];
     for spoil in spoil {
-        let mut ask = Mate::new("new", &["orders"]).asks();
+        let mut ask = TestMember::new("new", &["orders"]).asks();
         spoil(&mut ask);
         assert!(world.beat_as(ask).is_err());
         assert_eq!((world.group_type(), world.log.len()), (Some("classic"), written));
@@ -366,7 +366,7 @@ fn group_with_a_custom_assignor_is_not_upgraded() {
         assignments,
     }));
     world.synced(id);
-    let id = world.send(Mate::new("new", &["orders"]).asks());
+    let id = world.send(TestMember::new("new", &["orders"]).asks());
     let GroupResponse::ConsumerHeartbeat(Err(refusal)) = world.answer(id) else { panic!("it is refused") };
     assert_eq!(refusal.error, GroupError::GroupIdNotFound);
     assert_eq!(
@@ -379,8 +379,8 @@ fn group_with_a_custom_assignor_is_not_upgraded() {
 
 #[test]
 fn without_migration_a_classic_member_can_join_only_an_empty_consumer_group() {
-    let (mut world, mut member) = (world_with(false, false), Mate::new("new", &["orders"]));
-    world.beat(&mut member);
+    let (mut world, mut member) = (world_with(false, false), TestMember::new("new", &["orders"]));
+    world.sleep_until_tick(&mut member);
     let id = join_old(&mut world, 1);
     assert_eq!(world.join_error(id).0, GroupError::InconsistentGroupProtocol);
     world.beat_as(member.goes(-1)).expect("the member leaves");

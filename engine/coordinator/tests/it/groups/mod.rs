@@ -3,22 +3,22 @@
 
 mod assignment_epochs;
 mod consumer;
-mod crew;
-mod crowd;
-mod damaged;
-mod fixed;
-mod granted;
-mod kept_offsets;
+mod exclusive_ownership;
+mod group_configs;
+mod harness;
+mod inconsistent_records;
+mod large_groups;
+mod member_timers;
 mod migration;
-mod own_settings;
-mod past;
+mod offset_retention;
 mod racks;
 mod regex_acls;
 mod share;
+mod static_and_regex;
+mod stored_records;
 mod streams;
-mod timed;
+mod test_members;
 mod transactions;
-mod world;
 
 use std::time::Duration;
 
@@ -26,8 +26,8 @@ use coordinator::group::{
     Coordinator, Effect, GroupError, GroupRequest, GroupResponse, JoinGroupRequest, JoinGroupResponse,
     LeavingMember, MemberRef, State, Token, partition_of,
 };
+use harness::*;
 use metadata::config::GroupSettings;
-use world::*;
 
 #[test]
 fn group_maps_to_the_same_offsets_partition_as_in_kafka() {
@@ -402,7 +402,10 @@ fn consumer_heartbeat_waits_for_an_ongoing_group_deletion() {
     world.committed(id).expect("nobody is in it");
     world.hold();
     let delete = world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
-    let mut crew = [crew::Mate::new("one", &["orders"]), crew::Mate::new("two", &["orders"])];
+    let mut crew = [
+        test_members::TestMember::new("one", &["orders"]),
+        test_members::TestMember::new("two", &["orders"]),
+    ];
     let asked = [world.send(crew[0].asks()), world.send(crew[1].asks())];
     world.let_go(Ok(()));
     assert_eq!(world.answer(delete), GroupResponse::Delete(Ok(())));
@@ -423,7 +426,7 @@ fn joining_member_waits_for_an_ongoing_group_expiry() {
     world.now += settings().offsets_retention;
     world.hold();
     world.expire();
-    let mut one = crew::Mate::new("one", &["orders"]);
+    let mut one = test_members::TestMember::new("one", &["orders"]);
     let id = world.send(one.asks());
     world.let_go(Ok(()));
     one.takes(&world.told(id).expect("it joins"));

@@ -6,8 +6,8 @@ use base::NodeId;
 use metadata::config::Assignor;
 use metadata::{Broker, Image, MetadataRecord, PartitionState};
 
-use crate::groups::crew::*;
-use crate::groups::world::*;
+use crate::groups::harness::*;
+use crate::groups::test_members::*;
 
 const TOPICS: [&str; 2] = ["orders", "payments"];
 
@@ -35,7 +35,7 @@ fn assignment_follows_the_racks_of_replicas_when_they_move() {
         let mut settings = settings();
         settings.consumer.assignors = vec![assignor];
         let mut world = World::new(settings);
-        let mut crew = ["a", "b"].map(|rack| Mate::new(rack, &TOPICS));
+        let mut crew = ["a", "b"].map(|rack| TestMember::new(rack, &TOPICS));
         crew.iter_mut().for_each(|mate| mate.ask.rack = Some(mate.ask.member.clone()));
         for (version, racks, in_a) in [(1, "baab", [1, 2]), (2, "abab", [0, 2])] {
             world.pass(Duration::from_secs(2));

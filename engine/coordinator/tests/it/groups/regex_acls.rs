@@ -7,8 +7,8 @@ use std::time::Duration;
 use metadata::security::Authorizer;
 use metadata::{Acl, Operation, PatternType, ResourceType};
 
-use crate::groups::crew::{Mate, keys};
-use crate::groups::world::{World, settings};
+use crate::groups::harness::{World, settings};
+use crate::groups::test_members::{TestMember, keys};
 
 /// Allows alice to read exactly these topics from this host.
 fn allow_alice(world: &mut World, topics: &[&str], host: &str) {
@@ -31,8 +31,8 @@ fn allow_alice(world: &mut World, topics: &[&str], host: &str) {
     world.pass(Duration::from_secs(2));
 }
 
-fn member(id: &str, user: &str) -> Mate {
-    let mut member = Mate::by_pattern(id, ".*");
+fn member(id: &str, user: &str) -> TestMember {
+    let mut member = TestMember::by_pattern(id, ".*");
     member.ask.principal = Some(format!("User:{user}"));
     member
 }
@@ -41,7 +41,7 @@ fn member(id: &str, user: &str) -> Mate {
 fn members_with_one_regex_follow_their_own_acls_through_changes_and_restarts() {
     let mut world = World::new(settings());
     let mut members = [member("a", "admin"), member("b", "alice")];
-    let owned = |members: &[Mate; 2]| members.clone().map(|member| member.owned);
+    let owned = |members: &[TestMember; 2]| members.clone().map(|member| member.owned);
     let separate = [keys("payroll", 0..7), keys("hers", 0..1)];
     allow_alice(&mut world, &["hers"], "*");
     world.settle(&mut members);

@@ -14,8 +14,8 @@ use wire::stored::share_group::{
     EPOCH_KEY, MEMBER_KEY, STATE_KEY, StateKey, TARGET_EPOCH_KEY, TARGET_KEY, key_bytes,
 };
 
-use super::crew::{Mate, image, keys, topic_id};
-use super::world::{GROUP, World, at, outsider, settings};
+use super::harness::{GROUP, World, at, outsider, settings};
+use super::test_members::{TestMember, image, keys, topic_id};
 
 const TOPICS: &[(&str, i32)] = &[("jobs", 2)];
 
@@ -34,7 +34,11 @@ fn call(world: &mut World, request: GroupRequest) -> GroupResponse {
     world.answer(id)
 }
 
-fn beat(world: &mut World, member: &str, epoch: i32) -> Result<ConsumerHeartbeatResponse, GroupError> {
+fn sleep_until_tick(
+    world: &mut World,
+    member: &str,
+    epoch: i32,
+) -> Result<ConsumerHeartbeatResponse, GroupError> {
     match call(world, heartbeat(member, epoch)) {
         GroupResponse::ShareHeartbeat(result) => result.map_err(|rejection| rejection.error),
         other => panic!("unexpected response: {other:?}"),
@@ -89,10 +93,10 @@ fn new_world() -> World {
 /// An empty group whose state owner 1 has claimed in leader epoch 3 and advanced to offset 10.
 fn claimed_world() -> World {
     let mut world = new_world();
-    beat(&mut world, "a", 0).unwrap();
+    sleep_until_tick(&mut world, "a", 0).unwrap();
     expect(&mut world, claim(1, 3), Ok(None));
     expect(&mut world, write(1, 1, 10), Ok(None));
-    beat(&mut world, "a", -1).unwrap();
+    sleep_until_tick(&mut world, "a", -1).unwrap();
     world
 }
 
@@ -105,24 +109,24 @@ fn restarted(world: World) -> World {
 #[test]
 fn assignments_follow_members_and_partitions_and_idle_heartbeats_write_nothing() {
     let mut world = new_world();
-    assert_eq!(beat(&mut world, "a", 0).unwrap().assignment, Some(keys("jobs", 0..2)));
-    assert_eq!(beat(&mut world, "b", 0).unwrap().assignment, Some(keys("jobs", [1])));
+    assert_eq!(sleep_until_tick(&mut world, "a", 0).unwrap().assignment, Some(keys("jobs", 0..2)));
+    assert_eq!(sleep_until_tick(&mut world, "b", 0).unwrap().assignment, Some(keys("jobs", [1])));
     for _response_was_lost in 0..2 {
-        assert_eq!(beat(&mut world, "a", 2).unwrap().assignment, Some(keys("jobs", [0])));
+        assert_eq!(sleep_until_tick(&mut world, "a", 2).unwrap().assignment, Some(keys("jobs", [0])));
     }
-    assert_eq!(beat(&mut world, "a", 4), Err(GroupError::FencedMemberEpoch));
+    assert_eq!(sleep_until_tick(&mut world, "a", 4), Err(GroupError::FencedMemberEpoch));
 
     let mut world = restarted(world);
     let records = world.log.len();
     world.pass(Duration::from_secs(30));
-    assert_eq!(beat(&mut world, "a", 3).unwrap().assignment, None);
+    assert_eq!(sleep_until_tick(&mut world, "a", 3).unwrap().assignment, None);
     assert_eq!(world.log.len(), records);
 
     world.pass(Duration::from_secs(16));
-    assert_eq!(beat(&mut world, "b", 3), Err(GroupError::UnknownMemberId));
-    assert_eq!(beat(&mut world, "a", 3).unwrap().assignment, Some(keys("jobs", 0..2)));
+    assert_eq!(sleep_until_tick(&mut world, "b", 3), Err(GroupError::UnknownMemberId));
+    assert_eq!(sleep_until_tick(&mut world, "a", 3).unwrap().assignment, Some(keys("jobs", 0..2)));
     world.topics(&[("jobs", 3)]);
-    assert_eq!(beat(&mut world, "a", 4).unwrap().assignment, Some(keys("jobs", 0..3)));
+    assert_eq!(sleep_until_tick(&mut world, "a", 4).unwrap().assignment, Some(keys("jobs", 0..3)));
 }
 
 #[test]
@@ -130,9 +134,9 @@ fn a_full_group_accepts_only_its_own_members() {
     let mut settings = settings();
     settings.share.members_max = 1;
     let mut world = World::new(settings);
-    beat(&mut world, "a", 0).unwrap();
-    assert_eq!(beat(&mut world, "b", 0), Err(GroupError::GroupMaxSizeReached));
-    beat(&mut world, "a", 0).unwrap();
+    sleep_until_tick(&mut world, "a", 0).unwrap();
+    assert_eq!(sleep_until_tick(&mut world, "b", 0), Err(GroupError::GroupMaxSizeReached));
+    sleep_until_tick(&mut world, "a", 0).unwrap();
 }
 
 #[test]
@@ -140,7 +144,7 @@ fn share_groups_and_other_types_never_replace_each_other() {
     let mut world = claimed_world();
     let id = world.join("", None, "a");
     assert_eq!(world.join_error(id).0, GroupError::InconsistentGroupProtocol);
-    assert_eq!(world.beat_as(Mate::new("a", &["jobs"]).asks()), Err(GroupError::GroupIdNotFound));
+    assert_eq!(world.beat_as(TestMember::new("a", &["jobs"]).asks()), Err(GroupError::GroupIdNotFound));
     let id = world.commit(outsider(), 1);
     assert_eq!(world.committed(id), Err(GroupError::GroupIdNotFound));
     assert_eq!((world.group_type(), start_offset(&world)), (Some("share"), Some(10)));
@@ -148,7 +152,7 @@ fn share_groups_and_other_types_never_replace_each_other() {
     call(&mut world, GroupRequest::Delete { group: GROUP.to_owned() });
     world.commit(outsider(), 1);
     let mut world = restarted(world);
-    assert_eq!(beat(&mut world, "a", 0), Err(GroupError::GroupIdNotFound));
+    assert_eq!(sleep_until_tick(&mut world, "a", 0), Err(GroupError::GroupIdNotFound));
     expect(&mut world, claim(1, 3), Err(UnknownGroup));
     assert_eq!((world.group_type(), world.offset()), (Some("classic"), Some(1)));
 }
@@ -260,14 +264,14 @@ fn state_outlives_retention_and_stale_metadata_but_not_its_topic() {
 fn lost_membership_records_do_not_lose_the_state() {
     for lost in [EPOCH_KEY, MEMBER_KEY, TARGET_EPOCH_KEY, TARGET_KEY] {
         let mut world = claimed_world();
-        beat(&mut world, "b", 0).unwrap();
+        sleep_until_tick(&mut world, "b", 0).unwrap();
         let log = std::mem::take(&mut world.log);
         world = new_world();
         for (key, value) in log.iter().filter(|(key, _)| !key.starts_with(&lost.to_be_bytes())) {
             world.coordinator.replay(key, value.as_deref()).unwrap();
         }
         assert_eq!(world.coordinator.loaded(at(world.now)), [GROUP]);
-        assert_eq!(beat(&mut world, "b", 0).unwrap().assignment, Some(keys("jobs", 0..2)));
+        assert_eq!(sleep_until_tick(&mut world, "b", 0).unwrap().assignment, Some(keys("jobs", 0..2)));
         assert_eq!(start_offset(&world), Some(10));
     }
 }

@@ -8,7 +8,7 @@ use coordinator::group::{
     OffsetCommitRequest, Token, TransactionEnd, TxnContext,
 };
 
-use crate::groups::world::{GROUP, Record, at, settings};
+use crate::groups::harness::{GROUP, Record, at, settings};
 
 /// An entry in the `__consumer_offsets` partition.
 #[derive(Clone)]
@@ -18,7 +18,7 @@ enum Entry {
 }
 
 /// A test coordinator whose appends are durable immediately.
-struct Desk {
+struct TxnOffsetHarness {
     coordinator: Coordinator,
     log: Vec<Entry>,
     answers: Vec<GroupResponse>,
@@ -26,8 +26,8 @@ struct Desk {
 
 const NOW: Duration = Duration::from_secs(1);
 
-impl Desk {
-    fn of(log: Vec<Entry>) -> Desk {
+impl TxnOffsetHarness {
+    fn of(log: Vec<Entry>) -> TxnOffsetHarness {
         let mut coordinator = Coordinator::new(settings());
         for entry in &log {
             match entry {
@@ -43,7 +43,7 @@ impl Desk {
             }
         }
         coordinator.loaded(at(NOW));
-        Desk { coordinator, log, answers: Vec::new() }
+        TxnOffsetHarness { coordinator, log, answers: Vec::new() }
     }
 
     fn ask(&mut self, ask: GroupRequest) -> GroupResponse {
@@ -111,14 +111,18 @@ impl Desk {
             (fetched.committed.map(|c| c.offset), fetched.is_unstable)
         };
         let now = told(&self.coordinator);
-        assert_eq!(told(&Desk::of(self.log.clone()).coordinator), now, "the next start knows the same");
+        assert_eq!(
+            told(&TxnOffsetHarness::of(self.log.clone()).coordinator),
+            now,
+            "the next start knows the same"
+        );
         now
     }
 }
 
 #[test]
 fn transactional_offset_is_visible_only_after_the_transaction_commits() {
-    let mut desk = Desk::of(Vec::new());
+    let mut desk = TxnOffsetHarness::of(Vec::new());
     desk.commit(Some(7), 5);
     assert_eq!(desk.offset(), (None, true));
     desk.end(7, true);
@@ -132,7 +136,7 @@ fn transactional_offset_is_visible_only_after_the_transaction_commits() {
 
 #[test]
 fn later_plain_commit_wins_over_an_earlier_transactional_commit() {
-    let mut desk = Desk::of(Vec::new());
+    let mut desk = TxnOffsetHarness::of(Vec::new());
     desk.commit(Some(7), 5);
     desk.commit(None, 6);
     assert_eq!(desk.offset(), (Some(6), true));
@@ -142,7 +146,7 @@ fn later_plain_commit_wins_over_an_earlier_transactional_commit() {
 
 #[test]
 fn group_deletion_removes_pending_transactional_offsets() {
-    let mut desk = Desk::of(Vec::new());
+    let mut desk = TxnOffsetHarness::of(Vec::new());
     desk.commit(None, 1);
     desk.commit(Some(7), 5);
     assert_eq!(desk.ask(GroupRequest::Delete { group: GROUP.to_owned() }), GroupResponse::Delete(Ok(())));

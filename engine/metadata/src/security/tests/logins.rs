@@ -17,7 +17,7 @@ impl CredentialStore for Friends {
             ("alice", false) | ("token-7", true) => {
                 Credential::of_password(hash, "secret", b"salt".to_vec(), 4096)
             }
-            _ => Credential::of_nobody(hash, b"?", user),
+            _ => Credential::for_unknown_user(hash, b"?", user),
         }
     }
 
@@ -40,7 +40,7 @@ fn password(user: &str, password: &str, is_token: bool) -> Secret {
 /// Runs Ringlog's SASL client against `login` until the exchange ends.
 fn log_in(login: &mut Login, mechanism: Mechanism, secret: &Secret) -> Result<CompletedLogin, LoginError> {
     login.choose(mechanism, false)?;
-    assert!(login.is_under_way());
+    assert!(login.is_in_progress());
     let (mut client, mut message) = sasl::Login::begin(mechanism, secret, "client".to_owned()).unwrap();
     loop {
         let said = login.hear(&message, &Friends, "broker")?;

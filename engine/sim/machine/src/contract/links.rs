@@ -1,4 +1,4 @@
-//! The contract of [`engine::io::Network`], as named scenarios between two endpoints.
+//! The contract of [`base::io::Network`], as named scenarios between two endpoints.
 //! `engine/sim/tests/it/contract.rs` runs them on the simulated network, and `server/tests/it/peers.rs` on real
 //! sockets.
 

@@ -1,13 +1,13 @@
-//! Contract tests for [`engine::io::Disk`], which keep the simulated disk faithful to the real one.
+//! Contract tests for [`base::io::Disk`], which keep the simulated disk faithful to the real one.
 //!
 //! Each rule is a named scenario that runs on any implementation. `engine/sim/tests/it/contract.rs` runs the
-//! scenarios on the simulated disk, and `engine/store/tests/it/contract.rs` on a real disk. [`links`] holds the
-//! equivalent tests for `engine::io::Network`.
+//! scenarios on the simulated disk, and `engine/runtime/tests/it/contract.rs` on a real disk. [`links`] holds the
+//! equivalent tests for `base::io::Network`.
 
 mod files;
 pub mod links;
 mod memory;
-mod names;
+mod namespace;
 
 use base::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
 
@@ -56,7 +56,7 @@ macro_rules! dispatch {
         /// # Panics
         /// If the disk violates the contract, or the scenario does not exist.
         pub async fn run<D: Disk>(name: &str, disk: D) {
-            use {files::*, memory::*, names::*};
+            use {files::*, memory::*, namespace::*};
             match name {
                 $(stringify!($name) => $name(&disk).await,)*
                 other => panic!("no scenario {other}"),

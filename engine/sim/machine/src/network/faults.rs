@@ -6,7 +6,7 @@ pub struct NetFaults {
     /// A connection attempt is refused.
     pub refused_ppm: u32,
     /// A connection attempt gets no response.
-    pub unheard_ppm: u32,
+    pub dial_timeout_ppm: u32,
     /// A frame is delayed by up to 300 ms, which also delays the frames after it.
     pub slow_ppm: u32,
     /// One direction of a connection stalls for up to 5 s.

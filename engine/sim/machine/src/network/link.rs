@@ -1,4 +1,4 @@
-//! The implementation of `engine::io::Network` for simulated machines.
+//! The implementation of `base::io::Network` for simulated machines.
 
 use std::future::poll_fn;
 use std::sync::Arc;

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `pipe` | one direction of a connection, with its in-flight and delivered frames |
 //! | `state` | all connections, scheduled events and fault injection |
-//! | `link` | implements `engine::io::Network` |
+//! | `link` | implements `base::io::Network` |
 //! | `faults` | fault configuration and counters |
 //!
 //! Only one thread uses the state. It has a lock so that a connection can move between cores, as a socket can.

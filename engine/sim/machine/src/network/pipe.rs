@@ -102,7 +102,7 @@ impl SimPipe {
     }
 
     /// Closes the receiving side. Returns whether any frames were unread or still in flight.
-    pub(super) fn leave_unheard(&mut self) -> bool {
+    pub(super) fn close_receiver(&mut self) -> bool {
         self.is_unheard = true;
         let unread = !self.arrived.is_empty() || self.is_busy();
         self.arrived.clear();

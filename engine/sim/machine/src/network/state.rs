@@ -178,7 +178,7 @@ impl State {
         let to =
             (to.port == super::PEER_PORT).then(|| to.host.strip_prefix("machine-")?.parse().ok()).flatten();
         self.dials.insert(number, Dial { from, to, result: None, waker: None });
-        if self.random.chance(self.faults.unheard_ppm) {
+        if self.random.chance(self.faults.dial_timeout_ppm) {
             self.broken.unheard += 1;
             return number;
         }
@@ -354,7 +354,7 @@ impl State {
     pub(super) fn leave(&mut self, connection: u64, side: usize) {
         let Some(ways) = self.connections.get_mut(&connection) else { return };
         // A kernel that closes a socket with unread data also discards its unsent data.
-        if ways[1 - side].leave_unheard() && self.random.coin() {
+        if ways[1 - side].close_receiver() && self.random.coin() {
             let kept = self.random.index(ways[side].under_way() + 1);
             self.broken.lost += ways[side].lose(kept);
         }

@@ -9,7 +9,7 @@ use super::machine::NO_WRITES;
 use super::plan::{Act, PRODUCERS, Plan};
 use crate::run::Op;
 use crate::run::durability::NEVER_FLUSHED;
-use crate::run::plan::{CorruptionTarget, Crash, FaultProfile, Rot, StopKind};
+use crate::run::plan::{CorruptionTarget, Crash, FaultProfile, OfflineCorruption, StopKind};
 
 /// How often a script is repeated, each time with different random values.
 const ROUNDS: usize = 3;
@@ -35,7 +35,7 @@ pub(super) fn aim_at(plan: &mut Plan, event: &str) {
 fn script(event: &str, random: &mut Random) -> Option<(FaultProfile, Vec<Act>)> {
     let (group, topic, wait) = (0, 0, Act::Wait { ms: 300 });
     let draw = random.bits();
-    let corrupt = |end, part| crash(end, Some(Rot { part, harm: PageCorruption::Bit, draw }));
+    let corrupt = |end, part| crash(end, Some(OfflineCorruption { part, harm: PageCorruption::Bit, draw }));
     Some(match event {
         "faults" | "starts_failed" => {
             (FaultProfile::Errors, vec![Act::Trouble(NO_WRITES), crash(StopKind::Kill, None)])
@@ -70,6 +70,6 @@ fn produce(random: &mut Random) -> Act {
     Act::Produce { producer: random.index(PRODUCERS), draw: random.bits() }
 }
 
-fn crash(end: StopKind, rot: Option<Rot>) -> Act {
+fn crash(end: StopKind, rot: Option<OfflineCorruption>) -> Act {
     Act::Crash(Crash { end, stop: None, recoveries: Vec::new(), spread: None, rot })
 }

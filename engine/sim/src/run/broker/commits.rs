@@ -58,7 +58,7 @@ impl Commits {
     }
 
     /// Records the latest time that the broker may trust.
-    pub(super) fn told_time(&mut self, latest: i64) {
+    pub(super) fn observe_time(&mut self, latest: i64) {
         self.time_max = self.time_max.max(latest);
     }
 

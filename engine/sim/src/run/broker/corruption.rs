@@ -24,7 +24,7 @@ use super::group_members::group_name;
 use super::partition::Partition;
 use super::topics::INDEX_INTERVAL_BYTES_MAX;
 use crate::run::fault_atlas::{FaultAtlas, dir_of, judge};
-use crate::run::plan::Rot;
+use crate::run::plan::OfflineCorruption;
 use crate::run::topic::CheckResult;
 
 /// The corruption injected over all incarnations of the broker.
@@ -41,7 +41,7 @@ pub(super) struct InjectedCorruption {
 
 impl InjectedCorruption {
     /// Corrupts a page while the broker is down.
-    pub(super) fn harm(&self, world: &World, rot: &Rot) {
+    pub(super) fn harm(&self, world: &World, rot: &OfflineCorruption) {
         if let Some(place) = self.atlas.borrow_mut().damage(world, rot) {
             world.note(&[8], || format!("{place} is damaged: {:?}", rot.harm));
         }
@@ -135,8 +135,8 @@ impl Clients {
     }
 
     /// Returns whether a partition that is not quarantined may reuse acknowledged offsets.
-    pub(super) fn may_give_again(&self) -> bool {
-        self.damage.atlas.borrow().may_give_again()
+    pub(super) fn may_reuse_offsets(&self) -> bool {
+        self.damage.atlas.borrow().may_reuse_offsets()
     }
 
     /// Returns whether corruption was ever reported for the group's `__consumer_offsets` partition.

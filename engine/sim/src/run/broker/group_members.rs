@@ -228,7 +228,12 @@ impl GroupClients {
     }
 
     /// Runs one step of a KIP-848 member: it sends a heartbeat or leaves.
-    pub(super) async fn beat(self: Rc<Self>, groups: Rc<Groups>, number: usize, leaves: bool) -> CheckResult {
+    pub(super) async fn sleep_until_tick(
+        self: Rc<Self>,
+        groups: Rc<Groups>,
+        number: usize,
+        leaves: bool,
+    ) -> CheckResult {
         if std::mem::replace(&mut self.new[number].borrow_mut().is_busy, true) {
             return Ok(());
         }

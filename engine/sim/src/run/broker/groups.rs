@@ -154,9 +154,9 @@ impl Groups {
 
     /// Checks an offset that the coordinator reported against the model.
     fn see(&self, place: GroupPartition, value: Option<i64>, restarted: bool) -> CheckResult {
-        let (_, latest) = self.clients.world.believable();
+        let (_, latest) = self.clients.world.trusted_time_range();
         let mut commits = self.commits.borrow_mut();
-        commits.told_time(latest);
+        commits.observe_time(latest);
         commits.see(place, value, restarted)
     }
 

@@ -22,11 +22,11 @@ use super::plan::{self, Act, BrokerSetup, PRODUCERS, Plan};
 use super::producer::Producer;
 use super::topics::Topics;
 use crate::node::{SimNode, setup};
+use crate::run::act_selection::ActSelection;
 use crate::run::backlog::check_limit;
 use crate::run::durability::awaits_checkpoint;
-use crate::run::keep::ActSelection;
+use crate::run::event_counts::EventCounts;
 use crate::run::plan::{self as disk, Crash, FaultProfile, StopKind};
-use crate::run::story::Story;
 use crate::run::topic::CheckResult;
 use crate::run::{Op, Outcome, maintenance};
 
@@ -82,7 +82,7 @@ pub(super) struct Machine {
     commits: Rc<RefCell<Commits>>,
     crew: Rc<GroupClients>,
     verdict: Verdict,
-    story: Story,
+    story: EventCounts,
 }
 
 /// A running broker and its clients.
@@ -126,7 +126,7 @@ impl Machine {
             producers: (0..PRODUCERS).map(|number| Rc::new(Producer::new(number))).collect(),
             crew: Rc::new(GroupClients::new()),
             verdict: Verdict::default(),
-            story: Story::default(),
+            story: EventCounts::default(),
         }
     }
 
@@ -231,7 +231,7 @@ impl Machine {
             }
             Act::End { group, topic } => groups.run(*group, groups.clone().end((*group, *topic))),
             Act::Member { number, new: true, leaves } => {
-                groups.run(NEW, self.crew.clone().beat(groups.clone(), *number, *leaves));
+                groups.run(NEW, self.crew.clone().sleep_until_tick(groups.clone(), *number, *leaves));
             }
             Act::Member { number, new: false, leaves } => {
                 groups.run(CLASSIC, self.crew.clone().call(groups.clone(), *number, *leaves));
@@ -269,19 +269,19 @@ impl Machine {
 
     /// Passes the latest time that the broker may trust to the commit model.
     fn tell_time(&self) {
-        self.commits.borrow_mut().told_time(self.world.believable().1);
+        self.commits.borrow_mut().observe_time(self.world.trusted_time_range().1);
     }
 
     /// Stops the running broker in the way that `crash` specifies.
     fn stop(&mut self, life: BrokerIncarnation, crash: &Crash) -> CheckResult {
         if let Some((steps, side)) = crash.stop {
             let step = self.world.persist_steps() + steps;
-            self.world.cut_at(Some(CrashPoint { step, side }));
+            self.world.set_crash_point(Some(CrashPoint { step, side }));
         }
         let mut is_closed = false;
         if crash.end == StopKind::Close {
             let clients = life.clients.clone();
-            match self.world.run_until_cut(async move { clients.node.stop().await }) {
+            match self.world.run_until_crash_point(async move { clients.node.stop().await }) {
                 Some(Err(error)) if self.scene.weather == FaultProfile::Fair => {
                     return Err(format!("a clean stop fails: {error}"));
                 }
@@ -294,7 +294,7 @@ impl Machine {
         } else if crash.stop.is_some() {
             self.world.pass(STOP_WITHIN);
         }
-        self.story.stops_at_steps += u64::from(self.world.is_cut());
+        self.story.stops_at_steps += u64::from(self.world.is_at_crash_point());
         self.judge()?;
         self.story.requests += life.clients.sent.get();
         for core in &life.clients.node.cores {
@@ -354,7 +354,7 @@ impl Machine {
     fn start(&mut self, crash: Option<&Crash>) -> Result<Option<BrokerIncarnation>, String> {
         for (steps, side) in crash.iter().flat_map(|crash| &crash.recoveries) {
             let step = self.world.persist_steps() + steps;
-            self.world.cut_at(Some(CrashPoint { step, side: *side }));
+            self.world.set_crash_point(Some(CrashPoint { step, side: *side }));
             if self.boot().is_none() {
                 self.story.recoveries_cut += 1;
                 self.story.stops_at_steps += 1;
@@ -412,8 +412,8 @@ impl Machine {
         self.backlog_limit = self.scene.backlog.draw_limit(&self.world);
         let (world, setup) = (self.world.clone(), self.setup());
         // A `SimNode` always has a synchronized clock.
-        self.story.holds_recalled += u64::from(self.world.begin_life(true));
-        let started = self.world.run_until_cut(async move { SimNode::start(&world, setup).await });
+        self.story.clock_distrusted_starts += u64::from(self.world.begin_incarnation(true));
+        let started = self.world.run_until_crash_point(async move { SimNode::start(&world, setup).await });
         self.world.read_clock(true);
         started
     }
@@ -436,7 +436,7 @@ impl Machine {
         setup
     }
 
-    fn finish(mut self) -> Story {
+    fn finish(mut self) -> EventCounts {
         let counters = self.world.counters();
         self.story.writes_lost = counters.writes_lost;
         self.story.writes_torn = counters.writes_torn;

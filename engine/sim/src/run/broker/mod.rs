@@ -37,7 +37,7 @@ mod topics;
 
 use sim_machine::sites::SiteRates;
 
-use super::keep::ActSelection;
+use super::act_selection::ActSelection;
 use super::{Outcome, SimulationPlan};
 
 impl SimulationPlan for plan::Plan {

@@ -231,7 +231,7 @@ impl Partition {
     /// Updates the model after the broker has stopped.
     pub(super) fn stopped(&self, power: bool, awaits_checkpoint: bool) {
         let mut ledger = self.ledger.borrow_mut();
-        ledger.begin_life();
+        ledger.begin_incarnation();
         if power && self.may_be_relaxed {
             ledger.forgive(awaits_checkpoint);
             let flushed = flushed_end(self.acknowledged.borrow().iter().copied(), awaits_checkpoint);
@@ -247,7 +247,7 @@ impl Partition {
         match self.compare(clients, connection).await {
             Err(wrong) if !self.is_given_up.get() && clients.may_have_lost(&self.key) => {
                 let end = self.offset_at(clients, connection, list_offsets::LATEST).await?;
-                if end < promised && !clients.may_give_again() {
+                if end < promised && !clients.may_reuse_offsets() {
                     return Err(format!("{wrong}, and offsets from {end} on are given again"));
                 }
                 self.is_given_up.set(true);

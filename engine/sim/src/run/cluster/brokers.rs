@@ -17,7 +17,7 @@ use wire::Message;
 
 use super::ledger::Partition;
 use crate::node::{Connection, SimNode};
-use crate::run::story::Story;
+use crate::run::event_counts::EventCounts;
 
 /// The maximum number of brokers.
 pub(super) const BROKERS: usize = 5;
@@ -38,7 +38,7 @@ pub(super) struct Brokers {
     /// The first failure that was detected.
     failure: RefCell<Option<String>>,
     /// The run's coverage counters.
-    pub(super) story: RefCell<Story>,
+    pub(super) story: RefCell<EventCounts>,
     /// The broker whose files were corrupted or rolled back. It stays set until the cluster has converged.
     pub(super) tampered: Cell<Option<usize>>,
     /// Set once the plan's acts are over. Group members then stop leaving, so that assignments can converge.
@@ -226,7 +226,7 @@ impl Brokers {
         version: i16,
         body: &M,
     ) -> Option<Vec<u8>> {
-        self.limited(connection.call(version, body)).await?.ok()
+        self.run_with_timeout(connection.call(version, body)).await?.ok()
     }
 
     /// Sends one request on a new connection. Returns `None` if the broker is down or does not respond.
@@ -243,7 +243,7 @@ impl Brokers {
     }
 
     /// Runs `job` with the client's request timeout.
-    pub(super) async fn limited<T>(&self, job: impl Future<Output = T>) -> Option<T> {
-        SimRuntime::new(self.world.clone(), true).limited(ANSWERED_WITHIN, job).await
+    pub(super) async fn run_with_timeout<T>(&self, job: impl Future<Output = T>) -> Option<T> {
+        SimRuntime::new(self.world.clone(), true).run_with_timeout(ANSWERED_WITHIN, job).await
     }
 }

@@ -11,7 +11,7 @@ use sim_machine::random::Random;
 
 use super::fetch::{ConsumedRecord, IsolationLevel};
 use super::read_back::ReplicaLog;
-use crate::run::story::Story;
+use crate::run::event_counts::EventCounts;
 use crate::run::topic::CheckResult;
 
 /// Keys that each producer overwrites in a partition.
@@ -160,7 +160,7 @@ impl History {
         partition: i32,
         log: &ReplicaLog,
         tailed_to: i64,
-        story: &mut Story,
+        story: &mut EventCounts,
     ) -> CheckResult {
         let (records, transactions) = (self.records.borrow(), self.transactions.borrow());
         let is_committed = |id: &usize| transactions[&records[*id].txn].is_committed();

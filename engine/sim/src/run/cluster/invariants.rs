@@ -8,7 +8,7 @@ use crate::run::topic::CheckResult;
 
 /// Checks that all in-sync replicas durably have the records below every replica's high watermark, and that none of
 /// them has deleted records.
-pub(super) fn check_shown(brokers: &Brokers, partition: &Partition) -> CheckResult {
+pub(super) fn check_high_watermarks(brokers: &Brokers, partition: &Partition) -> CheckResult {
     let Some((key, state)) = brokers.partition(partition) else { return Ok(()) };
     if !state.isr.iter().chain(&state.leader).all(|node| state.replicas.contains(node)) {
         return Err(partition.told(&format!("who has it no more leads it or is in sync: {state:?}")));
@@ -60,7 +60,11 @@ pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
 
 /// Checks that a partition has stabilized with all brokers but `absent` running: every available replica is in sync,
 /// and all records are readable.
-pub(super) fn check_rest(brokers: &Brokers, partition: &Partition, absent: Option<usize>) -> CheckResult {
+pub(super) fn check_stabilized(
+    brokers: &Brokers,
+    partition: &Partition,
+    absent: Option<usize>,
+) -> CheckResult {
     let told = |what: String| Err(partition.told(&what));
     let Some((key, state)) = brokers.partition(partition) else { return told("nobody knows it".to_owned()) };
     if absent.is_none() && state.reassignment.is_some() {

@@ -253,7 +253,7 @@ impl<'a> Machines<'a> {
 
     /// Gives a stopped broker empty disks.
     pub(super) fn replace_disk(&mut self, broker: usize) {
-        self.disks(broker).iter().for_each(World::exchange_disk);
+        self.disks(broker).iter().for_each(World::swap_in_empty_disk);
         self.machines[broker].disks_replaced += 1;
         self.machines[broker].unclean = false;
     }

@@ -68,7 +68,7 @@ use base::Site;
 pub use run::REST;
 use sim_machine::sites::{ALWAYS, SiteRates};
 
-use super::keep::ActSelection;
+use super::act_selection::ActSelection;
 use super::{Outcome, SimulationPlan};
 
 impl SimulationPlan for plan::Plan {

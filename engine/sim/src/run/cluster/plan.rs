@@ -43,7 +43,7 @@ const OPENING_DIVERGENCES: usize = 3;
 
 const FLAKY_NETWORK: NetFaults = NetFaults {
     refused_ppm: 50_000,
-    unheard_ppm: 50_000,
+    dial_timeout_ppm: 50_000,
     slow_ppm: 20_000,
     stalled_ppm: 1_000,
     cut_ppm: 1_000,
@@ -113,7 +113,7 @@ pub enum Act {
     /// Takes a snapshot of the broker's disk, either while the broker runs or after a clean shutdown.
     BackUp { broker: usize, stops: bool },
     /// A partition's file is corrupted without stopping the broker.
-    Rot { broker: usize, how: Corruption, draw: u64 },
+    OfflineCorruption { broker: usize, how: Corruption, draw: u64 },
     /// The broker stops, in an `outage` together with all others, and restarts on a changed disk.
     Tamper { broker: usize, tampering: Tampering, how: Shutdown, outage: bool, down_ms: u64 },
 }
@@ -151,7 +151,7 @@ pub enum DiskReplacement {
     /// The other brokers keep running.
     Alone,
     /// All brokers are powered off, so that the broker is still in the ISRs.
-    InTheDark,
+    DuringFullOutage,
 }
 
 /// The way in which the last in-sync replica is lost.
@@ -250,8 +250,9 @@ impl Plan {
             absent: (has_quorum && random.coin()).then(|| random.index(brokers)),
             joins_at: None,
             unmounted: None,
-            exchange: [None, Some(DiskReplacement::Alone), Some(DiskReplacement::InTheDark)][random.index(3)]
-                .filter(|_| joins),
+            exchange: [None, Some(DiskReplacement::Alone), Some(DiskReplacement::DuringFullOutage)]
+                [random.index(3)]
+            .filter(|_| joins),
             ruin: has(Feature::UncleanElection)
                 .then(|| [LastReplicaLoss::Dead, LastReplicaLoss::Unheard][random.index(2)]),
             linger_ms_max: [1, 800][random.index(2)],
@@ -389,7 +390,7 @@ impl Plan {
             (Feature::SlowDisks, 2, Act::Ail { broker, eio_ppm: 0, late_ms: down_ms / 2 }),
             (Feature::ClockJumps, 2, Act::Jump { broker, ms: random.within(0..1_200_000) as i64 - 600_000 }),
             (Feature::FullDisks, 3, Act::Fill { broker, free_bytes: 1 << random.within(10..20) }),
-            (Feature::Corruption, 3, Act::Rot { broker: victim, how: rot, draw }),
+            (Feature::Corruption, 3, Act::OfflineCorruption { broker: victim, how: rot, draw }),
             (Feature::Corruption, 5, tamper(Tampering::Corrupt { how: corruption, draw })),
             (Feature::Rollback, 3, Act::BackUp { broker: victim, stops: random.coin() }),
             (Feature::Rollback, 4, tamper(Tampering::RollBack)),

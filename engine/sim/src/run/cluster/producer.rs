@@ -11,7 +11,7 @@ use sim_machine::random::Random;
 use wire::{ErrorCode, List, Message, Reader, Records, init_producer_id, produce};
 
 use super::brokers::Brokers;
-use super::invariants::check_shown;
+use super::invariants::check_high_watermarks;
 use super::ledger::Partition;
 use crate::node::Connection;
 
@@ -198,7 +198,7 @@ impl Producer {
         let (mut done, mut is_refused) = (Vec::new(), goes_on);
         for (batch, correlation) in asked {
             let answer = connection.receive(produce::Request::KEY, VERSION, correlation);
-            let Some(Ok(body)) = brokers.limited(answer).await else { break };
+            let Some(Ok(body)) = brokers.run_with_timeout(answer).await else { break };
             let told = self.told(brokers, &body, batch, is_refused)?;
             done.push(!matches!(told, SendResult::Again));
             match told {
@@ -212,7 +212,7 @@ impl Producer {
                         let is_known = ledger.acknowledge(batch, first, since, epoch)?;
                         drop(ledger);
                         brokers.story.borrow_mut().duplicates += u64::from(is_known);
-                        check_shown(brokers, &self.partition)?;
+                        check_high_watermarks(brokers, &self.partition)?;
                     }
                 }
                 SendResult::There => self.partition.ledger.borrow_mut().keep(batch),

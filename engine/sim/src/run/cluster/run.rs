@@ -13,7 +13,7 @@ use super::admin::{
 };
 use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
-use super::invariants::{check_rest, check_shown, note_losses};
+use super::invariants::{check_high_watermarks, check_stabilized, note_losses};
 use super::ledger::{Partition, batches};
 use super::log_dirs::{check_directories_online, check_single_copy, images_agree, move_replicas};
 use super::machines::Machines;
@@ -22,7 +22,7 @@ use super::read_back::check_last_copies;
 use super::reassigner::{diverge, maintain_leader, reassign, rotate_leader};
 use super::workload::Workload;
 use crate::run::Outcome;
-use crate::run::keep::ActSelection;
+use crate::run::act_selection::ActSelection;
 use crate::run::topic::CheckResult;
 
 /// The time within which a cluster must stabilize after all faults end.
@@ -150,7 +150,7 @@ impl Run<'_> {
         self.come_to_rest(None)?;
         self.brokers.tampered.set(None);
         if let Some(ruin) = plan.ruin {
-            self.ruin(ruin)?;
+            self.force_unclean_election(ruin)?;
             self.come_to_rest(None)?;
         }
         if plan.has(Feature::Durability) && plan.has(Feature::Outages) {
@@ -199,7 +199,7 @@ impl Run<'_> {
 
     /// Forces an unclean election. The follower is cut off and falls behind, and the leader then fails. After the
     /// follower takes over, the old leader returns.
-    fn ruin(&mut self, how: LastReplicaLoss) -> CheckResult {
+    fn force_unclean_election(&mut self, how: LastReplicaLoss) -> CheckResult {
         let newest = self.brokers.newest().ok_or("nobody serves")?;
         let state = &newest.topic(LOSSY).ok_or("a topic is gone")?.partitions[0];
         let leader = state.leader.ok_or("nobody leads")?.0 as usize - 1;
@@ -315,7 +315,7 @@ impl Run<'_> {
                     async move |brokers, partition, random| {
                         if transacts {
                             workload.send(0, 1);
-                            brokers.limited(brokers.transaction_ended.wait()).await;
+                            brokers.run_with_timeout(brokers.transaction_ended.wait()).await;
                         }
                         workload.send_everywhere(1);
                         diverge(brokers, &net, partition, random).await
@@ -363,7 +363,7 @@ impl Run<'_> {
                 }
                 self.machines.back_up(broker);
             }
-            Act::Rot { broker, how, draw } => {
+            Act::OfflineCorruption { broker, how, draw } => {
                 self.brokers.tampered.set(Some(broker));
                 self.machines.corrupt(
                     broker,
@@ -451,7 +451,7 @@ impl Run<'_> {
             }
             let mut story = self.brokers.story.borrow_mut();
             story.unclean += note_losses(&self.brokers, partition);
-            check_shown(&self.brokers, partition)?;
+            check_high_watermarks(&self.brokers, partition)?;
             let Some(before) = before else { continue };
             story.failovers +=
                 u64::from(state.leader.zip(before.leader).is_some_and(|(new, old)| new != old));
@@ -493,7 +493,7 @@ impl Run<'_> {
             run.check_serving((0..run.brokers.count).filter(|broker| Some(*broker) != absent))?;
             run.workload
                 .partitions()
-                .try_for_each(|partition| check_rest(&run.brokers, partition, absent))?;
+                .try_for_each(|partition| check_stabilized(&run.brokers, partition, absent))?;
             for broker in (0..run.brokers.count).filter(|broker| Some(*broker) != absent) {
                 let disks = run.machines.disks(broker);
                 run.workload

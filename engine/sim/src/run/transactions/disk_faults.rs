@@ -24,7 +24,7 @@ pub enum DiskFaultEvent {
     /// This many blocks of partition files become temporarily unreadable.
     Hide { blocks: usize, draw: u64 },
     /// A block of an index or snapshot file is permanently corrupted.
-    Rot { harm: PageCorruption, draw: u64 },
+    OfflineCorruption { harm: PageCorruption, draw: u64 },
     /// A block of a closed segment is permanently corrupted.
     RotSegment { partition: usize, harm: PageCorruption, draw: u64 },
     /// Operations stop failing, and the temporarily unreadable blocks become readable.
@@ -40,7 +40,7 @@ impl DiskFaultEvent {
                 DiskFaultEvent::Errors { ppm: random.within(0..100_000) as u32, only }
             }
             2..5 => DiskFaultEvent::Hide { blocks: random.within(1..6) as usize, draw: random.bits() },
-            5..7 => DiskFaultEvent::Rot {
+            5..7 => DiskFaultEvent::OfflineCorruption {
                 harm: PageCorruption::ALL[random.index(PageCorruption::ALL.len())],
                 draw: random.bits(),
             },
@@ -71,7 +71,7 @@ impl DiskFaultEvent {
                     });
                 }
             }
-            DiskFaultEvent::Rot { harm, draw } => rot(world, harm, draw, is_beside),
+            DiskFaultEvent::OfflineCorruption { harm, draw } => rot(world, harm, draw, is_beside),
             DiskFaultEvent::RotSegment { partition, harm, draw } => {
                 let dir = dir_of(&key_of(partition));
                 let is_segment = |name: &str| name.starts_with(&dir) && name.ends_with(".log");

@@ -8,9 +8,9 @@ use sim_machine::sites::SiteRates;
 
 use super::disk_faults::DiskFaultEvent;
 use super::partitions::{COMPACTED, PARTITIONS, RETAINED, draw_uncompacted};
+use crate::run::act_selection::ActSelection;
 use crate::run::backlog::BacklogPlan;
 use crate::run::durability::{draw_flush_messages, insert_changes};
-use crate::run::keep::ActSelection;
 use crate::run::plan::StopKind;
 use crate::run::{Op, Outcome, SimulationPlan};
 

@@ -22,11 +22,11 @@ use super::model::{AcceptedBatch, BatchRole, Model};
 use super::partitions::{PARTITIONS, key_of, settings};
 use super::plan::{Act, PRODUCERS, Plan};
 use crate::run::Outcome;
+use crate::run::act_selection::ActSelection;
 use crate::run::backlog::{BacklogPlan, check_limit};
 use crate::run::durability::awaits_checkpoint;
-use crate::run::keep::ActSelection;
+use crate::run::event_counts::EventCounts;
 use crate::run::plan::StopKind;
-use crate::run::story::Story;
 
 const POOL_BYTES: usize = 16 * IO_BYTES_MAX;
 
@@ -61,7 +61,7 @@ struct Run {
     backlog: BacklogPlan,
     /// The backlog limit of the last start.
     backlog_limit: Option<u64>,
-    story: Story,
+    story: EventCounts,
     /// Whether disk faults were injected, so that operations may fail.
     is_troubled: bool,
 }
@@ -99,7 +99,7 @@ impl Run {
             backlog_limit: None,
             partitions: (0..PARTITIONS).map(partition).collect(),
             shards: Vec::new(),
-            story: Story::default(),
+            story: EventCounts::default(),
             is_troubled: false,
         }
     }
@@ -161,7 +161,7 @@ impl Run {
             Act::Crash { end, stop, spread } => {
                 if let Some((steps, side)) = stop {
                     let step = self.world.persist_steps() + steps;
-                    self.world.cut_at(Some(CrashPoint { step, side }));
+                    self.world.set_crash_point(Some(CrashPoint { step, side }));
                 }
                 self.stop(end, stop.is_some())?;
                 self.start(spread)
@@ -291,7 +291,7 @@ impl Run {
     fn read_at(&mut self, partition: usize, from: i64, bytes: usize) -> Result<i64, String> {
         let (shard, key) = self.shard(partition);
         let read = async move { shard.read_committed(key, Offset(from), bytes, true).await };
-        let fetched = match self.world.run_until_cut(read) {
+        let fetched = match self.world.run_until_crash_point(read) {
             Some(Ok(fetched)) => fetched,
             // Retention has deleted this offset meanwhile.
             Some(Err(FetchError::OutOfRange(now))) if now.log_start.0 > from => return Ok(now.log_start.0),
@@ -331,7 +331,8 @@ impl Run {
         let epoch = hosted.hosted.leader_epoch;
         hosted.model.borrow_mut().cutting = Some(to);
         let model = hosted.model.clone();
-        let cut = self.world.run_until_cut(async move { shard.truncate(key, Offset(to), epoch).await });
+        let cut =
+            self.world.run_until_crash_point(async move { shard.truncate(key, Offset(to), epoch).await });
         self.world.note(&[13, to as u64], || format!("{key} is cut at {to}: {cut:?}"));
         match cut {
             None => {}
@@ -358,7 +359,7 @@ impl Run {
         if end == StopKind::Close {
             for shard in self.shards.clone() {
                 let now = self.world.now();
-                match self.world.run_until_cut(async move { shard.close(now).await }) {
+                match self.world.run_until_crash_point(async move { shard.close(now).await }) {
                     Some(Err(_)) if self.is_troubled => break,
                     Some(closed) => closed.map_err(|error| format!("close: {error}"))?,
                     None => break,
@@ -368,7 +369,7 @@ impl Run {
         } else if at_step {
             self.world.pass(STOP_WITHIN);
         }
-        self.story.stops_at_steps += u64::from(self.world.is_cut());
+        self.story.stops_at_steps += u64::from(self.world.is_at_crash_point());
         self.story.crashes += 1;
         let awaits_checkpoint = awaits_checkpoint(&self.world, &self.shards);
         for shard in self.shards.drain(..) {
@@ -427,7 +428,7 @@ impl Run {
             durable_after_transaction: Duration::from_millis(3),
             ..ShardSettings::default()
         };
-        self.world.begin_life(true);
+        self.world.begin_incarnation(true);
         let world = self.world.clone();
         self.world.run_until(async move {
             let disks: Vec<SimDisk> = (0..cores).map(|_| world.disk(POOL_BYTES)).collect();

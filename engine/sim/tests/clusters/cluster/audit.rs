@@ -7,7 +7,8 @@ use super::{BROKERS, Cluster, SETTLED};
 #[test]
 fn audit_events_are_kept_if_they_arrive_before_the_leader_knows_the_topic() {
     for seed in 0..6 {
-        let cluster = Cluster::found_with(seed, (BROKERS, BROKERS), &[("ringlog.audit.topic", "audit")]);
+        let cluster =
+            Cluster::bootstrap_with_settings(seed, (BROKERS, BROKERS), &[("ringlog.audit.topic", "audit")]);
         let names = ["first", "second", "third"];
         for (machine, name) in names.into_iter().enumerate() {
             assert_eq!(cluster.create(machine, name, 1), ErrorCode::None);

@@ -32,7 +32,7 @@ pub(super) fn cluster(replication_factor: i16, cleanup_policy: &'static str) -> 
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
     ];
-    let cluster = Cluster::found_with(1, (BROKERS, BROKERS), &settings);
+    let cluster = Cluster::bootstrap_with_settings(1, (BROKERS, BROKERS), &settings);
     let configs =
         [("cleanup.policy", cleanup_policy), ("segment.ms", "1000"), ("min.cleanable.dirty.ratio", "0")];
     let configs = configs.map(|(name, value)| TopicConfig { name, value: Some(value) }).to_vec();

@@ -75,7 +75,7 @@ impl Mistake {
         let (disk, older) = (deployment.disk(self.disk), &history.older.disks[AFFECTED][self.disk]);
         match (self.action, self.paths.is_empty()) {
             (Action::Remove, true) => {
-                disk.exchange_disk();
+                disk.swap_in_empty_disk();
                 if self.disk == 0 && history.layout.disks == 1 {
                     deployment.cluster.give_directory(AFFECTED);
                 }

@@ -6,8 +6,8 @@
 //! that it reaches the code after the checksum check. No input may cause a panic, an infinite loop or excessive
 //! memory use.
 
-#[path = "../../../../wire/tests/it/common/spoil.rs"]
-mod spoil;
+#[path = "../../../../wire/tests/it/common/mutation.rs"]
+mod mutation;
 
 mod checkpoint;
 mod journal;
@@ -19,7 +19,7 @@ mod records;
 
 use base::record::{BatchBuilder, Codec};
 use bolero::TypeGenerator;
-use spoil::Edits;
+use mutation::Edits;
 
 /// The number of inputs per target under `cargo test`.
 const BRIEF: usize = 20_000;

@@ -12,7 +12,7 @@ use storage::log::ProducerTable;
 use storage::log::cleaner::{BatchRetention, OffsetMap, OffsetMapBuilder, RecordFilter, Round};
 use storage::log::scan::{Budget, ExpectedBatch, HeaderScanner, Step, locate, whole_batches};
 
-use crate::fuzz::spoil::Edits;
+use crate::fuzz::mutation::Edits;
 use crate::fuzz::{BRIEF, Input, batches, mend_batch};
 
 const INFLATE_MAX: usize = 1 << 20;

@@ -13,7 +13,7 @@ use crate::node::requests::served::{advertised_keys, fixed_features};
 use crate::telemetry::ClientSoftware;
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
-    if call.session.login.as_ref().is_some_and(|login| login.is_under_way()) {
+    if call.session.login.as_ref().is_some_and(|login| login.is_in_progress()) {
         let version = if call.header.is_served() { call.version() } else { 0 };
         call.respond_with_version(version, &Response::advertised(ErrorCode::IllegalSaslState, &[]));
         return Err(RequestError::Unauthenticated);

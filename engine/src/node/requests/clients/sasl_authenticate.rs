@@ -54,7 +54,7 @@ impl CredentialStore for ListenerCredentials<'_> {
         };
         stored
             .cloned()
-            .unwrap_or_else(|| Credential::of_nobody(hash, self.node.clients.secret.as_bytes(), user))
+            .unwrap_or_else(|| Credential::for_unknown_user(hash, self.node.clients.secret.as_bytes(), user))
     }
 
     fn token(&self, token: &str) -> Result<Claims, TokenError> {
@@ -80,7 +80,7 @@ impl CredentialStore for ListenerCredentials<'_> {
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    if call.session.login.as_ref().is_none_or(|login| !login.is_under_way()) {
+    if call.session.login.as_ref().is_none_or(|login| !login.is_in_progress()) {
         let error_message =
             Some(Cow::Borrowed("SaslAuthenticate request received after successful authentication"));
         call.respond(&Response {

@@ -25,7 +25,7 @@ pub(crate) async fn get_subscriptions<R: Runtime>(mut call: ApiCall<'_, R>) -> R
     };
     let _reservation = core.offload.acquire(OFFLOAD_BYTES).await;
     let (telemetry, configs, client) = worker_inputs(&call, id);
-    let subscription = core.runtime.aside(move || telemetry.subscription(&configs, &client)).await;
+    let subscription = core.runtime.run_offloaded(move || telemetry.subscription(&configs, &client)).await;
     call.respond(&get_telemetry_subscriptions::Response {
         client_instance_id: id,
         subscription_id: subscription.id,
@@ -53,7 +53,7 @@ pub(crate) async fn push<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Req
         received_at,
     };
     let (telemetry, configs, client) = worker_inputs(&call, request.client_instance_id);
-    let error_code = core.runtime.aside(move || telemetry.push(&configs, &client, &push)).await;
+    let error_code = core.runtime.run_offloaded(move || telemetry.push(&configs, &client, &push)).await;
     call.respond(&push_telemetry::Response { error_code, ..Default::default() });
     Ok(())
 }

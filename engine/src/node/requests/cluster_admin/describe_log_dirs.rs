@@ -151,7 +151,7 @@ async fn capacity<R: Runtime>(core: &Rc<Core<R>>, index: usize) -> Option<(i64, 
     }
     let query = core.call(dirs.cores(index).next()?, |core| async move {
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-        match core.runtime.limited(CAPACITY_TIMEOUT, core.shard.space().disk_space()).await {
+        match core.runtime.run_with_timeout(CAPACITY_TIMEOUT, core.shard.space().disk_space()).await {
             Some(Ok(space)) => (bytes(space.total), bytes(space.free)),
             _ => (-1, -1),
         }

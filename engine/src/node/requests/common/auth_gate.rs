@@ -16,11 +16,11 @@ pub(crate) fn check<R: Runtime>(
     let Some(login) = &session.login else { return Ok(()) };
     let is_expired = session.caller.until.is_some_and(|until| until <= now);
     let is_allowed = match key {
-        ApiKey::SaslAuthenticate => login.is_under_way() || login.mechanism().is_some(),
-        ApiKey::SaslHandshake => !login.is_under_way(),
+        ApiKey::SaslAuthenticate => login.is_in_progress() || login.mechanism().is_some(),
+        ApiKey::SaslHandshake => !login.is_in_progress(),
         // During a SASL exchange, the handler sends an error and closes the connection.
-        ApiKey::ApiVersions => login.is_under_way() || !is_expired,
-        _ => login.mechanism().is_some() && !login.is_under_way() && !is_expired,
+        ApiKey::ApiVersions => login.is_in_progress() || !is_expired,
+        _ => login.mechanism().is_some() && !login.is_in_progress() && !is_expired,
     };
     if is_allowed { Ok(()) } else { Err(RequestError::Unauthenticated) }
 }

@@ -125,7 +125,7 @@ pub(crate) async fn validate_offloaded<'a, R: Runtime>(
             Ok::<_, BatchError>((changed, summary.patch))
         })
     };
-    let (changed, patch) = core.runtime.aside(work).await?;
+    let (changed, patch) = core.runtime.run_offloaded(work).await?;
     drop(reservation);
     Ok(ValidatedBatch::new(changed.map_or(Cow::Borrowed(batch), Cow::Owned), patch))
 }

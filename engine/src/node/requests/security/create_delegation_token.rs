@@ -61,7 +61,7 @@ async fn create<R: Runtime>(
     let (hmac, now_ms) = (auth::delegation::hmac(&settings.secret_key.0, &spec.id), core.now().wall.0);
     let token = {
         let _reservation = core.offload.acquire(0).await;
-        Arc::new(core.runtime.aside(move || spec.issue(&settings, now_ms)).await)
+        Arc::new(core.runtime.run_offloaded(move || spec.issue(&settings, now_ms)).await)
     };
     let new = token.clone();
     let added =

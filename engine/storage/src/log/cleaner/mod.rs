@@ -10,7 +10,7 @@
 //! | `map` | the fixed-size map from key to latest offset |
 //! | `map_builder` | fills the map |
 //! | `round` | the inputs of a round |
-//! | `survivors` | selects the batches and records to retain |
+//! | `filter` | selects the batches and records to retain |
 //! | `transactions` | tracks aborted transactions and removable markers |
 //! | `throttle` | limits the I/O rate |
 //! | `swap` | the persisted state that makes segment replacement crash-safe |
@@ -21,22 +21,22 @@
 //! - Unreadable batches are retained unchanged.
 //! - Repeating a round on its own output, with the same current time, changes nothing.
 
+mod filter;
 mod map;
 mod map_builder;
 mod plan;
 mod round;
-mod survivors;
 mod swap;
 #[cfg(test)]
 mod tests;
 mod throttle;
 mod transactions;
 
+pub use filter::{BatchRetention, RecordFilter, RoundStats};
 pub use map::{KeyHash, OffsetMap};
 pub use map_builder::OffsetMapBuilder;
 pub use plan::{CleanLimits, Cleanable, CompactionInputs, SegmentGroup, cleanable, groups, is_due};
 pub use round::Round;
-pub use survivors::{BatchRetention, RecordFilter, RoundStats};
 pub use swap::{SWAP_BYTES_MAX, Swap};
 pub use throttle::Throttle;
 pub use transactions::{Aborted, Transactions};

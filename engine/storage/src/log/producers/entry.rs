@@ -129,7 +129,7 @@ impl ProducerEntry {
 
     /// If the sequence numbers `first..=last` were certainly appended in this epoch, returns an upper bound on their
     /// end offset. Their exact offsets may no longer be known.
-    pub(super) fn end_of_old(&self, first: i32, last: i32) -> Option<Offset> {
+    pub(super) fn end_of_old_duplicate(&self, first: i32, last: i32) -> Option<Offset> {
         // Ranges in which the sequence number wraps are not compared.
         if !self.is_whole || first < 0 || first > last || last > self.last_sequence() {
             return None;
@@ -153,7 +153,7 @@ impl ProducerEntry {
     }
 
     /// Sets `is_whole` if the entry still holds the epoch's first batch.
-    pub(super) fn learn_whole(&mut self) {
+    pub(super) fn infer_seen_from_zero(&mut self) {
         let begins = self.batches().next().is_some_and(|oldest| oldest.first_sequence() == 0);
         self.is_whole |= begins;
     }
@@ -231,7 +231,7 @@ impl ProducerEntry {
         }
         if is_less || undone.is_some() {
             entry.is_whole &= entry.epoch == self.epoch;
-            entry.learn_whole();
+            entry.infer_seen_from_zero();
             let is_first = |batch: &BatchMetadata| batch.epoch == entry.epoch && batch.first_sequence() == 0;
             entry.is_forgotten = entry.last().is_none() && !known().any(is_first);
         }

@@ -12,7 +12,7 @@
 //! | `entry`, `marker` | the state of one producer |
 //! | `displaced` | older batches that are needed to roll the state back to an earlier offset |
 //! | `transactions` | open transactions and the last stable offset |
-//! | `stored` | the checkpoint encoding |
+//! | `encoding` | the checkpoint encoding |
 //! | `snapshot` | Kafka's `.snapshot` file |
 //!
 //! Invariants:
@@ -20,11 +20,11 @@
 //! - An entry has the epoch of its newest batch or marker, if there is one.
 
 mod displaced;
+mod encoding;
 mod entry;
 mod error;
 mod marker;
 mod snapshot;
-mod stored;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -120,7 +120,7 @@ impl ProducerTable {
                 });
             }
             // After the wrap to 0, a smaller sequence number is a new one.
-            if let Some(end) = entry.end_of_old(first, last)
+            if let Some(end) = entry.end_of_old_duplicate(first, last)
                 && !is_later(first, entry.last_sequence())
             {
                 return Err(ProducerError::Old { producer, epoch, got: first, end });

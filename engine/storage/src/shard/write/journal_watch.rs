@@ -24,7 +24,7 @@ impl<D: Disk> Shard<D> {
     pub(in crate::shard) async fn watch_journal_files<R: Runtime<Disk = D>>(self, runtime: R) {
         let (journal, mut unsaved) = (&self.inner.journal, Vec::new());
         for turn in 0_usize.. {
-            runtime.beat(CHECK_INTERVAL).await;
+            runtime.sleep_until_tick(CHECK_INTERVAL).await;
             let (mut sample, backlog) = (journal.files.ring_files(), journal.files.backlog_files());
             let mut groups = backlog.chunks(BACKLOG_FILES_PER_CHECK);
             sample.extend(groups.nth(turn % groups.len().max(1)).unwrap_or_default());

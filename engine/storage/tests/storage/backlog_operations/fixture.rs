@@ -145,11 +145,11 @@ pub(super) fn crash_at_each_step(
     for step in 1.. {
         println!("crash at step {step}");
         world.restore_disk(&snapshot);
-        world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side: StepSide::After }));
+        world.set_crash_point(Some(CrashPoint { step: world.persist_steps() + step, side: StepSide::After }));
         let w = world.clone();
-        let completed = world.run_until_cut(async move { operation(&w).await }).is_some();
+        let completed = world.run_until_crash_point(async move { operation(&w).await }).is_some();
         world.crash();
-        world.cut_at(None);
+        world.set_crash_point(None);
         world.run(async move |w| check(&w, completed).await);
         if completed {
             assert!(step > 10, "the operation has only {step} steps");

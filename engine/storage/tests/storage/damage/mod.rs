@@ -3,10 +3,10 @@
 
 mod bad_blocks;
 mod compacted;
-mod foreign;
 mod lengths;
 mod load;
 mod log;
+mod misdirected_blocks;
 mod repair;
 
 use base::io::{Disk, DiskOp};

@@ -144,8 +144,8 @@ fn repair_can_resume_after_a_crash_at_any_step() {
         for side in [StepSide::Before, StepSide::After] {
             let (world, other) = (closed(), copy.clone());
             let inner = world.clone();
-            world.cut_at(Some(CrashPoint { step, side }));
-            let stopped = world.run_until_cut(async move {
+            world.set_crash_point(Some(CrashPoint { step, side }));
+            let stopped = world.run_until_crash_point(async move {
                 let shard = open(&inner).await;
                 break_it(&inner).await;
                 pass_to(&shard, LOG, MIB).await;

@@ -2,7 +2,7 @@
 
 #![allow(dead_code, unused_imports, unused_macros, unreachable_pub, reason = "each test binary uses a part")]
 
-pub mod spoil;
+pub mod mutation;
 pub mod tree;
 
 /// Calls `$run!(Ours, Theirs, extra…)` for every message that is served. `Theirs` is `()` if the oracle lacks it.

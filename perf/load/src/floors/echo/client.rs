@@ -32,7 +32,7 @@ pub(super) fn one_at_a_time(
     record_bytes: usize,
     time: Duration,
 ) -> io::Result<Sample> {
-    let wait = if cores.are_two() { Wait::Spin } else { Wait::Block };
+    let wait = if cores.has_separate_cpus() { Wait::Spin } else { Wait::Block };
     let mut end = TcpEndpoint::new(stream, wait)?;
     let (record, mut reply) = (vec![7; record_bytes], [0; REPLY_BYTES]);
     let mut sample = Sample::new();
@@ -52,7 +52,7 @@ pub(super) fn one_at_a_time(
 
 /// Returns whether the call should simply be retried, because it would block or was interrupted when the process was
 /// paused.
-fn is_no_news(error: &io::Error) -> bool {
+fn is_retryable_io(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
@@ -86,7 +86,7 @@ impl EchoConnection {
             let len = usize::try_from(self.to_send).unwrap_or(usize::MAX).min(self.bytes.len());
             match self.stream.write(&self.bytes[..len]) {
                 Ok(n) => self.to_send -= n as u64,
-                Err(e) if is_no_news(&e) => return Ok(()),
+                Err(e) if is_retryable_io(&e) => return Ok(()),
                 Err(e) => return Err(e),
             }
         }
@@ -102,7 +102,7 @@ impl EchoConnection {
                 self.partial = have % REPLY_BYTES;
                 Ok((have / REPLY_BYTES) as u64)
             }
-            Err(e) if is_no_news(&e) => Ok(0),
+            Err(e) if is_retryable_io(&e) => Ok(0),
             Err(e) => Err(e),
         }
     }

@@ -84,14 +84,14 @@ impl<'a> Racks<'a> {
     }
 
     /// Reassigns bundles so that as many as possible are rack-local.
-    pub(super) fn bring_near(&self, lots: &mut [PartitionBundle]) {
+    pub(super) fn improve_rack_locality(&self, lots: &mut [PartitionBundle]) {
         let mut stock: BTreeMap<BundleClass, Vec<usize>> = BTreeMap::new();
         for (place, lot) in lots.iter().enumerate() {
             stock.entry(self.alike(lot)).or_default().push(place);
         }
         stock.values_mut().for_each(|places| places.sort_by_key(|place| Reverse(lots[*place].is_kept)));
         for _ in 0..CIRCLES_MAX {
-            let Some(circle) = better_circle(self.kinds.len(), stock.keys()) else { return };
+            let Some(circle) = find_improving_cycle(self.kinds.len(), stock.keys()) else { return };
             for _ in 0..circle.iter().map(|alike| stock[alike].len()).min().unwrap_or(0) {
                 let given: Vec<usize> =
                     circle.iter().filter_map(|alike| stock.get_mut(alike)?.pop()).collect();
@@ -124,7 +124,10 @@ impl<'a> Racks<'a> {
 
 /// Finds a cycle of moves that increases the number of rack-local bundles. Each returned bundle class moves to the
 /// holder of the next. This is Bellman-Ford's search for a negative cycle.
-fn better_circle<'a>(kinds: usize, stock: impl Iterator<Item = &'a BundleClass>) -> Option<Vec<BundleClass>> {
+fn find_improving_cycle<'a>(
+    kinds: usize,
+    stock: impl Iterator<Item = &'a BundleClass>,
+) -> Option<Vec<BundleClass>> {
     let mut cheapest: BTreeMap<(usize, usize), (i64, BundleClass)> = BTreeMap::new();
     for alike in stock {
         let near = |kind: usize| (alike.near_to >> kind & 1) as i64;

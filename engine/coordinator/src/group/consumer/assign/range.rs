@@ -39,7 +39,7 @@ pub(super) fn assign(
             next = end;
         }
         if let Some(racks) = racks {
-            racks.bring_near(&mut lots[first..]);
+            racks.improve_rack_locality(&mut lots[first..]);
         }
     }
     parts_of(lots, subscribers.len())

@@ -31,7 +31,7 @@ pub(super) fn assign(
         is_kept: subscribers[holder].current.contains(&key),
     };
     let mut lots: Vec<PartitionBundle> = held.map(lot).collect();
-    racks.bring_near(&mut lots);
+    racks.improve_rack_locality(&mut lots);
     parts_of(lots, subscribers.len())
 }
 

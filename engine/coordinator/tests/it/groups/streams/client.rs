@@ -10,7 +10,7 @@ use metadata::config::GroupSettings;
 use wire::streams_group_describe::DescribedGroup;
 use wire::streams_group_heartbeat::{Request, Response, Subtopology, TaskIds, TopicInfo, Topology};
 
-use crate::groups::world::{GROUP, World, settings};
+use crate::groups::harness::{GROUP, World, settings};
 
 /// The topics of [`aggregation`].
 pub(super) const TOPICS: &[(&str, i32)] = &[("orders", 6), ("totals", 6)];
@@ -36,7 +36,7 @@ pub(super) fn reload(world: World, standbys: usize) -> World {
         world.coordinator.replay(key, value.as_deref()).unwrap();
     }
     assert!(
-        world.coordinator.loaded(crate::groups::world::at(world.now)).is_empty(),
+        world.coordinator.loaded(crate::groups::harness::at(world.now)).is_empty(),
         "a group needed repair"
     );
     world.topics(TOPICS);

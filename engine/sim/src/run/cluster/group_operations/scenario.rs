@@ -206,13 +206,15 @@ impl Scenario {
         let partition = (brokers.newest()?.topic(TOPIC)?.id.0, index);
         let (leader, _) = brokers.leader(TOPIC, index, random)?;
         let mut session = ShareSession::new(brokers.connect(leader, random)?, GROUP, &self.member.id);
-        if let Some(response) = brokers.limited(session.fetch(&[(partition, Vec::new())])).await.flatten() {
+        if let Some(response) =
+            brokers.run_with_timeout(session.fetch(&[(partition, Vec::new())])).await.flatten()
+        {
             let mut acks = Vec::new();
             for (offset, _) in response.deliveries() {
                 self.undelivered.remove(&(index, offset));
                 acks.push(ack(offset..=offset, ACCEPT));
             }
-            brokers.limited(session.acknowledge(&[(partition, acks)])).await;
+            brokers.run_with_timeout(session.acknowledge(&[(partition, acks)])).await;
         }
         session.disconnect();
         Some(())

@@ -178,7 +178,7 @@ impl ShareConsumer {
         }
         if matches!(action, Action::Acknowledge | Action::AcknowledgeLate | Action::Close) {
             acks.retain(|(_, acks)| !acks.is_empty());
-            return self.brokers.limited(session.acknowledge(&acks)).await?;
+            return self.brokers.run_with_timeout(session.acknowledge(&acks)).await?;
         }
         session.max_wait_ms = self.random.within(0..WAIT_MS_MAX) as i32;
         session.max_records = 1 << self.random.within(0..9);
@@ -188,7 +188,7 @@ impl ShareConsumer {
             self.pause(PROCESSING_MS_MAX).await;
             return None;
         }
-        self.brokers.limited(response).await?
+        self.brokers.run_with_timeout(response).await?
     }
 
     /// The acknowledgement types from which one request draws. `None` keeps a record for a later request.

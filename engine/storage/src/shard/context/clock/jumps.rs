@@ -36,7 +36,7 @@ impl<D: Disk> ShardClock<D> {
     /// Returns the time used for age-based deletion. This is the wall clock unless that has jumped.
     #[must_use]
     pub fn trusted_time(&self, now: Now) -> WallMs {
-        if planted(Bug::BelieveClockJump) { now.wall } else { self.guard.get().believed(now) }
+        if planted(Bug::BelieveClockJump) { now.wall } else { self.guard.get().trusted_wall_time(now) }
     }
 
     /// Returns the current time for assigning and validating the timestamps of records and offset commits.
@@ -102,7 +102,7 @@ impl<D: Disk> ShardClock<D> {
         let event = guard.observe(now, self.suspended.get());
         self.guard.set(guard);
         let mut known = self.known.get();
-        known.learn(now, guard.believed(now));
+        known.learn(now, guard.trusted_wall_time(now));
         self.known.set(known);
         let core = self.env.core.0;
         match event {
@@ -112,7 +112,7 @@ impl<D: Disk> ShardClock<D> {
             Some(ClockEvent::Held { ahead_ms }) => tracing::error!(
                 ahead_ms,
                 wall_ms = now.wall.0,
-                believed_ms = guard.believed(now).0,
+                believed_ms = guard.trusted_wall_time(now).0,
                 "the wall clock jumped ahead; time-based retention ignores the jump until you run \
                  `ringlog clock accept` or the clock has been stable for a day"
             ),

@@ -1,6 +1,6 @@
 //! Takes a core offline when it cannot make writes durable, and brings it back online.
 //!
-//! A lost directory (see [`crate::io::loss`]) requires a restart: writes made before the loss was detected may be
+//! A lost directory (see [`base::io::loss`]) requires a restart: writes made before the loss was detected may be
 //! missing, and only recovery reads what is on disk. A read-only file system keeps its data and may become writable
 //! again.
 

@@ -30,7 +30,7 @@ impl<D: Disk> LogReader<D> {
         let mut step = if buggify(Site::ReadLittle) { HEADER_BYTES } else { STEP_BYTES };
         let mut checked = VerifiedPrefix { bytes: 0, next, stop: IntegrityStop::End };
         loop {
-            self.env.disk.give_way().await;
+            self.env.disk.yield_to_writes().await;
             let partition = self.table.hosted(source.key)?;
             let (next, gaps, epochs) = (checked.next, partition.may_have_gaps(), partition.epochs());
             let expectation = Expectation { next, below: source.end_offset, gaps, epochs };

@@ -420,7 +420,7 @@ impl<D: Disk> LogReader<D> {
             let walk = HeaderScanner::new(&slices, position, source.end, source.base);
             match (scan::locate(walk, expected, gaps, target)?, read_error) {
                 (Located::At(found), _) => {
-                    integrity::check_way_in(&slices, position, found.position)?;
+                    integrity::check_crossing_batch(&slices, position, found.position)?;
                     return Ok((found.position, found.header.base_offset()));
                 }
                 (Located::Above, _) => return Ok((source.end, source.end_offset)),

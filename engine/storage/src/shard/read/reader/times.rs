@@ -10,8 +10,8 @@ use base::{Offset, PartitionKey};
 use super::state::LogReader;
 use crate::log::index::TimestampOffset;
 use crate::log::scan::ScannedBatch;
-use crate::log::times;
-pub use crate::log::times::TimedOffset;
+use crate::log::timestamp_lookup;
+pub use crate::log::timestamp_lookup::TimedOffset;
 use crate::partition::tail::TailBatch;
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::segment_reader::source::SegmentSource;
@@ -55,7 +55,7 @@ impl<D: Disk> LogReader<D> {
         loop {
             let found = {
                 let partition = self.table.hosted(key)?;
-                let segment = times::segment_for(partition.written(), after, timestamp);
+                let segment = timestamp_lookup::segment_for(partition.written(), after, timestamp);
                 segment.map(|s| (s.base, partition.written().end_of(s.base)))
             };
             let Some((base, end)) = found else { return Ok(self.scan_tail_for_time(key, from, timestamp)) };
@@ -101,7 +101,7 @@ impl<D: Disk> LogReader<D> {
         let rank = |timestamp: i64, offset: Offset| (timestamp, Reverse(offset));
         let (mut best, mut visited) = (None::<TimedOffset>, BTreeSet::new());
         loop {
-            let next = times::segment_of_max(self.table.hosted(key)?.written(), from, &visited)
+            let next = timestamp_lookup::segment_of_max(self.table.hosted(key)?.written(), from, &visited)
                 .map(|s| (s.base, s.max));
             let may_win = |(base, max): &(Offset, TimestampOffset)| {
                 best.is_none_or(|best| rank(best.timestamp, best.offset) < rank(max.timestamp, *base))
@@ -130,7 +130,7 @@ impl<D: Disk> LogReader<D> {
         let unwritten = || table.by_key(key).into_iter().flat_map(|p| p.tail().unwritten());
         let exact = |batch: &TailBatch<D::Chunk>| {
             let bytes: Vec<u8> = batch.slices.iter().flat_map(|s| s.iter().copied()).collect();
-            times::first_of_max(&bytes, from, DECOMPRESSED_BYTES_MAX)
+            timestamp_lookup::first_of_max(&bytes, from, DECOMPRESSED_BYTES_MAX)
         };
         // At most one batch straddles the log start offset.
         let partial = unwritten().find(|b| b.base_offset < from && b.last_offset >= from).and_then(exact);
@@ -280,7 +280,7 @@ impl<D: Disk> LogReader<D> {
                 }
                 match self.verifier.read_verified_batch(source, &mut walk, &found).await? {
                     Some(batch) => {
-                        let exact = times::first_of_max(&batch, from, DECOMPRESSED_BYTES_MAX);
+                        let exact = timestamp_lookup::first_of_max(&batch, from, DECOMPRESSED_BYTES_MAX);
                         let better =
                             |exact: &TimedOffset| best.is_none_or(|best| best.timestamp < exact.timestamp);
                         best = exact.filter(better).or(best);
@@ -317,11 +317,11 @@ impl<D: Disk> LogReader<D> {
         let table = self.table.borrow();
         table.by_key(key)?.tail().iter().find_map(|batch| {
             let header = batch.header();
-            if !times::may_hold(&header, from, target) {
+            if !timestamp_lookup::may_hold(&header, from, target) {
                 return None;
             }
             let bytes: Vec<u8> = batch.slices.iter().flat_map(|s| s.iter().copied()).collect();
-            times::first_at_or_after(&bytes, from, target, DECOMPRESSED_BYTES_MAX)
+            timestamp_lookup::first_at_or_after(&bytes, from, target, DECOMPRESSED_BYTES_MAX)
         })
     }
 }
@@ -334,17 +334,19 @@ impl TimestampQuery {
     }
 
     fn may_contain(self, header: &BatchHeader, from: Offset) -> bool {
-        times::may_hold(header, from, self.target())
+        timestamp_lookup::may_hold(header, from, self.target())
     }
 
     /// Finds the matching record within a candidate batch.
     fn find(self, batch: &[u8], from: Offset) -> Option<TimedOffset> {
         match self {
             TimestampQuery::Since(target) => {
-                times::first_at_or_after(batch, from, target, DECOMPRESSED_BYTES_MAX)
+                timestamp_lookup::first_at_or_after(batch, from, target, DECOMPRESSED_BYTES_MAX)
             }
-            TimestampQuery::Max(target) => times::first_of_max(batch, from, DECOMPRESSED_BYTES_MAX)
-                .filter(|found| found.timestamp >= target),
+            TimestampQuery::Max(target) => {
+                timestamp_lookup::first_of_max(batch, from, DECOMPRESSED_BYTES_MAX)
+                    .filter(|found| found.timestamp >= target)
+            }
         }
     }
 }

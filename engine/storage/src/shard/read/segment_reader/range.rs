@@ -196,7 +196,7 @@ impl<D: Disk> SegmentReader<D> {
         parts: &[ReadPart],
     ) -> Result<Vec<DiskResult<D::Chunk>>, DiskError> {
         let ranges: Vec<(u64, usize)> = parts.iter().map(|part| (part.at, part.len)).collect();
-        Ok(self.backlog.read_beside((source.key, source.base), source.file()?, &ranges).await)
+        Ok(self.backlog.read_outside_pool((source.key, source.base), source.file()?, &ranges).await)
     }
 
     /// Splits `position..end` into disk reads.

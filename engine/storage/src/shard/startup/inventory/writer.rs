@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use base::io::{Disk, DiskResult, FileName, Open, write_again};
+use base::io::{Disk, DiskResult, FileName, Open, rewrite_and_flush};
 use base::{CoreId, Signal};
 
 use super::format::{ShardInventory, inventory_dir, inventory_file};
@@ -56,7 +56,7 @@ impl InventoryWriter {
         }
         let file = disk.open(&self.name, Open::OrCreate).await?;
         let bytes = self.inventory.borrow().encode(self.buffer.take());
-        write_again(disk, &file, 0, &bytes).await?;
+        rewrite_and_flush(disk, &file, 0, &bytes).await?;
         self.buffer.set(bytes);
         if !self.is_name_durable.replace(true) {
             disk.sync_dir(&inventory_dir()).await?;

@@ -383,7 +383,7 @@ impl<D: Disk> Recovery<D> {
         let fits = needs <= disk.pool_free();
         let chunks = frame.chunks(IO_BYTES_MAX).map(|part| {
             let pooled = if fits { disk.take(part.len()) } else { None };
-            let mut buffer = pooled.unwrap_or_else(|| disk.take_beside(part.len()));
+            let mut buffer = pooled.unwrap_or_else(|| disk.take_outside_pool(part.len()));
             buffer[..part.len()].copy_from_slice(part);
             disk.seal(buffer, part.len())
         });

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, write_again};
+use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, rewrite_and_flush};
 use zerocopy::IntoBytes;
 
 use super::error::RecoveryError;
@@ -24,11 +24,11 @@ impl<D: Disk> FrameReader<D> {
         for file in successors.filter(has_own_header) {
             let header = file.header.as_bytes();
             if self.lane == Lane::Durable {
-                write_again(&self.disk, &file.handle, 0, header).await?;
+                rewrite_and_flush(&self.disk, &file.handle, 0, header).await?;
                 continue;
             }
             // Direct and buffered writes never share a file.
-            let mut block = self.disk.take(BLOCK).unwrap_or_else(|| self.disk.take_beside(BLOCK));
+            let mut block = self.disk.take(BLOCK).unwrap_or_else(|| self.disk.take_outside_pool(BLOCK));
             block[..BLOCK].fill(0);
             block[..header.len()].copy_from_slice(header);
             self.disk.write_durably(&file.handle, 0, self.disk.seal(block, BLOCK)).await?;

@@ -1,6 +1,6 @@
 //! Unaligned reads, and moves to `set-aside/`.
 
-use base::io::{BLOCK, Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open, write_again};
+use base::io::{BLOCK, Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open, rewrite_and_flush};
 
 /// Reads any range of a file. A missing file reads as empty.
 pub(super) struct FileReader<D: Disk> {
@@ -106,7 +106,7 @@ impl<D: Disk> FileWriter<D> {
         self.pending.extend_from_slice(bytes);
         if self.pending.len() >= Self::WRITE_BYTES {
             let blocks = self.pending.len() / BLOCK * BLOCK;
-            write_again(&self.disk, &self.file, self.written, &self.pending[..blocks]).await?;
+            rewrite_and_flush(&self.disk, &self.file, self.written, &self.pending[..blocks]).await?;
             self.pending.drain(..blocks);
             self.written += blocks as u64;
         }
@@ -122,7 +122,7 @@ impl<D: Disk> FileWriter<D> {
     }
 
     pub(super) async fn finish(self) -> DiskResult<()> {
-        write_again(&self.disk, &self.file, self.written, &self.pending).await?;
+        rewrite_and_flush(&self.disk, &self.file, self.written, &self.pending).await?;
         self.disk.truncate(&self.file, self.written + self.pending.len() as u64).await?;
         self.disk.flush(&self.file).await
     }

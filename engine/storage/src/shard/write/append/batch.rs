@@ -334,7 +334,7 @@ impl<D: Disk> Appender<D> {
             partition.should_write_extent(plan.place, batch.len(), settings) && !buggify(Site::NoExtent);
         let flush = partition.needs_flush(u64::from(records));
         let take = |bytes: usize| match large {
-            true => Some(disk.take_beside(bytes)),
+            true => Some(disk.take_outside_pool(bytes)),
             false if disk.pool_free() >= reserve + bytes => disk.take(bytes),
             false => None,
         };

@@ -74,8 +74,8 @@ impl<D: Disk> Backlog<D> {
         Ok(self.env.disk.seal(buffer, len))
     }
 
-    /// Like [`Disk::read_beside`] on a segment's `file`, but includes the deferred blocks.
-    pub(in crate::shard) async fn read_beside(
+    /// Like [`Disk::read_outside_pool`] on a segment's `file`, but includes the deferred blocks.
+    pub(in crate::shard) async fn read_outside_pool(
         &self,
         (key, segment): (PartitionKey, Offset),
         file: &D::File,
@@ -85,10 +85,10 @@ impl<D: Disk> Backlog<D> {
         // Decide first: a block that is backfilled during the read may still be read as stale.
         let deferred: Vec<bool> =
             parts.iter().map(|&(at, len)| self.overlaps(key, segment, at, len)).collect();
-        let mut chunks = disk.read_beside(file, parts).await;
+        let mut chunks = disk.read_outside_pool(file, parts).await;
         for (index, &(at, len)) in parts.iter().enumerate().filter(|(index, _)| deferred[*index]) {
             chunks[index] = Box::pin(self.assemble((key, segment), file, at, len)).await.map(|bytes| {
-                let mut buffer = disk.take_beside(len);
+                let mut buffer = disk.take_outside_pool(len);
                 buffer[..len].copy_from_slice(&bytes);
                 disk.seal(buffer, len)
             });

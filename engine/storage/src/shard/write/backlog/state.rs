@@ -130,7 +130,7 @@ impl<D: Disk> Backlog<D> {
             && !partition.settings().cleanup.compacts()
             && !partition.files().is_being_copied()
             && (is_worthwhile || buggify(Site::DeferCopy))
-            // Very large batches are read outside the buffer pool, which only `Disk::read_beside` limits.
+            // Very large batches are read outside the buffer pool, which only `Disk::read_outside_pool` limits.
             && write.sources.iter().all(|(_, bytes)| *bytes as usize <= IO_BYTES_MAX)
     }
 

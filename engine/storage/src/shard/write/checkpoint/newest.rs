@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::CoreId;
-use base::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open, write_again};
+use base::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open, rewrite_and_flush};
 
 use super::format::{
     CHECKPOINT_BYTES_MAX, Checkpoint, HEADER_BYTES, claimed_bytes, file_name, has_corrupt_version, is_newer,
@@ -38,7 +38,7 @@ impl NewestCheckpoint {
     /// next checkpoint overwrites the other file, so a power loss could otherwise destroy both.
     pub(crate) async fn make_durable<D: Disk>(&mut self, disk: &D, core: CoreId) -> DiskResult<()> {
         let Some((name, bytes)) = self.unflushed.take() else { return Ok(()) };
-        write_again(disk, &disk.open(&name, Open::Existing).await?, 0, &bytes).await?;
+        rewrite_and_flush(disk, &disk.open(&name, Open::Existing).await?, 0, &bytes).await?;
         disk.sync_dir(&FileName::core_dir(core)).await
     }
 }

@@ -105,7 +105,7 @@ impl<D: Disk> Journal<D> {
             appended_at: now,
         };
         // State entries are rare and block other work, so allocate outside the pool rather than wait.
-        let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
+        let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_outside_pool(bytes)));
         let sequence = self.progress[Lane::Durable].sequence();
         self.frames[Lane::Durable].push_state(sequence, slot, &place, payload, take).ok()?;
         Some(Ticket::new(Lane::Durable, sequence))

@@ -101,7 +101,7 @@ impl<D: Disk> HighWatermarkWriter<D> {
         for lane in Lane::ALL {
             let list = &mut pending.lists[lane];
             if !list.is_empty() {
-                let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
+                let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_outside_pool(bytes)));
                 self.frames[lane]
                     .builder_mut()
                     .push_high_watermarks(list, lane == Lane::Durable, take)

@@ -93,7 +93,7 @@ impl<D: Disk> Journal<D> {
         let disk = &self.env.disk;
         self.frames[lane].push_log_ends(
             |slots, ends| self.collect_log_ends(lane, &mut self.table.borrow_mut(), slots, ends),
-            |bytes| disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)),
+            |bytes| disk.take(bytes).unwrap_or_else(|| disk.take_outside_pool(bytes)),
         );
         if lane == Lane::Durable && !planted(Bug::OmitRelaxedMark) {
             self.frame_mut(lane).set_relaxed_mark(self.progress[Lane::Relaxed].acknowledged());

@@ -1,0 +1,462 @@
+//! Event counters, which show that a run exercised the intended behaviour.
+
+use std::fmt;
+
+use base::Site;
+use sim_machine::sites::{SiteCounts, site_named};
+use storage::shard::ShardStats;
+
+macro_rules! story {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// The event counts of one or more runs.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+        pub struct EventCounts {
+            $($(#[$doc])* pub $name: u64,)*
+            /// The number of times that each rare code path of the engine was forced.
+            pub fired: SiteCounts,
+        }
+
+        impl EventCounts {
+            /// Adds the counts of another run.
+            pub fn add(&mut self, other: &EventCounts) {
+                $(self.$name += other.$name;)*
+                self.fired.add(&other.fired);
+            }
+
+            fn counts(&self) -> Vec<(&'static str, u64)> {
+                vec![$((stringify!($name), self.$name),)*]
+            }
+        }
+    };
+}
+
+story! {
+    /// Machine stops, including those during recovery.
+    crashes,
+    /// Recoveries that were interrupted by a crash.
+    recoveries_cut,
+    /// Crashes directly before or after a step that modifies the disk.
+    stops_at_steps,
+    /// Clean shutdowns.
+    closes,
+    /// Batches acknowledged.
+    acknowledged,
+    /// Batches that consumers read.
+    read,
+    /// Resent batches that were recognized as duplicates.
+    duplicates,
+    /// Unacknowledged batches that a crash lost.
+    batches_lost,
+    /// Log truncations.
+    cuts,
+    /// Partition state entries that recovery found in a journal.
+    states,
+    /// Writes that a power loss discarded.
+    writes_lost,
+    /// Writes that a power loss tore.
+    writes_torn,
+    /// Directory changes that a power loss discarded.
+    names_lost,
+    /// Partitions whose log start offset was advanced by retention.
+    retained,
+    /// Partitions whose log start offset was advanced by a client.
+    deleted,
+    /// Acknowledged offset commits.
+    commits,
+    /// Acknowledged offset deletions.
+    commits_ended,
+    /// Committed offsets that expired.
+    commits_expired,
+    /// Topic config changes.
+    altered,
+    /// Shards that had started a scrub by the time they stopped.
+    scrubbed,
+    /// Starts that distrusted the wall clock and continued from the persisted time.
+    clock_distrusted_starts,
+    /// Assignments that members of a classic group received.
+    synced,
+    /// Successful heartbeats of KIP-848 group members.
+    beats,
+    /// Groups that coordinators loaded at startup.
+    groups_loaded,
+    /// Failed commits that took effect within the same incarnation, after the coordinator reloaded its log.
+    commits_settled,
+    /// Journal frames that were written while another was in flight.
+    overlapped,
+    /// Batches written directly to their segments as extents.
+    extents,
+    /// Extents that recovery read back.
+    extents_read,
+    /// Extents that recovery found incomplete.
+    extents_torn,
+    /// Partitions that moved to another core.
+    moved,
+    /// Partitions that moved to another core while the broker was running.
+    moved_live,
+    /// Disk operations that failed or hung.
+    faults,
+    /// Starts that failed because of disk errors or a full disk.
+    starts_failed,
+    /// Corrupted pages, and lost or misdirected writes.
+    damages,
+    /// Starts that reported journal corruption.
+    damages_told,
+    /// Reads that hit a quarantined range.
+    fenced,
+    /// Jumps of the wall clock.
+    jumps,
+    /// Completed compaction rounds.
+    compactions,
+    /// Records that compaction removed.
+    compacted,
+    /// Keys whose final tombstone compaction removed.
+    keys_ended,
+    /// Compaction rounds that were interrupted by a crash.
+    rounds_cut,
+    /// Interrupted compaction rounds that had begun to swap files.
+    swaps_cut,
+    /// Requests that clients sent over the Kafka protocol.
+    requests,
+    /// Topics that clients created.
+    created,
+    /// Topics to which clients added partitions.
+    grown,
+    /// Topics that clients deleted.
+    removed,
+    /// Terms in which the metadata quorum had a leader.
+    elections,
+    /// Metadata changes that the quorum committed.
+    changes,
+    /// Raft appends that a follower rejected because its log did not match the leader's.
+    parted,
+    /// Metadata snapshots sent to followers.
+    installed,
+    /// Voter set changes that the quorum started.
+    voters_changed,
+    /// Switches between voter and observer in running brokers.
+    parts_changed,
+    /// Disks of voters and observers that were replaced with empty ones.
+    exchanged,
+    /// Partition leader changes.
+    failovers,
+    /// ISR expansions.
+    joined,
+    /// Brokers that were isolated from all others.
+    isolated,
+    /// Partition reassignments.
+    reassigned,
+    /// Closed segments that followers copied from their leaders.
+    adopted,
+    /// Unclean leader elections.
+    unclean,
+    /// Completed transactions.
+    transactions,
+    /// Aborted transactions that were reported to `read_committed` consumers.
+    aborted_named,
+    /// Transaction markers that compaction removed, counted for each read of a replica.
+    markers_removed,
+    /// Disks that were restored from an older snapshot.
+    rollbacks,
+    /// Replicas that moved to another log directory.
+    directory_moves,
+    /// Disks that were filled up.
+    disks_filled,
+    /// Shard lifetimes in which a segment write was deferred.
+    deferrals,
+    /// Shard lifetimes in which deferred records were read from journal files.
+    backlog_reads,
+    /// Shard lifetimes in which deferred records were copied to segments.
+    backfills,
+    /// Shard lifetimes in which deferred records were deleted without being copied.
+    copies_skipped,
+    /// Shard lifetimes in which the backlog reached its limit.
+    backlogs_full,
+    /// Maps that were rebuilt from journal frames.
+    maps_rebuilt,
+    /// Shards that crashed with a backlog.
+    backlog_crashes,
+    /// Corrupted journal pages that held deferred records.
+    backlog_corruptions,
+    /// Partitions that changed their journal lane.
+    lane_changes,
+    /// Shards that crashed after using both lanes.
+    two_lane_crashes,
+    /// Records whose acknowledgement a share consumer had confirmed.
+    share_acks,
+    /// Records that a share consumer received with a delivery count above 1.
+    redeliveries,
+    /// Records in a share group's dead-letter topic.
+    dead_letters,
+    /// Partitions that were added to a topic while a group consumed it.
+    partitions_added,
+    /// Offset resets of a group.
+    offsets_reset,
+    /// Group members that fell silent until their sessions expired.
+    members_expired,
+    /// Tasks that the members of a streams group gave up.
+    tasks_revoked,
+    /// Offset commits that a streams group refused because of their member epoch.
+    commits_fenced,
+    /// Transactions with a streams group's offsets that were committed or aborted.
+    streams_transactions,
+    /// Telemetry pushes whose metrics a broker exported.
+    telemetry_pushes,
+}
+
+/// The backlog and lane events that every mode with partitions must produce, each with the number of runs that it may
+/// take.
+const BY_JOURNAL: [(&str, u64); 9] = [
+    ("deferrals", 16),
+    ("backlog_reads", 16),
+    ("backfills", 16),
+    ("backlog_crashes", 16),
+    ("lane_changes", 16),
+    ("two_lane_crashes", 32),
+    ("maps_rebuilt", 32),
+    ("backlogs_full", 50),
+    ("copies_skipped", 200),
+];
+
+/// The events that occur only in `--frames` runs, which have topic changes and groups.
+const BY_FRAMES: [&str; 11] = [
+    "requests",
+    "created",
+    "grown",
+    "removed",
+    "commits",
+    "commits_ended",
+    "commits_expired",
+    "synced",
+    "beats",
+    "groups_loaded",
+    "moved_live",
+];
+
+/// The events that occur only in `--quorum` runs.
+const BY_QUORUM: [&str; 7] =
+    ["elections", "changes", "parted", "installed", "voters_changed", "parts_changed", "exchanged"];
+
+/// The other events that `--quorum` runs must produce.
+const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
+
+/// The events that occur only in `--cluster` runs.
+const BY_CLUSTER: [&str; 20] = [
+    "failovers",
+    "joined",
+    "isolated",
+    "reassigned",
+    "adopted",
+    "unclean",
+    "markers_removed",
+    "rollbacks",
+    "directory_moves",
+    "disks_filled",
+    "share_acks",
+    "redeliveries",
+    "dead_letters",
+    "partitions_added",
+    "offsets_reset",
+    "members_expired",
+    "tasks_revoked",
+    "commits_fenced",
+    "streams_transactions",
+    "telemetry_pushes",
+];
+
+/// The other events that `--cluster` runs must produce.
+const TOO_BY_CLUSTER: [&str; 11] = [
+    "crashes",
+    "acknowledged",
+    "read",
+    "duplicates",
+    "transactions",
+    "compacted",
+    "keys_ended",
+    "deleted",
+    "beats",
+    "altered",
+    "damages",
+];
+
+/// Counts that only seeds with a share group, a streams group, group operations or telemetry raise.
+const BY_OPTIONAL_CLIENTS: [&str; 10] = [
+    "share_acks",
+    "redeliveries",
+    "dead_letters",
+    "partitions_added",
+    "offsets_reset",
+    "members_expired",
+    "tasks_revoked",
+    "commits_fenced",
+    "streams_transactions",
+    "telemetry_pushes",
+];
+
+/// The events that occur only in runs with transactions.
+const BY_TRANSACTIONS: [&str; 2] = ["transactions", "aborted_named"];
+
+/// The other events that `--transactions` runs must produce.
+const TOO_BY_TRANSACTIONS: [&str; 5] = ["crashes", "acknowledged", "read", "cuts", "closes"];
+
+/// The events that occur only in `--frames` runs with disk faults.
+const BY_FRAMES_ROUGH: [&str; 1] = ["commits_settled"];
+
+/// The events that occur in every mode with disk faults, and never without them.
+const ROUGH: [&str; 6] =
+    ["faults", "starts_failed", "damages", "damages_told", "fenced", "backlog_corruptions"];
+
+/// The rare code paths of group coordinators and the metadata log.
+const SITES_BY_FRAMES: [Site; 3] = [Site::TimerLate, Site::ForgetEntries, Site::MetadataLogFull];
+
+/// Sites of the transaction coordinator, which only clusters run.
+const SITES_BY_CLUSTER: [Site; 1] = [Site::HighProducerEpoch];
+
+/// The other events that `--frames` runs must produce.
+const TOO_BY_FRAMES: [&str; 14] = [
+    "crashes",
+    "recoveries_cut",
+    "stops_at_steps",
+    "closes",
+    "acknowledged",
+    "read",
+    "duplicates",
+    "writes_lost",
+    "deleted",
+    "altered",
+    "moved",
+    "compactions",
+    "scrubbed",
+    "jumps",
+];
+
+/// The minimum count of an event that is expected once in `every` runs. It is never zero, however short the search.
+fn minimum(runs: u64, every: u64) -> u64 {
+    (runs / every).max(1)
+}
+
+impl EventCounts {
+    /// Counts a shard's use of the backlog and the lanes, at the end of its lifetime.
+    pub(super) fn count_journal(&mut self, stats: &ShardStats, crashes: bool) {
+        self.deferrals += u64::from(stats.backlog_bytes_deferred > 0);
+        self.backlog_reads += u64::from(stats.backlog_bytes_read > 0);
+        self.backfills += u64::from(stats.backlog_bytes_backfilled > 0);
+        self.copies_skipped += u64::from(stats.backlog_bytes_skipped > 0);
+        self.backlogs_full += u64::from(stats.backlog_limit_hits > 0);
+        self.maps_rebuilt += stats.backlog_maps_rebuilt;
+        self.backlog_crashes += u64::from(crashes && stats.backlog_bytes > 0);
+        self.lane_changes += stats.lane_changes;
+        self.two_lane_crashes += u64::from(crashes && (1..stats.commits).contains(&stats.relaxed_commits));
+    }
+
+    /// The uses of the backlog and the lanes that were too rare for this many runs.
+    #[must_use]
+    pub fn missing_by_journal(&self, runs: u64) -> Vec<String> {
+        let is_rare = |&(name, count): &(&str, u64)| {
+            BY_JOURNAL.iter().any(|&(expected, every)| name == expected && count < minimum(runs, every))
+        };
+        self.counts().into_iter().filter(is_rare).map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// Like [`EventCounts::missing_by_journal`], and with `rough` also the disk faults that never occurred.
+    #[must_use]
+    pub fn missing_by_backlog(&self, runs: u64, rough: bool) -> Vec<String> {
+        let idle = self.counts().into_iter().filter(|(name, n)| rough && ROUGH.contains(name) && *n == 0);
+        idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
+    }
+
+    /// Whether `name` is a counter or a buggify site.
+    #[must_use]
+    pub fn has_event(name: &str) -> bool {
+        EventCounts::default().counts().iter().any(|(counter, _)| *counter == name)
+            || site_named(name).is_some()
+    }
+
+    /// Returns the events that occurred too rarely in `runs` storage runs, with disk faults if `rough` is set. A
+    /// search that misses events proves little.
+    #[must_use]
+    pub fn missing(&self, runs: u64, rough: bool) -> Vec<String> {
+        let mut missing = self.missing_by_journal(runs);
+        if self.crashes < runs {
+            missing.push("crashes".to_owned());
+        }
+        if self.acknowledged < runs * 4 {
+            missing.push("acknowledged".to_owned());
+        }
+        // A power loss between an extent's frame and its blocks occurs only once in thousands of runs.
+        let rare = ["extents_torn"];
+        let wanted = |(name, n): &(&str, u64)| {
+            let by_frames = [&BY_FRAMES[..], &BY_FRAMES_ROUGH, &BY_QUORUM, &BY_CLUSTER, &BY_TRANSACTIONS];
+            let by_frames = by_frames.concat().contains(name);
+            let is_here = (rough || !ROUGH.contains(name)) && !by_frames;
+            *n == 0 && is_here && !rare.contains(name)
+        };
+        missing.extend(self.counts().into_iter().filter(wanted).map(|(name, _)| name.to_owned()));
+        if !rough {
+            let never = self
+                .fired
+                .never()
+                .into_iter()
+                .filter(|site| !SITES_BY_FRAMES.contains(site) && !SITES_BY_CLUSTER.contains(site));
+            missing.extend(never.map(|site| format!("{site:?}")));
+        }
+        missing
+    }
+
+    /// Returns the events that occurred too rarely in `--frames` runs.
+    #[must_use]
+    pub fn missing_by_frames(&self, runs: u64, rough: bool) -> Vec<String> {
+        let expected = |name: &str| match name {
+            "crashes" => runs,
+            "acknowledged" | "requests" => runs * 4,
+            name if rough && (ROUGH.contains(&name) || BY_FRAMES_ROUGH.contains(&name)) => 1,
+            name if BY_FRAMES.contains(&name) || TOO_BY_FRAMES.contains(&name) => 1,
+            _ => 0,
+        };
+        let idle = self.counts().into_iter().filter(|(name, n)| *n < expected(name));
+        let mut missing: Vec<String> =
+            idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect();
+        let never = self.fired.never().into_iter().filter(|site| SITES_BY_FRAMES.contains(site));
+        missing.extend(never.map(|site| format!("{site:?}")));
+        missing
+    }
+
+    /// Returns the events that occurred too rarely in `--quorum` runs.
+    #[must_use]
+    pub fn missing_by_quorum(&self, runs: u64) -> Vec<String> {
+        let is_expected = |name: &str| BY_QUORUM.contains(&name) || TOO_BY_QUORUM.contains(&name);
+        let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < minimum(runs, 20));
+        idle.map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// Returns the events that occurred too rarely in `--transactions` runs.
+    #[must_use]
+    pub fn missing_by_transactions(&self, runs: u64) -> Vec<String> {
+        let is_expected = |name: &str| BY_TRANSACTIONS.contains(&name) || TOO_BY_TRANSACTIONS.contains(&name);
+        let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < minimum(runs, 2));
+        idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
+    }
+
+    /// Returns the events that occurred too rarely in `--cluster` runs.
+    #[must_use]
+    pub fn missing_by_cluster(&self, runs: u64) -> Vec<String> {
+        let is_expected = |name: &str| BY_CLUSTER.contains(&name) || TOO_BY_CLUSTER.contains(&name);
+        // These happen once or twice in a run, and only in a minority of the seeds.
+        let is_rare = |name: &str| {
+            ["unclean", "rollbacks", "directory_moves", "disks_filled", "deleted", "altered", "damages"]
+                .contains(&name)
+        };
+        let least = |name: &str| match name {
+            name if is_rare(name) || BY_OPTIONAL_CLIENTS.contains(&name) => minimum(runs, 8),
+            _ => minimum(runs, 2),
+        };
+        let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < least(name));
+        idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
+    }
+}
+
+impl fmt::Display for EventCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let words = |(name, n): (&'static str, u64)| format!("{n} {}", name.replace('_', " "));
+        f.write_str(&self.counts().into_iter().map(words).collect::<Vec<_>>().join(" · "))
+    }
+}

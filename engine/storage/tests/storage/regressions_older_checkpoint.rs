@@ -1,0 +1,195 @@
+//! Regression tests for recovery when a core's newer checkpoint or a journal frame is unreadable.
+
+use std::time::Duration;
+
+use ::storage::partition::HostedPartition;
+use ::storage::shard::{AppendError, KnownCorruption, RecoveryError, RecoveryReport, Shard, ShardSettings};
+use base::Offset;
+use base::io::BLOCK;
+use metadata::config::{Cleanup, TopicSettings};
+use sim_machine::faults::{CrashPoint, StepSide};
+use sim_machine::script::{journals, key, keyed as batch, produce};
+use sim_machine::{PageCorruption, SimDisk, World, script as storage};
+
+const MIB: usize = 1 << 20;
+
+/// A journal file size that fills after a few large batches.
+const JOURNAL_BYTES: u64 = 64 * 1024;
+
+/// A value size that is large enough for an extent.
+const LARGE_BYTES: usize = 30_000;
+
+/// Returns two partitions on one core.
+fn hosted(cleanup: Cleanup, segment_bytes: u32) -> Vec<HostedPartition> {
+    let settings =
+        TopicSettings { cleanup, segment_bytes, min_cleanable_dirty_ppm: 0, ..TopicSettings::default() };
+    storage::hosted(2, &settings)
+}
+
+/// Recovers a shard and starts its background tasks.
+async fn open(
+    world: &World,
+    hosted: &[HostedPartition],
+) -> Result<(Shard<SimDisk>, RecoveryReport), RecoveryError> {
+    let settings = ShardSettings { journal_files: 2, extent_bytes_min: 2 * BLOCK, ..journals(JOURNAL_BYTES) };
+    storage::start(world, 8 * MIB, hosted, settings).await
+}
+
+async fn append(world: &World, shard: &Shard<SimDisk>, index: i32, bytes: usize) {
+    produce(world, shard, key(index), &batch(bytes)).await;
+}
+
+/// Regression test: recovery discarded a frame with a torn extent, and recorded that in only one checkpoint. The next
+/// recovery could not read that checkpoint, and took a newer journal file as proof that the frame had been flushed.
+/// The discarded batch reappeared without its data.
+#[test]
+fn torn_extent_does_not_reappear_with_the_older_checkpoint() {
+    let (mut torn, mut went_on) = (0, 0);
+    let hosted = hosted(Cleanup::Delete, 4 << 20);
+    for (seed, slot) in (0..600).flat_map(|seed| [(seed, 0), (seed, 1)]) {
+        let world = World::new(seed);
+        let (inner, partitions) = (world.clone(), hosted.clone());
+        world.run_until(async move {
+            let (shard, _) = open(&inner, &partitions).await.expect("a new machine");
+            // The segment is prepared for extents after the first large batch.
+            for _ in 0..3 {
+                append(&inner, &shard, 0, LARGE_BYTES).await;
+                inner.sleep(Duration::from_millis(30)).await;
+                shard.tick(inner.now());
+            }
+            // Vary where the next frames fall in the two journal files.
+            for _ in 0..seed % 24 {
+                append(&inner, &shard, 1, 5_000).await;
+            }
+            shard.append(inner.now(), key(0), &batch(LARGE_BYTES)).expect("room");
+            inner.sleep(Duration::from_micros(seed * 7 % 400)).await;
+        });
+        world.crash();
+        let (inner, partitions) = (world.clone(), hosted.clone());
+        let (end, extents_torn) = world.run_until(async move {
+            let (shard, report) = open(&inner, &partitions).await.expect("a power cut");
+            append(&inner, &shard, 1, 100).await;
+            (shard.bounds(key(0)).expect("hosted").high_watermark, report.extents_torn)
+        });
+        world.crash();
+        if extents_torn == 0 || !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Zeros) {
+            continue;
+        }
+        torn += 1;
+        let (inner, partitions) = (world.clone(), hosted.clone());
+        let next = world.run_until(async move {
+            let (shard, _) = open(&inner, &partitions).await?;
+            Ok(shard.bounds(key(0)).expect("hosted").high_watermark)
+        });
+        match next {
+            Ok(found) => {
+                went_on += 1;
+                assert_eq!(found, end, "seed {seed}, without checkpoint {slot}");
+            }
+            // The journal has wrapped around, so it no longer reaches back to the older checkpoint.
+            Err(RecoveryError::JournalGap { .. }) => {}
+            Err(error) => panic!("seed {seed}, without checkpoint {slot}: {error}"),
+        }
+    }
+    assert!(
+        torn > 20 && went_on > torn / 3,
+        "{torn} starts found a torn extent, {went_on} went on behind it"
+    );
+}
+
+/// Reads from every offset, and returns the high watermark.
+async fn read_all(shard: &Shard<SimDisk>) -> Result<Offset, String> {
+    let end = shard.bounds(key(0)).map_err(|e| e.to_string())?.high_watermark;
+    for from in 0..end.0 {
+        let read = shard.read(key(0), Offset(from), MIB, true).await;
+        read.map_err(|error| format!("at {from}: {error}"))?;
+    }
+    Ok(end)
+}
+
+/// Regression test: compaction replaced a segment that the older checkpoint still listed as active. The next recovery
+/// fell back to that checkpoint, and replayed the old segment's journal entries over the compacted one.
+#[test]
+fn segment_is_compacted_only_after_both_checkpoints_list_it_as_closed() {
+    let (mut stopped, mut went_on) = (0, 0);
+    let hosted = hosted(Cleanup::Compact, 20_000);
+    for (step, slot) in (1..80).flat_map(|step| [(step, 0), (step, 1)]) {
+        let world = World::new(63_858);
+        let (inner, partitions) = (world.clone(), hosted.clone());
+        world.run_until(async move {
+            let (shard, _) = open(&inner, &partitions).await.expect("a new machine");
+            for _ in 0..2 {
+                append(&inner, &shard, 0, 6_000).await;
+            }
+            shard.close(inner.now()).await.expect("closed");
+            let (shard, _) = open(&inner, &partitions).await.expect("a clean stop");
+            for _ in 0..8 {
+                append(&inner, &shard, 0, 6_000).await;
+            }
+        });
+        world.crash();
+        let (inner, partitions) = (world.clone(), hosted.clone());
+        let cut = world.run_until_crash_point(async move {
+            let (shard, _) = open(&inner, &partitions).await.expect("a power cut");
+            inner.set_crash_point(Some(CrashPoint {
+                step: inner.persist_steps() + step,
+                side: StepSide::Before,
+            }));
+            inner.run_cleaner(&shard);
+            while shard.stats().compactions == 0 {
+                inner.sleep(Duration::from_millis(10)).await;
+            }
+        });
+        stopped += u64::from(cut.is_none());
+        world.set_crash_point(None);
+        world.crash();
+        if !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Zeros) {
+            continue;
+        }
+        let (inner, partitions) = (world.clone(), hosted.clone());
+        let read = world.run_until(async move {
+            let (shard, _) = open(&inner, &partitions).await?;
+            Ok(read_all(&shard).await)
+        });
+        match read {
+            Ok(read) => {
+                went_on += 1;
+                assert_eq!(read, Ok(Offset(10)), "cut before step {step}, without checkpoint {slot}");
+            }
+            // The power loss tore the other checkpoint.
+            Err(RecoveryError::NoCheckpoint(_)) => {}
+            Err(error) => panic!("cut before step {step}, without checkpoint {slot}: {error}"),
+        }
+    }
+    assert!(stopped > 20 && went_on > stopped / 2, "{stopped} rounds were cut, {went_on} starts went on");
+}
+
+/// Regression test: a corrupt journal frame held a partition's last batch. No later frame revealed the gap, so the
+/// partition assigned the same offsets again.
+#[test]
+fn offsets_are_not_reused_if_a_partitions_last_frame_is_corrupt() {
+    let world = World::new(136);
+    let hosted = hosted(Cleanup::Delete, 100_000);
+    let (inner, all) = (world.clone(), hosted.clone());
+    world.run_until(async move {
+        let (shard, _) = open(&inner, &all).await.expect("recovery");
+        for index in [0, 0, 1, 1] {
+            append(&inner, &shard, index, 600).await;
+        }
+    });
+    world.crash();
+    assert!(world.harm("cores/0/journal-00000000", 2, PageCorruption::Bit));
+    // The loss must be reported by the first recovery, and by later ones whose checkpoint already covers the journal.
+    for _ in 0..2 {
+        let (inner, all) = (world.clone(), hosted.clone());
+        world.run_until(async move {
+            let (shard, _) = open(&inner, &all).await.expect("recovery");
+            let fenced = [KnownCorruption::Journal(key(0), Offset(1))];
+            assert_eq!(shard.known_corruptions(), fenced);
+            assert_eq!(shard.append(inner.now(), key(0), &batch(600)), Err(AppendError::Offline));
+            assert!(shard.read(key(0), Offset(0), MIB, true).await.is_ok(), "what is there is read");
+            append(&inner, &shard, 1, 600).await;
+        });
+        world.crash();
+    }
+}
