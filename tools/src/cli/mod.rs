@@ -15,6 +15,7 @@
 //! | `offsets`, `quorum`, `reassign`, `replica_lag`, `time_lag` | Requests that several commands share |
 //! | `escape`, `names`, `pattern`, `time_args` | Argument parsers |
 //! | `format`, `output`, `table` | Record templates, JSON output and tables |
+//! | `logging` | The filter and format of the process's own log |
 //!
 //! Doc comments on clap items are the `--help` text and the source of `docs/reference/commands.md`.
 
@@ -37,6 +38,7 @@ mod format;
 pub mod group;
 pub mod health;
 mod init;
+mod logging;
 mod names;
 mod offsets;
 pub(crate) mod output;
@@ -61,7 +63,7 @@ pub mod topic;
 pub mod txn;
 pub mod user;
 
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -73,7 +75,6 @@ use perf::bench::BrokerSettingChecks;
 use perf::report::command::{self as report, ReportArgs};
 use server::config::{Config, ConfigSources};
 use signal_hook::consts::SIGPIPE;
-use tracing_subscriber::EnvFilter;
 
 use crate::log::{self, LogArgs};
 
@@ -193,7 +194,7 @@ pub enum Command {
 
 impl Command {
     /// Returns whether the command should simply exit on SIGPIPE.
-    fn ends_with_its_reader(&self) -> bool {
+    fn exits_on_sigpipe(&self) -> bool {
         if let Command::Cluster(args) = self {
             return !args.runs_a_broker();
         }
@@ -231,19 +232,19 @@ pub fn main() -> ExitCode {
     perf::report::identity::set_build(crate::BUILD);
     let password_flags =
         if matches!(cli.command, Some(Command::User(_))) { user::PASSWORD_FLAGS } else { &[] };
-    if let Err(error) = secrets::leave_process_list(password_flags) {
+    if let Err(error) = secrets::hide_secret_arguments(password_flags) {
         eprintln!(
             "ringlog: cannot hide a secret from the process list ({error}); pass it as ${{env:NAME}} instead"
         );
     }
-    match log_filter() {
-        Ok(filter) => start_log(cli.log_format, filter),
+    match logging::filter() {
+        Ok(filter) => logging::start(cli.log_format, filter),
         Err(error) => {
             eprintln!("ringlog: {error}");
             return ExitCode::from(exit::USAGE);
         }
     }
-    if cli.command.as_ref().is_some_and(Command::ends_with_its_reader) {
+    if cli.command.as_ref().is_some_and(Command::exits_on_sigpipe) {
         // Restore the default SIGPIPE action, or printing to a closed pipe would panic. The consumer handles a closed
         // pipe itself, because it must commit offsets.
         let always = Arc::new(AtomicBool::new(true));
@@ -304,28 +305,3 @@ const SETTINGS: BrokerSettingChecks = BrokerSettingChecks {
         Config::load(&sources).map(drop).map_err(Into::into)
     },
 };
-
-/// Returns the log filter from `RINGLOG_LOG`, or else from `RUST_LOG`. The default level is `info`.
-fn log_filter() -> Result<EnvFilter, exit::UsageError> {
-    match std::env::var("RINGLOG_LOG") {
-        Ok(chosen) if !chosen.is_empty() => EnvFilter::try_new(&chosen).map_err(|e| {
-            exit::UsageError::new(format!(
-                "RINGLOG_LOG={chosen:?} is not a valid log filter ({e}); examples: warn or \
-                 info,server=debug"
-            ))
-        }),
-        _ => Ok(EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"))),
-    }
-}
-
-/// Initializes logging to standard error.
-fn start_log(format: Option<LogFormat>, filter: EnvFilter) {
-    let terminal = std::io::stderr().is_terminal();
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    let format = format.unwrap_or(if terminal { LogFormat::Pretty } else { LogFormat::Json });
-    // This can fail only if logging is initialized twice, which never happens.
-    let _ = match format {
-        LogFormat::Pretty => builder.with_ansi(terminal).compact().try_init(),
-        LogFormat::Json => builder.json().with_span_list(false).try_init(),
-    };
-}
