@@ -36,6 +36,7 @@
 //! | `run` | State shared by a thread's producers and consumers |
 //! | `prepare`, `phases` | The phases of a run, before and under load |
 //! | `progress`, `totals`, `timeline`, `histogram_serde` | Live and cumulative figures that merge exactly |
+//! | [`histogram_files`] | Histograms in the file formats of the HdrHistogram tools |
 //! | `slice_result`, `outcome` | The result of a slice, and of the whole run |
 //! | `null` | An in-memory broker for measuring the generator's own limit |
 //! | `floors` | Measures the limits of the disk, loopback network and CPU |
@@ -82,6 +83,7 @@ mod failover;
 mod first_write;
 pub mod floors;
 pub mod group;
+pub mod histogram_files;
 pub mod histogram_serde;
 pub mod interval;
 mod keys;

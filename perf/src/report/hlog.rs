@@ -20,25 +20,17 @@
 //!
 //! `<tag>.hgrm` is the percentile distribution of the whole measurement, in milliseconds.
 
-use std::fmt::Write as _;
 use std::io::{self, Cursor};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::interval_log::{
-    IntervalLogIterator, IntervalLogWriterBuilder, LogEntry, Tag,
-};
-use hdrhistogram::serialization::{Deserializer, V2DeflateSerializer};
+use hdrhistogram::serialization::Deserializer;
+use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
+use load::histogram_files::{IntervalEntry, append_intervals};
 
 use super::Run;
 use super::data::LatencySet;
-
-/// Converts nanoseconds to milliseconds, the unit of the max column and of `.hgrm` files.
-const VALUE_DIVISOR: f64 = 1e6;
-
-/// Number of lines in an `.hgrm` file per halving of the distance to 100 %, as in the Java tools.
-const TICKS_PER_HALF_DISTANCE: u32 = 5;
 
 /// Returns each operation's tag and histogram, in the order in which they are written.
 pub fn tagged(set: &LatencySet) -> [(&'static str, Option<&Histogram<u64>>); 4] {
@@ -60,19 +52,14 @@ pub fn interval_log(run: &Run) -> io::Result<Vec<u8>> {
         run.document.tool_version.replace(['\r', '\n'], " "),
     )
     .into_bytes();
-    let mut serializer = V2DeflateSerializer::new();
-    let mut writer = IntervalLogWriterBuilder::new()
-        .with_max_value_divisor(VALUE_DIVISOR)
-        .begin_log_with(&mut log, &mut serializer)?;
+    let mut entries = Vec::new();
     for interval in &run.intervals {
-        for (name, histogram) in tagged(&interval.latency) {
+        for (tag, histogram) in tagged(&interval.latency) {
             let Some(histogram) = histogram.filter(|histogram| !histogram.is_empty()) else { continue };
-            let tag = Tag::new(name);
-            writer
-                .write_histogram(histogram, interval.start, interval.length, tag)
-                .map_err(io::Error::other)?;
+            entries.push(IntervalEntry { tag, start: interval.start, length: interval.length, histogram });
         }
     }
+    append_intervals(&mut log, &entries)?;
     Ok(log)
 }
 
@@ -96,31 +83,4 @@ pub fn read(
         take(tag.as_str(), entry.start_timestamp(), &histogram).map_err(refuse)?;
     }
     Ok(())
-}
-
-/// Formats a histogram as an `.hgrm` percentile distribution, in milliseconds.
-pub fn percentile_text(histogram: &Histogram<u64>) -> String {
-    let mut out =
-        format!("{:>12} {:>14} {:>10} {:>14}\n\n", "Value", "Percentile", "TotalCount", "1/(1-Percentile)");
-    let mut total = 0;
-    for step in histogram.iter_quantiles(TICKS_PER_HALF_DISTANCE) {
-        total += step.count_since_last_iteration();
-        let value = step.value_iterated_to() as f64 / VALUE_DIVISOR;
-        let quantile = step.quantile_iterated_to();
-        let _ = write!(out, "{value:12.3} {quantile:14.12} {total:10}");
-        if quantile < 1.0 {
-            let _ = write!(out, " {:14.2}", 1.0 / (1.0 - quantile));
-        }
-        out.push('\n');
-    }
-    let _ = writeln!(
-        out,
-        "#[Mean    = {:12.3}, StdDeviation   = {:12.3}]",
-        histogram.mean() / VALUE_DIVISOR,
-        histogram.stdev() / VALUE_DIVISOR
-    );
-    let max = histogram.max() as f64 / VALUE_DIVISOR;
-    let _ = writeln!(out, "#[Max     = {max:12.3}, Total count    = {:12}]", histogram.len());
-    let _ = writeln!(out, "#[Buckets = {:12}, SubBuckets     = {:12}]", histogram.buckets(), 1_u32 << 11);
-    out
 }

@@ -83,7 +83,10 @@ impl Run {
         fs::write(dir.join("latency.hlog"), hlog::interval_log(self)?)?;
         for (tag, histogram) in tagged(&self.latency) {
             if let Some(histogram) = histogram.filter(|histogram| !histogram.is_empty()) {
-                fs::write(dir.join(format!("{tag}.hgrm")), hlog::percentile_text(histogram))?;
+                fs::write(
+                    dir.join(format!("{tag}.hgrm")),
+                    load::histogram_files::percentile_text(histogram),
+                )?;
             }
         }
         Ok(())
