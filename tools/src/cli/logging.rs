@@ -25,6 +25,25 @@ const MOVED_TARGETS: [(&str, &str); 14] = [
     ("store", "runtime"),
 ];
 
+/// The modules that log and have moved into a group: their former parent, the group and their names.
+const GROUPED_MODULES: [(&str, &str, &[&str]); 11] = [
+    ("engine::shard::", "context", &["clock", "health"]),
+    ("engine::shard::", "disk", &["files", "recycler", "space"]),
+    ("engine::shard::", "maintenance", &["cleaner", "retention", "scrubber"]),
+    ("engine::shard::", "read", &["reader", "verifier"]),
+    ("engine::shard::", "replication", &["copier", "set_aside", "truncation"]),
+    ("engine::shard::", "startup", &["inventory", "recovery"]),
+    (
+        "engine::shard::",
+        "write",
+        &["backfill", "backlog", "checkpoint", "commit", "journal", "journal_watch", "writer"],
+    ),
+    ("engine::node::requests::", "clients", &["sasl_authenticate"]),
+    ("engine::node::requests::", "cluster_admin", &["alter_replica_log_dirs"]),
+    ("engine::node::requests::", "common", &["internal_topics"]),
+    ("engine::node::requests::", "topics", &["metadata"]),
+];
+
 /// Returns the filter from `RINGLOG_LOG`, else from `RUST_LOG`, else `info`.
 pub(super) fn filter() -> Result<EnvFilter, UsageError> {
     let parse = |directives: &str| EnvFilter::try_new(with_moved_targets(directives));
@@ -42,22 +61,37 @@ pub(super) fn filter() -> Result<EnvFilter, UsageError> {
     }
 }
 
-/// Repeats each directive for the current targets of the code that it selected in earlier releases.
+/// Repeats each directive for the current targets of the code that it selected in earlier releases, unless the filter
+/// names those targets itself.
 fn with_moved_targets(directives: &str) -> String {
+    let parsed: Vec<(&str, &str)> = directives
+        .split(',')
+        .map(|directive| directive.split_at(directive.find('=').unwrap_or(directive.len())))
+        .filter(|(target, _)| !target.is_empty())
+        .collect();
+    let is_named = |new: &str| parsed.iter().any(|(target, _)| new.starts_with(target));
     let mut added = Vec::new();
-    for directive in directives.split(',') {
-        let (target, level) = directive.split_at(directive.find('=').unwrap_or(directive.len()));
-        for (old, new) in MOVED_TARGETS {
-            if let Some(submodule) = target.strip_prefix(old) {
-                added.push((target.len(), format!("{new}{submodule}{level},")));
-            } else if !target.is_empty() && old.starts_with(target) {
-                added.push((target.len(), format!("{new}{level},")));
-            }
-        }
+    for &(target, level) in &parsed {
+        let grouped = with_group(target);
+        let moved = MOVED_TARGETS.iter().filter(|(_, new)| !is_named(new)).filter_map(|(old, new)| {
+            let submodule = grouped.strip_prefix(old).or(old.starts_with(target).then_some(""))?;
+            Some(format!("{new}{submodule}"))
+        });
+        let regrouped = (grouped != target && grouped.starts_with("engine::node")).then(|| grouped.clone());
+        added.extend(moved.chain(regrouped).map(|new| (target.len(), format!("{new}{level},"))));
     }
-    // The last directive for a target wins, so the user's own come last, after those from more specific targets.
+    // The last directive for a target wins, so those from more specific targets come later.
     added.sort_by_key(|(specificity, _)| *specificity);
     added.into_iter().map(|(_, directive)| directive).collect::<String>() + directives
+}
+
+/// Inserts the group into a target that names one of `GROUPED_MODULES`.
+fn with_group(target: &str) -> String {
+    let grouped = GROUPED_MODULES.iter().find_map(|(parent, group, modules)| {
+        let path = target.strip_prefix(parent)?;
+        modules.contains(&path.split("::").next()?).then(|| format!("{parent}{group}::{path}"))
+    });
+    grouped.unwrap_or_else(|| target.to_owned())
 }
 
 /// Sends the log to standard error.
@@ -84,5 +118,17 @@ mod tests {
         let for_shard: Vec<&str> = filter.split(',').filter(|d| d.starts_with("storage::shard")).collect();
         assert_eq!(for_shard, ["storage::shard=debug", "storage::shard=off"]);
         assert!(filter.contains("cluster::quorum=debug"), "{filter}");
+        for (old, new) in [
+            ("engine::shard::cleaner=debug", "storage::shard::maintenance::cleaner=debug"),
+            ("engine::node::requests::metadata=off", "engine::node::requests::topics::metadata=off"),
+        ] {
+            assert_eq!(with_moved_targets(old), format!("{new},{old}"));
+        }
+    }
+
+    #[test]
+    fn a_current_target_is_not_overridden_by_a_former_one() {
+        let filter = with_moved_targets("engine=warn,storage=debug");
+        assert!(!filter.contains("storage::") && filter.contains("cluster::quorum=warn"), "{filter}");
     }
 }
