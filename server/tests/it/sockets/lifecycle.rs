@@ -7,7 +7,7 @@ use server::net::socket::{Listener, Socket};
 
 use super::{Port, all, fill, reads_to_end, rest, row, send_when_ready, some, waits_for_input};
 
-pub(super) async fn connections_come_in_their_order<L: Listener>(port: Port<L>) {
+pub(super) async fn connections_are_accepted_in_order<L: Listener>(port: Port<L>) {
     let clients: Vec<_> = (0..8).map(|_| port.client()).collect();
     for client in clients {
         let (_, peer) = port.listener.accept().await.expect("a connection");
@@ -20,7 +20,7 @@ pub(super) async fn accepting_waits_for_a_client<L: Listener>(port: Port<L>) {
     assert_eq!(accepted.expect("a connection").1, client.local_addr().expect("an address"));
 }
 
-pub(super) async fn who_dials_has_a_connection_like_any_other<L: Listener>(port: Port<L>) {
+pub(super) async fn outbound_connection_sends_and_receives<L: Listener>(port: Port<L>) {
     let (ours, accepted) = join(<L::Socket as Socket>::dial(port.addr), port.listener.accept()).await;
     let (ours, (theirs, peer)) = (ours.expect("somebody listens"), accepted.expect("a connection"));
     assert!(peer.ip().is_loopback());
@@ -33,14 +33,14 @@ pub(super) async fn who_dials_has_a_connection_like_any_other<L: Listener>(port:
     assert_eq!(some(&theirs, 8).await.expect("the end of input"), b"");
 }
 
-pub(super) async fn dialling_where_nobody_listens_is_refused<L: Listener>(port: Port<L>) {
+pub(super) async fn connecting_to_a_closed_port_is_refused<L: Listener>(port: Port<L>) {
     let addr = port.addr;
     drop(port);
     let error = <L::Socket as Socket>::dial(addr).await.err().expect("nobody listens any more");
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
 }
 
-pub(super) async fn a_dropped_connection_ends_for_its_peer<L: Listener>(port: Port<L>) {
+pub(super) async fn dropping_a_socket_sends_eof_to_the_peer<L: Listener>(port: Port<L>) {
     let (ours, theirs) = port.pair().await;
     assert!(waits_for_input(&ours).await);
     drop(ours);
@@ -48,7 +48,7 @@ pub(super) async fn a_dropped_connection_ends_for_its_peer<L: Listener>(port: Po
     assert_eq!(rest(&heard).await, b"");
 }
 
-pub(super) async fn closing_wakes_who_waits<L: Listener>(port: Port<L>) {
+pub(super) async fn close_wakes_pending_receive_and_send<L: Listener>(port: Port<L>) {
     let (ours, _theirs) = port.pair().await;
     fill(&ours);
     let closes = async { ours.close() };
@@ -57,7 +57,7 @@ pub(super) async fn closing_wakes_who_waits<L: Listener>(port: Port<L>) {
     sent.expect_err("nobody takes it");
 }
 
-pub(super) async fn a_connection_that_is_handed_over_goes_on<L: Listener>(port: Port<L>) {
+pub(super) async fn connection_works_after_hand_over<L: Listener>(port: Port<L>) {
     let (ours, mut theirs) = port.pair().await;
     assert!(waits_for_input(&ours).await);
     theirs.write_all(&row(0, 100)).expect("sent");

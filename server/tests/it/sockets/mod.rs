@@ -117,29 +117,29 @@ async fn reads_to_end<L: Listener>(port: &Port<L>, mut theirs: TcpStream) -> L::
 }
 
 /// Generates one `#[test]` for each contract rule.
-macro_rules! held_to_the_contract {
+macro_rules! socket_contract_tests {
     ($listener:ty, $run:path) => {
-        held_to_the_contract! { $listener, $run;
-            lifecycle: connections_come_in_their_order,
+        socket_contract_tests! { $listener, $run;
+            lifecycle: connections_are_accepted_in_order,
             lifecycle: accepting_waits_for_a_client,
-            lifecycle: who_dials_has_a_connection_like_any_other,
-            lifecycle: dialling_where_nobody_listens_is_refused,
-            lifecycle: a_dropped_connection_ends_for_its_peer,
-            lifecycle: closing_wakes_who_waits,
-            lifecycle: a_connection_that_is_handed_over_goes_on,
-            receiving: nothing_there_is_no_end,
-            receiving: bytes_come_in_order_however_they_are_asked_for,
-            receiving: giving_up_takes_nothing,
-            receiving: the_end_comes_behind_the_bytes_and_stays,
-            receiving: a_peer_that_sends_no_more_is_still_sent_to,
-            receiving: input_that_is_stopped_ends_and_sending_goes_on,
-            receiving: a_reset_is_an_error,
-            sending: parts_arrive_one_after_the_other,
-            sending: a_full_buffer_takes_what_fits_and_no_more,
-            sending: who_waits_for_room_goes_on_when_there_is_some,
-            sending: what_was_sent_arrives_though_it_is_closed,
-            sending: a_peer_that_is_gone_is_an_error,
-            sending: both_directions_wait_at_once,
+            lifecycle: outbound_connection_sends_and_receives,
+            lifecycle: connecting_to_a_closed_port_is_refused,
+            lifecycle: dropping_a_socket_sends_eof_to_the_peer,
+            lifecycle: close_wakes_pending_receive_and_send,
+            lifecycle: connection_works_after_hand_over,
+            receiving: receive_without_data_would_block,
+            receiving: bytes_arrive_in_order_for_any_receive_size,
+            receiving: cancelled_receive_consumes_no_bytes,
+            receiving: eof_follows_the_data_and_repeats,
+            receiving: sending_works_after_the_peer_half_closes,
+            receiving: stop_receiving_returns_eof_and_still_allows_sending,
+            receiving: connection_reset_is_an_error,
+            sending: vectored_sends_arrive_in_order,
+            sending: send_reports_only_the_bytes_that_fit_in_the_buffer,
+            sending: blocked_send_resumes_when_the_peer_reads,
+            sending: sent_bytes_arrive_after_close,
+            sending: sending_to_a_closed_peer_fails,
+            sending: receive_and_send_can_wait_concurrently,
         }
     };
     ($listener:ty, $run:path; $($of:ident: $rule:ident,)*) => {
@@ -159,4 +159,4 @@ fn on_ring<F: Future<Output = ()> + 'static>(rule: impl FnOnce() -> F + Copy + S
     }
 }
 
-held_to_the_contract!(RingListener, on_ring);
+socket_contract_tests!(RingListener, on_ring);

@@ -9,7 +9,7 @@ use server::net::socket::{Listener, Socket};
 
 use super::{Port, all, reads_to_end, rest, row, send_when_ready, some, waits_for_input};
 
-pub(super) async fn nothing_there_is_no_end<L: Listener>(port: Port<L>) {
+pub(super) async fn receive_without_data_would_block<L: Listener>(port: Port<L>) {
     let (ours, mut theirs) = port.pair().await;
     let nothing = ours.receive(&mut [0; 8]).expect_err("nothing was sent");
     assert_eq!(nothing.kind(), ErrorKind::WouldBlock);
@@ -17,7 +17,7 @@ pub(super) async fn nothing_there_is_no_end<L: Listener>(port: Port<L>) {
     assert_eq!(join(all(&ours, 3), sends).await.0, b"now");
 }
 
-pub(super) async fn bytes_come_in_order_however_they_are_asked_for<L: Listener>(port: Port<L>) {
+pub(super) async fn bytes_arrive_in_order_for_any_receive_size<L: Listener>(port: Port<L>) {
     const BYTES: usize = 3 << 20;
     let (ours, mut theirs) = port.pair().await;
     let sender = std::thread::spawn(move || theirs.write_all(&row(0, BYTES)).expect("sent"));
@@ -39,7 +39,7 @@ pub(super) async fn bytes_come_in_order_however_they_are_asked_for<L: Listener>(
     sender.join().expect("it has sent all");
 }
 
-pub(super) async fn giving_up_takes_nothing<L: Listener>(port: Port<L>) {
+pub(super) async fn cancelled_receive_consumes_no_bytes<L: Listener>(port: Port<L>) {
     let (ours, mut theirs) = port.pair().await;
     for turn in 0..50 {
         assert!(waits_for_input(&ours).await);
@@ -48,7 +48,7 @@ pub(super) async fn giving_up_takes_nothing<L: Listener>(port: Port<L>) {
     }
 }
 
-pub(super) async fn the_end_comes_behind_the_bytes_and_stays<L: Listener>(port: Port<L>) {
+pub(super) async fn eof_follows_the_data_and_repeats<L: Listener>(port: Port<L>) {
     let (ours, mut theirs) = port.pair().await;
     theirs.write_all(b"last words").expect("sent");
     drop(theirs);
@@ -59,7 +59,7 @@ pub(super) async fn the_end_comes_behind_the_bytes_and_stays<L: Listener>(port: 
     }
 }
 
-pub(super) async fn a_peer_that_sends_no_more_is_still_sent_to<L: Listener>(port: Port<L>) {
+pub(super) async fn sending_works_after_the_peer_half_closes<L: Listener>(port: Port<L>) {
     let (ours, mut theirs) = port.pair().await;
     theirs.write_all(b"a question").expect("sent");
     theirs.shutdown(Shutdown::Write).expect("half closed");
@@ -70,7 +70,7 @@ pub(super) async fn a_peer_that_sends_no_more_is_still_sent_to<L: Listener>(port
     assert_eq!(rest(&heard).await, b"an answer");
 }
 
-pub(super) async fn input_that_is_stopped_ends_and_sending_goes_on<L: Listener>(port: Port<L>) {
+pub(super) async fn stop_receiving_returns_eof_and_still_allows_sending<L: Listener>(port: Port<L>) {
     let (ours, mut theirs) = port.pair().await;
     let stops = async { ours.stop_receiving() };
     assert_eq!(join(some(&ours, 8), stops).await.0.expect("the end of input"), b"");
@@ -86,7 +86,7 @@ pub(super) async fn input_that_is_stopped_ends_and_sending_goes_on<L: Listener>(
     assert_eq!(all(&ours, 100).await, b"efore");
 }
 
-pub(super) async fn a_reset_is_an_error<L: Listener>(port: Port<L>) {
+pub(super) async fn connection_reset_is_an_error<L: Listener>(port: Port<L>) {
     let (ours, theirs) = port.pair().await;
     let resets = async {
         socket2::SockRef::from(&theirs).set_linger(Some(Duration::ZERO)).expect("an option");

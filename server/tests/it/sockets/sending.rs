@@ -10,7 +10,7 @@ use super::{Port, all, fill, reads_to_end, rest, row, send_when_ready};
 /// The number of slices in one `sendmsg`, which is more than the broker uses.
 const PARTS: usize = 300;
 
-pub(super) async fn parts_arrive_one_after_the_other<L: Listener>(port: Port<L>) {
+pub(super) async fn vectored_sends_arrive_in_order<L: Listener>(port: Port<L>) {
     const BYTES: usize = 8 << 20;
     let (ours, theirs) = port.pair().await;
     let heard = reads_to_end(&port, theirs).await;
@@ -32,7 +32,7 @@ pub(super) async fn parts_arrive_one_after_the_other<L: Listener>(port: Port<L>)
     assert!(rest(&heard).await == bytes, "each byte once, and in order");
 }
 
-pub(super) async fn a_full_buffer_takes_what_fits_and_no_more<L: Listener>(port: Port<L>) {
+pub(super) async fn send_reports_only_the_bytes_that_fit_in_the_buffer<L: Listener>(port: Port<L>) {
     let (ours, theirs) = port.pair().await;
     let sent = fill(&ours);
     assert!(sent > 0);
@@ -41,7 +41,7 @@ pub(super) async fn a_full_buffer_takes_what_fits_and_no_more<L: Listener>(port:
     assert!(rest(&heard).await == row(0, sent), "what was counted has arrived");
 }
 
-pub(super) async fn who_waits_for_room_goes_on_when_there_is_some<L: Listener>(port: Port<L>) {
+pub(super) async fn blocked_send_resumes_when_the_peer_reads<L: Listener>(port: Port<L>) {
     let (ours, theirs) = port.pair().await;
     let sent = fill(&ours);
     let next = row(sent, 1_000);
@@ -51,7 +51,7 @@ pub(super) async fn who_waits_for_room_goes_on_when_there_is_some<L: Listener>(p
     assert!(rest(&heard).await == row(0, sent), "in order");
 }
 
-pub(super) async fn what_was_sent_arrives_though_it_is_closed<L: Listener>(port: Port<L>) {
+pub(super) async fn sent_bytes_arrive_after_close<L: Listener>(port: Port<L>) {
     for drops in [false, true] {
         let (ours, theirs) = port.pair().await;
         assert_eq!(ours.send(&[IoSlice::new(b"the "), IoSlice::new(b"end")]).expect("room"), 7);
@@ -65,7 +65,7 @@ pub(super) async fn what_was_sent_arrives_though_it_is_closed<L: Listener>(port:
     }
 }
 
-pub(super) async fn a_peer_that_is_gone_is_an_error<L: Listener>(port: Port<L>) {
+pub(super) async fn sending_to_a_closed_peer_fails<L: Listener>(port: Port<L>) {
     let (ours, theirs) = port.pair().await;
     drop(theirs);
     // The first send after the peer has closed can still succeed, so keep sending until one fails.
@@ -74,7 +74,7 @@ pub(super) async fn a_peer_that_is_gone_is_an_error<L: Listener>(port: Port<L>) 
     send_when_ready(&ours, b"hello?").await.expect_err("it stays gone");
 }
 
-pub(super) async fn both_directions_wait_at_once<L: Listener>(port: Port<L>) {
+pub(super) async fn receive_and_send_can_wait_concurrently<L: Listener>(port: Port<L>) {
     let (ours, mut theirs) = port.pair().await;
     let sent = fill(&ours);
     let last = row(sent, 1);

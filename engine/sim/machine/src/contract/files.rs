@@ -38,7 +38,7 @@ pub(super) async fn a_read_past_the_end_is_short<D: Disk>(disk: &D) {
     assert_eq!(bytes(disk, &file, BLOCK as u64, BLOCK).await, [2; 100]);
 }
 
-pub(super) async fn writes_and_reads_in_flight_together_do_not_mix<D: Disk>(disk: &D) {
+pub(super) async fn concurrent_writes_and_reads_do_not_interfere<D: Disk>(disk: &D) {
     let file = create(disk, "a").await;
     let at = |n: u8| u64::from(n) * BLOCK as u64;
     for n in (0..64).step_by(4) {
@@ -52,7 +52,7 @@ pub(super) async fn writes_and_reads_in_flight_together_do_not_mix<D: Disk>(disk
     }
 }
 
-pub(super) async fn allocated_bytes_read_as_zero_and_old_ones_stay<D: Disk>(disk: &D) {
+pub(super) async fn allocation_adds_zeros_and_keeps_existing_bytes<D: Disk>(disk: &D) {
     let file = create(disk, "a").await;
     disk.write(&file, 0, blocks(disk, 5, 1)).await.unwrap();
     disk.allocate(&file, 8 * BLOCK as u64).await.unwrap();
@@ -63,7 +63,7 @@ pub(super) async fn allocated_bytes_read_as_zero_and_old_ones_stay<D: Disk>(disk
     assert_eq!(disk.len(&file).await.unwrap(), 8 * BLOCK as u64, "allocate never shortens");
 }
 
-pub(super) async fn truncated_bytes_are_gone_and_read_as_zero_when_they_return<D: Disk>(disk: &D) {
+pub(super) async fn truncated_bytes_read_as_zero_after_the_file_grows<D: Disk>(disk: &D) {
     let file = create(disk, "a").await;
     disk.write(&file, 0, blocks(disk, 5, 2)).await.unwrap();
     disk.truncate(&file, 10).await.unwrap();
@@ -91,7 +91,7 @@ pub(super) async fn flushing_one_or_many_files_keeps_their_bytes<D: Disk>(disk: 
     }
 }
 
-pub(super) async fn only_what_was_written_is_overwritten_in_place<D: Disk>(disk: &D) {
+pub(super) async fn bytes_in_place_counts_only_the_written_prefix<D: Disk>(disk: &D) {
     let (file, other) = (create(disk, "a").await, create(disk, "b").await);
     disk.allocate(&file, 16 * BLOCK as u64).await.unwrap();
     disk.write(&file, 0, blocks(disk, 1, 3)).await.unwrap();
@@ -111,7 +111,7 @@ pub(super) async fn a_chunk_that_was_read_can_be_written<D: Disk>(disk: &D) {
     assert_eq!(bytes(disk, &to, 0, 2 * BLOCK).await[..], chunk[..]);
 }
 
-pub(super) async fn the_systems_memory_and_direct_transfers_see_each_other<D: Disk>(disk: &D) {
+pub(super) async fn page_cache_and_direct_io_are_coherent<D: Disk>(disk: &D) {
     let file = create(disk, "a").await;
     let firsts = |bytes: &[u8]| bytes.chunks(BLOCK).map(|block| block[0]).collect::<Vec<u8>>();
     let cached = async || firsts(&disk.read_cached(&file, 0, 8 * BLOCK).await.unwrap());

@@ -31,15 +31,15 @@ macro_rules! for_each_link_scenario {
     ($then:ident $(, $extra:path)?) => {
         $then! { $($extra;)?
             frames_arrive_whole_and_in_order_both_ways,
-            where_nobody_listens_nobody_is_reached,
-            the_end_comes_behind_the_last_frame_and_stays,
-            a_frame_above_the_limit_stays_where_it_is,
-            giving_up_to_receive_takes_nothing,
-            who_takes_nothing_holds_up_who_sends,
-            giving_up_to_send_ends_the_connection_and_no_frame_is_torn,
-            who_sends_to_nobody_learns_it,
-            a_connection_goes_on_on_another_core,
-            an_old_connection_delivers_beside_a_new_one,
+            connecting_without_a_listener_fails,
+            eof_follows_the_last_frame_and_repeats,
+            oversized_frame_is_rejected_but_not_consumed,
+            cancelled_receive_consumes_no_frame,
+            stalled_receiver_blocks_the_sender,
+            cancelled_send_closes_the_connection_without_a_partial_frame,
+            sending_to_a_closed_peer_fails,
+            connection_works_after_moving_to_another_core,
+            old_connection_still_delivers_after_a_new_one_opens,
         }
     };
 }
@@ -130,12 +130,12 @@ async fn frames_arrive_whole_and_in_order_both_ways<N: Network>(ends: &EndpointP
     }
 }
 
-async fn where_nobody_listens_nobody_is_reached<N: Network>(ends: &EndpointPair<N>) {
+async fn connecting_without_a_listener_fails<N: Network>(ends: &EndpointPair<N>) {
     let error = ends.here.dial(&ends.nowhere).await.err().expect("nobody is there");
     assert!(matches!(error, LinkError::Unreachable(_)), "{error:?}");
 }
 
-async fn the_end_comes_behind_the_last_frame_and_stays<N: Network>(ends: &EndpointPair<N>) {
+async fn eof_follows_the_last_frame_and_repeats<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     for number in 0..3 {
         send(&ours, &frame(number, 1_000)).await;
@@ -148,7 +148,7 @@ async fn the_end_comes_behind_the_last_frame_and_stays<N: Network>(ends: &Endpoi
     assert_eq!(theirs.receive(BYTES_MAX).await, Err(LinkError::Ended));
 }
 
-async fn a_frame_above_the_limit_stays_where_it_is<N: Network>(ends: &EndpointPair<N>) {
+async fn oversized_frame_is_rejected_but_not_consumed<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     send(&ours, &frame(0, 101)).await;
     assert_eq!(theirs.receive(100).await, Err(LinkError::TooLong(101)));
@@ -156,7 +156,7 @@ async fn a_frame_above_the_limit_stays_where_it_is<N: Network>(ends: &EndpointPa
     assert!(theirs.receive(101).await == Ok(frame(0, 101)));
 }
 
-async fn giving_up_to_receive_takes_nothing<N: Network>(ends: &EndpointPair<N>) {
+async fn cancelled_receive_consumes_no_frame<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     let (other, signals) = ends.connect().await;
     assert!(at_once(theirs.receive(BYTES_MAX)).await.is_none());
@@ -179,7 +179,7 @@ async fn giving_up_to_receive_takes_nothing<N: Network>(ends: &EndpointPair<N>) 
     }
 }
 
-async fn who_takes_nothing_holds_up_who_sends<N: Network>(ends: &EndpointPair<N>) {
+async fn stalled_receiver_blocks_the_sender<N: Network>(ends: &EndpointPair<N>) {
     const LEN: usize = 60_000;
     let (ours, theirs) = ends.connect().await;
     let (mut sent, mut waits) = (0, false);
@@ -202,7 +202,7 @@ async fn who_takes_nothing_holds_up_who_sends<N: Network>(ends: &EndpointPair<N>
     assert!(sent > 1, "something is taken ahead");
 }
 
-async fn giving_up_to_send_ends_the_connection_and_no_frame_is_torn<N: Network>(ends: &EndpointPair<N>) {
+async fn cancelled_send_closes_the_connection_without_a_partial_frame<N: Network>(ends: &EndpointPair<N>) {
     const LEN: usize = 60_000;
     let (ours, theirs) = ends.connect().await;
     let sent = fill(&ours, LEN).await;
@@ -213,7 +213,7 @@ async fn giving_up_to_send_ends_the_connection_and_no_frame_is_torn<N: Network>(
     assert_eq!(theirs.receive(BYTES_MAX).await, Err(LinkError::Ended));
 }
 
-async fn who_sends_to_nobody_learns_it<N: Network>(ends: &EndpointPair<N>) {
+async fn sending_to_a_closed_peer_fails<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     drop(theirs);
     // The remaining end sees the connection close, and its later sends are lost.
@@ -229,7 +229,7 @@ async fn who_sends_to_nobody_learns_it<N: Network>(ends: &EndpointPair<N>) {
     panic!("a hundred frames were sent to nobody");
 }
 
-async fn a_connection_goes_on_on_another_core<N: Network>(ends: &EndpointPair<N>) {
+async fn connection_works_after_moving_to_another_core<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     assert!(at_once(theirs.receive(BYTES_MAX)).await.is_none());
     send(&ours, &frame(0, 1_000)).await;
@@ -241,7 +241,7 @@ async fn a_connection_goes_on_on_another_core<N: Network>(ends: &EndpointPair<N>
     assert_eq!(receive(&ours).await, b"here");
 }
 
-async fn an_old_connection_delivers_beside_a_new_one<N: Network>(ends: &EndpointPair<N>) {
+async fn old_connection_still_delivers_after_a_new_one_opens<N: Network>(ends: &EndpointPair<N>) {
     let (old, old_end) = ends.connect().await;
     send(&old, b"old").await;
     drop(old);

@@ -9,7 +9,7 @@ use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 use super::{POOL_BYTES, blocks, bytes, create};
 use crate::world::both;
 
-pub(super) async fn a_buffer_costs_a_power_of_two<D: Disk>(disk: &D) {
+pub(super) async fn pool_usage_is_rounded_up_to_a_power_of_two<D: Disk>(disk: &D) {
     assert_eq!((disk.pool_size(), disk.pool_free()), (POOL_BYTES, POOL_BYTES));
     for (len, cost) in [(1, BLOCK), (BLOCK, BLOCK), (BLOCK + 1, 2 * BLOCK), (3 * BLOCK, 4 * BLOCK)] {
         let buf = disk.take(len).unwrap();
@@ -45,7 +45,7 @@ pub(super) async fn a_read_waits_for_memory<D: Disk>(disk: &D) {
     assert_eq!(read, [1; BLOCK]);
 }
 
-pub(super) async fn readers_leave_half_of_the_pool<D: Disk>(disk: &D) {
+pub(super) async fn reads_use_at_most_half_of_the_pool<D: Disk>(disk: &D) {
     let file = create(disk, "a").await;
     disk.write(&file, 0, blocks(disk, 1, IO_BYTES_MAX / BLOCK)).await.unwrap();
     let mut held = Vec::new();
@@ -59,7 +59,7 @@ pub(super) async fn readers_leave_half_of_the_pool<D: Disk>(disk: &D) {
     assert_eq!(read, [1; BLOCK]);
 }
 
-pub(super) async fn a_read_that_is_dropped_gives_its_memory_back<D: Disk>(disk: &D) {
+pub(super) async fn cancelled_read_releases_its_buffer<D: Disk>(disk: &D) {
     let file = create(disk, "a").await;
     disk.write(&file, 0, blocks(disk, 1, 1)).await.unwrap();
     for _ in 0..4 {

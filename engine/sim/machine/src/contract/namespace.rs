@@ -4,7 +4,7 @@ use base::io::{BLOCK, Disk, DiskFault, DiskOp, Open};
 
 use super::{blocks, bytes, create, name};
 
-pub(super) async fn opening_what_is_missing_is_not_found<D: Disk>(disk: &D) {
+pub(super) async fn opening_a_missing_file_returns_not_found<D: Disk>(disk: &D) {
     for path in ["nothing", "no/such/dir"] {
         let error = disk.open(&name(path), Open::Existing).await.err().expect("nothing is there");
         assert_eq!((error.op, error.fault, error.file), (DiskOp::Open, DiskFault::NotFound, name(path)));
@@ -15,7 +15,7 @@ pub(super) async fn opening_what_is_missing_is_not_found<D: Disk>(disk: &D) {
     assert_eq!((error.op, error.fault), (DiskOp::Rename, DiskFault::NotFound));
 }
 
-pub(super) async fn opening_twice_is_the_same_file<D: Disk>(disk: &D) {
+pub(super) async fn opening_a_path_twice_returns_the_same_file<D: Disk>(disk: &D) {
     let first = create(disk, "a").await;
     disk.write(&first, 0, blocks(disk, 1, 1)).await.unwrap();
     let second = create(disk, "a").await;
@@ -26,7 +26,7 @@ pub(super) async fn opening_twice_is_the_same_file<D: Disk>(disk: &D) {
     assert_eq!(disk.len(&third).await.unwrap(), BLOCK as u64);
 }
 
-pub(super) async fn a_rename_replaces_and_open_files_follow<D: Disk>(disk: &D) {
+pub(super) async fn rename_replaces_the_target_and_keeps_open_handles_valid<D: Disk>(disk: &D) {
     let (a, b) = (create(disk, "a").await, create(disk, "b").await);
     disk.write(&a, 0, blocks(disk, 1, 1)).await.unwrap();
     disk.write(&b, 0, blocks(disk, 2, 1)).await.unwrap();
@@ -39,7 +39,7 @@ pub(super) async fn a_rename_replaces_and_open_files_follow<D: Disk>(disk: &D) {
     assert_eq!(bytes(disk, &b, 0, BLOCK).await, [2; BLOCK]);
 }
 
-pub(super) async fn a_renamed_directory_takes_all_with_it<D: Disk>(disk: &D) {
+pub(super) async fn renaming_a_directory_moves_its_contents<D: Disk>(disk: &D) {
     disk.make_dir(&name("old/deep")).await.unwrap();
     let file = create(disk, "old/deep/f").await;
     disk.write(&file, 0, blocks(disk, 4, 1)).await.unwrap();
@@ -49,7 +49,7 @@ pub(super) async fn a_renamed_directory_takes_all_with_it<D: Disk>(disk: &D) {
     assert_eq!(bytes(disk, &file, 0, BLOCK).await, [4; BLOCK]);
 }
 
-pub(super) async fn removing_is_deep_and_removing_nothing_succeeds<D: Disk>(disk: &D) {
+pub(super) async fn remove_is_recursive_and_ignores_missing_paths<D: Disk>(disk: &D) {
     disk.make_dir(&name("d/e")).await.unwrap();
     create(disk, "d/e/f").await;
     create(disk, "d-sibling").await;
@@ -69,7 +69,7 @@ pub(super) async fn a_removed_file_stays_readable_while_open<D: Disk>(disk: &D) 
     assert_eq!(disk.len(&fresh).await.unwrap(), 0);
 }
 
-pub(super) async fn directories_come_with_their_parents_and_list_sorted<D: Disk>(disk: &D) {
+pub(super) async fn make_dir_creates_parents_and_listings_are_sorted<D: Disk>(disk: &D) {
     assert!(disk.list(&name("top")).await.unwrap().is_empty());
     disk.make_dir(&name("top/b/c")).await.unwrap();
     disk.make_dir(&name("top/b/c")).await.unwrap();
@@ -82,7 +82,7 @@ pub(super) async fn directories_come_with_their_parents_and_list_sorted<D: Disk>
     assert_eq!(shown, [("top/a", false, 0), ("top/b", true, 0), ("top/z", false, 2 * BLOCK as u64)]);
 }
 
-pub(super) async fn one_sync_takes_names_and_bytes<D: Disk>(disk: &D) {
+pub(super) async fn sync_all_keeps_new_directories_and_file_data<D: Disk>(disk: &D) {
     disk.sync_all(&[]).await.unwrap();
     disk.add_dir(&name("new/deep")).await.unwrap();
     disk.add_dir(&name("new/deep")).await.unwrap();
@@ -106,7 +106,7 @@ pub(super) async fn a_replaced_file_holds_the_new_bytes<D: Disk>(disk: &D) {
     assert_eq!((error.op, error.fault), (DiskOp::Replace, DiskFault::NotFound));
 }
 
-pub(super) async fn a_small_file_has_a_limit<D: Disk>(disk: &D) {
+pub(super) async fn read_small_rejects_a_file_above_the_limit<D: Disk>(disk: &D) {
     disk.replace(&name("s"), vec![7; 100]).await.unwrap();
     assert_eq!(disk.read_small(&name("s"), 100).await.unwrap().map(|b| b.len()), Some(100));
     let error = disk.read_small(&name("s"), 99).await.unwrap_err();
@@ -115,7 +115,7 @@ pub(super) async fn a_small_file_has_a_limit<D: Disk>(disk: &D) {
     assert!((1..=space.total).contains(&space.free), "{space:?}");
 }
 
-pub(super) async fn syncing_a_missing_directory_is_not_found<D: Disk>(disk: &D) {
+pub(super) async fn syncing_a_missing_directory_returns_not_found<D: Disk>(disk: &D) {
     let error = disk.sync_dir(&name("nowhere")).await.unwrap_err();
     assert_eq!((error.op, error.fault), (DiskOp::SyncDir, DiskFault::NotFound));
 }
