@@ -1,4 +1,4 @@
-//! The tests of this crate run cores as the broker does: see `src/ring/glommio_bridge.rs`.
+//! Links this crate's tests with the liburing wrappers in `src/ring/glommio_bridge.rs`.
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");

@@ -31,7 +31,7 @@ const TRADITIONAL: &[u8] = b"Proc-Type: 4,ENCRYPTED";
 
 /// An error in loading keys or certificates. The messages never quote the file's contents.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum KeyError {
     #[error("the file is not in PEM, PKCS12 or JKS format")]
     UnknownFormat,

@@ -14,7 +14,7 @@ use crate::trust::BrokerCertVerifier;
 
 /// Why peers would reject a certificate.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum CertificateDefect {
     #[error("the certificate has expired: renew it")]
     Expired,

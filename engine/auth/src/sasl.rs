@@ -71,7 +71,7 @@ impl fmt::Debug for Secret {
 
 /// A client-side authentication failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum LoginError {
     #[error("{0} needs {1}")]
     Needs(&'static str, &'static str),

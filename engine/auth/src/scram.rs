@@ -120,7 +120,7 @@ impl Credential {
 
 /// A SCRAM failure: the peer violated the protocol or failed authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum ScramError {
     #[error("malformed SCRAM message")]
     Malformed,
@@ -136,7 +136,7 @@ pub enum ScramError {
 
 /// An error reported in the server-final message (RFC 5802).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Refusal {
     #[error("invalid user or password")]
     Credentials,

@@ -20,7 +20,7 @@ use crate::x509_v1::Issuers;
 
 /// An invalid TLS configuration.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum TlsError {
     #[error("none of the cipher suites {0} is supported; choose from {1}")]
     Suites(String, String),

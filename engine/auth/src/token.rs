@@ -18,7 +18,7 @@ const TOKEN_BYTES_MAX: usize = 64 * 1024;
 
 /// The reason that a token was rejected. The messages never quote the token.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum TokenError {
     #[error("the token is not a well-formed signed JWT")]
     Malformed,

@@ -26,7 +26,7 @@ pub struct Position {
 
 /// An error for a record that is inconsistent with the image that it is applied to.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the fields are in the messages")]
+#[expect(missing_docs, reason = "the error messages describe the fields")]
 pub enum ApplyError {
     #[error("the cluster already exists")]
     ClusterExists,

@@ -25,7 +25,7 @@ pub const SNAPSHOT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The reason that the metadata log cannot be opened.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the fields are in the messages")]
+#[expect(missing_docs, reason = "the error messages describe the fields")]
 pub enum OpenError {
     #[error(transparent)]
     Disk(#[from] DiskError),

@@ -131,7 +131,7 @@ pub enum ConfigResource {
 
 /// One change to the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the table above says what each holds")]
+#[expect(missing_docs, reason = "the table above describes each record")]
 pub enum MetadataRecord {
     ClusterCreated { cluster: Uuid },
     BrokerRegistered { node: NodeId, broker: Broker },

@@ -91,7 +91,7 @@ pub struct Scan {
 
 /// An error in decoding the metadata log or snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the fields are in the messages")]
+#[expect(missing_docs, reason = "the error messages describe the fields")]
 pub enum StorageError {
     #[error("malformed frame at byte {at}: {malformed}")]
     Frame { at: u64, malformed: Malformed },

@@ -31,7 +31,7 @@ impl LentSlice {
 
     /// Returns the length in bytes.
     #[must_use]
-    #[expect(clippy::len_without_is_empty, reason = "it may be empty, and nobody asks")]
+    #[expect(clippy::len_without_is_empty, reason = "no caller needs `is_empty`")]
     pub fn len(&self) -> usize {
         self.len
     }

@@ -26,7 +26,7 @@ const LIFETIME_SHARE: f64 = 0.7;
 
 /// An authentication error. It never contains a secret.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum LoginError {
     #[error(
         "the broker does not offer SASL mechanism {asked}, only {offered}; choose one with -X sasl.mechanism=NAME"

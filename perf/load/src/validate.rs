@@ -15,7 +15,7 @@ const BATCH_RECORDS_MAX: usize = 1 << 20;
 
 /// An error that makes a plan invalid.
 #[derive(Debug, thiserror::Error, PartialEq)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum PlanError {
     #[error(
         "record size {got} is below {STAMP_BYTES} bytes, the minimum for the data check; use \

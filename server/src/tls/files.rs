@@ -13,7 +13,7 @@ use metadata::config::{RedactedString, StoreSource, TlsSettings};
 
 /// A key or certificate file that is unreadable or invalid.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum KeyLoadError {
     #[error("{0}: {1}")]
     Unread(String, io::Error),

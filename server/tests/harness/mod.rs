@@ -1,6 +1,6 @@
 //! The shared harness for broker tests: an in-process broker, a minimal Kafka client, and helpers for waiting.
 
-#![allow(dead_code, unused_imports, reason = "each program of tests uses its own part of this")]
+#![allow(dead_code, unused_imports, reason = "each test binary uses only part of this module")]
 
 mod batches;
 mod client;

@@ -1,6 +1,6 @@
 //! An idempotent test producer that tracks its sent and acknowledged records, and checks the log against them.
 
-#![allow(dead_code, reason = "each test file uses its own part of this")]
+#![allow(dead_code, reason = "each test file uses only part of this module")]
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

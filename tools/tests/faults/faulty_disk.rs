@@ -1,7 +1,7 @@
 //! A disk that fails on demand. An image file is served through an nbdkit filter, exposed as a file again with FUSE,
 //! attached to a loop device and mounted as ext4.
 
-#![allow(dead_code, reason = "each test file uses its own part of this")]
+#![allow(dead_code, reason = "each test file uses only part of this module")]
 
 use std::fs;
 use std::io::{Read, Write};

@@ -1,6 +1,6 @@
 //! Runs `ringlog serve` as a child process, so that tests can signal, kill, pause or limit it.
 
-#![allow(dead_code, reason = "each test file uses its own part of this")]
+#![allow(dead_code, reason = "each test file uses only part of this module")]
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;

@@ -127,7 +127,7 @@ pub enum Open {
 
 /// The kind of disk operation that failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "each is the operation of the same name")]
+#[expect(missing_docs, reason = "each variant is named after its disk operation")]
 pub enum DiskOp {
     Open,
     Allocate,

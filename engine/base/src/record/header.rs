@@ -53,7 +53,7 @@ const _: () = assert!(size_of::<BatchHeader>() == HEADER_BYTES);
 
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[expect(missing_docs, reason = "the codecs' own names")]
+#[expect(missing_docs, reason = "the variants are the codec names")]
 pub enum Codec {
     None,
     Gzip,

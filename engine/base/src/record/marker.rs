@@ -44,10 +44,10 @@ impl EndMarker {
     #[must_use]
     pub fn batch(self, producer: i64, epoch: i16, now: WallMs) -> Vec<u8> {
         let mut record = vec![0, 0, 0]; // attributes, timestamp delta, offset delta
-        record.extend([8]); // a key of 4 bytes, as a zigzag number
+        record.extend([8]); // key length 4, as a zigzag varint
         record.extend(VERSION);
         record.extend(if self.committed { COMMIT } else { ABORT });
-        record.extend([12]); // a value of 6 bytes
+        record.extend([12]); // value length 6
         record.extend(VERSION);
         record.extend(self.coordinator_epoch.to_be_bytes());
         record.extend([0]); // no headers

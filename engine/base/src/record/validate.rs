@@ -109,7 +109,7 @@ pub enum BatchErrorKind {
 
 /// The reason that a batch was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the fields are in the messages")]
+#[expect(missing_docs, reason = "the error messages describe the fields")]
 pub enum BatchError {
     #[error("the request contains no record batch")]
     Empty,

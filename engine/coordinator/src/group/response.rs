@@ -27,7 +27,7 @@ pub enum Effect {
 
 /// A group coordinator error. Each variant corresponds to a Kafka error code.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[expect(missing_docs, reason = "Kafka's own names")]
+#[expect(missing_docs, reason = "the names are the same as in Kafka")]
 pub enum GroupError {
     InvalidGroupId,
     InvalidSessionTimeout,

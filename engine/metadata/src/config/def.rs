@@ -22,7 +22,7 @@ impl ConfigError {
 
 /// A setting's type in DescribeConfigs, with Kafka's numeric code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "Kafka's own names")]
+#[expect(missing_docs, reason = "the names are the same as in Kafka")]
 #[repr(i8)]
 pub enum ValueType {
     Boolean = 1,

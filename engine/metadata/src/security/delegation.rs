@@ -34,7 +34,7 @@ pub enum TokenRefusal {
 
 /// A request to create a token. See [`DelegationToken`] for the fields.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "as in the token")]
+#[expect(missing_docs, reason = "the fields match those of the token")]
 pub struct NewTokenRequest {
     pub id: String,
     pub owner: String,

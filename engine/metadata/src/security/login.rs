@@ -54,7 +54,7 @@ enum Step {
 
 /// An authentication failure. The messages match Kafka's and do not reveal whether a user exists.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum LoginError {
     #[error("SaslAuthenticate received before a successful SaslHandshake")]
     NoMechanism,

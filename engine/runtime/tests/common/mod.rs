@@ -10,7 +10,7 @@ use runtime::executor::{ExecutorSettings, start};
 ///
 /// # Panics
 /// If that file system does not support direct I/O, which these tests need.
-#[allow(dead_code, reason = "each test file uses what it needs of this module")]
+#[allow(dead_code, reason = "each test file uses only part of this module")]
 pub(crate) fn real_dir() -> tempfile::TempDir {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let direct = probe_direct_io(dir.path()).unwrap();

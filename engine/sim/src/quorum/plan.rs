@@ -12,7 +12,7 @@ const ACTS_MAX: u64 = 80;
 
 /// One workload step or fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the fields are what their names say")]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum Act {
     /// A client proposes a change to a voter, which succeeds only on the leader.
     Change { voter: usize },

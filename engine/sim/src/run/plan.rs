@@ -123,7 +123,7 @@ impl Crash {
 
 /// The kind of file to corrupt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "each is the file of that name")]
+#[expect(missing_docs, reason = "each variant is named after its file type")]
 pub enum CorruptionTarget {
     Journal,
     Checkpoint,
@@ -144,7 +144,7 @@ pub struct OfflineCorruption {
 
 /// One workload step or fault. Log positions are given in parts per million of the log's length at that time.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the fields are what their names say")]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum Act {
     /// A producer sends some batches at once.
     Produce { topic: usize, batches: usize, draw: u64 },

@@ -59,7 +59,7 @@ pub(in crate::node) struct Membership {
 
 /// The reason that a broker cannot join the cluster in its settings.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the fields are in the messages")]
+#[expect(missing_docs, reason = "the error messages describe the fields")]
 pub enum MembershipError {
     #[error("failed to open the metadata: {0}{remedy}", remedy = .0.remedy())]
     Metadata(#[from] OpenError),

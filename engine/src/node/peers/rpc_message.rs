@@ -73,7 +73,7 @@ pub enum ProposalResult {
 
 /// A decoded inter-broker message.
 #[derive(Clone, PartialEq, Debug)]
-#[expect(missing_docs, reason = "the fields are in the table of the module")]
+#[expect(missing_docs, reason = "the module documentation describes the fields")]
 pub enum RpcMessage {
     /// A Raft message between voters.
     Quorum(RaftMessage),

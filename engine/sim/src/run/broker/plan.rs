@@ -57,7 +57,7 @@ pub struct BrokerSetup {
 
 /// One workload step or fault.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the fields are what their names say")]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum Act {
     /// A producer sends some batches to some partitions.
     Produce { producer: usize, draw: u64 },

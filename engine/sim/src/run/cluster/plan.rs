@@ -62,7 +62,7 @@ pub struct Topic {
 
 /// One workload step or fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the fields are what their names say")]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum Act {
     /// A producer sends more batches.
     Send { producer: usize, batches: u64 },

@@ -17,7 +17,7 @@ const BESIDE: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
 
 /// A change in the disk's faults.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the fields are what their names say")]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum DiskFaultEvent {
     /// Operations fail with this probability, in parts per million.
     Errors { ppm: u32, only: Option<DiskOp> },

@@ -19,7 +19,7 @@ pub(super) const PRODUCERS: usize = 4;
 
 /// One workload step or fault. Log positions are given in parts per million of the log's length at that time.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the fields are what their names say")]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum Act {
     /// A producer sends batches in its open transaction, in a new one, or with `alone` outside any transaction.
     Send { partition: usize, producer: usize, batches: usize, alone: bool, draw: u64 },

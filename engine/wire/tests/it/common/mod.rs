@@ -1,6 +1,12 @@
 //! Shared test helpers: the list of all messages, and a field-by-field comparison of structs from different crates.
 
-#![allow(dead_code, unused_imports, unused_macros, unreachable_pub, reason = "each test binary uses a part")]
+#![allow(
+    dead_code,
+    unused_imports,
+    unused_macros,
+    unreachable_pub,
+    reason = "each test binary uses only part of this module"
+)]
 
 pub mod mutation;
 pub mod tree;

@@ -1,6 +1,6 @@
 //! Mutations of valid bytes, selected by a fuzzer's input. The fuzz targets of `sim` also use this module.
 
-#![allow(unreachable_pub, reason = "two test binaries hold this file")]
+#![allow(unreachable_pub, reason = "two test binaries include this file")]
 
 use bolero::TypeGenerator;
 
