@@ -1,9 +1,9 @@
 //! Crash injection: kills the process at a chosen I/O step, as an external SIGKILL would.
 //!
 //! A step is an operation on a kind of file, such as `write journal` or `rename cleaned`. Every disk operation passes
-//! through this module, so a test that iterates over all steps (`tools/tests/crash_points`) crashes at every point
-//! where data or directory entries change. The module compiles to nothing unless both the `fault-points` feature and
-//! debug assertions are enabled.
+//! through this module, so a test that iterates over all steps (`tools/tests/faults/crash_points`) crashes at every
+//! point where data or directory entries change. The module compiles to nothing unless both the `fault-points` feature
+//! and debug assertions are enabled.
 //!
 //! | Variable | Meaning |
 //! |---|---|

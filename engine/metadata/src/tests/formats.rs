@@ -118,7 +118,7 @@ fn frames_spanning_several_blocks_round_trip() {
 
 #[test]
 fn maximum_index_does_not_overflow_the_order_check() {
-    // Regression test for an overflow of `index + 1`, found by the `metadata_logs` fuzz target.
+    // Regression test for an overflow of `index + 1`, found by the `fuzz_metadata_logs` target.
     let scanned = scan(&frames(&[entry(u64::MAX, 1, every_kind()), entry(2, 1, vec![])]));
     assert!(matches!(scanned, Err(StorageError::Order { index: 2, .. })), "{scanned:?}");
 }

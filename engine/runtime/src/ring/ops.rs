@@ -216,7 +216,7 @@ impl Readiness {
     /// Creates a waiter for the socket to become readable or be closed by the peer.
     ///
     /// # Panics
-    /// On a thread that [`crate::runtime`] did not start.
+    /// On a thread that [`crate::executor`] did not start.
     #[must_use]
     pub fn to_receive() -> Readiness {
         Readiness::of(libc::POLLIN | libc::POLLRDHUP)
@@ -225,7 +225,7 @@ impl Readiness {
     /// Creates a waiter for the socket to become writable or report an error.
     ///
     /// # Panics
-    /// On a thread that [`crate::runtime`] did not start.
+    /// On a thread that [`crate::executor`] did not start.
     #[must_use]
     pub fn to_send() -> Readiness {
         Readiness::of(libc::POLLOUT)

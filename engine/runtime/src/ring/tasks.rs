@@ -81,7 +81,7 @@ pub(super) fn end() {
 /// Spawns a task on this core. Dropping the returned handle cancels the task, and `detach` lets it keep running.
 ///
 /// # Panics
-/// On a thread that [`crate::runtime`] did not start.
+/// On a thread that [`crate::executor`] did not start.
 pub fn spawn<T: 'static>(job: impl Future<Output = T> + 'static) -> Task<T> {
     let wakes = WAKES.with_borrow(Clone::clone).expect("only an executor of crate::executor runs tasks");
     let (runnable, task) = async_task::spawn_local(job, move |task| wakes.schedule(task));

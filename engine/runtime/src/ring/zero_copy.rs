@@ -148,7 +148,7 @@ impl ZeroCopySender {
     /// Creates the state for a new connection.
     ///
     /// # Panics
-    /// On a thread that [`crate::runtime`] did not start.
+    /// On a thread that [`crate::executor`] did not start.
     #[must_use]
     pub fn on_this_core() -> ZeroCopySender {
         let (ring, state) = (Ring::here(), ConnectionState::default());
