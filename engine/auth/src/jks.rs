@@ -84,7 +84,7 @@ fn check(bytes: &[u8], password: &str) -> Result<(), KeyError> {
 fn sha1(parts: &[&[u8]]) -> [u8; SHA1_OUTPUT_LEN] {
     let mut context = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
     parts.iter().for_each(|part| context.update(part));
-    context.finish().as_ref().try_into().expect("SHA-1 has its length")
+    context.finish().as_ref().try_into().expect("SHA-1 has 20 bytes")
 }
 
 /// Decrypts a private key. Its DER envelope names the algorithm and contains a salt, the encrypted key and a digest

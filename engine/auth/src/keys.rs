@@ -206,7 +206,7 @@ fn pkcs12(bytes: &[u8], password: Option<&str>) -> Result<KeyStore, KeyError> {
 
 /// Puts each PEM marker on its own line, because PEM text from a properties file has lost its line breaks (KIP-651).
 fn in_lines(pem: &[u8]) -> Vec<u8> {
-    let marker = regex::bytes::Regex::new("-----(BEGIN|END) [A-Z0-9 ]+-----").expect("a pattern");
+    let marker = regex::bytes::Regex::new("-----(BEGIN|END) [A-Z0-9 ]+-----").expect("the pattern is valid");
     marker.replace_all(pem, &b"\n$0\n"[..]).into_owned()
 }
 

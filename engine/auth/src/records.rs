@@ -403,7 +403,7 @@ impl Records {
     /// Encrypts a record with an arbitrary type and payload, to simulate another implementation.
     pub(crate) fn seal_any(&mut self, kind: u8, plain: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
-        self.seal_one(kind, plain, &mut out).expect("it has not ended");
+        self.seal_one(kind, plain, &mut out).expect("the connection is still open");
         out
     }
 }

@@ -197,7 +197,7 @@ fn braced(replacement: &str) -> String {
     while let Some(c) = chars.next() {
         match c {
             '$' if chars.peek().is_some_and(char::is_ascii_digit) => {
-                let digit = chars.next().expect("it was just seen");
+                let digit = chars.next().expect("the digit was just peeked");
                 let _ = write!(out, "${{{digit}}}");
             }
             '\\' if chars.next_if_eq(&'$').is_some() => out.push_str("$$"),

@@ -125,14 +125,14 @@ impl<'a> Reader<'a> {
 /// # Panics
 /// If it is longer than 65,535 bytes. Callers must validate lengths before creating a record.
 pub fn put_string(out: &mut Vec<u8>, text: &str) {
-    let len = u16::try_from(text.len()).expect("texts in records are short");
+    let len = u16::try_from(text.len()).expect("string lengths in records fit their length field");
     out.extend_from_slice(&len.to_be_bytes());
     out.extend_from_slice(text.as_bytes());
 }
 
 /// Appends a list.
 pub fn put_list<T>(out: &mut Vec<u8>, items: &[T], mut item: impl FnMut(&mut Vec<u8>, &T)) {
-    let count = u32::try_from(items.len()).expect("lists in records are short");
+    let count = u32::try_from(items.len()).expect("list lengths in records fit their length field");
     out.extend_from_slice(&count.to_be_bytes());
     items.iter().for_each(|i| item(out, i));
 }

@@ -94,9 +94,13 @@ impl FailpointConfig {
             return;
         }
         if let Some(trace) = &self.trace
-            && self.seen.lock().expect("no holder panics").insert(step.to_owned())
+            && self.seen.lock().expect("the lock is never poisoned").insert(step.to_owned())
         {
-            let mut out = OpenOptions::new().create(true).append(true).open(trace).expect("a trace");
+            let mut out = OpenOptions::new()
+                .create(true)
+                .append(true)
+                .open(trace)
+                .expect("failed to open the failpoint trace file");
             // Use a single write, because other threads append to the same file.
             out.write_all(format!("{step}\n").as_bytes()).expect("traced");
         }

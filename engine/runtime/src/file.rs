@@ -45,7 +45,7 @@ impl OpenFile {
     }
 
     pub(crate) fn direct(&self) -> &DirectFile {
-        self.direct.as_ref().expect("it is open while it lives")
+        self.direct.as_ref().expect("the file stays open until it is dropped")
     }
 }
 

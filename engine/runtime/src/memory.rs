@@ -51,7 +51,7 @@ impl Region {
         if start == libc::MAP_FAILED {
             return Err(std::io::Error::last_os_error());
         }
-        let start = NonNull::new(start.cast::<u8>()).expect("a mapping is not at 0");
+        let start = NonNull::new(start.cast::<u8>()).expect("mmap never returns a null address");
         huge_pages::fill(start, bytes);
         // SAFETY: the mapping is exclusively owned, and `Region` keeps it alive for as long as the allocator.
         let blocks = unsafe { BuddyAlloc::new(BuddyAllocParam::new(start.as_ptr(), bytes, BLOCK)) };
@@ -140,7 +140,7 @@ impl Memory {
     /// Trims a glommio buffer to `len` bytes, because glommio always writes whole buffers.
     pub(crate) fn seal(&mut self, len: usize) {
         if let BufferOrigin::Glommio(buffer) = &mut self.home {
-            Rc::get_mut(buffer).expect("it is sealed before it is shared").trim_to_size(len);
+            Rc::get_mut(buffer).expect("a buffer is sealed before it is shared").trim_to_size(len);
         }
     }
 

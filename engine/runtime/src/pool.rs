@@ -73,7 +73,7 @@ impl Pool {
     /// # Panics
     /// On a thread that `runtime` did not start.
     pub(crate) fn here() -> Rc<Pool> {
-        POOL.with_borrow(|p| p.clone()).expect("RingDisk belongs on an executor of crate::executor")
+        POOL.with_borrow(|p| p.clone()).expect("RingDisk must be used on a thread started by crate::executor")
     }
 
     pub(crate) fn stats(&self) -> PoolStats {

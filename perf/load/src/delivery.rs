@@ -202,7 +202,11 @@ impl Delivery {
                 return Some(NextBatch { partition, plain_bytes, ready_ns, is_closed });
             };
             self.buffer.route(partition, None);
-            self.links[blocker].as_mut().expect("it has a request in flight").held.push(partition);
+            self.links[blocker]
+                .as_mut()
+                .expect("the blocking connection has a request in flight")
+                .held
+                .push(partition);
         }
     }
 

@@ -91,7 +91,7 @@ impl LatencySet {
         ] {
             let Some(from) = from else { continue };
             let into = into.get_or_insert_with(latency_histogram);
-            into.add(from).expect("a growing histogram takes every value");
+            into.add(from).expect("the histogram grows as needed");
         }
     }
 }

@@ -12,7 +12,7 @@ use super::leader_history::LeaderHistory;
 use super::leaders::Leaders;
 
 fn record(histogram: &mut Histogram<u64>, value: u64) {
-    histogram.record(value).expect("a growing histogram takes an hour");
+    histogram.record(value).expect("one hour is within the histogram's range");
 }
 
 fn elapsed(from_ns: u64, now_ns: u64) -> u64 {

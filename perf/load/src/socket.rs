@@ -245,7 +245,7 @@ impl Socket {
         // Grow the buffer for a frame that does not fit. Its length has already been validated.
         let wanted = self.frame_bytes()?.map_or(0, |n| n + 4).max(self.inbox.len() * 2);
         self.inbox.resize(wanted.min(self.frame_bytes_max + 4), 0);
-        assert!(self.end < self.inbox.len(), "a frame within its bound has room");
+        assert!(self.end < self.inbox.len(), "the buffer has space for a frame within the size limit");
         Ok(())
     }
 
@@ -269,7 +269,7 @@ impl Socket {
         {
             self.out = match session.step(frame)? {
                 Some(head) => Outgoing { head, ..Outgoing::default() },
-                None => self.held.take().expect("a request waits"),
+                None => self.held.take().expect("a request is pending"),
             };
             self.drop_frame();
             self.start()?;

@@ -123,7 +123,7 @@ impl WarmUpTracker {
     pub(super) fn take(&mut self, now_ns: u64, counts: &Counts, response: &Histogram<u64>) {
         self.counts.add(counts);
         match &mut self.response {
-            Some(seen) => seen.add(response).expect("a growing histogram takes every value"),
+            Some(seen) => seen.add(response).expect("the histogram grows as needed"),
             None => self.response = Some(response.clone()),
         }
         let length = Duration::from_nanos(now_ns - self.window_ns);

@@ -349,7 +349,7 @@ impl fmt::Display for AcksArg {
 
 impl fmt::Display for CodecArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = CODECS.iter().find(|(_, codec)| *codec == self.0).expect("every codec has a word").0;
+        let word = CODECS.iter().find(|(_, codec)| *codec == self.0).expect("every codec has a name").0;
         f.write_str(word)
     }
 }

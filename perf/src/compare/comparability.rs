@@ -208,7 +208,7 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
     out.insert("record size weights".to_string(), weights.unwrap_or("none").to_string());
     out.insert("share_of_max".to_string(), "none".to_string());
     let load = &report.load;
-    let value = serde_json::to_value(load).expect("settings become JSON");
+    let value = serde_json::to_value(load).expect("settings serialize to JSON");
     let mut open = vec![(String::new(), value)];
     while let Some((name, value)) = open.pop() {
         match value {

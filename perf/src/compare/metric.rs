@@ -168,7 +168,7 @@ pub fn default_primary(produces: bool) -> Vec<String> {
 
 /// Converts a run's report to the JSON in which [`METRICS`] are looked up.
 pub fn report(document: &RunReport) -> Value {
-    let mut report = serde_json::to_value(document).expect("a document becomes JSON");
+    let mut report = serde_json::to_value(document).expect("the document serializes to JSON");
     report["broker"]["cpu_seconds"] = json!(document.broker_cpu_seconds());
     // A read-only run has no produce throughput, rather than a throughput of zero. Relate its CPU time to the bytes
     // read instead.

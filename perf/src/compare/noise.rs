@@ -296,7 +296,7 @@ pub fn keep(store: &Path, hardware_id: &str, entry: NoiseEntry) -> Result<PathBu
     file.put(entry);
     let path = path_of(store, hardware_id);
     let failed = |source| NoiseError::File { path: path.clone(), source };
-    let mut text = serde_json::to_string_pretty(&file).expect("plain data becomes JSON");
+    let mut text = serde_json::to_string_pretty(&file).expect("plain data serializes to JSON");
     text.push('\n');
     fs::create_dir_all(store).map_err(failed)?;
     fs::write(&path, text).map_err(failed)?;

@@ -100,7 +100,7 @@ impl<'a> RowChain<'a> {
             }
             _ => return false,
         }
-        let lanes = [ours, theirs].map(|lane| known(&self.lanes, lane).expect("it was taken in"));
+        let lanes = [ours, theirs].map(|lane| known(&self.lanes, lane).expect("the lane was added above"));
         let (ours, theirs) = (ours.document.clone(), Ok(theirs.document.clone()));
         self.links.push(ChainedRow { row, ours, theirs, lanes: Some(lanes) });
         true

@@ -221,7 +221,7 @@ impl AdminState {
     /// Returns each core's latest report.
     #[must_use]
     pub fn read(&self) -> Vec<CoreReport> {
-        self.cores.iter().map(|c| c.lock().expect("no holder panics").clone()).collect()
+        self.cores.iter().map(|c| c.lock().expect("the lock is never poisoned").clone()).collect()
     }
 }
 

@@ -195,7 +195,8 @@ impl Config {
     fn resolve(broker: BrokerSettings, unknown: &[String]) -> Result<Config, InvalidConfig> {
         const MIB: u64 = 1024 * 1024;
         let text = |name: &str| broker.given(name).map(|given| given.value).unwrap_or_default();
-        let number = |name: &str| text(name).parse::<u64>().expect("checked by its definition");
+        let number =
+            |name: &str| text(name).parse::<u64>().expect("validated against the setting's definition");
         let ms = |name: &str| Duration::from_millis(number(name));
         let at_least = |name: &str, least: u64| match number(name) {
             0 => 0,

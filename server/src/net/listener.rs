@@ -110,11 +110,11 @@ impl ConnectionLimiter {
 
     /// Replaces the limits. Existing connections stay open even if they exceed the new limits.
     pub fn limit(&self, limits: ConnectionLimits) {
-        self.counts.lock().expect("no holder panics").limits = limits;
+        self.counts.lock().expect("the lock is never poisoned").limits = limits;
     }
 
     fn enter(&self, ip: IpAddr, listener: usize) -> Result<(), LimitExceeded> {
-        let mut counts = self.counts.lock().expect("no holder panics");
+        let mut counts = self.counts.lock().expect("the lock is never poisoned");
         let (limits, total) = (&counts.limits, counts.total);
         let of_ip = counts.per_ip.get(&ip).copied().unwrap_or(0);
         if total >= limits.total {
@@ -141,7 +141,7 @@ impl ConnectionLimiter {
     }
 
     fn leave(&self, ip: IpAddr, listener: usize) {
-        let mut counts = self.counts.lock().expect("no holder panics");
+        let mut counts = self.counts.lock().expect("the lock is never poisoned");
         counts.total -= 1;
         counts.per_listener.entry(listener).and_modify(|count| *count -= 1);
         if let Some(of_ip) = counts.per_ip.get_mut(&ip) {

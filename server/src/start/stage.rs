@@ -42,7 +42,7 @@ struct State {
 impl Lifecycle {
     /// Advances to `stage` and wakes the waiting tasks.
     pub(super) fn set(&self, stage: LifecycleStage) {
-        let mut state = self.state.lock().expect("no holder panics");
+        let mut state = self.state.lock().expect("the lock is never poisoned");
         state.stage = state.stage.max(stage);
         let wakers = std::mem::take(&mut state.wakers);
         drop(state);
@@ -52,7 +52,7 @@ impl Lifecycle {
     /// Waits until the stage is at least `wanted`, and returns the current stage.
     pub(super) fn reached(&self, wanted: LifecycleStage) -> impl Future<Output = LifecycleStage> + '_ {
         std::future::poll_fn(move |cx| {
-            let mut state = self.state.lock().expect("no holder panics");
+            let mut state = self.state.lock().expect("the lock is never poisoned");
             if state.stage >= wanted {
                 return Poll::Ready(state.stage);
             }
@@ -63,14 +63,14 @@ impl Lifecycle {
 
     /// Records that one more core has drained.
     pub(super) fn drained(&self) {
-        self.state.lock().expect("no holder panics").drained += 1;
+        self.state.lock().expect("the lock is never poisoned").drained += 1;
         self.changed.notify_all();
     }
 
     /// Blocks until `cores` cores have drained or `limit` has elapsed.
     pub(super) fn until_drained(&self, cores: usize, limit: Duration) {
-        let state = self.state.lock().expect("no holder panics");
+        let state = self.state.lock().expect("the lock is never poisoned");
         let waited = self.changed.wait_timeout_while(state, limit, |s| s.drained < cores);
-        drop(waited.expect("no holder panics"));
+        drop(waited.expect("the lock is never poisoned"));
     }
 }

@@ -78,13 +78,13 @@ impl ReloadableTls {
     /// If the lock is poisoned, which cannot happen.
     #[must_use]
     pub fn current(&self) -> Arc<ServerConfig> {
-        self.current.lock().expect("no holder panics").server.clone()
+        self.current.lock().expect("the lock is never poisoned").server.clone()
     }
 
     /// Returns the client configuration for connecting to peers under the same CA. Returns `None` unless client
     /// certificates are required.
     pub(crate) fn dialling(&self) -> Option<Arc<ClientConfig>> {
-        self.current.lock().expect("no holder panics").client.clone()
+        self.current.lock().expect("the lock is never poisoned").client.clone()
     }
 
     /// Returns the paths of the files that the configuration is loaded from.
@@ -103,7 +103,7 @@ impl ReloadableTls {
     /// If the lock is poisoned, which cannot happen.
     pub fn renew(&self) -> Result<(), KeyLoadError> {
         let mut side = files::read_stores(&self.settings)?;
-        let previous = self.current.lock().expect("no holder panics").identities.clone();
+        let previous = self.current.lock().expect("the lock is never poisoned").identities.clone();
         let mut result = Ok(());
         for (identity, defect) in self.peers.rejected(&side) {
             let error = KeyLoadError::Certificate(files::name(&self.settings.keys), defect);
@@ -117,7 +117,7 @@ impl ReloadableTls {
             side.identities = previous;
         }
         let renewed = files::configs(side)?;
-        *self.current.lock().expect("no holder panics") = renewed;
+        *self.current.lock().expect("the lock is never poisoned") = renewed;
         result
     }
 }

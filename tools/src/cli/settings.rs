@@ -46,7 +46,7 @@ fn line(out: &mut String, config: &Config, def: &Def) {
         Origin::Flag => "  (flag)",
         Origin::DynamicDefault | Origin::DynamicBroker => "  (dynamic)",
     };
-    writeln!(out, "{}={value}{from}", def.name).expect("a String takes any text");
+    writeln!(out, "{}={value}{from}", def.name).expect("writing to a string cannot fail");
 }
 
 /// Appends `text` as indented lines of at most [`WIDTH`] columns.

@@ -153,7 +153,7 @@ pub fn run(args: &TxnArgs) -> anyhow::Result<()> {
                 (_, Some(producer), Some(topic), Some(partition)) => {
                     end_hanging(&mut cluster, *producer, topic, *partition)?;
                 }
-                _ => unreachable!("it was refused above"),
+                _ => unreachable!("these arguments were rejected above"),
             }
             if is_json {
                 print_json([("aborted", json!(id))]);

@@ -231,7 +231,7 @@ pub trait Disk: Clone + 'static {
     /// Like `take`, but allocates outside the pool, for a batch that does not fit in it. The caller must limit the
     /// number of such buffers.
     fn take_outside_pool(&self, len: usize) -> Self::Buf {
-        self.take(len).expect("a disk without memory beside its pool is given batches that fit it")
+        self.take(len).expect("without memory outside the pool, every batch must fit in the pool")
     }
 
     /// Waits for a buffer that counts against the readers' share of the pool, like the result of [`Disk::read`].

@@ -356,7 +356,7 @@ impl BatchHeader {
 /// If `batch` is shorter than a header.
 pub(super) fn seal_crc(batch: &mut [u8]) {
     let crc = crc32c::crc32c(&batch[CRC_FROM..]);
-    BatchHeader::peek_mut(batch).expect("a whole batch").crc.set(crc);
+    BatchHeader::peek_mut(batch).expect("the batch is complete").crc.set(crc);
 }
 
 /// The position of the first byte that the checksum covers.

@@ -21,7 +21,7 @@ impl Patch {
         match self {
             Patch::AppendTime(now) => stamp_append_time(batch, now),
             Patch::MaxTimestamp(max) => {
-                BatchHeader::peek_mut(batch).expect("a whole batch").set_max_timestamp(max);
+                BatchHeader::peek_mut(batch).expect("the batch is complete").set_max_timestamp(max);
                 seal_crc(batch);
             }
         }
@@ -33,7 +33,7 @@ impl Patch {
 /// # Panics
 /// If `batch` is shorter than a header.
 pub fn stamp_append_time(batch: &mut [u8], now: WallMs) {
-    let header = BatchHeader::peek_mut(batch).expect("a whole batch");
+    let header = BatchHeader::peek_mut(batch).expect("the batch is complete");
     header.add_attributes(Attributes::LOG_APPEND_TIME);
     header.set_max_timestamp(now.0);
     seal_crc(batch);
@@ -53,7 +53,7 @@ pub struct Stamp {
 /// # Panics
 /// If `batch` is shorter than a header.
 pub fn restamp(batch: &mut [u8], stamp: &Stamp) {
-    let header = BatchHeader::peek_mut(batch).expect("a whole batch");
+    let header = BatchHeader::peek_mut(batch).expect("the batch is complete");
     header.shift_timestamps(stamp.base_timestamp);
     match stamp.producer {
         Some((id, epoch, sequence)) => header.set_producer(id.0, epoch.0, sequence),

@@ -41,7 +41,7 @@ impl BatchValidator {
             return Err(too_large);
         }
         let (header, records) = batch.split_at(HEADER_BYTES);
-        let header = BatchHeader::peek(header).expect("as many bytes as a header has");
+        let header = BatchHeader::peek(header).expect("the slice has the size of a batch header");
         // Estimate the capacity. Compression rarely enlarges the data, and never by much.
         let mut out =
             Vec::with_capacity((HEADER_BYTES + summary.plain_bytes.min(2 * records.len())).min(max));

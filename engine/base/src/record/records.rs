@@ -139,7 +139,7 @@ impl<'a> Iterator for Headers<'a> {
             return None;
         }
         self.left -= 1;
-        Some(take_header(&mut self.bytes).expect("walked when the record was read"))
+        Some(take_header(&mut self.bytes).expect("validated when the record was read"))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {

@@ -44,7 +44,7 @@ impl Retained<'_> {
     /// # Panics
     /// If `records` is empty, or a record is outside the payload.
     pub fn encode(&self, scratch: &mut Vec<u8>, deflater: &mut Deflater, out: &mut Vec<u8>) {
-        let first = self.records.first().expect("a record stays");
+        let first = self.records.first().expect("at least one record is retained");
         let header = self.header;
         let append_time = header.attributes().timestamp_type() == TimestampType::LogAppendTime;
         let horizon = self.delete_horizon.or(header.delete_horizon());
@@ -108,7 +108,7 @@ pub fn empty_batch(header: &BatchHeader, out: &mut Vec<u8>) {
 /// Builds an empty batch that covers the compacted offsets `first..end`. The range may have at most 2^31 − 1 offsets.
 #[must_use]
 pub fn gap_batch(first: Offset, end: Offset, epoch: LeaderEpoch) -> Vec<u8> {
-    let count = i32::try_from(end.0 - first.0).expect("a gap that one batch can tell");
+    let count = i32::try_from(end.0 - first.0).expect("the gap fits in one batch");
     let mut header = BatchHeader::compose(&Fields {
         total_bytes: HEADER_BYTES,
         attributes: 0,

@@ -125,7 +125,7 @@ impl<'a> DecompressedStream<'a> {
 
     pub(super) fn consume(&mut self, bytes: usize) {
         self.at += bytes;
-        assert!(self.at <= self.end, "more was consumed than came out");
+        assert!(self.at <= self.end, "consumed more bytes than were decompressed");
     }
 
     /// Returns the number of bytes decompressed so far.

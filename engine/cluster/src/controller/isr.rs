@@ -63,7 +63,7 @@ pub fn isr_records(image: &Image, leader: NodeId, changes: &[IsrChange]) -> Vec<
         assert_eq!(
             (state.leader, state.leader_epoch),
             (old.leader, old.leader_epoch),
-            "an ISR change is no election"
+            "an ISR change must not elect a leader"
         );
         change.incomplete.iter().for_each(|&node| demote(image, &mut state, node));
         Some(MetadataRecord::PartitionChanged { key: change.key, state })

@@ -379,7 +379,7 @@ impl Coordinator {
             self.group_mut(name, now.wall);
         }
         let (groups, mut desk) = self.groups_and_context(now, out);
-        groups.get_mut(name).expect("it exists").join(token, ask, &mut desk);
+        groups.get_mut(name).expect("the group exists").join(token, ask, &mut desk);
     }
 
     fn leave(
@@ -423,7 +423,7 @@ impl Coordinator {
         }
         self.group_mut(name, now.wall);
         let (groups, mut desk) = self.groups_and_context(now, out);
-        groups.get_mut(&ask.who.group).expect("it exists").commit(token, ask, &mut desk);
+        groups.get_mut(&ask.who.group).expect("the group exists").commit(token, ask, &mut desk);
     }
 
     // Append completions and timers.
@@ -439,7 +439,7 @@ impl Coordinator {
         result: Result<(), GroupError>,
         out: &mut Vec<Effect>,
     ) {
-        let (next, after) = self.appends.waiting.pop_front().expect("an append that waits");
+        let (next, after) = self.appends.waiting.pop_front().expect("an append is pending");
         assert_eq!(next, id, "appends become durable in order");
         match after {
             AfterAppend::Nothing => {}

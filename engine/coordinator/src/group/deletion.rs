@@ -26,7 +26,7 @@ impl Coordinator {
             desk.answer(token, GroupResponse::Delete(Err(error)));
             return;
         }
-        let group = groups.get_mut(&name).expect("it exists");
+        let group = groups.get_mut(&name).expect("the group exists");
         // Queue requests of either protocol until the deletion is durable.
         (group.is_stepping, group.is_deleting) = (true, true);
         let mut coming = desk.appends.commits_of(&name);

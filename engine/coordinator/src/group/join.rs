@@ -102,7 +102,7 @@ impl Group {
     ) -> Result<(), GroupError> {
         let id = &ask.who.member;
         let is_leader = self.leader.as_ref() == Some(id);
-        let member = self.members.get_mut(id).expect("its identity was checked");
+        let member = self.members.get_mut(id).expect("the member ID was validated");
         let changed = member.protocols != ask.protocols;
         let joins = match self.state {
             State::Empty => return Err(GroupError::UnknownMemberId),
@@ -137,7 +137,7 @@ impl Group {
         ask: &JoinGroupRequest,
         desk: &mut GroupContext<'_>,
     ) {
-        let mut member = self.members.remove(old).expect("a static member is a member");
+        let mut member = self.members.remove(old).expect("a static instance ID maps to a member");
         release(&mut member, GroupError::FencedInstanceId, desk.out);
         *desk.member_bytes -= member.bytes();
         // The session timer is restarted under the new member ID below.
@@ -149,7 +149,7 @@ impl Group {
         member.update(ask);
         *desk.member_bytes += member.bytes();
         let session = member.session;
-        self.statics.insert(member.instance.clone().expect("it is static"), id.clone());
+        self.statics.insert(member.instance.clone().expect("a static member has an instance ID"), id.clone());
         self.members.insert(id.clone(), member);
         self.keep_alive(&id, session, desk);
         let was_leader = self.leader.as_deref() == Some(old);

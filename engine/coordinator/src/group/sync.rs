@@ -32,7 +32,7 @@ impl Group {
             return Err(GroupError::InconsistentGroupProtocol);
         }
         let id = &ask.who.member;
-        let member = self.members.get_mut(id).expect("its identity was checked");
+        let member = self.members.get_mut(id).expect("the member ID was validated");
         let session = member.session;
         match self.state {
             State::Empty => return Err(GroupError::UnknownMemberId),

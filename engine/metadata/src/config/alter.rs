@@ -58,7 +58,7 @@ pub(super) fn apply(
         let is_list = matches!(def.kind, Kind::List(_));
         let value = match op {
             AlterOp::Set(value) => value.trim().to_owned(),
-            AlterOp::Delete => unreachable!("done above"),
+            AlterOp::Delete => unreachable!("Delete was handled above"),
             AlterOp::Append(_) | AlterOp::Subtract(_) if !is_list => {
                 let reason = "only a list can be appended to or subtracted from";
                 return Err(ConfigError::new(name, op.value(), reason));

@@ -377,17 +377,20 @@ impl BrokerSettings {
         }
         let text = |name: &str| -> Option<&str> {
             let set = given.get(name).and_then(|list| list.first()).map(|g| g.value.as_str());
-            set.or_else(|| def(name).expect("a name of our own tables").default)
+            set.or_else(|| def(name).expect("the setting is defined").default)
         };
         let long = |name: &str| -> i64 {
-            text(name).and_then(|v| v.parse().ok()).expect("checked by its definition")
+            text(name).and_then(|v| v.parse().ok()).expect("validated against the setting's definition")
         };
         let double = |name: &str| -> f64 {
-            text(name).and_then(|v| v.parse().ok()).expect("checked by its definition")
+            text(name).and_then(|v| v.parse().ok()).expect("validated against the setting's definition")
         };
-        let int = |name: &str| u32::try_from(long(name)).expect("checked by its definition");
-        let ms =
-            |name: &str| Duration::from_millis(u64::try_from(long(name)).expect("checked by its definition"));
+        let int = |name: &str| u32::try_from(long(name)).expect("validated against the setting's definition");
+        let ms = |name: &str| {
+            Duration::from_millis(
+                u64::try_from(long(name)).expect("validated against the setting's definition"),
+            )
+        };
         let bool = |name: &str| text(name).is_some_and(|v| v.eq_ignore_ascii_case("true"));
 
         let controllers = text("controller.listener.names").unwrap_or_default();

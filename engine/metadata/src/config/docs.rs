@@ -55,7 +55,7 @@ working. They are grouped by the reason.
 #[must_use]
 pub fn page() -> String {
     let mut out = INTRO.to_owned();
-    write(&mut out).expect("a String takes any text");
+    write(&mut out).expect("writing to a string cannot fail");
     out
 }
 

@@ -145,7 +145,9 @@ impl ShareSettings {
     /// Reads validated broker settings.
     pub(super) fn parse<'a>(text: &dyn Fn(&str) -> Option<&'a str>) -> ShareSettings {
         let number = |name: &str| -> u64 {
-            text(name).and_then(|value| value.parse().ok()).expect("checked by its definition")
+            text(name)
+                .and_then(|value| value.parse().ok())
+                .expect("validated against the setting's definition")
         };
         let bounded = BOUNDED.map(|name| {
             let [default, min, max] = ["", "min.", "max."].map(|bound| number(&broker_name(name, bound)));

@@ -224,7 +224,7 @@ const KEEP_ALL: &str = "-1";
 
 /// Rejects a minimum compaction lag that exceeds the maximum.
 fn check_lags(raw: &dyn Fn(&str) -> String) -> Result<(), ConfigError> {
-    let ms = |name: &str| raw(name).parse::<i64>().expect("checked by its definition");
+    let ms = |name: &str| raw(name).parse::<i64>().expect("validated against the setting's definition");
     let (lowest, highest) = (ms("min.compaction.lag.ms"), ms("max.compaction.lag.ms"));
     if lowest <= highest {
         return Ok(());
@@ -283,17 +283,18 @@ fn known(name: &str) -> Option<&'static Def> {
 }
 
 fn def(name: &str) -> &'static Def {
-    known(name).expect("a name of our own table")
+    known(name).expect("the setting is defined")
 }
 
 /// Builds the typed settings from validated values.
 fn resolve(raw: &dyn Fn(&str) -> String) -> TopicSettings {
-    let long = |name: &str| raw(name).parse::<i64>().expect("checked by its definition");
-    let unsigned = |name: &str| u64::try_from(long(name)).expect("checked by its definition");
-    let int = |name: &str| u32::try_from(long(name)).expect("checked by its definition");
+    let long = |name: &str| raw(name).parse::<i64>().expect("validated against the setting's definition");
+    let unsigned =
+        |name: &str| u64::try_from(long(name)).expect("validated against the setting's definition");
+    let int = |name: &str| u32::try_from(long(name)).expect("validated against the setting's definition");
     let limit = |name: &str| match long(name) {
         i64::MAX => u64::MAX,
-        n => u64::try_from(n).expect("checked by its definition"),
+        n => u64::try_from(n).expect("validated against the setting's definition"),
     };
     let policies = raw("cleanup.policy");
     let names = |policy: &str| list_items(&policies).any(|word| word == policy);
@@ -303,7 +304,7 @@ fn resolve(raw: &dyn Fn(&str) -> String) -> TopicSettings {
         (false, true) => Cleanup::Delete,
         (false, false) => Cleanup::Keep,
     };
-    let level = |name: &str| raw(name).parse().expect("checked by its definition");
+    let level = |name: &str| raw(name).parse().expect("validated against the setting's definition");
     let compression = match raw("compression.type").as_str() {
         "uncompressed" => Some(Compression::of(Codec::None)),
         "gzip" => Some(Compression { codec: Codec::Gzip, level: level("compression.gzip.level") }),
@@ -312,7 +313,8 @@ fn resolve(raw: &dyn Fn(&str) -> String) -> TopicSettings {
         "zstd" => Some(Compression { codec: Codec::Zstd, level: level("compression.zstd.level") }),
         _ => None,
     };
-    let ratio: f64 = raw("min.cleanable.dirty.ratio").parse().expect("checked by its definition");
+    let ratio: f64 =
+        raw("min.cleanable.dirty.ratio").parse().expect("validated against the setting's definition");
     TopicSettings {
         cleanup,
         retention_ms: u64::try_from(long("retention.ms")).ok(),
@@ -333,7 +335,8 @@ fn resolve(raw: &dyn Fn(&str) -> String) -> TopicSettings {
         timestamp_after_max_ms: limit("message.timestamp.after.max.ms"),
         flush_messages: limit("flush.messages"),
         flush_ms: limit("flush.ms"),
-        min_insync_replicas: u16::try_from(long("min.insync.replicas")).expect("checked by its definition"),
+        min_insync_replicas: u16::try_from(long("min.insync.replicas"))
+            .expect("validated against the setting's definition"),
         elects_unclean: raw("unclean.leader.election.enable").eq_ignore_ascii_case("true"),
         file_delete_delay_ms: unsigned("file.delete.delay.ms"),
         delete_retention_ms: unsigned("delete.retention.ms"),

@@ -149,7 +149,7 @@ impl Meters {
     fn of(&self, quota: Quota, rate: f64, sharers: [Option<&str>; 2]) -> Arc<Meter> {
         // The key is hashed because clients choose their IDs, which can be up to 32 KiB long.
         let key = twox_hash::XxHash3_128::oneshot(format!("{quota:?} {rate} {sharers:?}").as_bytes());
-        let mut meters = self.0.lock().expect("no holder panics");
+        let mut meters = self.0.lock().expect("the lock is never poisoned");
         if meters.len() >= METERS_MAX {
             meters.retain(|_, meter| Arc::strong_count(meter) > 1);
         }

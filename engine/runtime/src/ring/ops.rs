@@ -190,7 +190,7 @@ impl<H: Unpin + 'static> Future for InFlightOp<H> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<(i32, H)> {
         self.ring
             .poll_op(self.slot, cx)
-            .map(|result| (result, self.held.take().expect("polled after its end")))
+            .map(|result| (result, self.held.take().expect("polled after completion")))
     }
 }
 

@@ -227,7 +227,7 @@ pub struct ResponseWriter<'w> {
 impl<'w> ResponseWriter<'w> {
     /// Starts a response body with `topics` topics. `version` must be supported.
     pub fn new(version: i16, start: &ResponseStart, topics: usize, w: &'w mut Writer) -> Self {
-        let shape = ApiKey::Fetch.shape(version).expect("a served version");
+        let shape = ApiKey::Fetch.shape(version).expect("the API version is supported");
         // On the wire these fields belong directly to the body, so they have no tagged fields of their own.
         start.write(w, Shape { flexible: false, ..shape });
         let nesting = Topics::begin(topics, shape, w);

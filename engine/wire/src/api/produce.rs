@@ -151,7 +151,7 @@ pub struct ResponseWriter<'w> {
 impl<'w> ResponseWriter<'w> {
     /// Starts a response body with `topics` topics. `version` must be supported.
     pub fn new(version: i16, topics: usize, w: &'w mut Writer) -> Self {
-        let shape = ApiKey::Produce.shape(version).expect("a served version");
+        let shape = ApiKey::Produce.shape(version).expect("the API version is supported");
         let nesting = Topics::begin(topics, shape, w);
         Self { w, shape, nesting }
     }

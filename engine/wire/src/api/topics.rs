@@ -18,7 +18,7 @@ impl Topics {
 
     /// Starts a topic by writing its partition count. The caller has already written its name or ID.
     pub(super) fn topic(&mut self, partitions: usize, w: &mut Writer) {
-        assert_eq!(self.partitions_left, 0, "partitions of the topic before are missing");
+        assert_eq!(self.partitions_left, 0, "partitions of the previous topic are missing");
         assert!(self.topics_left > 0, "more topics than announced");
         self.topics_left -= 1;
         self.partitions_left = partitions;

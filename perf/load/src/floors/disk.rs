@@ -52,7 +52,7 @@ pub fn sequential(
     bytes_max: u64,
 ) -> io::Result<Sample> {
     let in_file = blocks.file_bytes / blocks.bytes as u64;
-    assert!(in_file >= blocks.depth as u64, "no two workers are ever at one block");
+    assert!(in_file >= blocks.depth as u64, "the file must have at least one block per worker");
     let limit = if blocks.again { bytes_max } else { blocks.file_bytes.min(bytes_max) };
     let next = AtomicU64::new(0);
     let until = LoopLimit::starting_now(time, u64::MAX);
@@ -76,7 +76,7 @@ pub fn sequential(
     std::thread::scope(|scope| -> io::Result<()> {
         let workers: Vec<_> = (0..blocks.depth).map(|_| scope.spawn(work)).collect();
         for worker in workers {
-            whole.join(&worker.join().expect("a worker returns its errors")?);
+            whole.join(&worker.join().expect("a worker thread does not panic")?);
         }
         Ok(())
     })?;
@@ -121,6 +121,6 @@ pub(super) fn on_thread<T: Send>(
             pin(core);
             work()
         });
-        worker.join().expect("a worker returns its errors")
+        worker.join().expect("a worker thread does not panic")
     })
 }

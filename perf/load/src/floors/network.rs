@@ -148,8 +148,8 @@ pub(super) fn between(
             pin(cores.client);
             client(TcpStream::connect(address)?)
         });
-        let measured = asking.join().expect("the client returns its errors");
-        let served = serving.join().expect("the server returns its errors");
+        let measured = asking.join().expect("the client thread does not panic");
+        let served = serving.join().expect("the server thread does not panic");
         let measured = measured?;
         served.map(|()| measured)
     })

@@ -44,13 +44,13 @@ impl Sample {
 
     /// Records one operation's latency in nanoseconds.
     pub(super) fn record(&mut self, ns: u64) {
-        self.latency.record(ns.min(LATENCY_NS_MAX)).expect("a latency histogram takes an hour");
+        self.latency.record(ns.min(LATENCY_NS_MAX)).expect("one hour is within the histogram's range");
     }
 
     /// Merges the results of a concurrent worker. The elapsed time is unchanged.
     pub(super) fn join(&mut self, other: &Sample) {
         self.count(other.operations, other.bytes);
-        self.latency.add(&other.latency).expect("histograms of one shape add up");
+        self.latency.add(&other.latency).expect("histograms with equal bounds can be merged");
     }
 
     /// Merges the results of another pass, and adds its elapsed time.

@@ -13,13 +13,16 @@ pub(super) struct Scale {
 impl Scale {
     /// Creates a linear scale. Requires `low < high`.
     pub(super) fn linear(values: (f64, f64), places: (f64, f64)) -> Self {
-        assert!(values.0 < values.1, "a scale needs room");
+        assert!(values.0 < values.1, "a scale needs a non-empty range");
         Self { low: values.0, high: values.1, from: places.0, to: places.1, logarithmic: false }
     }
 
     /// Creates a logarithmic scale. Requires `0 < low < high`.
     pub(super) fn logarithmic(values: (f64, f64), places: (f64, f64)) -> Self {
-        assert!(0.0 < values.0 && values.0 < values.1, "a logarithmic scale needs positive room");
+        assert!(
+            0.0 < values.0 && values.0 < values.1,
+            "a logarithmic scale needs a positive, non-empty range"
+        );
         Self { low: values.0, high: values.1, from: places.0, to: places.1, logarithmic: true }
     }
 

@@ -27,7 +27,7 @@ pub(super) fn escaped(text: &str) -> String {
 /// Renders a formatted value together with its exact value and its key in `report.json`, so that tests and scripts
 /// can check the page against the JSON.
 pub(super) fn figure<T: Serialize>(key: &str, value: T, shown: &str) -> String {
-    let value = serde_json::to_string(&value).expect("a number becomes JSON");
+    let value = serde_json::to_string(&value).expect("a number serializes to JSON");
     format!(r#"<data data-key="{}" value="{}">{}</data>"#, escaped(key), escaped(&value), escaped(shown))
 }
 

@@ -80,7 +80,7 @@ pub(super) struct ResetArgs {
 
 impl ResetArgs {
     fn group(&self) -> &str {
-        self.group.as_ref().or(self.named.as_ref()).expect("clap wants one of them")
+        self.group.as_ref().or(self.named.as_ref()).expect("clap requires one of these arguments")
     }
 }
 
@@ -185,7 +185,7 @@ fn plan(
             let at = || format!("{}:{} has no committed offset to shift from", place.0, place.1);
             from.with_context(at)?.saturating_add(n)
         } else {
-            args.to_offset.or(wanted[&place]).expect("clap wants one of them")
+            args.to_offset.or(wanted[&place]).expect("clap requires one of these arguments")
         };
         let within = to.clamp(start, end);
         if within != to {

@@ -98,7 +98,7 @@ pub struct ProduceArgs {
 impl ProduceArgs {
     /// Returns the topic from either the flag or the positional argument.
     fn topic(&self) -> &str {
-        self.topic.as_ref().or(self.bare.as_ref()).expect("one of them is required")
+        self.topic.as_ref().or(self.bare.as_ref()).expect("clap requires one of these arguments")
     }
 }
 

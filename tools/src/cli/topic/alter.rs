@@ -234,7 +234,7 @@ fn delete(cluster: &mut Cluster, topics: &[TopicInfo], cuts: &[RecordDeletion]) 
     for (leader, places) in by_leader(topics, &places, &mut found) {
         for (topic, partition_index) in places {
             let place = (topic, partition_index);
-            let cut = cuts.iter().find(|c| c.place == place).expect("asked for");
+            let cut = cuts.iter().find(|c| c.place == place).expect("every requested partition has an entry");
             let partition = delete_records::Partition { partition_index, offset: cut.below };
             let one = delete_records::Topic { name: &place.0, partitions: vec![partition] };
             let request = delete_records::Request { topics: vec![one], timeout_ms: TIMEOUT_MS };

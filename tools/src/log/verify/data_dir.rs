@@ -81,7 +81,7 @@ fn discrepancies(root: &Path, hosted: &BTreeSet<PartitionKey>) -> Result<Vec<Dis
 /// Each directory, with the partitions that the metadata assigns to it.
 fn assignments(dirs: &StoredDirs, image: &Image) -> anyhow::Result<Vec<(PathBuf, BTreeSet<PartitionKey>)>> {
     let intents = MoveIntent::list(&ReadOnlyDisk::new(&dirs.metadata)).now_or_never();
-    let intents = intents.expect("a disk that only reads never waits")?;
+    let intents = intents.expect("a read-only disk never waits")?;
     let mut all = Vec::new();
     for (root, id) in &dirs.all {
         let partitions = image.topics().flat_map(|topic| topic.keyed());
@@ -249,7 +249,7 @@ fn overlay<W: Write>(
 ) -> anyhow::Result<()> {
     loop {
         let replayed = replay(disk, core, &included, known, report, out).now_or_never();
-        let Err(error) = replayed.expect("a disk that only reads never waits") else { return Ok(()) };
+        let Err(error) = replayed.expect("a read-only disk never waits") else { return Ok(()) };
         // Report the error that would stop recovery, skip the affected part, and verify the rest.
         let (file, at, what) = match error.downcast()? {
             RecoveryError::JournalGap { core, lane, included: end, first } => {

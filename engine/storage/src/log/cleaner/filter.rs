@@ -108,7 +108,7 @@ impl<'a> RecordFilter<'a> {
 
     /// Compacts one batch, and appends the result to `out`.
     pub fn visit(&mut self, batch: &[u8], out: &mut Vec<u8>) -> BatchRetention {
-        debug_assert!(crc_matches(batch), "the reader has checked it");
+        debug_assert!(crc_matches(batch), "the reader verified the CRC");
         let before = out.len();
         let fate = self.judge(batch, out);
         let tally = &mut self.work.tally;

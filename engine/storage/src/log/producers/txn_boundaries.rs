@@ -60,7 +60,7 @@ impl ProducerTable {
         if !self.entries.contains_key(&producer) {
             self.insert(producer, ProducerEntry::new(epoch));
         }
-        let entry = self.entries.get_mut(&producer).expect("it was just looked for");
+        let entry = self.entries.get_mut(&producer).expect("the producer entry exists or was just inserted");
         if entry.txn_first_offset.is_some() || entry.last_marker() > Some(first) {
             return;
         }
@@ -74,7 +74,7 @@ impl ProducerTable {
         if !self.entries.contains_key(&producer) {
             self.insert(producer, ProducerEntry::new(NO_EPOCH));
         }
-        let entry = self.entries.get_mut(&producer).expect("it was just looked for");
+        let entry = self.entries.get_mut(&producer).expect("the producer entry exists or was just inserted");
         if entry.last_marker() >= Some(offset) {
             return;
         }

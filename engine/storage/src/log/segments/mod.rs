@@ -355,7 +355,7 @@ impl Segments {
             return self.open(now);
         };
         self.list.truncate(self.list.partition_point(|s| s.base <= index.base()));
-        let active = self.list.back_mut().expect("the segment with these indexes");
+        let active = self.list.back_mut().expect("the indexed segment exists");
         assert!(
             active.base == index.base() && active.base < end,
             "segment {} must match its index and start below {end}",

@@ -48,7 +48,10 @@ struct JournalCursor<'a> {
 
 impl JournalCursor<'_> {
     fn new(journal: &Journal) -> JournalCursor<'_> {
-        assert!(journal.file_bytes >= GROUP_BYTES_MAX as u64, "a group fits");
+        assert!(
+            journal.file_bytes >= GROUP_BYTES_MAX as u64,
+            "the journal file must hold at least one group"
+        );
         JournalCursor { journal, at: 0 }
     }
 

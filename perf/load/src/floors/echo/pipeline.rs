@@ -28,7 +28,7 @@ pub(super) fn serve(
     let (full, to_flush) = sync_channel::<FilledBuffer>(0);
     let (back, free) = channel();
     for _ in 0..GROUPS {
-        back.send(AlignedBuffer::new(GROUP_BYTES_MAX)).expect("this side has both ends");
+        back.send(AlignedBuffer::new(GROUP_BYTES_MAX)).expect("the receiver is still in scope");
     }
     std::thread::scope(|scope| {
         let flusher = scope.spawn(move || {
@@ -38,7 +38,7 @@ pub(super) fn serve(
         });
         let received = receive(stream, &full, &free, record_bytes);
         drop(full);
-        let flushed = flusher.join().expect("the flusher returns its errors");
+        let flushed = flusher.join().expect("the flusher thread does not panic");
         received.and(flushed)
     })
 }

@@ -89,7 +89,7 @@ fn level_topic(topic: TopicId, places: &[usize], result: &mut [PartitionSet]) ->
         if most <= least + 1 {
             break;
         }
-        let key = last_of(&result[from]).expect("it has some of the topic");
+        let key = last_of(&result[from]).expect("the member has a partition of the topic");
         result[from].remove(&key);
         result[to].insert(key);
         moved = true;
@@ -127,7 +127,7 @@ fn level(result: &mut [PartitionSet], mut loads: BTreeSet<(usize, usize)>) {
         }
         loads.remove(&(low, to));
         loads.remove(&(high, from));
-        let key = result[from].pop_last().expect("it has most");
+        let key = result[from].pop_last().expect("the most loaded member has a partition");
         result[to].insert(key);
         loads.insert((low + 1, to));
         loads.insert((high - 1, from));
