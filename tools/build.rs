@@ -10,8 +10,8 @@ fn main() {
     println!("cargo:rustc-env=BUILD_COMMIT={}", commit());
 }
 
-/// `RINGLOG_COMMIT` if it is set, as when building from an archive. Otherwise only a release build asks Git, so that
-/// commits do not invalidate development builds.
+/// Returns the commit to embed. This is `RINGLOG_COMMIT` if it is set, as when building from an archive. Otherwise
+/// only a release build queries Git, so that new commits do not invalidate development builds.
 fn commit() -> String {
     println!("cargo:rerun-if-env-changed=RINGLOG_COMMIT");
     if let Ok(commit) = std::env::var("RINGLOG_COMMIT") {

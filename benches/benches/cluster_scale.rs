@@ -26,7 +26,8 @@ const CORES: u16 = 32;
 const PARTITIONS: i32 = 1_000_000;
 const TOPICS: [i32; 2] = [1000, 100_000];
 
-/// The broker that fails. The real broker follows some of its partitions and takes them over.
+/// The stub broker that fails during the benchmark. The real broker is a follower of some of its partitions, and
+/// takes over as their leader.
 const GONE: NodeId = NodeId(BROKERS);
 
 /// Each reported time is the median of this many runs.

@@ -101,7 +101,8 @@ async fn measure(
     let (took, busy) = (began.elapsed().as_secs_f64(), cpu() - busy);
     let stats = shard.stats();
     let mb = |bytes: u64| bytes as f64 / 1e6;
-    // Compaction reads every segment twice, except the active one.
+    // Compaction skips the active segment and reads every other segment twice. Half of the bytes read is therefore
+    // the amount that was compacted.
     let share = stats.compaction_bytes_read as f64 / 2.0 / before as f64;
     let compacted = mb(plain) * share;
     println!(

@@ -74,7 +74,7 @@ struct Member {
     owned: BTreeSet<PartitionKey>,
 }
 
-/// Sends a KIP-848 heartbeat for a member, and returns whether the response changed anything.
+/// Sends a KIP-848 heartbeat for a member. Returns whether the response has a new member epoch or an assignment.
 fn sleep_until_tick(world: &mut World, place: usize, member: &mut Member) -> bool {
     let joins = member.epoch == 0;
     world.ask(

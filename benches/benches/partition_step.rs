@@ -1,6 +1,6 @@
-//! Compares an append with a single copy of its batch. The append includes its group commit, the copy to the segment
-//! and its share of checkpoints. Also measures a tail read. The disk discards all data, so only the engine's own work
-//! is measured.
+//! Compares the cost of an append with that of copying its batch once. The append includes its group commit, the copy
+//! to the segment and its share of checkpoints. Also measures a read at the end of the log. The disk discards all
+//! data, so only the engine's own work is measured.
 
 use std::future::Future;
 use std::hint::black_box;

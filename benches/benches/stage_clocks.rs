@@ -1,5 +1,5 @@
-//! Measures the overhead of stage timing per request: one clock read, one sample, and both for all stages of a
-//! produce. The baseline is parsing the smallest Produce request.
+//! Measures the overhead of timing the stages of a request. It times one clock read, one recorded sample, and the
+//! clock reads and samples for all stages of a produce. The baseline is parsing the smallest Produce request.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -15,7 +15,8 @@ fn stage_clocks(c: &mut Criterion) {
     let mut nanos = 1_000;
     group.bench_function("sample", |b| {
         b.iter(|| {
-            // Vary the values as a real load does, so that they do not always hit the same cache line.
+            // Vary the recorded durations as a real load does, so that the samples do not always hit the same cache
+            // line.
             nanos = (nanos * 5 + 77) % 4_000_000;
             clocks.record_many(Stage::ProduceFlush, Duration::from_nanos(nanos), 1);
         });

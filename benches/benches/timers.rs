@@ -1,6 +1,6 @@
 //! Measures how late a core's timers fire, and why. Under each load, a task on the core and a real-time thread on the
-//! same CPU wait for the same deadlines. If that thread is late too, nothing on the CPU could have been on time.
-//! Needs `chrt` and permission to use it.
+//! same CPU wait for the same deadlines. If the real-time thread is late too, the core is not at fault, because
+//! nothing on that CPU could have been on time. Needs `chrt` and permission to use it.
 
 use std::os::unix::fs::FileExt;
 use std::process::Command;
@@ -63,7 +63,7 @@ impl Load {
     }
 }
 
-/// The measurements for one timer of the core's task.
+/// The measurements for one timer that the benchmark's task waited for.
 struct Wake {
     moment: u32,
     late: Duration,
@@ -86,7 +86,8 @@ async fn wakes(first: Instant) -> Vec<Wake> {
     let mut wakes = Vec::new();
     for moment in 0..MOMENTS {
         let (due, before) = (first + PERIOD * moment, (displaced(&schedstat), cpu_time()));
-        // Skip a deadline that has already passed, because the previous wait's lateness includes it.
+        // Skip a deadline that has already passed. That delay was already counted as the lateness of the previous
+        // timer.
         let Some(time) = due.checked_duration_since(Instant::now()) else { continue };
         sleep(time).await;
         let late = due.elapsed();
@@ -100,8 +101,8 @@ async fn wakes(first: Instant) -> Vec<Wake> {
     wakes
 }
 
-/// Returns how late a real-time thread wakes at each deadline and again shortly after it. The second sample catches
-/// the CPU being lost just before the core's task runs.
+/// Runs the calling thread at real-time priority, and returns how late it wakes at each deadline and again shortly
+/// afterwards. The second sample detects that the CPU became unavailable just before the core's task could run.
 fn witness(first: Instant) -> Vec<[Duration; 2]> {
     let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
     let raised = Command::new("chrt").args(["--fifo", "--pid", "1", &thread]).status();
@@ -142,7 +143,7 @@ fn main() {
         for (ring, kind) in [("this kernel's ring", RingKind::Own), ("a plain ring", RingKind::Plain)] {
             let (wakes, witness) = on_core::run(cpu, kind, dir.path(), move |disk| async move {
                 let file = written(&disk, "journal", FILE_BYTES).await;
-                // Allow time for the reference thread to run `chrt`.
+                // Delay the first deadline, so that the real-time thread has time to raise its priority with `chrt`.
                 let first = Instant::now() + Duration::from_millis(200);
                 let witness = std::thread::spawn(move || witness(first));
                 let tasks: Vec<_> = (0..load.tasks())

@@ -16,12 +16,12 @@ pub enum AllocationOwner {
     Ours,
     /// The async runtime, for its own operations.
     Runtime,
-    /// Neither is on the stack, as for standard library threads and the benchmark's client.
+    /// Neither Ringlog nor the runtime is on the stack, as in standard library threads and the benchmark's client.
     Neither,
 }
 
-/// The directories of Ringlog's crates, for resolving frames. A frame gives only the last three components of its
-/// file's path.
+/// The source directories that identify a stack frame as Ringlog's. A frame shows only the last three components of
+/// its file's path.
 const OURS: [&str; 10] = [
     "",
     "engine",
@@ -38,8 +38,8 @@ const OURS: [&str; 10] = [
 /// The runtime's source directories, as they appear in stack frames.
 const RUNTIME: [&str; 8] = ["sys", "io", "executor", "task", "timer", "channels", "net", "sync"];
 
-/// Parses a frame of the form `0xADDRESS: function (path/of/file.rs:line:column)`, and returns its owner and
-/// location.
+/// Parses a stack frame of the form `0xADDRESS: function (path/of/file.rs:line:column)`. Returns whether the code is
+/// Ringlog's or the runtime's, and its source location.
 fn place(frame: &str) -> Option<(AllocationOwner, String)> {
     let (function, rest) = frame.split_once(": ")?.1.rsplit_once(" (")?;
     let mut parts = rest.split(':');
@@ -67,10 +67,10 @@ pub struct AllocationSite {
     pub bytes: u64,
 }
 
-/// Allocation totals by owner and location (`file:line function`).
+/// Allocation totals, keyed by the responsible code and its source location (`file:line function`).
 pub type AllocationSites = BTreeMap<(AllocationOwner, String), AllocationSite>;
 
-/// Runs `work` and returns the allocations made during it, by owner and location.
+/// Runs `work` and returns its heap allocations, grouped by the responsible code and its source location.
 ///
 /// # Panics
 /// If the profile cannot be written, or another profile is in progress.

@@ -1,4 +1,5 @@
-//! Helpers for benchmarking a broker-style core without a broker: files, commits and wait times.
+//! Helpers for benchmarks that run one core's I/O runtime without a broker. They create files, write and flush them,
+//! and summarize wait times.
 
 use std::future::Future;
 use std::path::Path;

@@ -18,11 +18,11 @@ const BATCHES: usize = 200;
 const ROUNDS_WARM: usize = 100;
 const ROUNDS_COUNTED: usize = 25;
 
-/// Maximum number of attempts. A periodic task may allocate during one attempt, but an allocation in the fetch path
-/// would appear in all of them.
+/// The maximum number of attempts to measure zero allocations. A periodic task may allocate during one attempt, but
+/// an allocation in the fetch path would appear in every attempt.
 const COUNTS_MAX: usize = 5;
 
-/// Response size limits that fit one batch and about a hundred batches.
+/// Two limits on the response size: the first fits one batch, and the second about a hundred batches.
 const ANSWERS: [i32; 2] = [2 * 1024, 120 * 1024];
 
 /// Builds a fetch request for `session` (ID and epoch). It requests one partition at offset `from`, or no changes to

@@ -1,4 +1,5 @@
-//! Writes each kind of report from synthetic data: a valid run, an invalid run, comparisons, a trend, a search and a versus.
+//! Writes each kind of benchmark report from synthetic data: a valid run, an invalid run, comparisons, a trend, a
+//! capacity search and a `versus` comparison.
 //!
 //! Usage: `cargo run -p perf --example sample_report -- DIR`.
 
@@ -67,7 +68,7 @@ fn main() -> anyhow::Result<()> {
     write_index(&dir)
 }
 
-/// Lists a report of each kind, and an unreadable one whose name needs escaping.
+/// Writes an index page that lists one report of each kind, and an unreadable report whose name needs escaping.
 fn write_index(dir: &Path) -> anyhow::Result<()> {
     let runs = dir.canonicalize()?.join("runs");
     let (broken, pairs) = (runs.join("50% <full> #2"), runs.join("pairs"));
@@ -88,7 +89,7 @@ fn write_index(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A search and two curves, and their comparison.
+/// Writes the sample reports of a capacity search and two load curves, and the page that compares them.
 fn write_capacity(dir: &Path) -> anyhow::Result<()> {
     let command_line = "ringlog report compare curve small-disks large-disks".to_string();
     let document = CapacityDocument::read(&report::sample_sweep::write_systems(dir)?, command_line)?;
@@ -123,7 +124,7 @@ fn write_overlay(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A month of nightly runs with an improvement, a partial run and a regression.
+/// Writes a trend report for a month of nightly runs, with an improvement, a partial run and a regression.
 fn write_trend(dir: &Path, run: &Run) -> anyhow::Result<()> {
     let nightly = |day: u64| {
         let mut report = run.document.clone();

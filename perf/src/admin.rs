@@ -15,7 +15,7 @@ use crate::exit::UsageError;
 /// Timeout for requests to the admin endpoint.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The longest response that is read.
+/// The maximum number of response bytes to read.
 const RESPONSE_BYTES_MAX: u64 = 256 << 20;
 
 /// Error returned when connecting to an admin endpoint fails.
@@ -92,7 +92,8 @@ pub fn check_health(at: &str, security: &SecurityArgs, path: &str) -> anyhow::Re
     }
 }
 
-/// The broker that an admin endpoint should belong to. A port mapping can lead to another one.
+/// The identity of the broker that an admin endpoint is expected to belong to. It is checked because a port mapping
+/// can lead to a different broker.
 #[derive(Debug)]
 pub(crate) struct BrokerIdentity {
     pub(crate) node_id: i32,
@@ -100,7 +101,7 @@ pub(crate) struct BrokerIdentity {
 }
 
 impl BrokerIdentity {
-    /// Checks the IDs in a response.
+    /// Fails unless the node ID and cluster ID from an admin response match this identity.
     pub(crate) fn verify(&self, node_id: i32, cluster_id: Option<&str>) -> anyhow::Result<()> {
         let same_cluster = cluster_id.zip(self.cluster_id.as_deref()).is_none_or(|(a, b)| a == b);
         ensure!(
@@ -120,7 +121,8 @@ pub(crate) struct AdminEndpoint {
 }
 
 impl AdminEndpoint {
-    /// If `at` begins with `https://`, `security` supplies the trusted CAs and the client certificate.
+    /// Creates a client for the endpoint at `at`. If `at` begins with `https://`, `security` supplies the trusted CAs
+    /// and the client certificate.
     pub(crate) fn new(at: &str, security: &SecurityArgs) -> anyhow::Result<Self> {
         Ok(Self {
             at: at.to_owned(),
@@ -167,7 +169,8 @@ impl AdminEndpoint {
             }
             _ => "check that this is the broker's admin.listen address",
         };
-        // An expired read timeout is reported as "resource temporarily unavailable".
+        // Translate `WouldBlock`, because an expired read timeout would otherwise be shown as "resource temporarily
+        // unavailable".
         let source = if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error };
         AdminUnreachable { at: self.at.clone(), source, advice }
     }

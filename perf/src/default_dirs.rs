@@ -14,7 +14,7 @@ use std::{fs, io};
 
 use rustix::fs::{Access, access};
 
-/// The benchmark directory. It exists in a checkout, and wherever an earlier run created one.
+/// The directory for benchmark files. It exists in a checkout, and wherever an earlier run created it.
 const LAB: &str = "perf";
 
 fn is_lab() -> bool {
@@ -32,7 +32,7 @@ pub fn user() -> PathBuf {
 pub fn report(name: &str) -> PathBuf {
     let runs = match access(".", Access::WRITE_OK) {
         _ if is_lab() => Path::new(LAB).join("runs"),
-        // Prefer the working directory, which a browser is also allowed to read.
+        // Prefer the working directory, because a browser is also allowed to read the report there.
         Ok(()) => PathBuf::from("ringlog-runs"),
         Err(_) => user().join("runs"),
     };

@@ -77,7 +77,7 @@ impl PreconditionError {
     }
 }
 
-/// A preparatory run failed, and the command exits with that run's code.
+/// The error for a failed preparatory run. The command exits with that run's exit code.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct RunFailed {

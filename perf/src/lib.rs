@@ -26,7 +26,8 @@
 //!
 //! The `sample-reports` feature adds synthetic reports for tests and the `sample_report` example.
 
-// Declared first so that its macros apply to all other modules. Unit tests keep the standard macros, which are captured.
+// Declared first, so that its printing macros apply to all other modules. Unit tests keep the standard macros, so
+// that the test harness captures their output.
 #[cfg(not(test))]
 #[macro_use]
 mod stdio;

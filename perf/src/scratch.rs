@@ -1,7 +1,8 @@
 //! Temporary data directories, and the cleanup of those that a killed benchmark left behind.
 //!
-//! A directory is deleted only if it holds the marker file that [`ScratchDir::new`] writes; its name proves nothing. The owner
-//! keeps the marker locked, which also works between containers that cannot see each other's processes.
+//! A directory is deleted only if it contains the marker file that [`ScratchDir::new`] writes, never because of its
+//! name. The benchmark that uses the directory keeps the marker locked. Such a lock also works between containers
+//! that cannot see each other's processes.
 
 use std::fs::{self, File, read_dir, read_link};
 use std::io;
@@ -27,7 +28,8 @@ impl ScratchDir {
     /// Creates a directory in `parent`, named after `role` and this process. An existing directory is never reused.
     pub(crate) fn new(parent: &Path, role: &str) -> io::Result<ScratchDir> {
         let path = default_dirs::create_unique_dir(&parent.join(format!("{role}-{}", std::process::id())))?;
-        // Lock the marker before it gets its name, or a concurrent cleanup would treat the directory as abandoned.
+        // Lock the marker file before renaming it into place, or a concurrent cleanup would treat the directory as
+        // abandoned.
         let marker = tempfile::NamedTempFile::new_in(&path)?;
         marker.as_file().lock()?;
         Ok(ScratchDir { _marker: marker.persist(path.join(MARKER))?, path })
@@ -45,14 +47,14 @@ impl Drop for ScratchDir {
     }
 }
 
-/// Deletes the scratch directories in `parent` whose owner has died, after killing the brokers that still run in them. Returns
-/// their number.
+/// Deletes the scratch directories in `parent` whose benchmark process has died, after killing any brokers that still
+/// run in them. Returns the number of such directories.
 pub(crate) fn remove_abandoned(parent: &Path) -> usize {
     let entries = read_dir(parent).into_iter().flatten().flatten();
     let abandoned: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(|dir| is_abandoned(dir)).collect();
     for dir in &abandoned {
         kill_brokers_in(dir);
-        // The next run tries again.
+        // Ignore a failure, because the next run tries again.
         let _ = fs::remove_dir_all(dir);
     }
     abandoned.len()
@@ -72,7 +74,7 @@ fn kill_brokers_in(dir: &Path) {
         let inside = read_link(process.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(&dir));
         let reads = read_link(process.path().join("fd/0")).is_ok_and(|input| input != Path::new("/dev/null"));
         if let Some(pid) = pid.filter(|_| inside && !reads) {
-            // It may have exited already.
+            // Ignore errors, because the process may have exited already.
             let _ = kill_process(pid, Signal::KILL);
         }
     }

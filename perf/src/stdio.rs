@@ -43,7 +43,7 @@ pub(crate) fn write_diagnostic(text: Arguments<'_>) {
 }
 
 fn is_disconnected(error: &io::Error) -> bool {
-    // `isatty` fails on a terminal that has hung up.
+    // Check for a character device instead of calling `isatty`, which fails on a terminal that has hung up.
     let is_device =
         || fstat(io::stdout()).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_char_device());
     match Errno::from_io_error(error) {

@@ -10,7 +10,8 @@ use signal_hook::iterator::Signals;
 
 use crate::exit;
 
-/// Signals this close together count as one: `timeout` sends two, and so does an init that signals a process group.
+/// Signals within this time count as one, because `timeout`, and an init process that signals a process group,
+/// deliver the signal twice.
 const DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// Returns a flag that the first SIGINT or SIGTERM sets. Another one, at least a second later, ends the process.

@@ -57,8 +57,8 @@ impl CgroupStats {
         stats
     }
 
-    /// Adds the throttling of one cgroup level. Each level counts only the throttling that its own quota caused,
-    /// while the periods of all levels run concurrently.
+    /// Adds the throttling counters of one level of the cgroup hierarchy. Throttling is summed, because each level
+    /// counts only what its own quota caused. Periods are not summed, because those of all levels run concurrently.
     fn add_throttling(&mut self, cpu_stat: &str) {
         for (name, value) in cpu_stat.lines().filter_map(|line| line.split_once(' ')) {
             let value: u64 = value.parse().unwrap_or(0);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn v2_takes_the_lowest_limits_and_the_throttling_of_each_level_once() {
+    fn v2_uses_the_lowest_limits_and_counts_each_levels_throttling_once() {
         let mounts = "29 22 0:26 / /cg rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n".repeat(2);
         let files = [
             ("/cg/memory.max", "max"),

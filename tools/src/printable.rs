@@ -18,7 +18,8 @@ pub(crate) fn printable(text: &str) -> String {
     replace(text, |c| c.escape_default().to_string())
 }
 
-/// The value as compact JSON. `serde_json` escapes only the control characters below U+0020.
+/// Returns `value` as compact JSON that is safe for a terminal. Extra escaping is needed, because `serde_json`
+/// escapes only the control characters below U+0020.
 pub(crate) fn printable_json(value: &serde_json::Value) -> String {
     replace(&value.to_string(), |c| format!("\\u{:04x}", u32::from(c)))
 }

@@ -24,7 +24,7 @@ pub(crate) fn is_ca(der: &CertificateDer<'_>) -> bool {
     let Ok(certificate) = parse(der) else { return false };
     let fields = certificate.tbs_certificate();
     if fields.version() == Version::V1 {
-        // Version 1 has no extensions, so only a root can be recognised as a CA.
+        // X.509 v1 has no extensions that could mark a CA, so only a self-issued root certificate counts as a CA.
         return is_self_issued(&certificate);
     }
     let (Ok(constraints), Ok(usage)) =
@@ -73,8 +73,8 @@ pub(crate) fn check_peer_usage(certificate: &Certificate, purpose: ObjectIdentif
     }
 }
 
-/// Whether the common name identifies `host`. As in Java, it counts only if there is no DNS name in subjectAltName, and never for
-/// an IP address.
+/// Returns whether the certificate's common name matches `host`. As in Java, the common name is used only if
+/// subjectAltName has no DNS name, and it never matches an IP address.
 pub(crate) fn common_name_matches(certificate: &Certificate, host: &ServerName<'_>) -> bool {
     let fields = certificate.tbs_certificate();
     let (ServerName::DnsName(host), Ok(alternatives), Ok(Some(name))) =

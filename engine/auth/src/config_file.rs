@@ -1,6 +1,6 @@
 //! Reads properties, JAAS and secret files for the broker and the tools.
 //!
-//! Every error begins with the path. None quotes the file, which may hold secrets.
+//! Every error message begins with the file's path. No message quotes the file's contents, which may hold secrets.
 
 use std::borrow::Cow;
 use std::io::Read;
@@ -9,7 +9,8 @@ use std::path::Path;
 use encoding_rs::{Encoding, UTF_8, mem::decode_latin1};
 use java_properties::PropertiesIter;
 
-/// Far above any real configuration. It stops a wrong path, such as a segment's, from filling memory.
+/// The maximum file size, which is far above that of any real configuration. It keeps a mistaken path, such as a log
+/// segment's, from filling memory.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads a text file in UTF-8, UTF-16 with a byte-order mark, or Latin-1.
@@ -67,7 +68,8 @@ pub fn parse_properties(path: &Path, text: &str) -> Result<Vec<(String, String)>
     Ok(entries)
 }
 
-/// Java writes a character above U+FFFF as two `\u` escapes, which `java_properties` rejects.
+/// Replaces each pair of `\u` surrogate escapes with the character that it encodes. Java writes characters above
+/// U+FFFF that way, and `java_properties` rejects such escapes.
 fn decode_surrogate_pairs(mut rest: &str) -> String {
     let mut decoded = String::with_capacity(rest.len());
     while let Some(at) = rest.find('\\') {
@@ -103,7 +105,8 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, &'static str> {
     } else {
         return Err("mixes UTF-8 with another encoding");
     };
-    // Such a file would parse as properties with unknown names, and all its settings would be ignored.
+    // Reject text with NUL characters. It would parse as properties with unknown names, and all its settings would be
+    // ignored.
     if text.trim_end_matches('\0').contains('\0') {
         return Err("is binary, UTF-32, or UTF-16 without a byte-order mark");
     }

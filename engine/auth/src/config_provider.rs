@@ -1,6 +1,6 @@
-//! The placeholders of Kafka's config providers (KIP-421), `${ALIAS:REFERENCE}`, for the broker and the tools.
+//! Parses the `${ALIAS:REFERENCE}` placeholders of Kafka's config providers (KIP-421), for the broker and the tools.
 //!
-//! This module finds placeholders and says where their values are. The caller reads them.
+//! This module finds the placeholders and returns the location of each value. The caller reads the value from there.
 
 use std::path::{Path, PathBuf};
 
@@ -20,14 +20,14 @@ pub enum ConfigProvider {
 pub enum ValueLocation<'a> {
     /// In this environment variable.
     Variable(&'a str),
-    /// In this file, without the trailing line break.
+    /// The value is the contents of this file, without the trailing line break.
     File(PathBuf),
     /// In this properties file, under this key.
     Property(PathBuf, &'a str),
 }
 
 impl ConfigProvider {
-    /// The provider for an alias that needs no declaration.
+    /// Returns the provider for a built-in alias, such as `env`, which can be used without being declared.
     #[must_use]
     pub fn from_alias(alias: &str) -> Option<ConfigProvider> {
         match alias {
@@ -64,7 +64,8 @@ impl ConfigProvider {
     }
 }
 
-/// Replaces each `${TEXT}` by `look_up(TEXT)`, or keeps it if that is `None`. Replacements are not expanded again.
+/// Replaces each `${TEXT}` with the result of `look_up(TEXT)`. A placeholder stays unchanged if the result is `None`.
+/// Replacements are not expanded again.
 ///
 /// # Errors
 /// The first error of `look_up`.

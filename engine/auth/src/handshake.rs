@@ -75,8 +75,8 @@ impl Handshake {
             // Also pass a partial record to rustls, so that non-TLS traffic is rejected immediately.
             let end = if is_partial { self.heard.len() } else { self.shown };
             let (discard, waits) = self.side.step(&mut self.heard[..end], out);
-            // Take only the pending alert. Any further call would make rustls look for the bytes that caused the
-            // error.
+            // After an error, step rustls only until it has written its alert. Any further step would make rustls
+            // look for the bytes that caused the error.
             while waits.is_err() && self.side.state().wants_write() {
                 drop(self.side.step(&mut [], out));
             }
@@ -147,7 +147,9 @@ impl Side {
     }
 }
 
-/// rustls sends `certificate_required` in TLS 1.2 too, which does not define that alert. Only TLS 1.2 sends it unencrypted.
+/// Replaces a TLS 1.2 `certificate_required` alert at the end of `out` with `bad_certificate`. rustls sends the
+/// former although TLS 1.2 does not define it. TLS 1.3 alerts are encrypted at this point, so they do not match and
+/// stay unchanged.
 fn correct_tls12_alert(out: &mut [u8]) {
     // The record header of an alert, followed by the level "fatal".
     if let [.., 21, 3, 3, 0, 2, 2, description] = out {

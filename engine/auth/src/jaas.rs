@@ -26,7 +26,8 @@ impl LoginModule {
         LoginModule::take(&mut Tokens(text))
     }
 
-    /// Finds the first of several entries that has this class, given without its package.
+    /// Returns the first JAAS entry in `text` whose login module is `class`. The class name is given without its
+    /// package.
     ///
     /// # Errors
     /// A syntax error in that entry or an earlier one.
@@ -41,7 +42,7 @@ impl LoginModule {
         Ok(None)
     }
 
-    /// The names and entries of the sections of a JAAS file: `SECTION { ENTRY … };`.
+    /// Parses a JAAS file into the name and entries of each section. A section has the form `SECTION { ENTRY … };`.
     ///
     /// # Errors
     /// A syntax error.

@@ -4,7 +4,8 @@ use std::fmt::Write;
 
 use fancy_regex::{Regex, RegexBuilder};
 
-/// The most backtracking steps for one match, which runs on a core during a TLS handshake.
+/// The maximum number of backtracking steps per match. Matching runs on a broker core during a TLS handshake, so its
+/// time must be bounded.
 const BACKTRACK_STEPS_MAX: usize = 100_000;
 
 /// Java's POSIX classes (`\p{Alnum}`), which match ASCII only.
@@ -36,8 +37,8 @@ impl JavaRegex {
         self.0.is_match(text).unwrap_or(false)
     }
 
-    /// The replacement with the matched groups filled in; `None` if the text does not match.
-    /// Fails at the backtracking limit.
+    /// Matches `text`, and returns `replacement` with the captured groups filled in. Returns `None` if the text does
+    /// not match, and an error if matching reaches the backtracking limit.
     pub(crate) fn rewrite(
         &self,
         text: &str,
@@ -51,7 +52,8 @@ impl JavaRegex {
     }
 }
 
-/// Rewrites the constructs that Rust's syntax lacks or reads differently.
+/// Translates a Java pattern to Rust's regex syntax, by rewriting the constructs that Rust lacks or interprets
+/// differently.
 fn translate(pattern: &str) -> String {
     let (mut out, mut rest) = (String::new(), pattern);
     let mut is_unicode = false;
@@ -66,7 +68,8 @@ fn translate(pattern: &str) -> String {
         } else if let Some((escape, after)) = split_class_escape(rest) {
             out.push_str(ascii_class(escape).filter(|_| !is_unicode).as_deref().unwrap_or(escape));
             rest = after;
-            // A class cannot start a range, so Java reads the hyphen in `[\w-.]` as a literal.
+            // A character class cannot start a range, so Java treats the hyphen in `[\w-.]` as a literal. Escape that
+            // hyphen for Rust.
             if let Some(after) = after.strip_prefix('-') {
                 push_literal(&mut out, '-');
                 rest = after;
@@ -100,7 +103,8 @@ fn split_class_escape(text: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// The class for an escape that matches only ASCII in Java. Rust's Unicode reading would accept names that Kafka rejects.
+/// Returns the ASCII character class for an escape such as `\w`, which matches only ASCII in Java. In Rust the escape
+/// would also match Unicode, and accept names that Kafka rejects.
 fn ascii_class(escape: &str) -> Option<String> {
     let letter = escape.as_bytes()[1];
     let name = match letter.to_ascii_lowercase() {

@@ -1,7 +1,7 @@
 //! A reader for Java's JKS key store format, which many installations still use.
 //!
 //! A file consists of a magic number, the entries and a digest of all preceding bytes. Private keys are encrypted
-//! with a key stream derived from their password. The format requires SHA-1 for both.
+//! with a key stream derived from their password. The format requires SHA-1 for both the digest and the key stream.
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 use rustls::pki_types::CertificateDer;

@@ -1,4 +1,5 @@
-//! The Java system properties in `KAFKA_OPTS`, which name the JAAS file and fill in its placeholders.
+//! Parses the Java system properties in `KAFKA_OPTS`. They give the path of the JAAS file and the values of its
+//! placeholders.
 
 use std::collections::BTreeMap;
 use std::path::Path;

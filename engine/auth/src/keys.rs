@@ -259,8 +259,9 @@ fn decrypted(encrypted: &[u8], password: &str) -> Result<Vec<u8>, KeyError> {
             Err(_) => Err(KeyError::PasswordOrDamage),
         };
     }
-    // Only the PKCS12 library supports the PKCS12 schemes, so wrap the key in a key store. For years, Java could read
-    // only such keys (`-v1 PBE-SHA1-3DES`).
+    // Keys made with `-v1 PBE-SHA1-3DES`, for years the only kind that Java could read, use a PKCS12 encryption
+    // scheme. Only the PKCS12 library supports those schemes, so wrap the key in a key store for that library to
+    // open.
     const DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.1");
     const SHROUDED_KEY: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.12.10.1.2");
     if encrypted.len() > KEY_BYTES_MAX {

@@ -1,4 +1,5 @@
-//! Verifies a broker's own certificate before use. Otherwise only its peers would log why their handshakes fail.
+//! Verifies a broker's own certificate before the broker uses it. Without this check, only the broker's peers would
+//! log why their handshakes fail.
 
 use std::net::Ipv4Addr;
 
@@ -48,20 +49,22 @@ impl From<Error> for CertificateDefect {
     }
 }
 
-/// Checks a certificate that is shown to clients. Their trust stores are unknown, so its issuer is not checked.
+/// Checks a certificate that the broker presents to clients. The issuer is not checked, because the clients' trust
+/// stores are unknown.
 ///
 /// # Errors
-/// The certificate is outside its validity period or is not for servers.
+/// The certificate is outside its validity period or does not allow server authentication.
 pub fn check_for_clients(identity: &Identity, now: UnixTime) -> Result<(), CertificateDefect> {
     let certificate = parse(identity.chain.first().ok_or(Error::NoCertificatesPresented)?)?;
     check_validity(&certificate, now)?;
     if allows_purpose(&certificate, SERVER_AUTH) { Ok(()) } else { Err(CertificateDefect::Usage) }
 }
 
-/// Checks a certificate in both TLS roles, as a broker with the same trust store would.
+/// Checks that another broker with the same trust store would accept this certificate, both from a TLS client and
+/// from a TLS server.
 ///
 /// # Errors
-/// Such a broker would reject it.
+/// The other broker would reject the certificate.
 pub fn check_for_brokers(
     identity: &Identity,
     side: &ServerTlsOptions,
@@ -69,7 +72,8 @@ pub fn check_for_brokers(
 ) -> Result<(), CertificateDefect> {
     let (own, intermediates) = identity.chain.split_first().ok_or(Error::NoCertificatesPresented)?;
     let certificate = parse(own)?;
-    // Brokers that trust each other's certificates individually need not list their own.
+    // Without a CA, brokers trust each other's certificates individually, and a broker's trust store need not list
+    // its own certificate. Check only the validity period in that case.
     if is_self_issued(&certificate) || !side.trusted.iter().any(is_ca) {
         return Ok(check_validity(&certificate, now)?);
     }

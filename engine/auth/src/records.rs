@@ -32,7 +32,8 @@ const PLAIN_BYTES_MAX: usize = 16 * 1024;
 /// The maximum size of a record on the wire, in bytes.
 pub const RECORD_BYTES_MAX: usize = HEAD_BYTES + PLAIN_BYTES_MAX + 256;
 
-/// Smaller pieces are copied into a shared record, because separate records would cost both peers more than the copy.
+/// Adjacent plaintext slices below this size are copied into one TLS record, because separate records would cost both
+/// peers more than the copy.
 const ALONE_BYTES_MIN: usize = 1024;
 
 /// The maximum number of consecutive records without application data.
@@ -51,7 +52,7 @@ const KEY_UPDATE: u8 = 24;
 const WARNING: u8 = 1;
 const FATAL: u8 = 2;
 
-/// The remaining rustls connection state, which derives new keys for key updates.
+/// The part of the rustls connection that is kept after the handshake, to derive new keys for key updates.
 pub(crate) enum KeyUpdater {
     Server(KernelConnection<ServerConnectionData>),
     Client(KernelConnection<ClientConnectionData>),
@@ -105,7 +106,7 @@ pub struct Records {
     sends: Key,
     /// The number of records that the cipher allows per key.
     pub(crate) sent_max: u64,
-    /// Whether the peer has requested a key update that is not yet sent.
+    /// Whether the peer has requested a key update that this side has not sent yet.
     owes_update: bool,
     sent_closing_alert: bool,
     receives: Key,
@@ -218,7 +219,8 @@ impl Records {
     }
 
     fn renew_if_due(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
-        // Reserve the key's last record for the KeyUpdate message or the closing alert.
+        // Renew the key while it can still encrypt one record, which is needed for the KeyUpdate message or the
+        // closing alert.
         if !std::mem::take(&mut self.owes_update) && self.sends.number < self.sent_max - 1 {
             return Ok(());
         }
@@ -376,7 +378,8 @@ impl Records {
             let bytes = u32::from_be_bytes([0, *high, *middle, *low]) as usize;
             let is_ticket = *kind == NEW_SESSION_TICKET && matches!(self.renewal, KeyUpdater::Client(_));
             match behind {
-                // A KeyUpdate must be the last data under the old key.
+                // Accept a KeyUpdate only if nothing follows it in the record, because later data must use the new
+                // key.
                 [asks @ (0 | 1)] if (*kind, bytes) == (KEY_UPDATE, 1) => {
                     self.owes_update |= *asks == 1;
                     self.receives = Key::new(either!(&mut self.renewal, update_rx_secret)?)?;

@@ -107,8 +107,8 @@ impl Credential {
         }
     }
 
-    /// Returns a dummy credential that matches no password. It is stable for each name, so a client cannot tell
-    /// whether a user exists. `secret` must be known only to the broker.
+    /// Returns a dummy credential that matches no password. The same user name always gets the same credential, so a
+    /// client cannot detect whether the user exists. `secret` must be known only to the broker.
     #[must_use]
     pub fn for_unknown_user(hash: Hash, secret: &[u8], user: &str) -> Credential {
         let mut salt = hash.sign(secret, user.as_bytes());
@@ -263,8 +263,8 @@ impl Exchange {
         let mut attributes = without_proof.split(',');
         let binding = decoded(attribute(attributes.next(), "c")?)?;
         let nonce = attribute(attributes.next(), "r")?;
-        // librdkafka before 2.6.1 repeats its own part of the nonce. That is safe to accept, because the broker's
-        // part is still included and signed.
+        // librdkafka before 2.6.1 sends the client's part of the nonce twice. That is safe to accept, because the
+        // broker's part is still included and signed.
         let is_ours = nonce.strip_suffix(&self.nonce).is_some_and(|before| self.nonce.starts_with(before));
         if binding != self.header.as_bytes() || !is_ours {
             return Err(ScramError::Malformed);
@@ -334,7 +334,8 @@ impl Client {
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
             return Err(ScramError::Malformed);
         }
-        // Kafka allows at most 16,384 iterations, but other servers use more. A million take about a second.
+        // Kafka allows at most 16,384 iterations, but other servers use more. Accept up to a million, which take
+        // about a second to compute.
         if !(1..=1_000_000).contains(&iterations) {
             return Err(ScramError::Iterations(iterations));
         }

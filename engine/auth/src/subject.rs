@@ -165,7 +165,8 @@ impl MappingRules {
     pub fn apply(&self, name: &str) -> Option<String> {
         for rule in &self.0 {
             let Rule::Rewrite { pattern, replacement, case } = rule else { return Some(name.to_owned()) };
-            // An undecided rule rejects the client, because a later rule could give it another principal.
+            // If a rule reaches the backtracking limit, reject the client. Falling through to a later rule could give
+            // the client the wrong principal.
             if let Some(found) = pattern.rewrite(name, replacement).ok()? {
                 return Some(match case {
                     Case::Kept => found,

@@ -96,7 +96,7 @@ pub struct ServerTlsOptions {
     pub ciphers: Ciphers,
 }
 
-/// The CAs of a trust store; `None` if it holds only other certificates.
+/// Returns the CA certificates of a trust store, or `None` if the store holds only non-CA certificates.
 fn authorities(trusted: &[CertificateDer<'static>]) -> Result<Option<Arc<RootCertStore>>, TlsError> {
     if trusted.is_empty() {
         return Err(TlsError::Trust("the trust store is empty".to_owned()));
@@ -106,8 +106,9 @@ fn authorities(trusted: &[CertificateDer<'static>]) -> Result<Option<Arc<RootCer
     Ok((!roots.is_empty()).then(|| Arc::new(roots)))
 }
 
-/// Whether a trust store entry is safe as a trust anchor for connections to `host`, in a library that treats every entry as a CA.
-/// The host's own certificate qualifies, because its key can already act as that host.
+/// Returns whether a trust store entry is safe to pass to a TLS library that treats every entry as a CA, for
+/// connections to `host`. A real CA is safe. So is the host's own certificate, because its key can already act as
+/// that host.
 #[must_use]
 pub fn is_anchor_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
     let parsed = ParsedCertificate::try_from(certificate).ok().zip(ServerName::try_from(host).ok());
@@ -147,8 +148,9 @@ fn known(
     }
 }
 
-/// Pairs a key with its certificate chain after checking that they match. rustls's own check rejects X.509 v1
-/// certificates, which `openssl x509 -req` creates and Kafka clients accept. Trusting them is left to the peer.
+/// Pairs a private key with its certificate chain after checking that they match. The check in rustls is not used
+/// because it rejects X.509 v1 certificates, which `openssl x509 -req` creates and Kafka clients accept. The peer
+/// decides whether to trust such a certificate.
 fn certified(identity: &Identity, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
     let key = provider.key_provider.load_private_key(identity.key.clone_key());
     let key = key.map_err(|error| TlsError::Key(error.to_string()))?;
@@ -200,8 +202,8 @@ impl ServerTlsOptions {
         // The `records` module needs the traffic keys.
         config.enable_secret_extraction = true;
         if self.client_auth != ClientAuth::None {
-            // Disable resumption. A resumed session presents no certificate, so one that has since expired would
-            // still be accepted.
+            // Disable session resumption. A client presents no certificate when it resumes a session, so it would be
+            // accepted even after its certificate has expired.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }

@@ -1,9 +1,10 @@
 //! Validates signed tokens (JWT, RFC 7519) against an issuer's public keys (JWKS, RFC 7517).
 //!
-//! Each key accepts only the algorithms of its type, so a token cannot select `none` or have a public key used as an HMAC secret.
+//! Each key accepts only the algorithms of its key type. A forged token therefore cannot select the `none` algorithm,
+//! or make the verifier use a public key as an HMAC secret.
 //!
-//! `jsonwebtoken` verifies the signatures. Its `decode` function is not used, because it rejects ES512, which Kafka accepts, and
-//! checks `exp` and `nbf` against the system clock instead of the engine's.
+//! `jsonwebtoken` verifies the signatures. Its `decode` function is not used, because it rejects ES512, which Kafka
+//! accepts, and checks `exp` and `nbf` against the system clock instead of the engine's.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +56,8 @@ struct Key {
 enum Material {
     /// A key and the algorithms that it may be used with.
     Standard(DecodingKey, &'static [Algorithm]),
-    /// An uncompressed point for ES512, which `jsonwebtoken` does not implement.
+    /// A P-521 public key as an uncompressed curve point. It verifies ES512 signatures, which `jsonwebtoken` does not
+    /// implement.
     P521(Vec<u8>),
 }
 

@@ -1,6 +1,7 @@
-//! Certificate verifiers that extend webpki with what Java accepts:
+//! Certificate verifiers that extend webpki to accept the following cases, as Java does:
 //!
-//! - A certificate that is itself in the trust store. Only CA certificates vouch for others.
+//! - A certificate that is itself in the trust store. Only a CA certificate is also trusted as the issuer of other
+//!   certificates.
 //! - A version 1 or `CA:TRUE` peer certificate whose direct issuer is in the trust store.
 //! - A host name in the common name, or no host name verification at all.
 
@@ -32,7 +33,8 @@ pub(crate) struct ExtraTrust {
 }
 
 impl ExtraTrust {
-    /// Verifies a certificate that webpki would not accept. Returns `false` if the decision is left to webpki.
+    /// Verifies a directly trusted, X.509 v1 or `CA:TRUE` certificate, which webpki would not accept. Returns
+    /// `Ok(false)` for any other certificate, which the caller must pass to webpki.
     fn verify(
         &self,
         der: &CertificateDer<'_>,
@@ -51,8 +53,8 @@ impl ExtraTrust {
         check_validity(&certificate, now).map(|()| true)
     }
 
-    /// Whether a verified certificate names `host` in its common name. webpki does not apply name constraints to that field, so
-    /// it does not count below a CA that has any.
+    /// Returns whether the common name of a verified certificate matches `host`. Always false if a CA in the chain
+    /// has name constraints, because webpki does not apply them to the common name.
     fn accepts_common_name(
         &self,
         own: &CertificateDer<'_>,
@@ -75,7 +77,7 @@ impl ExtraTrust {
 
 /// Verifies a broker's certificate on the client side.
 pub(crate) struct BrokerCertVerifier {
-    /// `None` if the trust store holds no CA.
+    /// The webpki verifier for certificates issued by a trusted CA, or `None` if the trust store holds no CA.
     pub(crate) by_authority: Option<Arc<dyn ServerCertVerifier>>,
     pub(crate) known: ExtraTrust,
     /// Whether to verify the broker's host name (`ssl.endpoint.identification.algorithm`).
@@ -108,7 +110,7 @@ impl ServerCertVerifier for BrokerCertVerifier {
             Err(CertificateError::NotValidForName.into())
         };
         match result {
-            // The name is checked last, so the chain is valid.
+            // The host name is checked last, so a name error means that the certificate chain itself is valid.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if !self.checks_names
@@ -149,10 +151,10 @@ impl ServerCertVerifier for BrokerCertVerifier {
 
 /// Verifies a client's certificate on the broker side.
 pub(crate) struct ClientVerifier {
-    /// `None` if the trust store holds no CA.
+    /// The webpki verifier for certificates issued by a trusted CA, or `None` if the trust store holds no CA.
     pub(crate) by_authority: Option<Arc<dyn ClientCertVerifier>>,
     pub(crate) is_mandatory: bool,
-    /// Subjects of all trust store entries. Clients select their certificate by them.
+    /// The subject names of all trust store entries. Clients use this list to choose which certificate to present.
     pub(crate) subjects: Vec<DistinguishedName>,
     pub(crate) known: ExtraTrust,
 }

@@ -23,9 +23,10 @@ pub(crate) struct V1Certificate(Certificate);
 /// The trusted CAs that may sign v1 certificates, and the revocation lists.
 #[derive(Debug)]
 pub(crate) struct Issuers {
-    /// Excludes CAs with name constraints, because this module does not enforce them.
+    /// The trusted CAs, except those with name constraints, which this module does not enforce.
     authorities: Vec<Certificate>,
-    /// The revocation lists, or `None` if one is unreadable and might therefore revoke any certificate.
+    /// The revocation lists, or `None` if any list is unreadable. An unreadable list might revoke any certificate, so
+    /// all are then rejected.
     revoked: Option<Vec<TbsCertList>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -80,10 +81,12 @@ impl Issuers {
     /// Checks that one of the trusted CAs signed the certificate.
     pub(crate) fn check_issuer(&self, certificate: &Certificate) -> Result<(), Error> {
         let signed = certificate.tbs_certificate();
-        // Verify the re-encoded fields, so that only signed data is trusted.
+        // Verify the signature over a re-encoding of the parsed fields, so that every field that is used later is
+        // known to be signed.
         let message = signed.to_der().map_err(|_| CertificateError::BadEncoding)?;
         let signature = certificate.signature().as_bytes().ok_or(CertificateError::BadEncoding)?;
-        // The signature algorithm appears twice and only one copy is signed, so they must match (RFC 5280, 4.1.1.2).
+        // A certificate names its signature algorithm twice, and only one copy is signed. The two copies must
+        // therefore match (RFC 5280, 4.1.1.2).
         let named =
             contents(signed.signature()).filter(|_| signed.signature() == certificate.signature_algorithm());
         let named = named.ok_or(CertificateError::BadEncoding)?;
@@ -136,7 +139,7 @@ impl Issuers {
 )]
 struct UntrustedV1Issuer;
 
-/// rustls prints this error with `Debug`.
+/// Implemented by hand to be readable, because rustls prints this error with `Debug`.
 impl std::fmt::Debug for UntrustedV1Issuer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{self}")

@@ -1,12 +1,14 @@
-//! Rare and legal ways through the engine, made usual: each at one named site.
+//! Lets the simulator force the engine onto rare but valid code paths, so that tests cover them.
 //!
-//! What hardly ever happens is hardly ever tested: a checkpoint right behind another, a journal file left
-//! half empty, a page that is not in the cache. At each [`Site`] the engine may go the rare way at any time
-//! and everything that it promises still holds. With the feature `buggify` the simulator says when, from its
-//! seed ([`decide`]): no chance is drawn here. Without the feature, and in every build without debug assertions,
-//! [`buggify`] is the constant `false`, and a site compiles to nothing. The idea, and the word, are FoundationDB's.
+//! Some situations hardly ever occur on their own: two checkpoints in a row, a journal file that is left half empty,
+//! or a page that is missing from the cache. At each [`Site`], the engine may take such a path at any time without
+//! breaking its guarantees.
+//!
+//! With the `buggify` feature, the simulator installs a hook ([`decide`]) that makes each choice from its seed. This
+//! module uses no randomness itself. Without that feature or without debug assertions, [`buggify`] is the constant
+//! `false` and the sites compile to nothing. The technique and its name come from FoundationDB.
 
-/// Whether this build includes buggify sites. Only the simulator activates them.
+/// Whether this build can force rare code paths at each [`Site`]. Only the simulator does so.
 pub const HAS_SITES: bool = cfg!(all(feature = "buggify", debug_assertions));
 
 macro_rules! sites {
@@ -25,7 +27,7 @@ macro_rules! sites {
 }
 
 sites! {
-    /// A batch starts a new journal frame although the open frame has space.
+    /// A batch starts a new journal frame although the frame that is being filled still has space.
     FrameAlone,
     /// A batch that qualifies for a direct write to its segment goes through the journal.
     NoExtent,
@@ -35,7 +37,7 @@ sites! {
     JournalFull,
     /// Another journal file is prepared before the existing ones are half used.
     JournalAhead,
-    /// The relaxed lane is flushed on the next tick.
+    /// The journal files of relaxed topics are flushed on the next tick.
     FlushRelaxed,
     /// Acknowledged batches are evicted from memory as soon as they are written to their segment.
     EvictTails,
@@ -43,7 +45,7 @@ sites! {
     WriteAtOnce,
     /// Segment space is not preallocated.
     NothingAhead,
-    /// Written segments are flushed before another file is opened.
+    /// Segment files with unflushed writes are flushed before another file is opened.
     FlushWritten,
     /// Segments and directories are flushed individually, however many there are.
     FlushEach,
@@ -51,7 +53,7 @@ sites! {
     CloseIdle,
     /// A checkpoint is due immediately.
     CheckpointAtOnce,
-    /// A checkpoint yields after each partition that it captures.
+    /// A checkpoint yields to other tasks after it captures the state of each partition.
     CapturePauses,
     /// A new segment does not reuse a recycled file.
     FreePoolEmpty,
@@ -69,7 +71,7 @@ sites! {
     SlowDisk,
     /// A read starts with the smallest possible size.
     ReadLittle,
-    /// A read uses neither the position of an earlier read nor the offset index.
+    /// A read seeks without hints: it uses neither the file position of an earlier read nor the offset index.
     NoHint,
     /// A group timer fires late.
     TimerLate,
@@ -77,13 +79,15 @@ sites! {
     ForgetEntries,
     /// A new metadata log file is started before the current one is full.
     MetadataLogFull,
-    /// A new transactional ID starts a few producer epochs before they are exhausted.
+    /// A new transactional ID starts with a producer epoch just below the maximum, so that its epochs are soon
+    /// exhausted.
     HighProducerEpoch,
-    /// A segment write is deferred although the disk is idle or the batches are tiny.
+    /// The copy of batches from the journal to their segment is deferred, although the disk is idle or the batches
+    /// are tiny.
     DeferCopy,
-    /// Backfill waits for the next tick.
+    /// Backfill, which copies deferred batches from the journal to their segments, waits for the next tick.
     HoldBackfill,
-    /// The map of a journal file is evicted after one use.
+    /// The map that locates the batches in a journal file is evicted from its cache after one use.
     DropMaps,
 }
 

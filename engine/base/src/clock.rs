@@ -1,9 +1,9 @@
 //! Protects time-based deletion against forward jumps of the wall clock.
 //!
 //! A broker that trusted a clock wrongly set a day ahead would delete a day of records. The wall clock is therefore
-//! compared with the monotonic clock. If it gains more than [`JUMP_MS`], it has *jumped*, and the jump is *held*:
-//! retention and expiry use the time as it would be without the jump. The hold ends when an operator accepts the new
-//! time, the clock is corrected, or it stays stable for [`STEADY`].
+//! compared with the monotonic clock. If the wall clock gains more than [`JUMP_MS`], it has *jumped*. The jump is
+//! then ignored (`held`): retention and expiry use the time as it would be without the jump. This lasts until an
+//! operator accepts the new time, the clock is corrected, or the clock stays stable for [`STEADY`].
 //!
 //! | Situation | Trusted time |
 //! |---|---|
@@ -16,7 +16,7 @@
 //! | Startup with an unsynchronized clock | The clock if it advanced by at most an hour, otherwise the persisted time |
 //! | Startup with a clock that was never set | The clock; once it is set, the rows above apply |
 //! | The clock becomes synchronized after a startup that used the persisted time | The clock |
-//! | Startup while a jump was held | The persisted time, since a restart does not accept a jump |
+//! | Startup while a jump was being ignored | The persisted time, since a restart does not accept a jump |
 
 use std::time::Duration;
 
@@ -70,22 +70,24 @@ pub struct ClockReport {
     pub steady_in_ms: u64,
 }
 
-/// A state machine that derives the trusted time from the wall clock and the monotonic clock.
+/// A state machine that derives the trusted time, which retention and expiry use, from the wall clock and the
+/// monotonic clock.
 ///
-/// The trusted time is never more than [`JUMP_MS`] ahead of the monotonic clock plus the last clock offset that was
-/// accepted or stable for [`STEADY`].
+/// The guard remembers the last offset between the two clocks that was accepted or stayed stable for [`STEADY`]. The
+/// trusted time is never more than [`JUMP_MS`] ahead of the monotonic clock plus that offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClockGuard {
     /// The trusted offset of the wall clock from the monotonic clock, in milliseconds.
     anchor: i64,
-    /// The offset at which the wall clock has been stable.
+    /// The offset of the wall clock from the monotonic clock, in milliseconds, which has been stable from `since`
+    /// until now.
     distance: i64,
     /// When the wall clock settled at `distance`.
     since: Instant,
     /// The total time in system suspend, which the monotonic clock excludes.
     asleep: Duration,
     held: bool,
-    /// Whether the broker's downtime is known only from an unsynchronized wall clock.
+    /// Whether the broker's downtime is unverified, because the wall clock was not synchronized at startup.
     doubts_downtime: bool,
 }
 
@@ -141,8 +143,8 @@ impl ClockGuard {
         self.held && self.doubts_downtime
     }
 
-    /// Reports that the wall clock is now synchronized. This accepts a jump only if it came from unverified downtime.
-    /// Returns whether a jump was accepted.
+    /// Reports that the wall clock is now synchronized. If the clock was distrusted only because the broker's
+    /// downtime could not be verified, it is trusted again and the result is true. Any other jump is still ignored.
     pub fn synchronised(&mut self, now: Now) -> bool {
         self.waits_for_synchronisation() && self.accept(now)
     }
@@ -274,7 +276,8 @@ mod tests {
         assert_eq!(clock.trusted_wall_time(at(HOUR, -5 * DAY)), at(HOUR, -5 * DAY).wall);
         assert_eq!(observe(&mut clock, at(2 * HOUR, 0)), None);
         assert_eq!(clock.trusted_wall_time(at(2 * HOUR, 0)), at(2 * HOUR, 0).wall);
-        // After a stable day, the earlier time is the new baseline, so correcting the clock counts as a jump.
+        // Once the clock has been five days slow for a whole day, the slow time is trusted. Correcting the clock then
+        // counts as a forward jump.
         for hour in 3..=28 {
             observe(&mut clock, at(hour * HOUR, -5 * DAY));
         }
@@ -317,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn clock_synchronization_accepts_downtime_but_not_other_jumps() {
+    fn clock_synchronization_accepts_a_jump_only_if_it_came_from_downtime() {
         let before = |held| Some(PersistedTime { believed: WallMs(T0), held });
         for (remembered, first, ends) in [
             (before(false), 9 * DAY, true),
@@ -383,8 +386,8 @@ mod tests {
         fn trusted_time_runs_ahead_by_at_most_an_hour(events in prop::collection::vec(event(), 1..80)) {
             let (mut passed, mut ahead) = (0, 0);
             let mut clock = guard();
-            // The model: `bound` is the highest trusted clock offset, and the clock has been stable at `kept` since
-            // `since`.
+            // The reference model: `bound` is the highest clock offset that may be trusted. `kept` is the offset at
+            // which the wall clock has been stable, and `since` is when that began.
             let mut bound = 0;
             let (mut kept, mut since) = (0, 0);
             for event in events {

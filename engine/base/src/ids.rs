@@ -35,8 +35,8 @@ impl fmt::Display for PartitionKey {
     }
 }
 
-/// A record's position in its partition, starting at 0. An offset is never reused once it has been exposed outside
-/// the process.
+/// A record's position in its partition, starting at 0. Once an offset has been exposed outside the process, it is
+/// never assigned to another record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct Offset(pub i64);
 

@@ -10,7 +10,8 @@ use super::time::Instant;
 /// The shortest time between two lines from one call site.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Admits one line per call site every ten seconds, so that a frequent message cannot hide a different one.
+/// Limits each call site to one log line every ten seconds. Call sites are limited separately, so that a frequent
+/// message cannot hide a different one.
 #[derive(Debug, Default)]
 pub struct LogRateLimiter {
     sites: RefCell<BTreeMap<(&'static Location<'static>, String), SiteHistory>>,
@@ -24,15 +25,16 @@ struct SiteHistory {
 }
 
 impl LogRateLimiter {
-    /// If the caller may log now, returns the number of its lines that were suppressed since it last did.
+    /// Returns `None` if the caller's log line must be suppressed. Otherwise returns the number of lines that were
+    /// suppressed at this call site since it last logged.
     #[must_use]
     #[track_caller]
     pub fn admit(&self, now: Instant) -> Option<u64> {
         self.admit_reason(String::new(), now)
     }
 
-    /// Like [`LogRateLimiter::admit`], with a separate limit for each reason. Reasons are never forgotten, so they must come
-    /// from a small set and contain no untrusted input.
+    /// Like [`LogRateLimiter::admit`], with a separate limit for each reason. The limiter stores every reason
+    /// forever, so reasons must come from a small set and contain no untrusted input.
     #[must_use]
     #[track_caller]
     pub fn admit_reason(&self, reason: String, now: Instant) -> Option<u64> {

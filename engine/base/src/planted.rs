@@ -24,18 +24,20 @@ macro_rules! bugs {
 bugs! {
     /// A journal frame is acknowledged before an earlier one.
     AcknowledgeOutOfOrder,
-    /// A frame in the relaxed lane is acknowledged before it is written.
+    /// A journal frame for relaxed topics is acknowledged before it is written.
     AcknowledgeUnwritten,
-    /// Journal space is released once its batches are written to segments, before those are flushed.
+    /// Journal space is released once its batches are written to their segments, before the segments are flushed.
     ReuseBeforeSegmentsAreDurable,
-    /// A checkpoint that flushes files individually does not sync their new directory entries.
+    /// A checkpoint that flushes files individually does not sync the directory entries of new files.
     ForgetNewNames,
-    /// The shared flush for a frame and its extents does not wait for the extent writes.
+    /// A journal frame's flush starts without waiting for the frame's direct segment writes (extents), which that
+    /// flush must also cover.
     FlushBeforeExtents,
-    /// Newly allocated segment blocks are treated as if they were overwritten in place.
+    /// Writes to newly allocated segment blocks are treated like in-place overwrites, which need no flush of their
+    /// own.
     TrustFreshBlocks,
-    /// When two batches are joined into one extent, the block that they share gets wrong bytes for the end of the
-    /// first.
+    /// When two batches are merged into one direct segment write (extent), the end of the first batch is corrupted in
+    /// the block that they share.
     SpoilSeam,
     /// An empty partition starts again at offset 0 after a restart.
     ReuseOffsets,
@@ -47,13 +49,13 @@ bugs! {
     ExpireProducersTooSoon,
     /// The checksums of a frame's payloads are not verified.
     IgnoreFrameChecksum,
-    /// Replay continues after a torn frame.
+    /// Journal replay continues after a torn frame.
     ContinueBehindTear,
     /// A torn write is classified as corruption.
     TearIsDamage,
-    /// A frame's flush mark includes the previous frame before it is flushed.
+    /// A journal frame records the previous frame as durable before that frame is flushed.
     FlushMarkTooEarly,
-    /// A checkpoint stores zeros instead of the open block.
+    /// A checkpoint stores zeros instead of the last, partially filled block of an active segment.
     ForgetOpenBlock,
     /// The log start offset is raised only in memory.
     LogStartInMemory,
@@ -71,8 +73,8 @@ bugs! {
     TruncateDamage,
     /// Batches read from disk are not checked against their CRC.
     ReadUnchecked,
-    /// Recovery accepts in-flight extents without verifying them, so old contents of a reused segment file come back
-    /// as records.
+    /// Recovery does not verify the direct segment writes (extents) that were in flight, so the old contents of a
+    /// reused segment file reappear as records.
     ResurrectRecycled,
     /// A checkpoint omits a partition.
     ForgetSnapshotEntry,
@@ -88,17 +90,18 @@ bugs! {
     DropLatest,
     /// Compaction removes a tombstone the first time that it sees it.
     DropTombstonesEarly,
-    /// Recovery rolls back a committed compaction swap.
+    /// Recovery rolls back a committed replacement of segments by their compacted version.
     UndoSwap,
     /// Retention uses a clock that is two hours fast.
     RetainByFastClock,
     /// Size-based retention keeps only a quarter of `retention.bytes`.
     RetainTooLittle,
-    /// Truncation does not raise the ownership generation.
+    /// Truncation does not raise the partition's ownership generation, so its older journal entries stay valid.
     CutWithoutGeneration,
     /// The reported end offset of a leader epoch is one too low.
     EpochEndsTooEarly,
-    /// A move to another core does not raise the ownership generation.
+    /// A move to another core does not raise the partition's ownership generation, so its older journal entries stay
+    /// valid.
     MoveWithoutGeneration,
     /// A core keeps serving a partition that has moved to another core.
     AnswerForMoved,
@@ -124,9 +127,9 @@ bugs! {
     CountRemovedVoter,
     /// A follower acknowledges replicated batches before they are durable.
     CountUnflushed,
-    /// The high watermark ignores a replica that is joining the ISR until that change is committed.
+    /// The high watermark does not wait for a replica that is joining the ISR until the ISR change is committed.
     CountJoinedLate,
-    /// The high watermark ignores a replica that is leaving the ISR before that change is committed.
+    /// The high watermark stops waiting for a replica that is leaving the ISR before the ISR change is committed.
     ShrinkTooEarly,
     /// After a restart, a replica's high watermark starts at its log end offset.
     ShowAllAfterRestart,
@@ -142,13 +145,13 @@ bugs! {
     ForgetUnclean,
     /// The old high watermark still prevents truncation after an unclean election.
     KeepShown,
-    /// A follower truncates acknowledged records without setting them aside.
+    /// A follower truncates acknowledged records without keeping a copy for the operator.
     TruncateLastCopy,
     /// A restarted replica leads without a comparison of logs, and followers ignore their stored high watermark.
     TrustRestartedReplica,
     /// A new coordinator loads its log without waiting for the high watermark to reach the log end.
     LoadUnsettled,
-    /// A segment copied from the leader is adopted without updating the producer state.
+    /// A follower adds a segment that it copied from the leader to its log, without updating the producer state.
     AdoptWithoutProducers,
     /// A reassignment completes before the new replicas have caught up.
     EndMoveTooSoon,
@@ -178,15 +181,15 @@ bugs! {
     DenyUnsettled,
     /// A follower never truncates its log.
     NeverCut,
-    /// Replication requests that were in flight when a connection closed are not sent again.
+    /// Replication requests are not sent again if their connection closed while they were in flight.
     ForgetLostCopies,
     /// Replicas that were reassigned to other brokers are not removed.
     KeepMoved,
     /// The files of a replica that moves to another log directory are not flushed there.
     MoveUnflushedCopy,
-    /// A move between log directories omits the bytes that were written during the online copy.
+    /// A move between log directories omits the bytes that were appended while the files were being copied.
     MoveWithoutLastPass,
-    /// A move between log directories is proposed without a stored intent.
+    /// A move between log directories is proposed to the quorum without first being recorded on the local disk.
     MoveWithoutIntent,
     /// A waiting produce is acknowledged although a later leader has replaced its batch.
     AnswerForReplaced,
@@ -202,7 +205,7 @@ bugs! {
     SendUncommittedMetadata,
     /// A broker that returns with an empty disk is treated as if it had only restarted.
     IgnoreReplacedDisk,
-    /// A leader accepts responses to replication requests that it has given up.
+    /// A leader accepts late responses to replication requests that it has already abandoned.
     AcceptStaleResponse,
     /// A follower joins the ISR before it has reached the high watermark.
     JoinIsrEarly,
@@ -210,9 +213,9 @@ bugs! {
     AcceptStaleProposal,
     /// `read_committed` consumers can read open transactions.
     ReadOpenTransactions,
-    /// The last stable offset passes a transaction as soon as its marker is appended.
+    /// The last stable offset advances past a transaction as soon as the transaction's marker is appended.
     SettleTooEarly,
-    /// The aborted transactions of a segment are lost when it is closed.
+    /// A segment's list of aborted transactions is lost when the segment is closed.
     ForgetAborted,
     /// A checkpoint omits the open transactions.
     ForgetOpenTransactions,
@@ -220,11 +223,13 @@ bugs! {
     ReplayWithoutMarkers,
     /// Compaction keeps aborted records, but drops the information that they were aborted.
     KeepAborted,
-    /// An abort outlives its compacted marker, and covers the producer's later transactions.
+    /// An aborted transaction is remembered after compaction has removed it, so the producer's later transactions
+    /// count as aborted too.
     RememberCompactedAborts,
-    /// An append counts as committed once the high watermark passes it, under any leader.
+    /// An append counts as committed once the high watermark passes it, even if the leader epoch has changed since
+    /// the append.
     CommitUnderAnyEpoch,
-    /// A follower refuses a leader's batch that begins before its log end.
+    /// A follower refuses a batch from the leader that begins before the follower's log end offset.
     RefuseOverlappingBatch,
     /// A follower keeps its log although it missed tombstones or markers that the leader has removed.
     KeepStaleReplica,
@@ -238,41 +243,44 @@ bugs! {
     ForgetDecidedEnds,
     /// Offsets from an aborted transaction are committed.
     CommitAbortedOffsets,
-    /// A partition changes lanes before its entries in the relaxed lane are flushed.
+    /// A partition switches between the relaxed and the durable journal files before its relaxed entries are flushed.
     ChangeLaneUnflushed,
-    /// Durable frames do not record which relaxed frames precede them.
+    /// Journal frames for durable topics do not record which frames for relaxed topics precede them.
     OmitRelaxedMark,
-    /// A flush of the relaxed lane omits all but its newest file.
+    /// A flush of the journal files for relaxed topics covers only the newest file.
     FlushNewestRelaxedFile,
     /// Transactional batches and markers of relaxed topics are acknowledged without a flush.
     RelaxTransactions,
-    /// `__transaction_state` follows a relaxed `flush.messages`.
+    /// `__transaction_state` obeys a `flush.messages` setting that allows acknowledgement without a flush.
     RelaxTransactionLog,
-    /// A deferred range also uses the batches that had its positions before a truncation.
+    /// A segment range that is still read from the journal also returns truncated batches that once had the same
+    /// positions.
     MapTruncatedBatches,
-    /// A checkpoint omits the deferred ranges.
+    /// A checkpoint omits the segment ranges that have not been copied from the journal yet.
     ForgetDeferredRanges,
-    /// A journal file is released although a deferred range needs it.
+    /// A journal file is released although it holds batches that have not been copied to their segment yet.
     ReleaseRetainedEarly,
-    /// A deferred range shrinks although the backfilled blocks were not flushed.
+    /// Blocks that were copied from the journal to their segment stop counting as deferred before they are flushed.
     BackfillWithoutFlush,
-    /// A deferred range includes the block that its first batch shares with earlier batches.
+    /// A segment range whose copy from the journal is deferred also includes the block that its first batch shares
+    /// with earlier batches.
     DeferSharedBlock,
     /// A share acknowledgement is confirmed before it is durable.
     ConfirmUnstoredAck,
-    /// A share snapshot stores acquired records as finished.
+    /// A share group's stored snapshot marks records as finished although consumers have only acquired them.
     StoreAcquiredAsFinished,
-    /// Closing a share session also releases the locks of other members.
+    /// Closing a share session also releases the record locks of other members.
     ReleaseForeignLocks,
     /// A `read_committed` share group receives aborted records.
     ShareAbortedRecords,
-    /// A record that reaches the delivery limit gets no dead letter.
+    /// A record that reaches the delivery limit is not written to the dead-letter topic.
     OmitDeadLetter,
-    /// Share state above the end of a truncated log is kept.
+    /// A share group keeps its delivery state for offsets that a truncation has removed from the log.
     KeepTruncatedShareState,
-    /// A share group applies `share.auto.offset.reset` to a partition that was added to its topic.
+    /// A share group applies `share.auto.offset.reset` to a partition that was added after the group began to read
+    /// the topic, and so can skip records.
     SkipAddedPartition,
-    /// A streams task is reassigned before its owner has revoked it.
+    /// A streams task is reassigned before the member that runs it has revoked it.
     ReassignRevokingTask,
     /// Replay drops the active tasks of streams group members.
     ForgetActiveTasks,

@@ -1,7 +1,7 @@
 //! A copy-on-write map whose clones share their unchanged buckets.
 //!
-//! The metadata image and each core's index of it are immutable, so every change makes a copy. With a plain map, each
-//! ISR change would take time proportional to the number of topics.
+//! The metadata image and each core's index of that image are immutable, so every change makes a copy. With a plain
+//! map, each ISR change would take time proportional to the number of topics.
 
 use std::borrow::Borrow;
 use std::hash::{BuildHasher, Hash};
@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-/// A clone costs one step per bucket, and a change one step per entry of its bucket. The two are about equal at
-/// 65,000 entries.
+/// The number of buckets. Cloning the map copies one pointer per bucket, and changing an entry copies the entries of
+/// its bucket. The two costs are about equal at 65,000 entries.
 const BUCKETS: usize = 256;
 
 /// A hash map that is cheap to clone. Its iteration order is arbitrary but deterministic.
@@ -26,7 +26,7 @@ impl<K: Hash + Eq, V> Default for SharedMap<K, V> {
     }
 }
 
-/// Selects a bucket from hash bits that the inner map does not use.
+/// Selects a key's bucket, using hash bits that the bucket's own hash map does not use.
 fn bucket_of(key: &(impl Hash + ?Sized)) -> usize {
     (FxBuildHasher.hash_one(key) >> 32) as usize % BUCKETS
 }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn change_affects_only_its_own_clone_and_unshares_few_entries() {
+    fn changing_a_clone_leaves_the_original_intact_and_copies_few_entries() {
         let mut before = SharedMap::default();
         (0..10_000).for_each(|n| before.insert(format!("topic-{n}"), n));
         let mut after = before.clone();

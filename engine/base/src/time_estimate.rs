@@ -25,14 +25,14 @@ pub const OFF_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 pub struct TimeEstimate {
     /// The time to use for timestamps.
     pub now: Now,
-    /// How much later the real time may be, in milliseconds.
+    /// The most by which the real time may be later than `now`, in milliseconds.
     pub later_max_ms: u64,
 }
 
 /// A lower bound on the current time, based on the latest time that was ever trusted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KnownTime {
-    /// The bound's offset from the monotonic clock, in milliseconds.
+    /// The offset of this lower bound from the monotonic clock, in milliseconds.
     distance: i64,
 }
 
@@ -44,7 +44,7 @@ impl KnownTime {
         KnownTime { distance: distance(now, latest) }
     }
 
-    /// Raises the bound to the trusted time `believed`.
+    /// Raises the lower bound on the current time to `believed`, a time that is trusted.
     pub fn learn(&mut self, now: Now, believed: WallMs) {
         self.distance = self.distance.max(distance(now, believed));
     }
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn clock_set_back_is_used_for_stamps_but_later_record_timestamps_are_allowed() {
+    fn a_clock_set_back_still_stamps_records_but_allows_later_producer_timestamps() {
         let mut known = KnownTime::start(at(0, T0), None);
         known.learn(at(HOUR, T0 + 3 * HOUR), WallMs(T0 + 3 * HOUR));
         let back = at(2 * HOUR, T0);

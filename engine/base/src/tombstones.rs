@@ -1,6 +1,7 @@
-//! The tombstone status of replicated batches, which storage determines and replication sends.
+//! Indicates whether replicated batches may lack tombstones. The leader's storage layer determines this, and the
+//! leader sends it to followers.
 
-/// Whether offsets that compaction removed from the replicated range may have held tombstones or transaction markers.
+/// Whether compaction may have removed tombstones or transaction markers from the range that a leader replicates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tombstones {
     /// No tombstone or marker is missing. Leaders before protocol version 4 always send this.

@@ -1,4 +1,5 @@
-//! A replica that could lead its partition, but whose broker has started without the directory that holds it.
+//! A replica that could lead its partition, but whose broker has started without the directory that holds the
+//! replica.
 
 use uuid::Uuid;
 
@@ -7,19 +8,22 @@ use super::progress::MetadataProgress;
 use super::starts::StartHistory;
 use super::voters::ReplicaKey;
 
-/// Identifies the directory of an absent replica, so that the replica becomes eligible again when it returns.
+/// Identifies the directory that holds an absent replica, so that the replica can become leader again when that
+/// directory returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AbsentReplica {
     /// The ID of the broker's metadata directory.
     pub directory: Uuid,
-    /// The broker's last run on that directory. An older copy has the same ID, but lacks part or all of this run.
+    /// The broker's metadata progress in its last run on that directory. An older copy of the directory has the same
+    /// ID, but lacks part or all of this run.
     pub last_run: MetadataProgress,
     /// Whether the replica was in the ISR or ELR, rather than in the last known ELR.
     pub was_eligible: bool,
 }
 
 impl AbsentReplica {
-    /// Whether the replica is in the directory `own`, whose history is `starts`.
+    /// Whether the directory `own`, whose history of broker starts is `starts`, holds this replica. An older copy of
+    /// the replica's directory does not count.
     #[must_use]
     pub fn is_in(&self, own: ReplicaKey, starts: &StartHistory) -> bool {
         (self.last_run.node, self.directory) == (own.node, own.directory)

@@ -75,9 +75,9 @@ coded! {
         Describe = 8,
         /// Inter-broker operations.
         ClusterAction = 9,
-        /// Read configuration.
+        /// Reads the resource's configuration.
         DescribeConfigs = 10,
-        /// Change configuration.
+        /// Changes the resource's configuration.
         AlterConfigs = 11,
         /// Produce idempotently.
         IdempotentWrite = 12,

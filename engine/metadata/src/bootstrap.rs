@@ -41,12 +41,12 @@ pub async fn read_quorum_membership<D: Disk>(disk: &D) -> Result<QuorumMembershi
     Ok(match has_snapshot || has_log {
         true if follows => QuorumMembership::Observes,
         true => QuorumMembership::Alone,
-        // Even if it is bound as an observer, the directory has not received any metadata.
+        // A directory without metadata belongs to no quorum yet, even if its `quorum` file marks it as an observer.
         false => QuorumMembership::Nowhere,
     })
 }
 
-/// Durably binds an empty directory to the new quorum of `voters`, or as an observer if `voters` is empty.
+/// Durably makes an empty directory a member of the new quorum of `voters`, or an observer if `voters` is empty.
 ///
 /// # Errors
 /// On a disk error.
@@ -54,7 +54,8 @@ pub async fn bind<D: Disk>(disk: &D, voters: &[ReplicaKey]) -> Result<(), DiskEr
     disk.replace(&ballot_name(), encode_ballot(&Ballot::default(), voters)).await
 }
 
-/// Returns whether a broker that bootstraps a cluster may count on this directory as a voter. See [`offer`].
+/// Returns whether [`offer`] was called for this directory. If so, a broker that bootstraps a cluster may already
+/// rely on the directory as a voter.
 ///
 /// # Errors
 /// On a disk error.
@@ -62,8 +63,8 @@ pub async fn is_offered<D: Disk>(disk: &D) -> Result<bool, DiskError> {
     Ok(disk.read_small(&dir().join("offered"), BALLOT_BYTES_MAX).await?.is_some())
 }
 
-/// Durably records that this empty directory's ID is about to be sent to a broker that may bootstrap a cluster with
-/// it.
+/// Durably records that this empty directory's ID is about to be sent to another broker, which may then bootstrap a
+/// cluster with this directory as a voter.
 ///
 /// # Errors
 /// On a disk error.

@@ -1,7 +1,8 @@
 //! The cluster ID that clients see.
 //!
-//! `cluster.id` never replaces the UUID with which brokers recognise their cluster. That UUID must differ between any two
-//! clusters, whereas users copy the same `CLUSTER_ID` from examples, and Kafka allows any text in it.
+//! Brokers recognise their cluster by an internal UUID, which the `cluster.id` setting never replaces. The UUID must
+//! differ between any two clusters, whereas users copy the same `CLUSTER_ID` from examples, and Kafka allows any text
+//! as a cluster ID.
 
 use base::NodeId;
 use uuid::Uuid;
@@ -12,8 +13,9 @@ use crate::config::BrokerSettings;
 
 const SETTING: &str = "cluster.id";
 
-/// The ID is stored before the cluster has a metadata version, so it needs a record that every version reads. No broker has
-/// this node ID, so AlterConfigs cannot change it.
+/// The resource under which `cluster.id` is stored. The ID is written before the cluster has a metadata version, so
+/// it uses an ordinary config record, which every version can read. No broker has node ID -1, so AlterConfigs cannot
+/// change the ID.
 const RESOURCE: ConfigResource = ConfigResource::Broker(NodeId(-1));
 
 /// The value of `cluster.id`, if it is set.
@@ -22,21 +24,22 @@ pub fn configured(settings: &BrokerSettings) -> Option<String> {
     settings.given(SETTING).map(|given| given.value).filter(|name| !name.is_empty())
 }
 
-/// The record that stores `cluster.id`, if it is set and the cluster is about to be created.
+/// Returns the record that stores `cluster.id`, or `None` if the setting is unset or the cluster already exists.
 #[must_use]
 pub fn initial_record(image: &Image, settings: &BrokerSettings) -> Option<MetadataRecord> {
     let value = configured(settings).filter(|_| image.cluster().is_none())?;
     Some(MetadataRecord::ConfigSet { resource: RESOURCE, name: SETTING.to_owned(), value })
 }
 
-/// The ID with which the cluster was created, or else its UUID in Kafka's notation.
+/// Returns the cluster ID that clients see: the `cluster.id` with which the cluster was created, or else the
+/// cluster's UUID in Kafka's notation.
 #[must_use]
 pub fn effective(image: &Image, cluster: Uuid) -> String {
     let stored = image.configs(RESOURCE).and_then(|configs| configs.get(SETTING));
     stored.cloned().unwrap_or_else(|| base64_url(cluster))
 }
 
-/// Formats a UUID in Kafka's notation.
+/// Formats a UUID as Kafka does: in URL-safe Base64 without padding.
 pub fn base64_url(id: Uuid) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let bits = id.as_u128();

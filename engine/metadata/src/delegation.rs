@@ -31,8 +31,8 @@ pub struct DelegationToken {
     pub expires_ms_max: i64,
     /// See [`auth::delegation::fingerprint`].
     pub fingerprint: [u8; 32],
-    /// The SCRAM-SHA-256 and SCRAM-SHA-512 credentials. They are stored because deriving them takes milliseconds,
-    /// which an unauthenticated client could otherwise trigger.
+    /// The SCRAM-SHA-256 and SCRAM-SHA-512 credentials. Deriving them takes milliseconds, so they are stored:
+    /// otherwise an unauthenticated client could trigger that work with every login attempt.
     pub credentials: [Credential; 2],
 }
 

@@ -1,28 +1,31 @@
 //! The log directories of brokers that have several, and the directory of each replica.
 //!
-//! A broker's cores are numbered through its directories in order, starting with the metadata directory. Within its
-//! directory, a replica belongs to the partition's core number modulo the directory's core count. Neither the order of
-//! the directories nor their core counts can therefore change where a replica is stored.
+//! A broker's cores are numbered consecutively across its directories, starting with the metadata directory. The
+//! metadata records each replica's directory. Within that directory, the replica's core is the partition's core
+//! number modulo the directory's core count. Reordering the directories or changing their core counts therefore never
+//! changes where a replica is stored.
 
 use base::{CoreId, NodeId};
 use uuid::Uuid;
 
 use super::bytes::{Malformed, Reader, put_list, put_string};
 
-/// Stands for the directory that holds a broker's metadata. Its real ID is in the broker's session.
+/// A placeholder ID for the directory that holds a broker's metadata. The directory's real ID is in the broker's
+/// session.
 pub const METADATA_DIRECTORY: Uuid = Uuid::nil();
 
-/// The move ID of a replica that its broker keeps in another directory than the committed one.
+/// A special move ID that marks a replica whose files are in a different directory than the committed metadata says.
+/// The broker keeps using those files, and commits a correction.
 pub const UNCOMMITTED_DIRECTORY: u64 = u64::MAX;
 
 /// The health of a log directory, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DirectoryHealth {
-    /// It works normally.
+    /// The directory works normally.
     Healthy = 0,
-    /// It is slow or full. Its replicas lead only if no healthy replica can.
+    /// The directory is slow or full. Its replicas lead only if no healthy replica can.
     Degraded = 1,
-    /// It has failed. Its replicas can neither lead nor join an ISR.
+    /// The directory has failed. Its replicas can neither lead nor join an ISR.
     Offline = 2,
 }
 
@@ -33,11 +36,12 @@ pub struct BrokerDirectory {
     pub id: Uuid,
     /// The absolute path.
     pub path: String,
-    /// The number of cores that serve it. It is 0 if the directory failed to open, and `id` is then meaningless.
+    /// The number of cores that serve this directory. If the directory failed to open, this is 0 and `id` is
+    /// meaningless.
     pub cores: u16,
-    /// Its last reported health.
+    /// The directory's last reported health.
     pub health: DirectoryHealth,
-    /// Whether it is reserved for the metadata, and so gets no new replicas.
+    /// Whether the directory is reserved for the metadata, and therefore gets no new replicas.
     pub is_metadata_only: bool,
 }
 
@@ -48,12 +52,14 @@ pub struct ReplicaDirectory {
     pub node: NodeId,
     /// The directory ID, or [`METADATA_DIRECTORY`].
     pub directory: Uuid,
-    /// The move that brought the replica here, or 0 if there was none. See [`MoveIntent`](super::MoveIntent).
+    /// The ID of the move that brought the replica to this directory, or 0 if it was never moved. See
+    /// [`MoveIntent`](super::MoveIntent).
     pub move_id: u64,
 }
 
-/// Finds `directory` among a broker's directories, given as (ID, core count). Returns its index and its core for the
-/// partition core number `core`, or `None` if the broker has not opened it.
+/// Finds `directory` among a broker's directories, which are given as (ID, core count). Returns the directory's index
+/// and the broker core that serves partition core number `core` in that directory. Returns `None` if the broker has
+/// not opened the directory.
 pub fn locate(
     directories: impl Iterator<Item = (Uuid, u16)>,
     directory: Uuid,

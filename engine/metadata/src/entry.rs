@@ -18,7 +18,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Like [`EncodedEntry::changes_voters`].
+    /// Returns whether the entry changes the voter set, like [`EncodedEntry::changes_voters`].
     #[must_use]
     pub fn changes_voters(&self) -> bool {
         matches!(self.records[..], [MetadataRecord::VotersChanged { .. }])

@@ -120,13 +120,14 @@ impl Image {
         self.0.topics.unsettled_or(false)
     }
 
-    /// Returns a superset of the topics that have a partition without a live leader, sorted by name.
+    /// Returns the topics that may have a partition without a live leader, sorted by name. The result includes every
+    /// such topic, and may include others.
     pub fn unled_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.0.topics.unsettled_or(self.shares().any(|(node, share)| share.leads > 0 && !self.is_live(node)))
     }
 
-    /// Returns a small superset of the topics that are new or changed compared with `other`, in no particular order.
-    /// Returns all topics if `other` is `None`.
+    /// Returns the topics that are new or changed compared with `other`, and possibly a few unchanged topics, in no
+    /// particular order. Returns all topics if `other` is `None`.
     pub fn topics_unlike<'a>(&'a self, other: Option<&'a Image>) -> impl Iterator<Item = &'a Arc<Topic>> {
         self.0.topics.unshared(other.map(|other| &other.0.topics))
     }
@@ -193,7 +194,8 @@ impl Image {
         self.0.addresses.get(&node)
     }
 
-    /// A broker's log directories, the metadata directory first. Empty if it has only that one.
+    /// Returns a broker's log directories, the metadata directory first. The slice is empty if the broker has only
+    /// the metadata directory.
     #[must_use]
     pub fn directories(&self, node: NodeId) -> &[BrokerDirectory] {
         self.0.directories.get(&node).map_or(&[], |directories| directories)
@@ -229,7 +231,8 @@ impl Image {
         &self.0.group_configs
     }
 
-    /// The client metrics subscriptions (KIP-714). A subscription exists while it has a setting.
+    /// Returns the client metrics subscriptions (KIP-714). A subscription exists as long as it has at least one
+    /// setting.
     #[must_use]
     pub fn client_metrics(&self) -> &Arc<NamedConfigs> {
         &self.0.client_metrics
@@ -381,7 +384,8 @@ impl Image {
         Ok(())
     }
 
-    /// Replaces the state of an existing partition without a record. The result must never be stored or replicated.
+    /// Replaces the state of an existing partition without applying a metadata record. The resulting image is local,
+    /// and must never be stored or replicated.
     pub fn override_partition(&mut self, key: PartitionKey, state: &Partition) {
         Arc::make_mut(&mut self.0).topics.set(key, state);
     }

@@ -16,8 +16,8 @@ use super::voters::ReplicaKey;
 /// The log file size at which a snapshot is written and a new file is started.
 pub const LOG_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// The size up to which the log may grow while snapshots fail, for example on a full disk, so that topics can still
-/// be deleted. Beyond it, appends fail.
+/// The size up to which the log may grow while snapshots fail, for example on a full disk. The extra space lets topic
+/// deletions still be recorded. Appends fail beyond this size.
 const LOG_BYTES_HARD_MAX: u64 = 4 * LOG_BYTES_MAX;
 
 /// The maximum size of a snapshot, in bytes.
@@ -61,7 +61,8 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Whether a file is corrupt, unreadable or missing, so that an intact copy helps. Files of a newer version are not corrupt.
+    /// Whether a file is corrupt, unreadable or missing, in which case an intact copy of the metadata would fix the
+    /// error. A file written by a newer version does not count as corrupt.
     #[must_use]
     pub fn is_corruption(&self) -> bool {
         match self {
@@ -115,8 +116,8 @@ pub enum AppendError {
     /// This node is not the active controller. Nothing was written.
     #[error("this broker is not the active controller")]
     NotLeader,
-    /// The write failed. The next change discards it, but if the process exits first, it may reappear on restart. If
-    /// the disk was full, nothing has changed.
+    /// The write failed. The next metadata change discards the failed records, but if the process exits first, they
+    /// may reappear after a restart. If the disk was full, nothing has changed.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
@@ -124,13 +125,14 @@ pub enum AppendError {
 /// The contents of a newly opened metadata log, all of which are durable.
 #[derive(Debug)]
 pub struct RecoveredMetadataLog {
-    /// The snapshot.
+    /// The image stored in the snapshot.
     pub image: Image,
     /// The consecutive entries after the snapshot.
     pub entries: Vec<Entry>,
     /// The persisted Raft ballot and voter list, if the `quorum` file exists.
     pub ballot: Option<(Ballot, Vec<ReplicaKey>)>,
-    /// The topics deleted by entries that the snapshot covers but that are still in the log.
+    /// The topics whose deletion is already included in the snapshot, but whose deletion records are still in the log
+    /// files.
     pub deleted: Vec<TopicId>,
 }
 
@@ -140,7 +142,7 @@ pub struct MetadataLog<D: Disk> {
     file: D::File,
     name: FileName,
     end: u64,
-    /// Whether a write after `end` failed, leaving the file's contents there unknown.
+    /// Whether a write past position `end` failed, so that the file's contents beyond `end` are unknown.
     failed: bool,
     snapshot_error: Option<DiskError>,
 }
@@ -156,7 +158,7 @@ impl<D: Disk> MetadataLog<D> {
         MetadataLog::open_with(disk, ballot).await
     }
 
-    /// As [`MetadataLog::open`], for a caller that has read the ballot.
+    /// Like [`MetadataLog::open`], for a caller that has already read the Raft term and vote from the `quorum` file.
     pub(super) async fn open_with(
         disk: D,
         ballot: Option<(Ballot, Vec<ReplicaKey>)>,
@@ -170,8 +172,8 @@ impl<D: Disk> MetadataLog<D> {
         let mut last: Option<(FileName, D::File, u64)> = None;
         let mut entries = Vec::new();
         for (name, len) in log_files(&disk).await? {
-            // An older file can be removed once the snapshot covers it, which is always the case unless the switch to
-            // a new file was interrupted.
+            // An older log file can be removed if the snapshot covers all its entries. That is always the case,
+            // unless the switch to a new file was interrupted.
             let covered = entries.last().is_none_or(|entry: &Entry| entry.position.index <= base.index);
             if let Some((older, _, _)) = last.take().filter(|_| covered) {
                 disk.remove(&older).await?;
@@ -182,8 +184,9 @@ impl<D: Disk> MetadataLog<D> {
                 .map_err(|error| OpenError::Storage { file: name.clone(), error })?;
             last = Some((name, file, end));
         }
-        // A different term at the snapshot's index means that a leader's snapshot replaced a divergent log, and the
-        // switch to a new file was interrupted. The entries belong to the discarded history.
+        // If the log has a different term at the snapshot's index, the Raft leader's snapshot replaced a divergent
+        // log, and the switch to a new file was interrupted. Discard the entries, because they belong to the
+        // divergent log.
         let is_stale = |e: &Entry| e.position.index == base.index && e.position.term != base.term;
         if entries.iter().any(is_stale) {
             (last, entries) = (None, Vec::new());
@@ -191,8 +194,8 @@ impl<D: Disk> MetadataLog<D> {
         }
         let (name, file, end) = match last {
             Some(found) => {
-                // A killed process may have created the file without syncing its directory entry. A power loss would
-                // then lose the file, with everything written from now on.
+                // A killed process may have created the file without syncing its directory entry. Sync it now, or a
+                // power loss could lose the file and everything written to it from now on.
                 disk.sync_dir(&dir()).await?;
                 found
             }
@@ -217,8 +220,8 @@ impl<D: Disk> MetadataLog<D> {
 
     /// Durably appends `entries`. Each one replaces any existing entries from its index on.
     ///
-    /// If the current file is full or has failed, a new one is started from the image `applied` and `behind`, the
-    /// written entries after that image.
+    /// If the current file is full or a write to it has failed, the image `applied` is first written as the snapshot,
+    /// and a new file is started with `behind`, the already written entries that follow that image.
     ///
     /// # Errors
     /// On a disk error. The entries may or may not be on disk until the next write, which discards them.
@@ -244,7 +247,8 @@ impl<D: Disk> MetadataLog<D> {
             let chunks = chunks(&self.disk, &storage::encode_frame(frame));
             self.failed = true;
             let written = append(&self.disk, &self.file, self.end, chunks).await;
-            // A write that ran out of space left an incomplete frame, which the next one simply overwrites.
+            // A write that ran out of space leaves only an incomplete frame, which the next write overwrites, so the
+            // file stays usable.
             let in_doubt = |e: &DiskError| e.fault != DiskFault::NoSpace || e.op == DiskOp::Flush;
             self.failed = written.as_ref().is_err_and(in_doubt);
             self.end = written?;
@@ -261,7 +265,8 @@ impl<D: Disk> MetadataLog<D> {
         self.disk.replace(&ballot_name(), encode_ballot(ballot, voters)).await
     }
 
-    /// Writes `applied` as the snapshot, and starts a new log file with `behind`, the entries after it.
+    /// Writes the image `applied` as the snapshot, and starts a new log file with `behind`, the entries that follow
+    /// that image.
     ///
     /// After a failed write, this discards the failed entries, even if they reach the old file later.
     ///
@@ -345,15 +350,15 @@ pub(super) async fn log_files<D: Disk>(disk: &D) -> Result<Vec<(FileName, u64)>,
     Ok(logs.map(|e| (e.name, e.len)).collect())
 }
 
-/// Removes every log file except `kept`. The oldest goes first, because a later file may supersede the last entries
-/// of an earlier one, and those must not reappear after a crash.
+/// Removes every log file except `kept`, oldest first. A later file may supersede the last entries of an earlier
+/// file, and in this order a crash cannot make the superseded entries reappear.
 async fn remove_older<D: Disk>(disk: &D, kept: Option<&FileName>) -> Result<(), DiskError> {
     let all = log_files(disk).await?.into_iter().map(|(name, _)| name);
     remove_in_order(disk, all.filter(|name| Some(name) != kept)).await
 }
 
-/// Removes a log that diverges from the snapshot. The newest file goes first, so that later entries never outlive the
-/// entry at the snapshot's index, which identifies them as divergent.
+/// Removes a log that diverges from the snapshot, newest file first. Recovery recognizes a divergent log by its entry
+/// at the snapshot's index, so a crash must not leave later entries behind without that entry.
 async fn remove_stale<D: Disk>(disk: &D) -> Result<(), DiskError> {
     let all = log_files(disk).await?.into_iter().map(|(name, _)| name);
     remove_in_order(disk, all.rev()).await
@@ -376,8 +381,8 @@ async fn create_file<D: Disk>(disk: &D, name: FileName) -> Result<(FileName, D::
     Ok((name, file, 0))
 }
 
-/// Creates a log file that contains `entries`. It is written under a temporary name first, because an existing file
-/// named `name` may still hold those entries.
+/// Creates a log file that contains `entries`. The file is written under a temporary name first, because an existing
+/// file named `name` may still hold the same entries.
 async fn create_with<D: Disk>(
     disk: &D,
     name: FileName,
@@ -440,15 +445,16 @@ async fn read_log<D: Disk>(
     if len > scan.end {
         disk.truncate(file, scan.end).await?;
     }
-    // Rewrite the last frame, because its flush may have been skipped or may have failed.
+    // Rewrite and flush the last frame, because the process that wrote it may not have flushed it successfully.
     rewrite_and_flush(disk, file, scan.last, &bytes[scan.last as usize..scan.end as usize]).await?;
     Ok((scan.entries, scan.end))
 }
 
-/// Copies a frame into I/O chunks. If the pool is exhausted, allocates outside it, which is bounded because only one
-/// frame is written at a time.
+/// Copies a frame into I/O buffers. If the buffer pool is exhausted, allocates outside the pool. That memory is
+/// bounded, because only one frame is written at a time.
 ///
-/// Producers can fill the pool, and a voter that could not write would cost the quorum its leader.
+/// The metadata log must not wait for the pool: producers can fill it, and the quorum would lose its leader if a
+/// voter could not write.
 fn chunks<D: Disk>(disk: &D, frame: &[u8]) -> Vec<D::Chunk> {
     let mut out = Vec::new();
     let mut rest = frame;

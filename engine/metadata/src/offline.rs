@@ -12,7 +12,7 @@ use super::voters::{ReplicaKey, VoterSet};
 /// The verified metadata of a data directory.
 pub struct StoredMetadata<D: Disk> {
     log: MetadataLog<D>,
-    /// The result of the whole log, including entries that are not known to be committed.
+    /// The image after applying the whole log, including entries that are not known to be committed.
     pub newest: Image,
     /// The content of `meta/quorum`; `None` if that file is missing or corrupt.
     pub ballot: Option<(Ballot, Vec<ReplicaKey>)>,
@@ -50,14 +50,15 @@ impl<D: Disk> StoredMetadata<D> {
         self.log.write_ballot(ballot, voters).await
     }
 
-    /// Replaces the log by a later image. A crash leaves either the old metadata or the new.
+    /// Replaces the log with a snapshot of the later image `image`. A crash leaves either the old metadata or the
+    /// new.
     ///
     /// # Errors
     /// Returns any disk error.
     pub async fn advance_to(mut self, image: &Image) -> Result<(), DiskError> {
         let (ballot, voters) = self.ballot.unwrap_or_default();
         let ballot = ballot.in_term(image.position().term);
-        // A start refuses a log whose term is above that of the ballot.
+        // Store the new term first, because startup rejects a log whose term is above the term in the `quorum` file.
         self.log.write_ballot(&ballot, &voters).await?;
         self.log.install(image).await?;
         let ballot = Ballot { committed: image.position().index, ..ballot };
@@ -83,7 +84,7 @@ pub async fn replace_metadata<D: Disk>(
     ballot: &Ballot,
     voters: &[ReplicaKey],
 ) -> Result<(), DiskError> {
-    // No log reaches this index, so a half-finished replacement cannot pass verification.
+    // First store a commit index that no log can reach, so that a half-finished replacement fails verification.
     let unfinished = Ballot { committed: u64::MAX, ..*ballot };
     disk.replace(&ballot_name(), encode_ballot(&unfinished, voters)).await?;
     for (name, _) in log_files(disk).await? {

@@ -17,17 +17,20 @@ pub struct PartitionState {
     pub isr: Vec<NodeId>,
     /// Eligible leader replicas (KIP-966): they left the ISR, and the high watermark has not advanced since.
     pub elr: Vec<NodeId>,
-    /// Replicas that would be in the ISR or ELR, but may have lost records.
+    /// The last known ELR (KIP-966): replicas that would be in the ISR or ELR, but may have lost records.
     pub last_known_elr: Vec<NodeId>,
-    /// Former members of these three sets whose directory is missing. Empty while the partition has a leader.
+    /// Former members of the ISR, ELR or last known ELR whose directory is missing. Empty while the partition has a
+    /// leader.
     pub absent: Vec<AbsentReplica>,
     /// The partition's leader, if it has one.
     pub leader: Option<NodeId>,
     /// Increases with every leader change, and whenever a replica is added.
     pub leader_epoch: LeaderEpoch,
-    /// Increases with every change of this state. Changes are compare-and-set operations on it.
+    /// Increases with every change of this state. A change is accepted only if it is based on the current partition
+    /// epoch (compare-and-set).
     pub partition_epoch: i32,
-    /// The core that owns each replica, modulo the core count of the replica's log directory.
+    /// The core number of the partition. On each broker, the replica's core is this number modulo the core count of
+    /// the replica's log directory.
     pub core: CoreId,
     /// The log directories of the replicas. A replica that is not listed is in its broker's metadata directory.
     pub directories: Vec<ReplicaDirectory>,
@@ -36,7 +39,8 @@ pub struct PartitionState {
     /// The latest leader epoch that began with an unclean election. High watermarks and replicas' log start offsets from
     /// earlier epochs are no longer valid.
     pub unclean_epoch: Option<LeaderEpoch>,
-    /// The latest leader epoch whose leader may have lost records without any replica noticing.
+    /// The latest leader epoch that began with a *doubtful* election: one whose winner may have lost records without
+    /// any replica noticing.
     pub doubtful_epoch: Option<LeaderEpoch>,
     /// The log start offset of the latest confirmed DeleteRecords. No leader serves records below it.
     pub log_start: Offset,
@@ -52,8 +56,8 @@ pub struct Reassignment {
 }
 
 impl PartitionState {
-    /// Creates a partition that `core` owns on each of `replicas`. All replicas are in sync, and the first is the
-    /// leader.
+    /// Creates the state of a new partition with the given replicas and core number. All replicas are in sync, and
+    /// the first is the leader.
     #[must_use]
     pub fn new(replicas: Vec<NodeId>, core: CoreId) -> PartitionState {
         PartitionState {
@@ -80,7 +84,8 @@ impl PartitionState {
         self.directories.iter().find(|replica| replica.node == node)
     }
 
-    /// The log directory of the replica on `node`, after undoing that broker's `abandoned` moves.
+    /// Returns the log directory of the replica on `node`. If the replica's last move is among the `abandoned` moves,
+    /// returns that move's source directory.
     #[must_use]
     pub fn directory_on(&self, node: NodeId, abandoned: &[MoveIntent]) -> Uuid {
         let Some(entry) = self.directory_entry(node) else { return METADATA_DIRECTORY };
@@ -90,7 +95,8 @@ impl PartitionState {
             .map_or(entry.directory, |intent| intent.source)
     }
 
-    /// Whether the replica on `node` is marked with [`UNCOMMITTED_DIRECTORY`].
+    /// Whether the replica on `node` is marked with [`UNCOMMITTED_DIRECTORY`], because its files are in a different
+    /// directory than the committed metadata says.
     #[must_use]
     pub fn has_uncommitted_directory(&self, node: NodeId) -> bool {
         self.directory_entry(node).is_some_and(|entry| entry.move_id == UNCOMMITTED_DIRECTORY)
@@ -103,7 +109,8 @@ impl PartitionState {
         self.forget_absent(node);
     }
 
-    /// Stops waiting for the directory of the replica on `node`.
+    /// Removes the replica on `node` from `absent`, so that the partition no longer waits for that replica's missing
+    /// directory.
     pub fn forget_absent(&mut self, node: NodeId) {
         self.absent.retain(|replica| replica.last_run.node != node);
     }
@@ -119,7 +126,8 @@ impl PartitionState {
         self.eligible().any(|other| other == node)
     }
 
-    /// Whether replicas outside the ISR can be elected, so that the high watermark must not advance.
+    /// Whether the high watermark must not advance, because replicas outside the ISR (in the ELR or last known ELR)
+    /// can be elected.
     #[must_use]
     pub fn holds_high_watermark(&self) -> bool {
         !self.elr.is_empty() || !self.last_known_elr.is_empty()
@@ -132,7 +140,8 @@ impl PartitionState {
         self.last_known_elr.clear();
     }
 
-    /// The latest leader epoch that began with an unclean or doubtful election.
+    /// Returns the latest leader epoch whose leader may have lost records, because it won an unclean or doubtful
+    /// election.
     #[must_use]
     pub fn last_risky_election(&self) -> Option<LeaderEpoch> {
         self.unclean_epoch.max(self.doubtful_epoch)

@@ -1,6 +1,7 @@
-//! How much metadata the other brokers have reported as durable. A broker that restarts with less was rolled back.
+//! How much metadata the other brokers have reported as durable. If a broker restarts with less metadata than it
+//! reported, its directory was rolled back, for example by restoring a backup.
 //!
-//! **File** `meta/progress`, replaced atomically. Losing it only weakens the detection.
+//! **File** `meta/progress`, replaced atomically. Losing the file only weakens rollback detection.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -26,9 +27,9 @@ const FILE_BYTES_MAX: usize = 16 + BROKERS_MAX * PROGRESS_BYTES;
 pub struct MetadataProgress {
     /// The broker.
     pub node: NodeId,
-    /// Its registered incarnation.
+    /// The broker's registered incarnation ID.
     pub incarnation: Uuid,
-    /// The index of the last entry.
+    /// The index of the last committed metadata entry that the broker had on disk.
     pub index: u64,
 }
 
@@ -46,12 +47,14 @@ impl MetadataProgress {
     }
 }
 
-/// The contents of the file.
+/// The contents of the file `meta/progress`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ProgressFile {
-    /// The latest report of each other broker. A sole voter also lists itself, once it has found its directory rolled back.
+    /// The latest metadata progress that each other broker has reported. The quorum's only voter also lists itself,
+    /// after it has detected that its own directory was rolled back.
     pub brokers: BTreeMap<NodeId, MetadataProgress>,
-    /// The local commit index when the active controller contradicted it. It is obsolete once that index advances.
+    /// The local commit index at which this broker's metadata was found to diverge from the active controller's. The
+    /// value is obsolete once the local commit index advances.
     pub diverged_at: Option<u64>,
 }
 

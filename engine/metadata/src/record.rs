@@ -82,22 +82,23 @@ const VERSION: u8 = 1;
 /// decoding it.
 pub(super) const KIND_OF_VOTERS: u8 = 15;
 
-/// The version of a partition with a reassignment in progress.
+/// The record version for a partition with a reassignment in progress.
 const VERSION_OF_MOVES: u8 = 2;
 
-/// The version of a partition that had an unclean election.
+/// The record version for a partition that had an unclean election.
 const VERSION_OF_LOSSES: u8 = 3;
 
-/// The version of a partition with an ELR or last known ELR.
+/// The record version for a partition with an ELR or last known ELR.
 const VERSION_OF_ELR: u8 = 4;
 
-/// The version of a partition with recorded log directories.
+/// The record version for a partition with recorded log directories.
 const VERSION_OF_DIRECTORIES: u8 = 5;
 
-/// The version of a partition with absent replicas.
+/// The record version for a partition with absent replicas, whose directories are missing.
 const VERSION_OF_ABSENT: u8 = 6;
 
-/// The version of a partition that had a doubtful election or a DeleteRecords.
+/// The record version for a partition that had a DeleteRecords or a doubtful election, whose winner may have lost
+/// records.
 const VERSION_OF_LOG_START: u8 = 7;
 
 /// The metadata version that introduces eligible leader replicas.
@@ -115,7 +116,7 @@ pub const RECOVERY_LEVEL: u8 = 8;
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";
 
-/// The encoded leader of a partition that has none.
+/// The leader ID that is encoded for a partition without a leader.
 const NO_LEADER: i32 = -1;
 
 /// The resource that a dynamic setting applies to.
@@ -177,7 +178,8 @@ impl MetadataRecord {
             _ if self.version() >= VERSION_OF_ABSENT => RECOVERY_LEVEL,
             _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
             _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
-            // Older brokers can read this record, but would place replicas on the controller.
+            // Older brokers can decode the registration of a dedicated controller, but would place replicas on it, so
+            // the record needs a newer metadata version.
             MetadataRecord::BrokerRegistered { broker, .. } if broker.is_dedicated_controller() => {
                 DIRECTORIES_LEVEL
             }

@@ -10,14 +10,14 @@ use super::image::Image;
 use super::partition_state::PartitionState;
 
 impl Image {
-    /// The core of a broker that has its replica of a partition.
+    /// Returns the core of broker `node` that hosts the broker's replica of `partition`.
     #[must_use]
     pub fn core_on(&self, node: NodeId, partition: &PartitionState) -> CoreId {
         let core = self.locate_replica(node, partition).map_or(partition.core, |(_, core)| core);
         CoreId(core.0 % self.session(node).map_or(1, |session| session.cores))
     }
 
-    /// The partitions that each core of each registered broker leads. It scans all partitions.
+    /// Returns the number of partitions that each core of each registered broker leads. This scans all partitions.
     #[must_use]
     pub fn leads_by_core(&self) -> BTreeMap<NodeId, Vec<usize>> {
         let none = |(node, _)| (node, vec![0; self.session(node).map_or(1, |session| session.cores.into())]);
@@ -30,13 +30,14 @@ impl Image {
         all
     }
 
-    /// The registered directory of a replica. `None` if the broker has registered none, or has not opened this one.
+    /// Returns the registered log directory of the replica on `node`. Returns `None` if the broker has registered no
+    /// directories, or has not opened the replica's directory.
     #[must_use]
     pub fn replica_directory(&self, node: NodeId, partition: &PartitionState) -> Option<&BrokerDirectory> {
         self.locate_replica(node, partition).map(|(index, _)| &self.directories(node)[index])
     }
 
-    /// The health of a replica's directory. It says nothing about the broker.
+    /// Returns the health of a replica's log directory, regardless of whether the broker is live.
     #[must_use]
     pub fn directory_health(&self, node: NodeId, partition: &PartitionState) -> DirectoryHealth {
         match self.replica_directory(node, partition) {
@@ -52,8 +53,8 @@ impl Image {
         self.directory_health(node, partition) == DirectoryHealth::Offline
     }
 
-    /// Whether a replica's directory was removed from its broker's configuration. That is unknown while any directory
-    /// fails to open.
+    /// Whether a replica's directory was removed from its broker's configuration. Returns false while any of the
+    /// broker's directories fails to open, because that directory could be the replica's.
     #[must_use]
     pub fn is_directory_removed(&self, node: NodeId, partition: &PartitionState) -> bool {
         self.is_directory_offline(node, partition)

@@ -1,8 +1,9 @@
 //! The broker incarnations that ran on this data directory.
 //!
-//! An incarnation is recorded here before it registers. If the cluster's metadata names one that is not, the directory was restored
-//! from a copy made before that start, or an older release that does not write this file ran on it. The two look the same, because a
-//! restored directory also receives the later registration from the quorum.
+//! A broker records each incarnation here before it registers. If the cluster metadata names an incarnation that is
+//! missing here, either the directory was restored from a copy made before that start, or that start used an older
+//! release that does not write this file. The two cases are indistinguishable, because a restored directory also
+//! receives the later registration from the quorum.
 //!
 //! **File** `meta/starts`, replaced atomically:
 //!
@@ -21,32 +22,36 @@ use super::paths::dir;
 const INCARNATIONS_MAX: usize = 64;
 const INCARNATION_BYTES: usize = 24;
 
-/// The log end of the latest incarnation, which only the next start can determine.
+/// A placeholder for the last metadata index of the latest incarnation. Only the next start can determine the real
+/// index.
 const OPEN_END: u64 = u64::MAX;
 
 /// The recent starts of a broker on this directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StartHistory {
-    /// The cluster that they belonged to.
+    /// The ID of the cluster that the recorded incarnations belonged to.
     pub cluster: Uuid,
-    /// Their incarnations, oldest first, each with the last metadata index that it left in this directory.
+    /// The incarnation IDs, oldest first, each with the last metadata index that the incarnation left in this
+    /// directory.
     incarnations: Vec<(Uuid, u64)>,
 }
 
 impl StartHistory {
-    /// The history of a directory without the file, which is trusted to be that of the `registered` incarnation.
+    /// Creates the history for a directory that has no `meta/starts` file, assuming that the `registered` incarnation
+    /// ran on this directory.
     #[must_use]
     pub fn assumed(cluster: Uuid, registered: Option<Uuid>) -> StartHistory {
         StartHistory { cluster, incarnations: registered.map(|id| (id, OPEN_END)).into_iter().collect() }
     }
 
-    /// The last metadata index that an incarnation left here; `None` if it did not run on this directory.
+    /// Returns the last metadata index that `incarnation` left in this directory, or `None` if it did not run on this
+    /// directory.
     #[must_use]
     pub fn log_end(&self, incarnation: Uuid) -> Option<u64> {
         self.incarnations.iter().find(|(id, _)| *id == incarnation).map(|(_, end)| *end)
     }
 
-    /// Whether the latest start is the only one.
+    /// Whether the history contains only one start, the latest.
     #[must_use]
     pub fn is_first_start(&self) -> bool {
         self.incarnations.len() == 1
@@ -66,7 +71,8 @@ impl StartHistory {
         })
     }
 
-    /// Adds a start that found metadata through `log_end`. The `registered` incarnation is kept however many failed starts follow it.
+    /// Records the start of `incarnation`, which found metadata up to index `log_end`. A full history drops its
+    /// oldest entry, but never the `registered` incarnation, however many failed starts follow that incarnation.
     pub fn push(&mut self, incarnation: Uuid, registered: Option<Uuid>, log_end: u64) {
         if let Some((_, end)) = self.incarnations.last_mut() {
             *end = log_end;
@@ -77,7 +83,7 @@ impl StartHistory {
         }
     }
 
-    /// Removes the file durably, which works on a full disk.
+    /// Removes the file durably. Unlike replacing the file, this works on a full disk.
     pub async fn remove<D: Disk>(disk: &D) -> Result<(), DiskError> {
         disk.remove(&file_name()).await?;
         disk.sync_dir(&dir()).await

@@ -1,5 +1,5 @@
-//! The topics of a metadata image. They are indexed so that the cost of an update is proportional to its size, and so
-//! that the controller finds pending work without scanning every partition.
+//! The topics of a metadata image. They are indexed so that an update costs time proportional to the size of the
+//! change, and so that the controller finds pending work without scanning every partition.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -25,7 +25,8 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// The topic's config overrides, which were validated when they were set.
     pub configs: BTreeMap<String, String>,
-    /// The number of [unsettled](is_unsettled) partitions.
+    /// The number of partitions that are being reassigned or are not led by their preferred leader (see
+    /// [`is_unsettled`]).
     unsettled: usize,
 }
 
@@ -54,11 +55,12 @@ pub struct BrokerPartitionCounts {
     pub leads: usize,
     /// The number of partitions for which the broker is the preferred leader.
     pub prefers: usize,
-    /// The number of replicas by the partition's assigned core, which may exceed the broker's core count.
+    /// The number of the broker's replicas for each partition core number. A core number may exceed the broker's core
+    /// count.
     pub replicas: BTreeMap<CoreId, usize>,
     /// The number of the broker's replicas in each log directory other than the metadata directory.
     pub directories: BTreeMap<Uuid, usize>,
-    /// The number of the broker's replicas whose directory has yet to be committed.
+    /// The number of the broker's replicas whose actual log directory is not yet committed to the metadata.
     pub uncommitted_directories: usize,
 }
 
@@ -81,11 +83,11 @@ type Names = Arc<BTreeMap<Arc<str>, TopicId>>;
 pub(super) struct Topics {
     by_id: SharedMap<TopicId, Arc<Topic>>,
     all: Names,
-    /// The topics with at least one unsettled partition.
+    /// The topics with at least one partition that is being reassigned or is not led by its preferred leader.
     unsettled: Names,
-    /// Topic IDs by [`folded`] name.
+    /// Topic IDs by [`folded`] name, in which `.` is replaced with `_`.
     by_spelling: SharedMap<String, TopicId>,
-    /// The partition counts of each broker that has any.
+    /// The leader and replica counts of each broker that has replicas.
     shares: BTreeMap<NodeId, Arc<BrokerPartitionCounts>>,
 }
 
@@ -98,7 +100,8 @@ impl Topics {
         self.by_id(*self.all.get(name)?)
     }
 
-    /// Iterates in name order over the topics with an unsettled partition, or over all topics if `all` is set.
+    /// Iterates in name order over the topics with a partition that is being reassigned or is not led by its
+    /// preferred leader, or over all topics if `all` is set.
     pub(super) fn unsettled_or(&self, all: bool) -> impl ExactSizeIterator<Item = &Arc<Topic>> {
         if all { &self.all } else { &self.unsettled }.values().map(|id| self.known(*id))
     }

@@ -15,7 +15,8 @@ use base::io::{Disk, DiskError, FileName};
 use super::bytes::{Reader, put_list};
 use super::paths::dir;
 
-/// Keeps the file within 1 MiB. Further topics are judged by their settings alone.
+/// The maximum number of topics in the file, which keeps it within 1 MiB. For any further topic, only its current
+/// durability settings show whether it may have unflushed records.
 const TOPICS_MAX: usize = 65_000;
 
 const FILE_BYTES_MAX: usize = 8 + TOPICS_MAX * size_of::<TopicId>();

@@ -60,8 +60,8 @@ impl VoterSet {
         self.voters.contains(key) || self.outgoing.contains(key)
     }
 
-    /// Returns whether this set is a valid successor of `before`. A change must start from the current voters and end
-    /// with its target voters.
+    /// Returns whether this set is a valid successor of `before`. A voter change must start from the current voters,
+    /// and must complete with the new voters that it announced.
     #[must_use]
     pub(super) fn follows(&self, before: Option<&VoterSet>) -> bool {
         match before {

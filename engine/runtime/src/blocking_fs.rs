@@ -84,7 +84,7 @@ pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
 /// Newly created directories whose entries are not durable yet.
 #[must_use]
 pub(crate) struct CreatedDirs {
-    /// The parent directories, from the innermost up to the data directory.
+    /// The parent directories that must be synced, from the innermost up to the data directory.
     holders: Vec<PathBuf>,
 }
 
@@ -97,8 +97,8 @@ pub(crate) fn make_dir(root: &Path, dir: &FileName) -> io::Result<CreatedDirs> {
 }
 
 impl CreatedDirs {
-    /// Syncs every parent directory, including those that already existed, because the process that created one may
-    /// have crashed before syncing it.
+    /// Syncs every parent directory, including those that already existed, because the process that created such a
+    /// directory may have crashed before syncing it.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.holders.iter().try_for_each(|holder| sync_dir(holder))
     }
@@ -130,7 +130,8 @@ pub(crate) fn list(root: &Path, dir: &FileName) -> io::Result<Vec<DirEntry>> {
     Ok(found)
 }
 
-/// The length of each file that exists. Paths are resolved from `root`, so its depth adds no cost per file.
+/// Returns the length of each file, or `None` for a file that does not exist. The directory `root` is opened once, so
+/// its path is not resolved again for each file.
 pub(crate) fn lengths(root: &Path, files: &[FileName]) -> io::Result<Vec<Option<u64>>> {
     let root = fs::File::open(root)?;
     let length =
@@ -164,7 +165,7 @@ pub(crate) fn replace(path: &Path, temporary: &Path, bytes: &[u8], beside: impl 
     sync_dir(path.parent().unwrap_or(Path::new("/")))
 }
 
-/// See [`base::io::Disk::is_lost`].
+/// Implements [`base::io::Disk::is_lost`] for the file at `path`.
 pub(crate) fn is_lost(path: &Path, open: Option<OwnedFd>, len: u64) -> io::Result<bool> {
     let found = match rustix::fs::stat(path) {
         Err(Errno::NOENT) => return Ok(true),
@@ -204,7 +205,7 @@ pub(crate) fn space(path: &Path) -> io::Result<DiskSpace> {
 }
 
 /// Syncs the whole file system. Some file systems, such as XFS, skip the device cache flush when only overwritten
-/// blocks are dirty, so the file `witness` is also flushed individually.
+/// blocks are dirty. To force that cache flush, the file `witness` is also flushed individually.
 pub(crate) fn sync_all(root: impl AsFd, witness: impl AsFd) -> io::Result<()> {
     rustix::fs::syncfs(root)?;
     rustix::fs::fdatasync(witness)?;

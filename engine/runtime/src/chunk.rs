@@ -1,4 +1,5 @@
-//! Writable pool buffers, and their immutable form that log tails, disk writes and fetches share.
+//! Writable buffers from the I/O buffer pool, and their immutable form, which is shared by in-memory batches, disk
+//! writes and fetches.
 
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
@@ -19,7 +20,8 @@ impl Boxed for Buf {
 /// A writable pool buffer with a single owner. Its capacity is a power of two and at least one block.
 #[derive(Debug)]
 pub struct Buf {
-    // Field order matters: the memory must be released before its credit.
+    // Field order matters: the memory must be freed before the credit, which is its reservation in the pool, is
+    // returned.
     pub(crate) memory: Memory,
     pub(crate) _credit: Credit,
 }

@@ -19,17 +19,18 @@ pub fn asleep() -> Duration {
         let part = |value: i64| u64::try_from(value).unwrap_or(0);
         Duration::new(part(time.tv_sec), part(time.tv_nsec) as u32)
     };
-    // Read the boot-time clock second, so that the difference is not negative if there was no suspend.
+    // Read `CLOCK_BOOTTIME` after `CLOCK_MONOTONIC`, so that the difference is not negative if there was no suspend.
     let monotonic = time(ClockId::Monotonic);
     let total = time(ClockId::Boottime).saturating_sub(monotonic);
     total.saturating_sub(*ASLEEP.get_or_init(|| total))
 }
 
-/// The maximum error at which the kernel considers the clock unsynchronized, in microseconds (`NTP_PHASE_LIMIT`). The
-/// error starts at this value on boot, and returns to it within nine hours after synchronization stops.
+/// The value of the kernel's maximum clock error at which the clock counts as unsynchronized, in microseconds
+/// (`NTP_PHASE_LIMIT`). The error starts at this value on boot, and grows back to it within nine hours after
+/// synchronization stops.
 const MAX_ERROR_US: libc::c_long = 16_000_000;
 
-/// The clock source and PTP clock names of hypervisors that give their guests the time at boot.
+/// The names of the clock sources and PTP clocks that identify a hypervisor which gives its guests the time at boot.
 const HOSTS: [&str; 5] = ["kvm-clock", "KVM virtual PTP", "hyperv", "xen", "vmware"];
 
 /// Returns whether an external source keeps this machine's wall clock correct.

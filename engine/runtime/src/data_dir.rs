@@ -18,8 +18,8 @@ pub struct DataDir {
 }
 
 impl Drop for DataDir {
-    /// Unlocks explicitly. A forked child shares the `flock` until it calls `exec`, so only closing the file could
-    /// leave the directory locked until then.
+    /// Unlocks the file explicitly, because closing it is not enough: a forked child shares the `flock`, and would
+    /// keep the directory locked until the child calls `exec`.
     fn drop(&mut self) {
         let _ = rustix::fs::flock(&self.lock, FlockOperation::Unlock);
     }
@@ -50,8 +50,8 @@ pub enum DataDirError {
 
 impl DataDir {
     /// Durably creates the directory if it is missing, and locks it with `flock` on the file `lock`, which stores the
-    /// process ID as text. The lock is released whenever the process exits. Write errors from before this call are
-    /// logged, and do not fail later flushes.
+    /// process ID as text. The lock is released whenever the process exits. Write errors that the kernel stored
+    /// before this call are logged and cleared, so that they do not fail later flushes.
     ///
     /// # Errors
     /// [`DataDirError::Held`] if another process holds the lock.
@@ -118,7 +118,7 @@ pub fn drop_ballast(dir: &Path) -> io::Result<u64> {
         Err(e) => return Err(e),
     };
     fs::remove_file(&path)?;
-    // The blocks become free only once the file system has committed the removal.
+    // Sync the directory, because the file's blocks become free only once the file system has committed the removal.
     File::open(dir)?.sync_all()?;
     Ok(bytes)
 }
@@ -151,7 +151,8 @@ struct Block([u8; 4096]);
 /// `lock` file opens with `O_DIRECT`.
 ///
 /// # Errors
-/// If the write fails for another reason, such as missing permissions or a full disk.
+/// If the write fails for a reason other than missing direct I/O support, such as missing permissions, or if the disk
+/// is full and the check of `lock` fails too.
 pub fn probe_direct_io(dir: &Path) -> io::Result<DirectIo> {
     const TMPFS: rustix::fs::FsWord = 0x0102_1994;
     if rustix::fs::statfs(dir)?.f_type == TMPFS {

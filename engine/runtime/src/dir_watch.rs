@@ -35,7 +35,7 @@ struct WatchedPath {
 /// The result of one check of the watched paths.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DirCheck {
-    /// The first watched path that was lost.
+    /// The first watched path that was removed, moved or replaced, and what happened to it.
     pub lost: Option<(PathBuf, PathLoss)>,
     /// Whether the file system has become read-only.
     pub read_only: bool,
@@ -62,7 +62,7 @@ impl DirWatch {
         Ok(watch)
     }
 
-    /// Starts watching the awaited paths that now exist.
+    /// Starts watching the paths in `awaited` that have been created since the last check.
     fn take_in(&mut self) {
         let parts = &mut self.parts;
         self.awaited.retain(|path| match seen(path) {

@@ -24,7 +24,7 @@ use crate::ring::{FileOp, InFlightGuard, Ring, RingKind, blocking, run_on_glommi
 pub(crate) enum DirectFile {
     /// A file whose I/O runs on the core's own io_uring or I/O threads.
     Own(OwnedFd, Rc<Ring>),
-    /// On glommio's rings.
+    /// A file whose I/O runs on glommio's rings.
     Glommio(Rc<DmaFile>),
 }
 
@@ -35,8 +35,8 @@ impl DirectFile {
             return Ok(DirectFile::Own(file, ring));
         }
         let open = async move {
-            // Open through the descriptor, because glommio looks the path up again and treats a file that was removed
-            // meanwhile as a bug.
+            // Open the file through its descriptor rather than its name. glommio looks the path up again, and treats
+            // a file that was removed meanwhile as a bug.
             let path = format!("/proc/self/fd/{}", file.as_raw_fd());
             OpenOptions::new().read(true).write(true).dma_open(path).await
         };
@@ -59,10 +59,10 @@ impl DirectFile {
     }
 }
 
-/// Makes glommio probe the device with a non-empty temporary file.
+/// Opens a non-empty temporary file with glommio, so that glommio probes the device with that file.
 ///
-/// glommio decides whether a device supports polled I/O from the first file that a core opens on it. An empty file
-/// always makes it choose polling, and the core then spins during every operation.
+/// glommio decides whether a device supports polled I/O from the first file that a core opens on the device. If that
+/// file is empty, glommio always chooses polling, and the core then spins during every operation.
 pub(crate) async fn prime(dir: impl AsRef<Path> + Send + 'static) -> io::Result<()> {
     if Ring::here().kind() != RingKind::Glommio {
         return Ok(());
@@ -91,7 +91,8 @@ fn plain(error: GlommioError<()>) -> io::Error {
 }
 
 impl File {
-    /// Runs an operation on this file, and returns its result together with `held`.
+    /// Runs an operation on this file. Keeps `held` alive until the operation completes, and returns it together with
+    /// the result.
     ///
     /// # Safety
     /// `held` must own the operation's buffer, as described for [`Ring::run`].
@@ -147,7 +148,8 @@ impl File {
             }
             DirectFile::Glommio(file) => {
                 let file = file.clone();
-                // glommio allocates its own read buffer, so free this one and reuse its credit.
+                // glommio allocates its own read buffer, so free `buf` and use its pool reservation (credit) for
+                // glommio's buffer.
                 let Buf { memory, _credit } = buf;
                 drop(memory);
                 by_glommio(async move {
@@ -174,7 +176,7 @@ impl File {
         }
     }
 
-    /// Allocates the bytes `from..len`.
+    /// Preallocates disk space for the byte range `from..len` of the file.
     pub(crate) async fn allocate(&self, from: u64, len: u64) -> io::Result<()> {
         match self.inner.direct() {
             DirectFile::Own(_, ring) => {

@@ -53,8 +53,8 @@ pub const SYNCFS_ABOVE: usize = 32;
 /// which producers wait for, must not queue behind a checkpoint's flushes.
 const FLUSHES_AT_ONCE: usize = 4;
 
-/// How long a read waits for a free buffer in the pool's memory region before it uses a heap buffer under the same
-/// credit.
+/// How long a read waits for a free buffer in the pool's memory region before it uses a heap buffer, which still
+/// counts against the pool's size.
 const MISS_WAIT: Duration = Duration::from_millis(5);
 
 /// How often a write that a test has stalled checks whether it may continue.
@@ -109,8 +109,8 @@ impl RingDisk {
 
     async fn build(root: PathBuf, settings: DiskSettings, faults: Rc<FaultPoints>) -> io::Result<RingDisk> {
         let root_fd: OwnedFd = ring::blocking(move || std::fs::File::open(root)).await?.into();
-        // Resolve paths through the descriptor, so that the broker never writes to a directory that replaces this
-        // one.
+        // Resolve paths through the directory's descriptor, so that the broker never writes to a different directory
+        // that later appears at the same path.
         let root = PathBuf::from(format!("/proc/self/fd/{}", root_fd.as_raw_fd()));
         if let Err(error) = direct_io::prime(root.clone()).await {
             tracing::info!(%error, "failed to probe the disk for polled I/O; cores may busy-wait during disk operations");
@@ -155,8 +155,8 @@ impl RingDisk {
         }
     }
 
-    /// Runs an asynchronous file operation with a deadline and failpoints. `work` is passed pinned, because otherwise
-    /// each nested future would reserve space for all of it.
+    /// Runs an asynchronous file operation with a deadline and failpoints. `work` is passed as a pinned reference,
+    /// because if it were passed by value, each nested future would reserve space for a copy.
     async fn run<T>(
         &self,
         op: DiskOp,
@@ -245,7 +245,7 @@ impl RingDisk {
         let name = &file.inner.name;
         let fd = file.inner.cached().and_then(OwnedFd::try_clone);
         let fd = fd.map_err(|e| disk_error(DiskOp::Write, name, &e))?;
-        // Pool memory cannot leave this core.
+        // Copy the bytes, because pool memory must not be sent to another thread.
         let bytes = bytes.to_vec();
         self.run_blocking(DiskOp::Write, name, move || write(fd, at, &bytes)).await
     }
@@ -257,7 +257,7 @@ pub fn ops_in_flight() -> usize {
     ring::in_flight()
 }
 
-/// Waits for `change`, but no longer than `limit`.
+/// Waits until the future `change` completes, but no longer than `limit`.
 async fn briefly(limit: Duration, change: impl Future<Output = ()>) {
     let (mut change, mut timer) = (pin!(change), pin!(Sleep::new(limit)));
     std::future::poll_fn(|cx| match change.as_mut().poll(cx) {
@@ -377,8 +377,9 @@ impl Disk for RingDisk {
         self.in_time(DiskOp::Write, &file.inner.name, written).await?
     }
 
-    /// Calls the kernel directly, because copying to the page cache does not wait for the disk. While the kernel throttles
-    /// such writes, they run on another thread, so that the core's other work continues.
+    /// Writes to the page cache with a blocking system call on the core's thread, which normally does not wait for
+    /// the disk. While the kernel throttles page cache writes, they run on another thread, so that the core's other
+    /// work continues.
     async fn write_cached(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
         check_transfer(at, chunk.len());
         let began = self.now();
@@ -409,7 +410,8 @@ impl Disk for RingDisk {
 
     async fn read(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         check_transfer(at, len);
-        // The deadline excludes this wait, because a shortage of memory is not a disk failure.
+        // The disk deadline does not cover the wait for pool memory, because a shortage of memory is not a disk
+        // failure.
         let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
         let buf = memory(&self.inner.pool, credit).await;
         self.read_into(file, at, len, buf).await
@@ -426,8 +428,8 @@ impl Disk for RingDisk {
         let buf = memory(&self.inner.pool, credit).await;
         match self.in_time(DiskOp::Read, &file.inner.name, page_cache::read(file, at, len, buf)).await? {
             Ok(chunk) => Ok(chunk),
-            // The cached read may only have lacked a file descriptor. If the disk is at fault, the direct read
-            // reports the error.
+            // Retry with a direct read, because the page cache read may have failed only for lack of a file
+            // descriptor. If the disk is at fault, the direct read reports the error.
             Err(buf) => self.read_into(file, at, len, buf).await,
         }
     }

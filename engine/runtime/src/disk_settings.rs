@@ -9,9 +9,9 @@ pub const OP_DEADLINE: Duration = Duration::from_secs(30);
 /// Timeouts and resource limits of a [`crate::RingDisk`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSettings {
-    /// See [`OP_DEADLINE`].
+    /// How long an operation may take before it times out. See [`OP_DEADLINE`].
     pub deadline: Duration,
-    /// See [`base::io::Disk::files_max`].
+    /// The limit on open segment files. See [`base::io::Disk::files_max`].
     pub files_max: usize,
     /// The total bytes that large reads ([`base::io::Disk::read_outside_pool`]) may hold outside the pool. A single read may exceed
     /// this limit.

@@ -37,14 +37,16 @@ use crate::rlimit::MEMLOCK_MIN;
 pub use crate::rlimit::raise_limit;
 use crate::watchdog::with_watch;
 
-/// Effectively disables glommio's preemption, since no executor runs this long without polling its rings.
+/// A preempt timer interval that effectively disables glommio's preemption, since no executor runs this long without
+/// polling its rings.
 const PREEMPT_NEVER: Duration = Duration::from_secs(3600);
 
-/// The size of glommio's I/O memory when the core has its own ring. glommio then does no reads or writes.
+/// The size of glommio's I/O memory when the core has its own io_uring. It is small, because glommio then does no
+/// reads or writes.
 const GUEST_MEMORY: usize = 64 * 1024;
 
-/// The depth of each glommio ring when glommio performs the I/O. This many simultaneous completions make it preempt
-/// its tasks.
+/// The depth of each glommio ring when glommio performs the I/O. glommio preempts its tasks when this many operations
+/// complete at once.
 const GLOMMIO_RING_DEPTH: usize = 1024;
 
 /// How long a stopping executor waits for in-flight disk operations.
@@ -82,8 +84,8 @@ pub struct ExecutorSettings {
     pub cpu: Cpu,
     /// The buffer pool size in bytes, rounded up to whole buffers. The pool stays resident while the executor runs.
     pub pool_bytes: usize,
-    /// How long an idle executor polls before it sleeps. Ignored on glommio's rings, because glommio can go idle
-    /// with runnable tasks, and polling would delay them.
+    /// How long an idle executor busy-polls before it sleeps. The glommio backend ignores this setting, because
+    /// glommio can go idle while tasks are runnable, and busy-polling would delay those tasks.
     pub busy_poll: Duration,
     /// When the executor's connections use zero-copy sends.
     pub zero_copy: ZeroCopyMode,
@@ -140,8 +142,9 @@ pub enum StartError {
 pub struct ExecutorInfo {
     /// The buffer pool size in bytes.
     pub pool_bytes: usize,
-    /// Whether the pool is registered with io_uring, which needs a memlock limit of the pool's size. Otherwise each
-    /// operation maps its pages, and a 4 KiB read takes 116 instead of 82 µs.
+    /// Whether the pool is registered with io_uring, which needs a memlock limit of the pool's size. Without
+    /// registration, the kernel maps the buffer's pages for each operation, and a 4 KiB read takes 116 instead of 82
+    /// µs.
     pub registered: bool,
     /// The I/O backend in use: the requested one, or a plain ring if the kernel is older than 5.19.
     pub ring: RingKind,
@@ -206,7 +209,8 @@ where
     }
 }
 
-/// Pins this thread and then creates its ring and pool, so that they are on its NUMA node.
+/// Pins this thread to its CPU and then creates the ring and the buffer pool, so that both are on that CPU's NUMA
+/// node.
 fn prepare_thread(
     settings: &ExecutorSettings,
 ) -> Result<(Option<LocalExecutor>, Rc<Ring>, ExecutorInfo), StartError> {

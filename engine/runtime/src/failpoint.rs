@@ -35,7 +35,7 @@ pub(crate) enum Moment {
     After,
 }
 
-/// An operation on a kind of file.
+/// An I/O step at which a crash can be injected: an operation on a kind of file, such as `write journal`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Step {
     op: DiskOp,
@@ -48,8 +48,8 @@ impl Step {
         Step { op, what: if COMPILED { kind(file) } else { "" } }
     }
 
-    /// Like [`Step::of`], for a rename. Uses the target's file kind if the source is a segment, since that is more
-    /// specific.
+    /// Like [`Step::of`], for a rename. If the source is a segment, the step is named after the target's kind of
+    /// file, which is more specific.
     pub(crate) fn renames(from: &FileName, to: &FileName) -> Step {
         let step = Step::of(DiskOp::Rename, from);
         if step.what == "log" { Step::of(DiskOp::Rename, to) } else { step }

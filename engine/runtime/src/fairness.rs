@@ -1,17 +1,17 @@
 //! Cooperative scheduling, so that busy tasks do not starve I/O and timers.
 //!
 //! The event loop polls the ring, with its sockets and timers, only when no task is ready or the time slice (*turn*)
-//! is over. A connection that always has data would starve everything else, so a task that finishes a piece of work
-//! yields until the next poll if the time slice is over. On a toy broker without flushes, this cuts p99.9 latency
-//! from 20-60 ms to 2-3 ms. Any slice between 50 and 1000 µs works equally well there, but durable commits need a
-//! short one (`ring::TURN`).
+//! is over. A connection that always has data would starve everything else. To prevent that, a task checks the time
+//! slice after each piece of work, and yields until the next poll if the slice is over. On a toy broker without
+//! flushes, this cuts p99.9 latency from 20-60 ms to 2-3 ms. Any slice between 50 and 1000 µs works equally well on
+//! that broker, but durable commits need a short slice (`ring::TURN`).
 //!
-//! A commit passes through its executor about eight times, and waits for the running piece of work each time. Reads
+//! A commit needs its executor about eight times, and each time waits for the running piece of work to finish. Reads
 //! therefore proceed in small steps while the core is writing ([`yield_to_writes`], [`is_writing`]), and otherwise in
 //! larger, faster steps.
 //!
-//! Background work, such as compaction, calls [`rest`] between short steps. It runs at full speed on an idle
-//! executor, and takes at most a quarter of a busy one.
+//! Background work, such as compaction, calls [`rest`] between short steps. Such work runs at full speed on an idle
+//! executor, and takes at most a quarter of a busy executor's time.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -22,10 +22,12 @@ use crate::ring;
 /// yields, because the kernel threads that write and flush for this executor share its CPU.
 const REST_TIMES: u32 = 3;
 
-/// An executor counts as busy, or as writing, for this long after its last piece of work or write.
+/// An executor counts as busy for this long after its last piece of foreground work, and as writing for this long
+/// after its last write started.
 const LATELY: Duration = Duration::from_millis(2);
 
-/// The cap on a step's measured duration, because a longer step may have spent its time waiting for the disk.
+/// The cap on the measured duration of a step of background work. A step that took longer may have spent its time
+/// waiting for the disk rather than using the CPU.
 const STEP_MAX: Duration = Duration::from_millis(1);
 
 thread_local! {
@@ -63,8 +65,8 @@ pub(crate) fn note_write() {
     WROTE.set(Some(Instant::now()));
 }
 
-/// Returns whether this executor started a write very recently, so that a producer may be waiting for a commit. If
-/// the disk takes longer than that window, the core's other work adds little to the commit latency.
+/// Returns whether this executor started a write in the last 2 ms, so that a producer may be waiting for a commit.
+/// Older writes do not count: on a disk that slow, the core's other work adds little to the commit latency.
 #[must_use]
 pub fn is_writing() -> bool {
     WROTE.get().is_some_and(|at| at.elapsed() < LATELY)

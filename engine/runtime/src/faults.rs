@@ -8,7 +8,7 @@ use std::cell::Cell;
 pub enum SkippedSync {
     /// The flush of one file.
     Flush,
-    /// The file system sync that replaces flushes of many files.
+    /// The file system sync (`syncfs`) that is used instead of flushing many files individually.
     SyncFs,
     /// A directory sync, including the syncs in `make_dir`.
     SyncDir,
@@ -19,7 +19,7 @@ pub enum SkippedSync {
 pub struct FaultPoints {
     /// The operation that is silently skipped.
     pub skip: Cell<Option<SkippedSync>>,
-    /// While set, writes are held back before submission, to simulate a hung disk.
+    /// While set, writes are delayed before submission, to simulate a hung disk.
     pub stall_writes: Cell<bool>,
 }
 

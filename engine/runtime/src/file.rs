@@ -35,7 +35,7 @@ impl OpenFile {
         if let Some(file) = self.cached.get() {
             return Ok(file);
         }
-        // The file is already open, so reopening it needs no disk access.
+        // The file is already open, so reopening it needs no disk access and does not block the core.
         let file = blocking_fs::open_cached(self.fd())?;
         Ok(self.cached.get_or_init(|| file))
     }

@@ -25,8 +25,8 @@ impl Mount {
         )
     }
 
-    /// Finds the mount of `dir` in the mount table. It matches by path, because the device numbers of files on Btrfs
-    /// and overlayfs differ from their mount's.
+    /// Finds the mount of `dir` in the mount table. Mounts are matched by path, because on Btrfs and overlayfs a
+    /// file's device number differs from the device number of its mount.
     fn find(table: &str, dir: &Path) -> Option<Mount> {
         let candidates = table.lines().filter_map(|line| {
             let (mount, superblock) = line.split_once(" - ")?;
@@ -40,7 +40,7 @@ impl Mount {
         candidates.max_by_key(|(depth, _)| *depth).map(|(_, mount)| mount)
     }
 
-    /// Why the file system type is unsuitable, with the fix.
+    /// Returns why the file system type is unsuitable and how to fix that, or `None` if the type is suitable.
     #[must_use]
     pub fn type_problem(&self) -> Option<&'static str> {
         Some(match self.file_system.split('.').next()? {
@@ -97,7 +97,7 @@ mod tests {
 4 1 8:2 / /old\040disk rw - ext4 /dev/sdb rw,nobarrier";
 
     #[test]
-    fn the_innermost_and_latest_mount_is_checked() {
+    fn directory_resolves_to_its_innermost_and_most_recent_mount() {
         for (dir, is_suitable, option) in [
             ("/data/a", true, None),
             ("/database", false, Some("volatile")),

@@ -1,8 +1,9 @@
 //! Locates glommio's I/O buffer region, which is the buffer pool of a core that uses glommio's rings.
 //!
-//! glommio allocates and registers the region in one step, and exposes neither its address nor whether registration
-//! succeeded. Its liburing registers buffers through one function, which the linker replaces with the wrapper below,
-//! as in `ring::glommio_bridge`. That call is also the last chance to back the region with huge pages.
+//! glommio allocates and registers the region in one step, and exposes neither the region's address nor whether
+//! registration succeeded. glommio's liburing registers buffers through a single function, which the linker replaces
+//! with the wrapper below, as in `ring::glommio_bridge`. The registration call is also the last chance to back the
+//! region with huge pages.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_uint, c_void};

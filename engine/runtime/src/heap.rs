@@ -11,9 +11,10 @@ use std::time::Duration;
 use libmimalloc_sys as _;
 
 unsafe extern "C" {
-    /// Creates this thread's heap if it has none. A thread without a heap collects nothing.
+    /// Creates this thread's mimalloc heap if it has none. `mi_collect` does nothing on a thread without a heap.
     safe fn mi_thread_init();
-    /// Returns memory that any thread freed a while ago to the OS. With `force`, includes recently freed memory.
+    /// Returns to the OS the memory that any thread freed a while ago. With `force`, also returns recently freed
+    /// memory.
     safe fn mi_collect(force: bool);
     /// Sets a mimalloc option for all threads.
     safe fn mi_option_set(option: c_int, value: c_long);

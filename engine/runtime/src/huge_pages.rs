@@ -23,15 +23,15 @@ static ALLOWED: Mutex<()> = Mutex::new(());
 
 static FILLED: AtomicUsize = AtomicUsize::new(0);
 
-/// Returns the number of bytes populated with huge pages requested. The kernel may have used small pages for some of
-/// them.
+/// Returns the number of bytes that were populated after requesting huge pages for them. The kernel may have used
+/// small pages for some of these bytes.
 #[must_use]
 pub fn filled_bytes() -> usize {
     FILLED.load(Ordering::Relaxed)
 }
 
-/// Populates a region that is not in use yet with huge pages. Only whole, aligned huge pages within the region are
-/// affected.
+/// Backs a memory region with huge pages, before the region is first used. Only whole, aligned huge pages within the
+/// region are affected.
 pub(crate) fn fill(region: NonNull<u8>, bytes: usize) {
     let start = region.addr().get().next_multiple_of(LARGE_PAGE);
     let end = (region.addr().get() + bytes) / LARGE_PAGE * LARGE_PAGE;

@@ -1,12 +1,12 @@
 //! Determines how much of a file can be overwritten in place. Such writes change only already flushed data blocks and
 //! no metadata, so a flush of any other file on the device makes them durable.
 //!
-//! On ext4, this covers the leading extents that are marked as written. It covers nothing if ext4 journals data or
-//! encrypts it without direct I/O, because those writes go through the page cache. Kernels before 6.1 do not report
-//! this, so the same is assumed for them.
+//! On ext4, the extents at the start of a file that are marked as written qualify. Nothing qualifies if ext4 journals
+//! data, or encrypts data without direct I/O, because those writes go through the page cache. Kernels before 6.1 do
+//! not report whether that is the case, so nothing qualifies on them either.
 //!
 //! XFS never qualifies, because a reflink copy (`cp --reflink`) can be made at any time and redirects later writes.
-//! Neither do btrfs and other file systems.
+//! btrfs and other file systems do not qualify either.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -59,7 +59,7 @@ pub(crate) fn bytes(root: impl AsFd, file: impl AsFd) -> io::Result<u64> {
     if !reports_layout(&root, &file).unwrap_or(false) {
         return Ok(0);
     }
-    // Flush first, because an extent can be reported as written before that state is durable.
+    // Flush first, because ext4 can report an extent as written before that state is durable.
     rustix::fs::fdatasync(&file)?;
     Ok(written(&file).unwrap_or(0))
 }

@@ -103,9 +103,10 @@ pub(crate) struct Memory {
 enum BufferOrigin {
     Region(Rc<Region>),
     Heap,
-    /// A buffer allocated by glommio, which can write only from its own buffers.
+    /// A buffer allocated by glommio. glommio's writes accept only such buffers.
     Glommio(Rc<DmaBuffer>),
-    /// The result of a glommio read, which always uses glommio's own buffer. It is made immutable immediately.
+    /// The result of a glommio read, which always uses glommio's own buffer. The buffer is made immutable as soon as
+    /// the read completes.
     Read {
         _bytes: Box<ReadResult>,
     },

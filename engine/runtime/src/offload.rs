@@ -16,10 +16,12 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
 
-/// The nice increment of compute workers. A busy executor on the same CPU keeps nine tenths of the CPU time.
+/// The nice increment of compute workers. At this level, a busy executor that shares a CPU with a worker still gets
+/// nine tenths of the CPU time.
 const NICENESS: i32 = 10;
 
-/// Compute workers per CPU. With more than one, a long job on every CPU does not block short jobs.
+/// The number of compute workers per CPU. With more than one, short jobs can still run while every CPU has a long
+/// job.
 const THREADS_PER_CPU: usize = 2;
 
 /// Page cache workers per CPU. This many concurrent reads keep a slow disk busy.
@@ -88,8 +90,8 @@ fn be_nice() -> io::Result<()> {
     Ok(())
 }
 
-/// Switches this thread to `SCHED_IDLE`. A thread that is only niced may finish its time slice, a millisecond or
-/// more, before a woken core runs.
+/// Switches this thread to `SCHED_IDLE`. Raising the nice value is not enough: a niced thread may finish its time
+/// slice, a millisecond or more, before a woken executor gets the CPU.
 fn be_idle() -> io::Result<()> {
     // SAFETY: `sched_param` contains only integers, and zero is the only valid priority for `SCHED_IDLE`.
     let priority: libc::sched_param = unsafe { std::mem::zeroed() };

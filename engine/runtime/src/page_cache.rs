@@ -1,8 +1,8 @@
 //! Reads through the OS page cache, using only idle CPU time.
 //!
-//! These reads do not use io_uring, which would allocate the cache pages on the core's thread, for all reads of a
-//! time slice at once. On a VM that must get those pages from its host, that stalled producers for 25 ms. Instead, a
-//! worker thread opens the file, fills the cache and copies the data into a pool buffer.
+//! These reads do not use io_uring, because it would allocate the cache pages on the core's thread, for all reads of
+//! a time slice at once. On a VM that must get those pages from its host, the allocation stalled producers for 25 ms.
+//! Instead, a worker thread opens the file, fills the cache and copies the data into a pool buffer.
 
 use std::io;
 use std::mem::ManuallyDrop;
@@ -30,11 +30,11 @@ impl OffloadedRead {
     fn fill(self, at: u64) -> io::Result<usize> {
         // SAFETY: the core keeps the file open, and leaves the buffer to this thread until the read completes.
         let (file, into) = unsafe { (BorrowedFd::borrow_raw(self.file), &mut *self.into) };
-        // Reopen the file for each read, which costs a tenth as much as the copy. Keeping it open would need a second
-        // descriptor per file.
+        // Reopen the file for each read, which costs a tenth as much as copying the data. Keeping it open would need
+        // a second descriptor per file.
         let file = blocking_fs::open_cached(file)?;
-        // Disable kernel read-ahead, because the engine does its own. With both, a core waited twice as long for its
-        // CPU.
+        // Disable kernel read-ahead, because the engine does its own. With both kinds of read-ahead enabled, a core's
+        // thread waited twice as long for its CPU.
         fadvise(&file, 0, None, Advice::Random)?;
         let mut filled = 0;
         while filled < into.len() {

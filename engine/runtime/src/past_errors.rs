@@ -1,9 +1,9 @@
 //! Clears the write errors that the kernel has stored for an earlier process.
 //!
-//! Linux keeps a failed writeback on its file and on its file system until the error has been reported to some
-//! process. After a kill, that would be the first flush of the next start, even though the disk works again. Clearing
-//! the errors hides nothing from recovery, which already assumes that the earlier process's last flushes failed. A
-//! disk that still fails reports new errors.
+//! Linux remembers a failed writeback, on both the file and its file system, until the error has been reported to
+//! some process. After the broker is killed, the first flush of the next start would get that error, even though the
+//! disk works again. Clearing the errors hides nothing from recovery, which already assumes that the earlier
+//! process's last flushes failed. A disk that still fails reports new errors.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,8 +14,9 @@ use std::path::Path;
 pub(crate) fn clear(dir: &Path) {
     let of_file_system =
         File::open(dir).ok().and_then(|dir| rustix::fs::syncfs(dir).err()).map(io::Error::from);
-    // Another process may have taken the file system's error. The relaxed journals are always checked, because only
-    // they are written through the page cache without an immediate flush.
+    // If the file system reports an error, check every file. Otherwise still check the journals, because another
+    // process may have consumed the file system's error. Only the journals of relaxed topics are written through the
+    // page cache without an immediate flush.
     let root = if of_file_system.is_some() { dir.to_owned() } else { dir.join("cores") };
     if let Some(error) = clear_tree(&root).or(of_file_system) {
         tracing::warn!(

@@ -1,8 +1,8 @@
 //! An executor's I/O buffer pool.
 //!
-//! Every buffer needs a credit for its rounded size, so the total never exceeds the pool's size. If fragmentation
-//! leaves no suitable block in the region, the buffer comes from the heap. Such misses are counted, because they cost
-//! page faults and unregistered I/O.
+//! Before a buffer is allocated, its rounded size is reserved as a *credit*, so the total never exceeds the pool's
+//! size. If fragmentation leaves no suitable block in the pool's memory region, the buffer comes from the heap. Such
+//! misses are counted, because a heap buffer costs page faults and is not registered with io_uring.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -29,7 +29,8 @@ pub struct PoolStats {
     pub free: usize,
     /// Bytes held by reads.
     pub readers: usize,
-    /// Buffers that came from the heap because the region had no block of their size.
+    /// The number of buffers that came from the heap because the pool's memory region had no free block of their
+    /// size.
     pub misses: u64,
 }
 
@@ -81,7 +82,8 @@ impl Pool {
         PoolStats { size: credits.size(), free: credits.free(), readers: credits.readers(), misses }
     }
 
-    /// Allocates the credit's memory from the region. Returns `None` if no block of that size is free.
+    /// Allocates the bytes that `credit` has reserved from the pool's memory region. Returns `None` if no block of
+    /// that size is free.
     pub(crate) fn take(&self, credit: &Credit) -> Option<Memory> {
         match &self.source {
             Source::Own(region) => region.take(credit.bytes()),
@@ -89,7 +91,7 @@ impl Pool {
         }
     }
 
-    /// Allocates the credit's memory from the region, or else from the heap.
+    /// Allocates the bytes that `credit` has reserved from the pool's memory region, or else from the heap.
     pub(crate) fn allocate(&self, credit: &Credit) -> Memory {
         self.take(credit).unwrap_or_else(|| {
             self.misses.set(self.misses.get() + 1);

@@ -1,5 +1,5 @@
-//! An `Rc` whose allocations are recycled. Each read or write uses two of them, which would otherwise cost two heap
-//! allocations.
+//! An `Rc` whose allocations are recycled. Each disk read or write uses two `Rc`s, which would otherwise cost two
+//! heap allocations.
 
 use std::cell::RefCell;
 use std::mem::{ManuallyDrop, MaybeUninit};

@@ -20,7 +20,7 @@ pub(crate) const SCAN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct WatchdogSlot {
-    /// The operation has timed out in any scan after this one.
+    /// The number of the last watchdog scan that the operation may survive. Any later scan times it out.
     last_scan: u64,
     /// The waiting task. `None` if the slot is free or the operation has not been polled yet.
     waker: Option<Waker>,
@@ -32,8 +32,8 @@ thread_local! {
     static FREE: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Awaits `work`, or drops it and returns `None` if it takes longer than `limit`. Timeouts fire only inside
-/// [`with_watch`].
+/// Awaits `work`, or drops it and returns `None` if it takes longer than `limit`. Timeouts fire only while
+/// [`with_watch`] runs the watchdog.
 pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     let watched = WatchedOp::begin(limit);

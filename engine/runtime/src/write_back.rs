@@ -1,6 +1,7 @@
 //! Detects when the kernel throttles writes to the page cache because too many pages are dirty.
 //!
-//! A throttled write blocks its core. One slow write proves little, because a hypervisor can take the CPU for as long.
+//! A throttled write blocks its core. A single slow write does not prove throttling, because a hypervisor can take
+//! the CPU away for just as long.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use base::Instant;
 /// A write that takes longer than this is considered to have blocked.
 const SLOW: Duration = Duration::from_millis(5);
 
-/// Once slow writes add up to this within a [`PERIOD`], writes run on another thread for the next period.
+/// Once the durations of slow writes add up to this total within a [`PERIOD`], writes run on another thread for the
+/// next period.
 const WAITED_MAX: Duration = Duration::from_millis(100);
 
 const PERIOD: Duration = Duration::from_secs(1);

@@ -17,14 +17,14 @@ fn resident_bytes() -> usize {
 }
 
 #[test]
-fn idle_process_returns_freed_memory_and_can_do_so_immediately() {
+fn idle_process_returns_freed_memory_to_the_os_periodically_or_immediately() {
     runtime::heap::start_purge_thread().unwrap();
     let before = resident_bytes();
     for answer_bytes in [1 << 20, 28 << 20] {
         let answers: Vec<Vec<u8>> = (0..HELD_BYTES / answer_bytes).map(|_| vec![7; answer_bytes]).collect();
         assert!(resident_bytes() > before + HELD_BYTES / 2);
         drop(answers);
-        // From here on, only reading the resident size allocates.
+        // From here on, the only allocations come from reading the resident size.
         let deadline = Instant::now() + Duration::from_secs(60);
         while resident_bytes() > before + HELD_BYTES / 8 {
             assert!(Instant::now() < deadline, "{} MiB stay resident", resident_bytes() >> 20);

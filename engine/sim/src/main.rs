@@ -29,7 +29,8 @@ use sim::run::shrink::{kind, shrink};
 use sim::run::{SimulationPlan, broker, cluster, transactions};
 use tracing_subscriber::fmt::format::Writer;
 
-/// Fewer seeds are a spot check, which is not extended to reach the coverage minimums.
+/// The minimum number of seeds at which the coverage minimums are enforced. A search with fewer seeds is only a spot
+/// check, and runs no extra seeds to reach them.
 const SEARCH_SEEDS_MIN: u64 = 16;
 
 /// Deterministic crash and fault simulator for Ringlog. The same seed always produces the same run.
@@ -86,10 +87,10 @@ struct Args {
     /// Disable every cluster feature that --with does not name
     #[arg(long, requires = "cluster", conflicts_with = "without")]
     only: bool,
-    /// Aim every seed at this coverage counter or buggify site
+    /// Steer every seed toward triggering this coverage counter or buggify site
     #[arg(long, value_name = "EVENT", value_parser = event, conflicts_with = "every_step")]
     aim: Option<String>,
-    /// Plant this `base::Bug`; needs a build with debug assertions
+    /// Enable this deliberate `base::Bug`; needs a build with debug assertions
     #[arg(long, value_name = "BUG", value_parser = bug, conflicts_with = "every_step")]
     plant: Option<Bug>,
     /// Simulate transactional producers on one machine's storage
@@ -152,7 +153,8 @@ struct Kind {
 }
 
 impl Kind {
-    /// The plan of a seed. Also plants the chosen bug on the calling thread.
+    /// Returns the simulation plan for a seed. Also enables the deliberate bug chosen with `--plant` on the calling
+    /// thread.
     fn plan(&self, seed: u64) -> Box<dyn SimulationPlan> {
         #[cfg(all(feature = "planted", debug_assertions))]
         base::plant(self.plant);
@@ -314,7 +316,7 @@ thread_local! {
     static SEED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
-/// Set by the first failure, which is the only one that is shrunk.
+/// Whether a seed has already failed. Only the first failure is minimized and reported.
 static FAILED: AtomicBool = AtomicBool::new(false);
 
 fn many(args: &Args) -> ExitCode {
@@ -382,7 +384,8 @@ fn many(args: &Args) -> ExitCode {
         Kind { recycled: true, .. } | Kind { relaxed: true, .. } => Vec::new(),
         Kind { rough, .. } => story.missing(runs, rough),
     };
-    // The hook would replay the seed without its aim.
+    // Remove the panic hook before the extra runs that target missing coverage, because the hook would replay a
+    // failing seed without its `--aim` option.
     drop(std::panic::take_hook());
     let missing = complete_coverage(&mut story, args.seed.wrapping_add(runs), missing, |event, seed| {
         let aimed = Kind { aim: Some(event.to_owned()), ..kind.clone() };
@@ -408,8 +411,8 @@ fn cpu_seconds() -> Option<f64> {
     Some((ticks(11)? + ticks(12)?) / TICKS_PER_SECOND)
 }
 
-/// Shrinks and reports a failure: the seed, the minimal acts and the command to replay them. Each shrinking attempt
-/// runs in a child process, so that a panic counts as an ordinary failure.
+/// Minimizes a failing run, and reports its seed, the minimal list of actions and the command to replay them. Each
+/// minimization attempt runs in a child process, so that a panic counts as an ordinary failure.
 fn tell(seed: u64, worlds: &Kind, failure: &str) {
     println!("seed {seed} FAILED: {failure}");
     let plan = worlds.plan(seed);

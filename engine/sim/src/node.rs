@@ -1,5 +1,5 @@
-//! [`SimNode`] runs the broker of `ringlog serve` in a [`World`], with its cores, cross-core messages and Kafka
-//! clients. It omits `server::net`: sockets and partial reads and writes.
+//! [`SimNode`] runs the same broker as `ringlog serve` in a [`World`], with its cores, cross-core messages and Kafka
+//! clients. It omits `server::net`, so there are no sockets and no partial reads or writes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -30,7 +30,7 @@ use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
 /// The maximum delay of a cross-core message in microseconds.
 const MAIL_US_MAX: u64 = 50;
 
-/// How long a stopping broker waits for unsent responses.
+/// How long a stopping broker waits for its remaining responses to be sent.
 const DRAINED_WITHIN: Duration = Duration::from_secs(10);
 
 /// The size of each core's buffer pool in bytes.
@@ -103,8 +103,8 @@ pub fn log_dir_path(disk: usize) -> String {
     if disk == 0 { "/data".to_owned() } else { format!("/data{disk}") }
 }
 
-/// Gives a broker a log directory on each of these [disks](World::log_dir), each with `setup.cores` cores. Disk 0 is always
-/// used, and holds the metadata. A disk that has [failed](World::fail_disk) is not opened.
+/// Gives a broker a log directory on each of these [disks](World::log_dir), with `setup.cores` cores per directory.
+/// Disk 0 is always used, and holds the metadata. A disk that has [failed](World::fail_disk) is not opened.
 pub fn with_log_dirs(setup: &mut Setup, world: &World, disks: &[usize]) {
     let cores_each = setup.cores;
     for &disk in disks.iter().filter(|disk| **disk != 0) {
@@ -122,7 +122,7 @@ fn open_disk(world: &World, dir: &LogDir) -> SimDisk {
 }
 
 impl SimNode {
-    /// Starts a standalone broker from the world's disk, and returns once it serves clients.
+    /// Starts a standalone broker from the simulated machine's disk, and returns once the broker serves clients.
     ///
     /// # Errors
     /// Returns the message of the startup error.
@@ -165,7 +165,8 @@ impl SimNode {
         }
     }
 
-    /// The outer error stops the broker, and the inner one only takes a directory offline.
+    /// Makes one attempt to start the broker. The outer error means that the broker cannot start, and the inner error
+    /// only takes one log directory offline.
     async fn try_launch(
         world: &World,
         setup: Setup,
@@ -340,7 +341,7 @@ impl ClientChannel {
     }
 }
 
-/// The broker's end of a connection, which drains the outbox.
+/// The broker's end of a client connection, which delivers the queued responses to the client.
 struct CoreSocket {
     out: Weak<Outgoing>,
     line: Rc<ClientChannel>,
@@ -413,7 +414,7 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Clie
     }
 }
 
-/// A client's end of a connection. Of several clones, only one may send.
+/// A client's end of a connection. If it is cloned, only one of the clones may send requests.
 #[derive(Clone)]
 pub struct Connection {
     line: Rc<ClientChannel>,

@@ -26,7 +26,7 @@ pub const RENEW: i8 = 4;
 /// A topic ID and a partition index.
 pub type TopicPartition = (Uuid, i32);
 
-/// Offsets with one acknowledgement type for all of them, or one for each.
+/// A range of offsets with either one acknowledgement type for the whole range, or one type per offset.
 pub type Ack = (RangeInclusive<i64>, Vec<i8>);
 
 /// Acknowledges all of `offsets` with one type.
@@ -60,7 +60,8 @@ pub struct PartitionResponse {
 }
 
 impl ShareResponse {
-    /// The first error of the request, an acknowledgement or a fetch.
+    /// Returns the first error in the response: the top-level error, or else a partition's acknowledgement or fetch
+    /// error.
     #[must_use]
     pub fn first_error(&self) -> ErrorCode {
         let partitions = self.partitions.iter().flat_map(|data| [data.ack_error, data.fetch_error]);
@@ -85,7 +86,8 @@ impl PartitionResponse {
     }
 }
 
-/// One member's session with one broker. Requests are sent at once, and their futures yield `None` if the connection closes.
+/// One member's share session with one broker. Each request is sent immediately, and its future yields `None` if the
+/// connection closes.
 pub struct ShareSession {
     connection: Connection,
     group: String,
@@ -118,7 +120,7 @@ impl ShareSession {
         }
     }
 
-    /// Sends a ShareFetch. One that renews a lock requests no records, as KIP-1222 requires.
+    /// Sends a ShareFetch. If it renews a lock, it requests no records, as KIP-1222 requires.
     pub fn fetch(
         &mut self,
         partitions: &[(TopicPartition, Vec<Ack>)],

@@ -1,8 +1,9 @@
-//! Checks that the simulator detects planted bugs. Each `base::Bug` except the [`SCRIPTED`] ones is enabled
-//! by itself, and must cause a failure within [`SEEDS_MAX`] seeds from any starting seed.
+//! Checks that the simulator detects deliberately planted bugs. Each `base::Bug` except the [`SCRIPTED`] ones is
+//! enabled by itself, and must cause a failure within [`SEEDS_MAX`] seeds from any starting seed.
 //!
 //! The suite takes minutes on two cores, so it runs only by name: `cargo test -p sim --test planted -- --nocapture`.
-//! `SIM_BASES=1` uses a single starting seed, as the checks of every change do. `SIM_BUG=Name` tests only that bug.
+//! `SIM_BASES=1` uses a single starting seed, which is the setting for checking each change. `SIM_BUG=Name` tests
+//! only that bug.
 
 #![cfg(debug_assertions)]
 
@@ -28,7 +29,7 @@ struct Found {
     failure: String,
 }
 
-/// Short searches miss these bugs. `clusters/planted_bugs.rs` has a script that detects each.
+/// The bugs that short seed searches miss. `clusters/planted_bugs.rs` has a scripted test for each of them.
 const SCRIPTED: [Bug; 8] = [
     Bug::MoveWithoutIntent,
     Bug::DenyUnsettled,
@@ -40,7 +41,8 @@ const SCRIPTED: [Bug; 8] = [
     Bug::RelaxTransactionLog,
 ];
 
-/// The features that a cluster bug needs. Enabling only these makes its search short and its seeds cheap.
+/// Returns the simulation features that are needed to trigger a cluster bug. With only these enabled, the search
+/// needs fewer seeds and each run is faster.
 fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
     use Feature::*;
     Some(match bug {

@@ -43,7 +43,8 @@ fn none_fails(
     (story, runs)
 }
 
-/// Runs `seeds` plans, and then plans that aim at the events which are still `missing` after that many runs.
+/// Runs `seeds` plans. If `missing` then reports events that occurred too rarely, runs extra plans that are adjusted
+/// to trigger those events.
 fn holds_with_coverage<P: SimulationPlan>(
     seeds: u64,
     flags: &str,
@@ -98,7 +99,7 @@ fn acknowledged_records_are_never_lost() {
 /// The minimum number of whole-broker runs.
 const BROKERS: u64 = 50;
 
-/// The duration of a whole-broker run, in storage runs.
+/// How many storage runs take as long as one whole-broker run.
 const SHARDS_PER_BROKER: u64 = 40;
 
 /// Runs a search on whole brokers, whose clients use the Kafka protocol.
@@ -121,7 +122,7 @@ fn broker_responses_stay_valid_on_a_faulty_disk() {
 /// The minimum number of cluster runs.
 const CLUSTERS: u64 = 16;
 
-/// The duration of a cluster run, in storage runs.
+/// How many storage runs take as long as one cluster run.
 const SHARDS_PER_CLUSTER: u64 = 60;
 
 #[test]
@@ -145,21 +146,22 @@ fn faulty_disk_keeps_intact_records_and_reports_corrupt_ones() {
 }
 
 #[test]
-fn acknowledged_extents_are_never_lost() {
-    // None of their topics is compacted.
+fn acknowledged_direct_segment_writes_are_never_lost() {
+    // These plans have no compacted topics, so compaction events cannot occur.
     let idle = ["CleanerPauses", "compactions", "compacted", "keys_ended", "rounds_cut", "swaps_cut"];
     all_hold(seeds() / ROUGH_EVERY, false, Plan::large, &idle);
-    // These plans keep files of any size for reuse, so the `KeepSmallFiles` site cannot fire.
+    // These plans already keep segment files of any size for reuse, so the `KeepSmallFiles` code path is never
+    // forced.
     all_hold(seeds() / ROUGH_EVERY, false, Plan::recycled, &[&idle[..], &["KeepSmallFiles"]].concat());
 }
 
 #[test]
-fn relaxed_frames_are_overwritten_only_after_their_segments_are_durable() {
+fn relaxed_journal_frames_are_overwritten_only_after_their_segments_are_durable() {
     let (story, runs) = none_fails(seeds() / ROUGH_EVERY, "--relaxed", |seed| try_plan(&Plan::relaxed(seed)));
     assert!(story.crashes >= runs && story.acknowledged >= 4 * runs, "too little happened: {story}");
 }
 
-/// The searches for the backlog and for transactions run one seed in this many.
+/// The searches for deferred segment writes and for transactions divide the number of seeds by this value.
 const FOCUSED_EVERY: u64 = 8;
 
 #[test]
@@ -173,7 +175,7 @@ fn deferred_records_survive_crashes_and_disk_faults() {
 }
 
 #[test]
-fn transactions_survive_crashes_with_a_backlog_and_lane_changes() {
+fn transactions_survive_crashes_with_deferred_writes_and_durability_changes() {
     let seeds = seeds() / FOCUSED_EVERY;
     holds_with_coverage(
         seeds,
@@ -206,7 +208,7 @@ fn tombstones_are_kept_for_their_retention_time() {
 /// the following recovery.
 const SYSTEMATIC_SEEDS: u64 = 2;
 
-/// The duration of one such workload with all its crash points, in storage runs.
+/// How many storage runs take as long as one workload that is repeated with a crash at every disk modification.
 const SHARDS_PER_SYSTEMATIC_SEED: u64 = 1000;
 
 #[test]

@@ -14,8 +14,8 @@ use smallvec::SmallVec;
 
 use super::session::{PartitionFetchParams, PartitionFetchStatus, Session, TopicRef};
 
-/// A session that has been idle for this long can be evicted by any new session. A session younger than this is never
-/// evicted.
+/// The eviction threshold of fetch sessions. Any new session can evict a session that has been idle for this long. A
+/// session that was created less than this long ago is never evicted.
 pub const SESSION_EVICTION: Duration = Duration::from_secs(120);
 
 /// The maximum number of sessions evicted for one new session, so that a single large session cannot displace many
@@ -115,7 +115,7 @@ impl SessionCache {
     /// Opens a session from a full fetch, given each partition's request and response state in order. Returns the
     /// session ID, or 0 if the cache has no capacity and the fetch stays sessionless.
     ///
-    /// `fresh` generates unpredictable IDs. The first one that is positive and unused is taken.
+    /// `fresh` generates unpredictable IDs. The session gets the first ID that is positive and unused.
     pub fn open<'t>(
         &mut self,
         now: Instant,
@@ -193,10 +193,10 @@ impl SessionCache {
         Ok(self.kept.get(&id).map(|kept| &kept.session))
     }
 
-    /// Returns the session for building the response to the request with `epoch`.
+    /// Returns the session, so that the caller can build the response to the request with this `epoch`.
     ///
     /// # Errors
-    /// If the session was closed, or used by another request, in the meantime.
+    /// If the session was closed, or used by another request, since that request arrived.
     pub fn answering(&mut self, id: i32, epoch: i32) -> Result<&mut Session, SessionError> {
         let kept = self.kept.get_mut(&id).ok_or(SessionError::NotFound { id })?;
         if kept.epoch != next_epoch(epoch) {
@@ -234,10 +234,11 @@ impl SessionCache {
         true
     }
 
-    /// Picks the next session to evict for a new one with `size` partitions, excluding `victims`.
+    /// Picks the next session to evict for a new session with `size` partitions, excluding `victims`.
     ///
     /// The first choice is the least recently used session, if it has been idle for longer than [`SESSION_EVICTION`].
-    /// The second is the smallest session that has been in use for that long, if it is smaller than the new one.
+    /// The second choice is the smallest session that has been in use for that long, if it is smaller than the new
+    /// session.
     fn evictable(&self, now: Instant, size: usize, victims: &[i32]) -> Option<i32> {
         let left = || self.kept.iter().filter(|(id, _)| !victims.contains(id));
         let (id, oldest) = left().min_by_key(|(id, kept)| (kept.used, **id))?;

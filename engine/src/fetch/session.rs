@@ -1,4 +1,4 @@
-//! A fetch session: the partitions that a client fetches, and the state last sent to it.
+//! A fetch session: the partitions that a client fetches, and the partition states that the client last received.
 
 use std::rc::Rc;
 
@@ -49,8 +49,8 @@ pub struct PartitionFetchStatus {
     pub log_start: i64,
     /// The size of the returned records.
     pub bytes: usize,
-    /// Whether the result is an error or a diverging epoch. Such a result is always sent, and so is the first normal
-    /// result after it.
+    /// Whether the result is an error or a diverging epoch. A response always includes such a result, and also the
+    /// partition's next normal result.
     pub special: bool,
 }
 
@@ -139,8 +139,8 @@ impl Session {
         self.entries.is_empty()
     }
 
-    /// Returns a conservative estimate of the session's memory. This is its peak size, which does not shrink when
-    /// partitions are removed.
+    /// Returns a conservative estimate of the session's memory. The estimate is the session's peak size, so it does
+    /// not shrink when partitions are removed.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -145,7 +145,7 @@ fn session_epoch_increments_and_wraps_to_one() {
 }
 
 #[test]
-fn new_sessions_are_never_evicted_and_idle_ones_are_evicted_by_any() {
+fn recent_sessions_are_never_evicted_and_idle_ones_are_evicted_by_any_new_session() {
     let mut world = World::new(LIMITS);
     let first = world.open(at(0), 5);
     let second = world.open(at(1), 5);
@@ -250,7 +250,7 @@ fn partition_listed_twice_is_stored_once() {
 }
 
 #[test]
-fn session_needs_a_slot_a_partition_and_an_unused_positive_id() {
+fn opening_a_session_needs_a_free_slot_a_partition_and_an_unused_positive_id() {
     let mut world = World::new(SessionLimits { slots: 0, ..LIMITS });
     assert_eq!(world.open(at(0), 1), 0);
     let mut world = World::new(LIMITS);

@@ -14,8 +14,9 @@ use super::keep_replicas::keep_hosted_replicas;
 use super::quorum::publisher::MetadataListener;
 
 impl<R: Runtime> Core<R> {
-    /// Applies a newer metadata image. It creates new local partitions, updates settings and roles, drops partitions
-    /// that moved to another core, and removes deleted ones. Their disk space is reclaimed in the background.
+    /// Applies a newer metadata image: creates new local partitions, updates settings and roles, drops partitions
+    /// that moved to another core, and removes deleted partitions. The disk space of deleted partitions is reclaimed
+    /// in the background.
     pub fn apply_image(self: &Rc<Self>, image: Image) {
         let old = self.catalog();
         if image.position() <= old.image().position() && old.image().cluster().is_some() {
@@ -32,7 +33,8 @@ impl<R: Runtime> Core<R> {
             self.context.traffic.remove(entry.topic.id);
             entry.topic.keyed().for_each(|(key, _)| self.shard.host().forget_moved(key));
             for key in self.context.own_partitions(entry) {
-                // The topic may only have been forgotten.
+                // After a quorum recovery, the topic may be missing because its metadata was lost, not because it was
+                // deleted. So do not delete its files here.
                 if is_quorum_recovery(old.image().position().index, new.image().position().index) {
                     self.mover.retire_replica(key, old.image(), new.image());
                     continue;
@@ -58,7 +60,8 @@ impl<R: Runtime> Core<R> {
                         self.node.core_of(&entry.topic.partitions[key.index as usize]) == self.id
                     };
                     let holds = |entry: &TopicEntry, key: PartitionKey| {
-                        // A quorum recovery can undo the creation of partitions.
+                        // Check that the partition still exists, because a quorum recovery can undo the creation of
+                        // partitions.
                         entry
                             .topic
                             .partitions
@@ -74,7 +77,8 @@ impl<R: Runtime> Core<R> {
                     };
                     let moved = |key: &PartitionKey| holds(entry, *key) && !owns(entry, *key);
                     for key in self.context.own_partitions(before).filter(moved) {
-                        // The planted bug spares core 0, whose metadata changes would otherwise never finish.
+                        // The bug that simulator tests plant here skips core 0, because metadata changes would
+                        // otherwise never finish.
                         if self.id != CoreId(0) && planted(Bug::AnswerForMoved) {
                             return;
                         }
@@ -84,7 +88,8 @@ impl<R: Runtime> Core<R> {
                                 entry.topic.partitions[key.index as usize].leader_epoch,
                             );
                         } else if !self.shard.host().complete_move_out(key) {
-                            // The move was committed, but the task that proposed it never learned the outcome.
+                            // The move was committed, but the task that proposed it never learned the outcome, so
+                            // perform the move now.
                             let partition = &entry.topic.partitions[key.index as usize];
                             self.mover.move_partition(key, self.node.core_of(partition));
                         }

@@ -195,7 +195,8 @@ fn resolve(topic: &Arc<Topic>, broker: &BrokerSettings, default_settings: &Rc<To
             "ignoring a topic setting that is no longer valid; change or delete it"
         );
     }
-    // A coordinator that forgot a transaction in a power loss would never end it, or would end it with another outcome.
+    // Always flush the transaction log. A coordinator that lost a transaction in a power loss would never end it, or
+    // would end it with another outcome.
     if topic.name == TRANSACTIONS_TOPIC && settings.is_relaxed() && !planted(Bug::RelaxTransactionLog) {
         Rc::make_mut(&mut settings).flush_messages = 1;
     }

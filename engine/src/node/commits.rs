@@ -8,7 +8,8 @@ use smallvec::SmallVec;
 use super::core::Core;
 
 impl<R: Runtime> Core<R> {
-    /// Sends the produce and replication responses that each commit releases. Runs until its task is cancelled.
+    /// Sends the produce and replication responses that were waiting for each journal commit. Runs until its task is
+    /// cancelled.
     pub(super) async fn run_commit_notifications(self: Rc<Self>) {
         loop {
             let wait = self.shard.journal().durable_signal().wait();

@@ -20,7 +20,7 @@ use super::measure::stages::StageClocks;
 use super::measure::topic_traffic::TopicTraffic;
 use super::process::Node;
 
-/// The bottom layer of a core. It depends on no component.
+/// The services that all components of a core share. It depends on none of those components.
 pub struct CoreContext<R: Runtime> {
     /// Runs this core's tasks and provides its clocks.
     pub(super) runtime: R,
@@ -81,8 +81,9 @@ impl<R: Runtime> CoreContext<R> {
         component
     }
 
-    /// Runs `work` on core `to` and returns its result. `work` receives that core's instance of `local`, so a caller
-    /// can reach only the components that it holds. A call to this core sends no message.
+    /// Runs `work` on core `to` and returns its result. `work` receives that core's instance of the component
+    /// `local`, so a caller can reach only the kinds of component that it has a reference to. If `to` is the current
+    /// core, no message is sent.
     pub(super) async fn call<C, T, F, W>(&self, local: &Rc<C>, to: CoreId, work: W) -> T
     where
         C: 'static,

@@ -107,7 +107,7 @@ pub struct Core<R: Runtime> {
     pub inspector: RefCell<BatchValidator>,
     /// Limits how much slow work this core offloads to worker threads at a time.
     pub offload: OffloadLimiter,
-    /// Serializes requests that need a lot of memory.
+    /// A lock that lets the core process only one memory-intensive request at a time.
     pub large_requests: Rc<LocalLock>,
     /// The audit log of changes and denied operations.
     pub(super) audit: Rc<Audit>,
@@ -276,7 +276,8 @@ impl<R: Runtime> Core<R> {
         &self.control().quorum
     }
 
-    /// The reason that the cluster cannot count on this node. Always `None` on cores other than core 0.
+    /// Returns the reason why this node is not a fully working member of the cluster, if there is one. Always `None`
+    /// on cores other than core 0.
     #[must_use]
     pub fn membership_fault(&self) -> Option<MembershipFault> {
         self.control.as_ref()?.liveness.membership_fault()

@@ -62,7 +62,8 @@ impl<R: Runtime> Core<R> {
                         "dropped an inter-broker control message that was not sent to core 0"
                     );
                 }
-                // The voter's directory was replaced, or this broker has not yet learned that it is a voter.
+                // Ignore Raft messages for a voter. Either this broker's metadata directory was replaced, or it has
+                // not yet learned that it is a voter.
                 Ok(RpcMessage::Quorum(_)) if !self.quorum().is_voter() => {}
                 Ok(RpcMessage::Quorum(message)) => {
                     self.quorum().enqueue_raft_message(from, message, bytes.len()).await
@@ -145,7 +146,7 @@ impl<R: Runtime> Core<R> {
                     | RpcMessage::LogReports { request_id, .. }),
                 ) => {
                     self.peers.complete_request(request_id, response);
-                    // The senders of these requests wait in `MetadataQuorum::wait_until`.
+                    // Wake the tasks that sent these requests, because they wait in `MetadataQuorum::wait_until`.
                     self.quorum().wake_waiters();
                 }
                 Ok(RpcMessage::Audit(events)) => self.runtime.spawn(self.clone().handle_audit_events(events)),

@@ -1,9 +1,10 @@
-//! Keeps a hosted replica in its log directory unless this process moves it.
+//! Keeps a local replica in its current log directory, unless this broker process moves it.
 //!
-//! The metadata can name another directory after a quorum recovery has undone a move, or after the broker was restored
-//! from before one. Following it would replace the log with an empty one. The cores therefore apply an image in which
-//! the replica has stayed, marked with [`UNCOMMITTED_DIRECTORY`], and the broker commits that correction.
-//! If it restarts before that, the checkpoints show where the replica is.
+//! The metadata can name another directory if a quorum recovery has undone a move, or if the broker was restored from
+//! a backup that predates a move. Following that metadata would replace the log with an empty one. The cores
+//! therefore apply an image in which the replica keeps its directory, marked with [`UNCOMMITTED_DIRECTORY`], and the
+//! broker commits that correction to the metadata. If the broker restarts before the commit, the checkpoints show
+//! where the replica is.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -16,7 +17,8 @@ use storage::shard::checkpointed_epochs;
 
 use super::process::Node;
 
-/// Returns `new` without the directory changes since `old` that this process did not make.
+/// Returns a copy of `new` that reverts each change of a local replica's log directory since `old`, unless this
+/// process made the change.
 pub(super) fn keep_hosted_replicas(node: &Node, old: &Image, new: &Image) -> Image {
     let mut kept = new.clone();
     let is_own_move =
@@ -39,15 +41,16 @@ pub(super) fn keep_hosted_replicas(node: &Node, old: &Image, new: &Image) -> Ima
     kept
 }
 
-/// Before recovery: assigns replicas whose move a quorum recovery has undone to the directories that store them. `disks`
-/// has one entry per open log directory. A replica that this misses is set aside.
+/// Corrects `image` before journal recovery. If a quorum recovery has undone a replica's move, assigns the replica to
+/// the log directory that actually stores it. `disks` has one entry per open log directory. The files of any replica
+/// that this function misses are moved to `set-aside/`.
 pub(super) async fn keep_stored_replicas<D: Disk>(node: &Node, image: &mut Image, disks: &[D]) {
     if disks.len() == 1 || !is_quorum_recovery(0, image.position().index) {
         return;
     }
     let mut stored = BTreeMap::new();
     for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
-        // Recovery reports unreadable checkpoints.
+        // Ignore unreadable checkpoints here, because journal recovery reports them.
         if let Ok(epochs) = checkpointed_epochs(disk).await {
             stored.insert(dir.id, (disk, epochs));
         }
@@ -59,7 +62,8 @@ pub(super) async fn keep_stored_replicas<D: Disk>(node: &Node, image: &mut Image
             if assigned.contains_key(&key) || !spans_quorum_recovery(epoch, state.leader_epoch) {
                 continue;
             }
-            // The destination of a completed move has a directory before it has a checkpoint.
+            // Check for the partition's directory too. After a completed move, it exists on the destination disk
+            // before any checkpoint there lists the partition.
             let Ok(dirs) = assigned_disk.list(&FileName::topic_dir(key.topic)).await else { continue };
             if dirs.iter().all(|dir| dir.name != FileName::partition_dir(key)) {
                 let mut state = state.clone();

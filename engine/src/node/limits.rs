@@ -8,12 +8,12 @@ pub const IN_FLIGHT_REQUESTS_MAX: usize = 256;
 /// The most unsent response bytes per connection. Above the limit, the broker stops reading from the connection.
 pub const REPLY_BYTES_MAX: usize = 1024 * 1024;
 
-/// Each core handles requests above this size one at a time, because decoding and responding can take a multiple of the
-/// request's size in memory. Requests that carry records or wait for other requests are exempt.
+/// The size in bytes above which each core handles requests one at a time, because decoding and responding can take a
+/// multiple of the request's size in memory. Requests that carry records or wait for other requests are exempt.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 1024 * 1024;
 
-/// The most topics, resources, partitions or keys in a request that gets a result for each. This is about the partition
-/// count of a large Kafka cluster. Each result can take several hundred bytes.
+/// The maximum number of topics, resources, partitions or keys in a request whose response has one result per item.
+/// Each result can take several hundred bytes. The limit is about the partition count of a large Kafka cluster.
 pub const ITEMS_PER_REQUEST_MAX: usize = 200_000;
 
 /// The number of request items processed before yielding to other tasks.
@@ -33,7 +33,8 @@ pub const FETCH_REUSED_PARTITIONS_MAX: usize = 1024;
 /// the client fetches without a session.
 pub const FETCH_SESSION_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The most unacknowledged batch bytes in flight to another core. At the limit, producer connections wait.
+/// The maximum bytes of produced batches that a core has forwarded to another core without an acknowledgement. At the
+/// limit, producer connections wait.
 pub const CROSS_CORE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The most bytes of uncommitted records per coordinator. Above the limit, requests that would write more get
@@ -49,19 +50,22 @@ pub const TOPICS_PER_REQUEST_MAX: usize = 1000;
 /// The most committed-offset series on the metrics page, across all cores. A metric counts the omitted ones.
 pub const GROUP_SERIES_MAX: usize = 5000;
 
-/// The most bytes of group and topic names in those series. A single group id can be 32 KiB long.
+/// The maximum total bytes of group and topic names in the committed-offset series on the metrics page. A single
+/// group id can be 32 KiB long.
 pub const GROUP_SERIES_BYTES_MAX: usize = 1024 * 1024;
 
 /// The most committed offsets per core whose lag is computed. Each takes about 200 bytes during a scrape.
 pub const LAG_OFFSETS_MAX: usize = 100_000;
 
-/// The most partitions in one lag request, which keeps it from delaying replication on the same connection.
+/// The maximum number of partitions in one lag request. The limit keeps the request from delaying replication on the
+/// same connection.
 pub const LAG_QUERY_PARTITIONS_MAX: usize = 1024;
 
 /// How long a group coordinator waits for a leader's response to a lag request.
 pub const LAG_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a broker waits for another's status report, which may itself wait for [`LAG_QUERY_TIMEOUT`].
+/// How long a broker waits for another broker's status report. Building that report may itself take up to
+/// [`LAG_QUERY_TIMEOUT`].
 pub const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The most partitions per lag request for which the timestamp of the first unconsumed record is read from disk. Later
@@ -86,6 +90,6 @@ pub const SHARE_MEMBER_ID_BYTES_MAX: usize = 255;
 /// How long a share request waits for the group coordinator to load or store state.
 pub const SHARE_STATE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The most record bytes in a ShareFetch response, unless its first batch is larger. Memory is reserved before the
-/// size of the acquired records is known, and this keeps a few members from reserving all of it.
+/// The maximum record bytes in a ShareFetch response, unless its first batch is larger. Memory is reserved before the
+/// size of the acquired records is known, so without this limit a few members could reserve all of the memory.
 pub const SHARE_FETCH_BYTES_MAX: usize = 8 * 1024 * 1024;

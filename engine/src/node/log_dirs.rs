@@ -19,13 +19,14 @@ pub struct LogDir {
     pub id: Uuid,
     /// The absolute path.
     pub path: String,
-    /// The number of cores that serve it. It is 0 if the directory failed to open, and `id` is then ignored.
+    /// The number of cores that serve the directory. It is 0 if the directory failed to open, and `id` is then
+    /// ignored.
     pub cores: u16,
-    /// Whether it is reserved for the metadata, and so gets no new replicas.
+    /// Whether the directory is reserved for the metadata, and so gets no new replicas.
     pub is_metadata_only: bool,
-    /// Whether it is still present and writable.
+    /// Whether the directory is still present and writable.
     pub status: Arc<DirectoryStatus>,
-    /// The order in which its cores backfill when it is nearly full.
+    /// Makes the directory's cores take turns at copying deferred records to segments while the disk is nearly full.
     pub space_turns: SpaceTurns,
 }
 
@@ -63,7 +64,7 @@ impl LogDirFailure {
         LogDirFailure { path: dir.path.clone(), reason: reason.to_string() }
     }
 
-    /// Logs the failure, and returns the directory without cores.
+    /// Logs the failure, and returns an offline `LogDir` that no core serves.
     #[must_use]
     pub fn into_offline_dir(self, id: Uuid) -> LogDir {
         tracing::error!("{self}");
@@ -73,7 +74,8 @@ impl LogDirFailure {
     }
 }
 
-/// All log directories, the metadata directory first. The broker's cores are numbered through them in order.
+/// All log directories, starting with the metadata directory. Core numbers are assigned consecutively to the
+/// directories in this order.
 #[derive(Clone, Debug)]
 pub struct LogDirs(pub(super) Vec<LogDir>);
 
@@ -109,20 +111,21 @@ impl LogDirs {
         &self[self.index_of(core)]
     }
 
-    /// A core's number within its directory. Its shard and files use this number, so they do not depend on the other
-    /// directories.
+    /// Returns a core's number within its log directory. The core's shard and files use this number, so they do not
+    /// depend on the other directories.
     #[must_use]
     pub fn local_core(&self, core: CoreId) -> CoreId {
         CoreId(core.0 - self.first_core(self.index_of(core)))
     }
 
-    /// The core of `directory` for the partition core number `core`, or `None` if that directory is not open.
+    /// Returns the core in `directory` that hosts a partition whose metadata has the core number `core`, or `None` if
+    /// that directory is not open.
     #[must_use]
     pub fn core_in(&self, directory: Uuid, core: CoreId) -> Option<CoreId> {
         locate(self.iter().map(|dir| (dir.id, dir.cores)), directory, core).map(|(_, core)| core)
     }
 
-    /// The directories to register at startup. A broker with only one registers none.
+    /// Returns the log directories to register at startup. The list is empty if the broker has only one directory.
     pub(super) fn registration(&self) -> Vec<BrokerDirectory> {
         let register = |dir: &LogDir| BrokerDirectory {
             id: dir.id,
@@ -134,7 +137,8 @@ impl LogDirs {
         self.iter().filter(|_| self.len() > 1).map(register).collect()
     }
 
-    /// The cordon of these directories. `settings` must not include dynamic overrides.
+    /// Returns which of these directories the configuration file cordons, which excludes them from new replicas.
+    /// `settings` must not include dynamic overrides.
     pub(super) fn cordon(&self, settings: &BrokerSettings) -> LocalCordon {
         LocalCordon::new(settings, self.iter().map(|dir| dir.path.clone()).collect())
     }

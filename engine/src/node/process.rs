@@ -29,11 +29,12 @@ pub struct Node {
     pub incarnation: Uuid,
     /// The incarnations that have run on the data directory, including this one.
     pub starts: StartHistory,
-    /// The start counter as it was at startup.
+    /// The counter that reveals a log directory restored from an older copy, as it was at startup.
     pub start_counter: StartCounter,
-    /// `meta/progress` as it was at startup.
+    /// The contents of `meta/progress` at startup: the metadata progress that brokers had reported.
     pub stored_progress: ProgressFile,
-    /// Whether the broker's committed metadata contradicts the quorum's. If so, it refuses replication.
+    /// Whether the metadata committed on this broker contradicts the quorum's log. If so, the broker refuses
+    /// replication.
     pub is_diverged: AtomicBool,
     /// The absolute path of the data directory.
     pub data_dir: String,
@@ -49,7 +50,8 @@ pub struct Node {
     pub cores: u16,
     /// The number of client connections on each core.
     pub slots: ConnectionSlots,
-    /// Most voters are running but cannot connect to this broker, so it presents itself to clients as fenced.
+    /// Set while most voters are running but cannot connect to this broker. The broker then reports itself to clients
+    /// as fenced.
     pub is_unreachable: AtomicBool,
     /// Whether the broker rejects all writes (`server.read_only`).
     pub read_only: bool,
@@ -59,7 +61,7 @@ pub struct Node {
     pub telemetry: Arc<ClientTelemetry>,
     /// Whether the data directory is still present and writable.
     pub directory_status: Arc<DirectoryStatus>,
-    /// All log directories. The first is the data directory of the fields above, which holds the metadata.
+    /// All log directories. The first is `data_dir`, which holds the metadata.
     pub log_dirs: LogDirs,
     /// The moves between log directories that earlier runs did not complete.
     pub abandoned_moves: Vec<MoveIntent>,
@@ -72,7 +74,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// The core that owns a partition. If its log directory is not open, requests go to core 0, which does not host it.
+    /// Returns the core that owns a partition. If the replica's log directory is not open, returns core 0, which then
+    /// receives the requests although it does not host the partition.
     #[must_use]
     pub fn core_of(&self, partition: &Partition) -> CoreId {
         self.hosting_core(partition).unwrap_or_default()
@@ -93,7 +96,8 @@ impl Node {
         self.incomplete_at_start.get().is_some_and(|keys| keys.contains(&key))
     }
 
-    /// Whether missing files keep a partition offline on a standalone broker, whose metadata always names it as leader.
+    /// Returns whether a standalone broker keeps the partition offline because files are missing. The metadata does
+    /// not show this, because it always names a standalone broker as the leader.
     pub(super) fn holds_offline(&self, key: PartitionKey) -> bool {
         self.was_incomplete(key) && self.incarnation.is_nil() && !self.read_only
     }

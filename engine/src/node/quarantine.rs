@@ -1,5 +1,7 @@
-//! A quarantined replica that no other broker can complete stays offline until an unclean election accepts the loss.
-//! A replica that lacks files stays offline until they are restored or salvaged.
+//! Handles the replicas that recovery found to have lost records or files.
+//!
+//! If no other broker can supply a quarantined replica's missing records, the replica stays offline until an unclean
+//! election accepts the loss. A replica that lacks files stays offline until the files are restored or salvaged.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,7 +22,8 @@ impl<R: Runtime> Core<R> {
     /// Runs until every replica that recovery quarantined on this core is back in service or deleted.
     pub(in crate::node) async fn resolve_quarantine(self: Rc<Self>, session: BrokerSession) {
         let mut keys = self.shard.replica_log().quarantined_followers();
-        // Until this broker has registered, the metadata may show an election that preceded the loss.
+        // Wait until this broker has registered. Before that, the metadata may show a leader election from before the
+        // records were lost, which must not count as accepting the loss.
         self.context.until_registered(&session).await;
         keys.iter().for_each(|&key| self.log_if_offline(key));
         let mut incomplete: Vec<_> =
@@ -36,7 +39,8 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Keeps the metadata from naming a leader that serves nothing.
+    /// Gives up the leadership of partitions whose files are missing on this broker, so that the metadata does not
+    /// name a leader that cannot serve them.
     async fn decline_elections(self: &Rc<Self>, incomplete: &[PartitionKey]) {
         let (node, mut keys) = (self.node.id, incomplete.to_vec());
         keys.retain(|&key| !self.shard.replica_log().is_quarantined(key));
@@ -44,7 +48,7 @@ impl<R: Runtime> Core<R> {
             return;
         }
         let decide = move |catalog: &Catalog| (decline_leadership(catalog.image(), node, &keys), ());
-        // The next poll retries a failed change.
+        // A failed metadata change is retried on the next call.
         if self.metadata.change_metadata_confirmed(ChangeCause::DataLoss(node), decide).await.is_ok() {
             tracing::error!("declined to lead partitions whose files are missing: {DISCREPANCY_REMEDY}");
         }
@@ -71,7 +75,8 @@ impl<R: Runtime> Core<R> {
         let Some(state) = catalog.image().partition(key).filter(|state| self.node.leads(state)) else {
             return;
         };
-        // A sole replica left the ISR when it registered, so only an unclean election can have brought it back.
+        // Resume only after an unclean election, which accepts the data loss. A partition's only replica was removed
+        // from the ISR when its broker registered, so it can lead again only through such an election.
         let is_accepted = state.replicas.len() == 1 || state.unclean_epoch == Some(state.leader_epoch);
         let Some(ends) = self
             .shard

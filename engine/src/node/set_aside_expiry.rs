@@ -1,4 +1,5 @@
-//! Counts the set-aside entries of a log directory, and deletes those that are confirmed to be redundant.
+//! Counts the records that a log directory keeps in `set-aside/` as a possible last copy, and deletes the entries
+//! that are confirmed to be redundant.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -12,17 +13,20 @@ use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 
 use super::core::Core;
 
-/// The directory is polled because operators remove entries while the broker runs.
+/// How often the `set-aside/` directory is scanned. It is polled because operators remove entries while the broker
+/// runs.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
 
 impl<R: Runtime> Core<R> {
-    /// Runs on one core of each log directory until its task is cancelled. `previous` is the metadata from before the
-    /// broker caught up with its cluster.
+    /// Periodically counts the set-aside entries and deletes the redundant ones. Runs on one core of each log
+    /// directory until its task is cancelled. `previous` is the metadata from before the broker caught up with its
+    /// cluster.
     pub(super) async fn expire_set_aside(self: Rc<Self>, mut previous: Image) {
         let mut has_warned = false;
         loop {
             let current = self.catalog().image().clone();
-            // A topic that was never seen, or that a quorum recovery forgot, is absent without having been deleted.
+            // A topic counts as deleted only if this broker saw it disappear from the metadata. A topic that the
+            // broker never knew, or that a quorum recovery lost, is also absent but was not deleted.
             let is_deleted = |topic| {
                 previous.topic_by_id(topic).is_some()
                     && current.topic_by_id(topic).is_none()
@@ -75,14 +79,16 @@ fn leader_has_copy(
     state: &PartitionState,
     leader: &LogReport,
 ) -> bool {
-    // Two logs that end in the same epoch are both prefixes of the log of that epoch's leader.
+    // If the set-aside log and the leader's log end in the same leader epoch, they cannot have diverged. Both are
+    // prefixes of the log of that epoch's leader.
     let is_same_epoch = leader.last_epoch == manifest.last_epoch;
     let is_same_history = match manifest.reason {
         SetAsideReason::Truncated => is_same_epoch,
         SetAsideReason::Reassigned => {
             is_same_epoch || !may_truncate_acknowledged(image, state, manifest.last_epoch)
         }
-        // A partition that is created again reuses the epochs of the orphan.
+        // Matching leader epochs prove nothing here. A partition that is created again reuses the epochs of the
+        // orphaned partition.
         SetAsideReason::Orphaned | SetAsideReason::Unrecovered => false,
     };
     is_same_history && leader.leader_epoch == state.leader_epoch && leader.has_committed(manifest.end)

@@ -22,7 +22,8 @@ pub(crate) const FINAL_EPOCH: i32 = -1;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SessionPartition {
     pub(crate) key: PartitionKey,
-    /// The number of the fetch that added the partition. It changes if the partition is removed and added again.
+    /// The sequence number of the fetch that added the partition to the session. It changes if the partition is
+    /// removed and added again.
     pub(crate) added_by: u64,
 }
 
@@ -52,17 +53,20 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl ShareSession {
-    /// A closed session must acquire no records, because its locks may already have been released.
+    /// Returns whether the session is closed. A closed session must acquire no records, because its record locks may
+    /// already have been released.
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
     }
 
-    /// Stops acquisitions. The session keeps its locks until [`ShareSessions::close`].
+    /// Keeps the session from acquiring more records. The session keeps its record locks until
+    /// [`ShareSessions::close`].
     pub(crate) fn mark_closed(&self) {
         self.is_closed.store(true, Ordering::Release);
     }
 
-    /// Checks a request's epoch and advances the session. The initial epoch removes all partitions.
+    /// Checks a request's session epoch and advances the session to the next epoch. A request with the initial epoch
+    /// removes all of the session's partitions.
     pub(crate) fn advance(&self, epoch: i32) -> Result<(), ErrorCode> {
         let mut state = lock(&self.state);
         match epoch {
@@ -154,7 +158,8 @@ impl ShareSessions {
         Ok((session.clone(), open.insert(key, session)))
     }
 
-    /// Closes a session. Returns true the first time, when the caller must release its locks.
+    /// Closes a session. Returns true on the first call for that session, in which case the caller must release the
+    /// session's record locks.
     pub(crate) fn close(&self, session: &ShareSession) -> bool {
         let key = (session.group.clone(), session.member.clone());
         let mut open = lock(&self.open);
@@ -179,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn epochs_count_up_and_wrap_to_one() {
+    fn share_session_epochs_increase_and_wrap_around_to_one() {
         let session = session();
         let accepted = [0, 2, 1, 1, -2, 2].map(|epoch| session.advance(epoch).is_ok());
         assert_eq!(accepted, [true, false, true, false, false, true]);
@@ -188,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_rotate_and_remember_the_fetch_that_added_them() {
+    fn session_rotates_its_partitions_and_records_which_fetch_added_each() {
         let session = session();
         let update = |added: &[i32], forgotten: &[i32]| -> Vec<(i32, u64)> {
             let all = session.update(added.iter().copied().map(key), forgotten.iter().copied().map(key));
@@ -201,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_partitions_of_a_session_are_limited() {
+    fn a_share_session_rejects_partitions_beyond_its_limit() {
         let (session, limit) = (session(), SHARE_SESSION_PARTITIONS_MAX as i32);
         assert!(session.update((0..limit).map(key), std::iter::empty()).is_ok());
         let refused = session.update(std::iter::once(key(limit)), std::iter::empty());
@@ -209,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_can_replace_its_session_at_the_limit() {
+    fn a_member_can_replace_its_session_when_the_session_limit_is_reached() {
         let sessions = ShareSessions::default();
         let (old, _) = sessions.open("g", "m", 1).unwrap();
         assert_eq!(sessions.open("g", "other", 1).err(), Some(ErrorCode::ShareSessionLimitReached));

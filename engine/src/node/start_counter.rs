@@ -1,7 +1,8 @@
 //! Advances the [start counter](StartCounter) of the broker's directories.
 //!
-//! A copy of a directory is recognized as stale only if the counter has advanced since it was taken. So the counter
-//! advances not only at startup, but also at shutdown, when a replica is added, and periodically under load.
+//! A copy of a directory is recognized as stale only if the counter has advanced since the copy was taken. The
+//! counter therefore advances not only at startup, but also at shutdown, when a replica is added, and periodically
+//! under load.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -19,7 +20,8 @@ use super::last_write::LastWrite;
 use super::process::Node;
 use super::sync::local_lock::LocalLock;
 
-/// The interval under load. Each advance replaces one small file per data directory and two in the metadata directory.
+/// How often the start counter advances while records are being written. Each advance replaces one small file per
+/// data directory and two in the metadata directory.
 const ADVANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a slow disk may delay the startup or the shutdown of the other directories.
@@ -32,7 +34,8 @@ pub(super) struct StartCounterWriter<R: Runtime> {
     advancing: LocalLock,
     /// The directories whose last write failed.
     failing: RefCell<BTreeSet<usize>>,
-    /// The directories in which a write timed out. It could still overwrite a later counter, so they get none.
+    /// The directories in which a counter write timed out. They get no further writes, because the pending write
+    /// could still complete and overwrite a newer counter.
     timed_out: RefCell<BTreeSet<usize>>,
 }
 
@@ -47,7 +50,7 @@ impl<R: Runtime> StartCounterWriter<R> {
         })
     }
 
-    /// Advances the counter whenever that is due, until the broker stops.
+    /// Advances the start counter whenever an advance is due, until the broker stops.
     pub(super) async fn run(self: Rc<Self>, last_write: LastWrite) {
         let context = &self.context;
         let (mut image, mut checked_at) = (Image::default(), context.monotonic());
@@ -78,7 +81,8 @@ impl<R: Runtime> StartCounterWriter<R> {
         self.context.wait_at_most(ADVANCE_WAIT, finished).await;
     }
 
-    /// Whether the metadata directory's file lacks the latest metadata index or the latest ranges.
+    /// Returns whether the metadata directory's `start-counter` file is out of date, because the metadata has
+    /// advanced or the last write failed.
     fn is_outdated(&self) -> bool {
         self.counter.borrow().metadata_index() != self.context.catalog().image().position().index
             || self.failing.borrow().contains(&0)
@@ -105,7 +109,8 @@ impl<R: Runtime> StartCounterWriter<R> {
         self.write(0, current()).await;
     }
 
-    /// Writes on one of the directory's own cores, so that a hung disk blocks no other. Returns whether it succeeded.
+    /// Writes the start counter to log directory `at`, and returns whether that succeeded. The write runs on one of
+    /// that directory's own cores, so that a hung disk does not block the other directories.
     async fn write(&self, at: usize, counter: StartCounter) -> bool {
         let dirs = &self.context.node.log_dirs;
         let is_usable = dirs[at].status.lost_reason().is_none() && !self.timed_out.borrow().contains(&at);

@@ -15,7 +15,8 @@ use super::limits::STATUS_TIMEOUT;
 use super::peers::queues::{PeerCore, PeerRpc};
 use super::peers::rpc_message::RpcMessage;
 
-/// The most reports in progress. Further queries get no report, so they cannot pile up behind a stalled disk.
+/// The maximum number of status reports that are built concurrently. Further queries get no report, so they cannot
+/// pile up behind a stalled disk.
 const REPORTS_MAX: usize = 8;
 
 /// Builds this broker's report for a query.

@@ -144,8 +144,8 @@ impl ListenerView<'_> {
             .map_or(-1, |leader| self.replica(partition, leader))
     }
 
-    /// Like [`Self::leader`], but −1 if a standalone broker holds the partition offline because files are missing. A
-    /// cluster records that in the metadata.
+    /// Like [`Self::leader`], but returns −1 if a standalone broker keeps the partition offline because files are
+    /// missing. In a cluster, the metadata already reflects missing files.
     #[must_use]
     pub fn serving_leader(&self, key: PartitionKey, partition: &Partition) -> i32 {
         if self.node.holds_offline(key) { -1 } else { self.leader(partition) }

@@ -9,10 +9,10 @@ use metadata::cluster_name::base64_url;
 use super::protobuf::{FieldValue, Fields, MalformedMessage};
 use super::subscriptions::{ClientInstance, ClientSubscription};
 
-/// The memory for one client's series. About 5,000 typical series fit.
+/// The memory limit for one client's series. About 5,000 typical series fit.
 pub(super) const INSTANCE_BYTES_MAX: usize = 1024 * 1024;
 
-/// The most attributes of a data point.
+/// The maximum number of attributes in one data point.
 pub(super) const ATTRIBUTES_MAX: usize = 16;
 
 /// The longest metric name, attribute name or attribute value. Any topic name fits.
@@ -69,7 +69,7 @@ pub(super) struct ConvertedPush {
     pub(super) series: Vec<Series>,
     /// The memory that `series` uses.
     pub(super) bytes: usize,
-    /// The number of data points that exceed a limit, and of metrics of unsupported types.
+    /// The number of items that were dropped: data points that exceed a limit, and metrics of unsupported types.
     pub(super) dropped: u64,
 }
 
@@ -105,7 +105,8 @@ struct Converter<'a> {
 }
 
 impl Converter<'_> {
-    /// Adds the series that describes the client, so that the others need not repeat its labels.
+    /// Adds the `kafka_client_info` series, whose labels describe the client, so that the client's other series need
+    /// not repeat those labels.
     fn add_info(&mut self, resource: &[u8]) -> Result<(), MalformedMessage> {
         let mut labels = attributes(resource, field::RESOURCE_ATTRIBUTES)?.unwrap_or_default();
         let (name, version) = self.client.software_name_and_version();
@@ -130,7 +131,8 @@ impl Converter<'_> {
         let name = metric_name(name, is_counter);
         let mut points = Fields(data);
         while let Some(point) = points.bytes(field::DATA_POINTS)? {
-            // Java reports NaN for an average or maximum that has no samples.
+            // Skip values that are not finite. The Java client reports NaN for an average or maximum that has no
+            // samples.
             let Some(value) = point_value(point)?.filter(|value| value.is_finite()) else { continue };
             match attributes(point, field::POINT_ATTRIBUTES)? {
                 Some(labels) if self.bytes < INSTANCE_BYTES_MAX => self.add(&name, labels, value),
@@ -143,12 +145,13 @@ impl Converter<'_> {
     fn add(&mut self, name: &str, mut labels: Labels, value: f64) {
         labels.insert("client_id".to_owned(), format!("{:.TEXT_BYTES_MAX$}", self.client.client_id));
         labels.insert("client_instance_id".to_owned(), base64_url(self.client.id));
-        // Prometheus treats an empty label as an absent one.
+        // Omit labels with an empty value, because Prometheus treats them as absent.
         let present = labels.iter().filter(|(_, value)| !value.is_empty());
         let pairs: Vec<_> =
             present.map(|(name, value)| format!("{name}=\"{}\"", escape_label(value))).collect();
         let labels = pairs.join(",");
-        // Duplicates are charged too, which bounds the time that a push takes.
+        // Duplicate series also count towards the memory limit, which thereby bounds the time needed to convert a
+        // push.
         self.bytes += size_of::<Series>() + name.len() + labels.len();
         self.values.insert((name.into(), labels.into()), value);
     }

@@ -20,10 +20,11 @@ pub const ACCEPTED_CODECS: [(i8, Codec); 4] =
 /// The most client instances per broker, as in Kafka.
 pub(super) const INSTANCES_MAX: usize = 16_384;
 
-/// The memory for the series of all clients. It also bounds their part of a scrape.
+/// The memory limit for the series of all clients together. It also bounds how much they add to a `/metrics`
+/// response.
 pub(super) const SERIES_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// An instance expires after missing this many pushes.
+/// A client instance's series are removed after the client has missed this many pushes.
 const MISSED_PUSHES_MAX: u32 = 3;
 
 /// Every push is kept at least this long, which is Prometheus's default scrape interval.
@@ -122,7 +123,7 @@ impl ClientTelemetry {
             convert(&payload, client, subscription).map_err(|_| ErrorCode::InvalidRecord)
         });
         let mut table = self.table(push.received_at);
-        // Other pushes may have completed during the conversion.
+        // Check the push again, because other pushes may have been stored while this payload was being converted.
         table.admit(client, push)?;
         let interval = Duration::from_millis(subscription.interval_ms.unsigned_abs().into());
         table.store(client, push, interval, converted)
@@ -186,7 +187,8 @@ impl InstanceTable {
     fn admit(&self, client: &ClientInstance, push: &Push) -> Result<(), ErrorCode> {
         let is_throttled = match self.latest.get(&client.id) {
             None => self.latest.len() >= INSTANCES_MAX,
-            // Instance IDs are visible in the metrics, so knowing one must not allow overwriting its series.
+            // Reject a push from a different principal. Instance IDs are visible in the metrics, so knowing an ID
+            // must not be enough to overwrite that client's series.
             Some(last) if last.is_terminating || last.principal != client.principal => {
                 return Err(ErrorCode::InvalidRequest);
             }
@@ -198,7 +200,8 @@ impl InstanceTable {
         if is_throttled { Err(ErrorCode::ThrottlingQuotaExceeded) } else { Ok(()) }
     }
 
-    /// Starts the next interval even if the payload is rejected, because decoding it was just as expensive.
+    /// Stores a client's converted series. The client's next push is throttled even if this payload is rejected,
+    /// because decoding an invalid payload is just as expensive.
     fn store(
         &mut self,
         client: &ClientInstance,
@@ -206,7 +209,8 @@ impl InstanceTable {
         interval: Duration,
         converted: Result<ConvertedPush, ErrorCode>,
     ) -> Result<(), ErrorCode> {
-        // Clients vary the interval by up to half after fetching their subscription.
+        // Allow the next push after half the interval, because clients vary the interval by up to half after fetching
+        // their subscription.
         let throttled_until = push.received_at.after(interval / 2);
         let stored = self.latest.entry(client.id).or_insert_with(|| StoredPush {
             principal: client.principal.clone(),
@@ -221,7 +225,8 @@ impl InstanceTable {
         let bytes = converted.bytes + client.principal.len();
         let total = self.bytes - stored.bytes + bytes;
         if total > SERIES_BYTES_MAX {
-            // Clients retry after this error, whereas TELEMETRY_TOO_LARGE would blame the sender.
+            // The broker's memory for series is full. Return a retriable error, because TELEMETRY_TOO_LARGE would
+            // wrongly blame this client's payload.
             return Err(ErrorCode::ThrottlingQuotaExceeded);
         }
         let retention =

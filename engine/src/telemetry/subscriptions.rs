@@ -19,7 +19,8 @@ pub struct ClientSoftware {
 }
 
 impl ClientSoftware {
-    /// Truncates both values, because they are kept for as long as the connection is open.
+    /// Creates the description of a client library. Truncates the name and version, because they are kept for as long
+    /// as the connection is open.
     #[must_use]
     pub fn new(name: &str, version: &str) -> ClientSoftware {
         ClientSoftware { name: format!("{name:.128}"), version: format!("{version:.128}") }
@@ -52,7 +53,8 @@ impl ClientInstance {
 pub struct ClientSubscription {
     /// A checksum of the other fields and the client instance ID.
     pub id: i32,
-    /// Sorted metric name prefixes, none of which starts with another, or only `*`.
+    /// The prefixes of the metric names to push, sorted and without redundant entries. A single `*` selects all
+    /// metrics.
     pub metrics: Vec<String>,
     /// The shortest interval of the matching subscriptions.
     pub interval_ms: i32,

@@ -137,7 +137,7 @@ fn nothing_is_stored_without_a_subscription() {
 }
 
 #[test]
-fn only_one_terminating_push_may_be_early() {
+fn only_the_first_terminating_push_bypasses_the_push_interval() {
     let f = Fixture::new("*");
     assert_eq!(f.push(&gauge("a", 1.0)), ErrorCode::None);
     assert_eq!(f.push(&gauge("a", 2.0)), ErrorCode::ThrottlingQuotaExceeded);
@@ -164,7 +164,7 @@ fn a_rejected_payload_also_throttles_the_next_push() {
 }
 
 #[test]
-fn series_belong_to_their_user_until_they_expire() {
+fn another_user_cannot_overwrite_a_clients_series_before_they_expire() {
     let mut f = Fixture::new("*");
     assert_eq!(f.push(&gauge("a", 1.0)), ErrorCode::None);
     f.wait(89);

@@ -22,7 +22,8 @@ const CLASSIC: Shape = Shape { version: 1, flexible: false };
 pub struct RequestHeader<'a> {
     /// The API key.
     pub api_key: ApiKey,
-    /// The API version. It can be unsupported only for ApiVersions; see [`RequestHeader::decode`].
+    /// The API version. Only an ApiVersions header can hold a version that this build does not support; see
+    /// [`RequestHeader::decode`].
     pub api_version: i16,
     /// The ID that the client chose for this request. The response echoes it.
     pub correlation_id: i32,

@@ -1,5 +1,5 @@
-//! A blocking Kafka client that makes one request at a time. It is used before and after a load, and by the `topic`,
-//! `produce` and `consume` commands.
+//! A blocking Kafka client that makes one request at a time. The load generator uses it before and after a load, and
+//! the `topic`, `produce` and `consume` commands use it too.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -28,7 +28,7 @@ const USE_TLS: &str = "use --command-config FILE, or -X security.protocol=SSL or
 /// Default timeout for one request.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Maximum response size. Fetches request far less.
+/// The maximum response size. This client's fetches request far less.
 const RESPONSE_BYTES_MAX: usize = 160 << 20;
 
 /// An error from a blocking request.
@@ -98,7 +98,7 @@ impl ClientError {
     }
 }
 
-/// The error for a request that the broker rejected. `what` describes the request.
+/// Creates the error for a request that the broker rejected. `what` describes the request.
 pub fn refused(what: impl Into<String>, code: ErrorCode, detail: Option<String>) -> ClientError {
     ClientError::Refused { what: what.into(), code, detail }
 }
@@ -135,7 +135,8 @@ pub struct Client {
     stream: Stream,
     access: ConnectionConfig,
     session: Option<SaslSession>,
-    /// Whether the broker has responded to a request other than ApiVersions, which it serves without authentication.
+    /// Whether the broker has responded to a request other than ApiVersions. An ApiVersions response does not count,
+    /// because brokers send it without authentication.
     is_admitted: bool,
     address: String,
     versions: Versions,
@@ -144,8 +145,8 @@ pub struct Client {
     inbox: Vec<u8>,
 }
 
-/// Connects to the first address of `HOST:PORT` that accepts. For example, `localhost` resolves to an IPv6 and an
-/// IPv4 address, and a broker may listen on only one.
+/// Connects to the first resolved address of `HOST:PORT` that accepts the connection. For example, `localhost`
+/// resolves to an IPv6 and an IPv4 address, and a broker may listen on only one of them.
 ///
 /// # Errors
 /// Returns the error from the last address tried.
@@ -301,8 +302,8 @@ impl Client {
         ClientError::Io { address, api, source }
     }
 
-    /// Returns the listener's SASL mechanisms, if it requires authentication. Requesting an unsupported mechanism
-    /// makes the broker list them.
+    /// Returns the listener's SASL mechanisms if the listener requires authentication. The client requests an
+    /// unsupported mechanism, which makes the broker list the supported ones.
     fn mechanisms(&self) -> Option<String> {
         self.versions.of(ApiKey::SaslHandshake)?;
         let mut client = Client::connect(&self.address, &self.access).ok()?;

@@ -23,7 +23,7 @@ pub enum CoordinatorKey {
 pub struct CoordinatorNode {
     /// The node ID.
     pub id: i32,
-    /// `host:port`.
+    /// The coordinator's address, as `host:port`.
     pub address: String,
 }
 
@@ -37,7 +37,8 @@ impl fmt::Display for CoordinatorKey {
 }
 
 impl CoordinatorKey {
-    /// Sends one FindCoordinator request. The node is valid only if the code is not an error.
+    /// Sends one FindCoordinator request, and returns its error code and the coordinator. The coordinator is valid
+    /// only if the code is not an error.
     pub fn find(&self, client: &mut Client) -> Result<(ErrorCode, CoordinatorNode), ClientError> {
         let (key, key_type) = match self {
             CoordinatorKey::Transaction(id) => (id.as_str(), find_coordinator::KEY_TRANSACTION),
@@ -60,12 +61,12 @@ impl CoordinatorKey {
         if node.address == client.address() { Ok(client) } else { Client::connect(&node.address, access) }
     }
 
-    /// Turns an error code into an error that names this key.
+    /// Fails if `code` is an error, with a message that names `action` and this group or transactional ID.
     pub fn check(&self, action: &str, code: ErrorCode) -> Result<(), ClientError> {
         granted(format!("cannot {action} {self}"), code, None)
     }
 
-    /// Retries while the coordinator is loading, moving or unreachable.
+    /// Calls `attempt` repeatedly, for up to `timeout`, while the coordinator is loading, moving or unreachable.
     pub fn retry<T>(
         &self,
         timeout: Duration,

@@ -14,14 +14,15 @@ use wire::{
 
 use super::connection_config::{Credentials, Sasl};
 
-/// Distinguishes SASL responses from the responses to earlier requests. Java's client also reserves this ID for SASL.
+/// The correlation ID of SASL requests, which distinguishes their responses from the responses to earlier requests.
+/// Java's client also reserves this ID for SASL.
 pub const CORRELATION_ID: i32 = i32::MAX;
 
 /// From this SaslHandshake version on, SASL tokens are wrapped in Kafka requests.
 pub(super) const HANDSHAKE_VERSION: i16 = 1;
 
-/// Re-authenticate after this fraction of the session lifetime. The remainder allows for requests that are queued in
-/// the broker.
+/// The client re-authenticates after this fraction of the session lifetime. The rest of the lifetime is a margin for
+/// requests that are queued in the broker.
 const LIFETIME_SHARE: f64 = 0.7;
 
 /// An authentication error. It never contains a secret.
@@ -53,7 +54,7 @@ pub struct SaslSession {
     version: i16,
     /// The SASL exchange, or `None` until the handshake response arrives.
     exchange: Option<sasl::Login>,
-    /// The origin of `began_ns` and `due_ns`.
+    /// The instant that `began_ns` and `due_ns` are measured from.
     created: Instant,
     began_ns: u64,
     /// When the next authentication is due, or `None` if the session does not expire.

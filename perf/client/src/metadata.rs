@@ -23,7 +23,7 @@ pub struct PartitionInfo {
     pub leader: i32,
     /// The leader epoch.
     pub epoch: i32,
-    /// Node IDs, the preferred leader first.
+    /// The node IDs of the replicas, with the preferred leader first.
     pub replicas: Vec<i32>,
     /// The node IDs of the in-sync replicas.
     pub isr: Vec<i32>,
@@ -38,7 +38,7 @@ pub struct TopicInfo {
     pub id: Uuid,
     /// The topic's error code.
     pub error: ErrorCode,
-    /// Sorted by index.
+    /// The topic's partitions, sorted by index.
     pub partitions: Vec<PartitionInfo>,
 }
 
@@ -80,9 +80,9 @@ pub struct ClusterMetadata {
     pub id: Option<String>,
     /// The controller's node ID, or -1.
     pub controller: i32,
-    /// By node ID.
+    /// The brokers, by node ID.
     pub brokers: BTreeMap<i32, BrokerInfo>,
-    /// Sorted by name.
+    /// The topics, sorted by name.
     pub topics: Vec<TopicInfo>,
 }
 

@@ -85,7 +85,8 @@ impl Retry {
     }
 }
 
-/// Retries `ask` while it returns a retriable error, as when the coordinator is loading, moving or not yet available.
+/// Retries `request` while it returns a retriable error, as when the coordinator is loading, moving or not yet
+/// available.
 pub fn until_ready<T>(
     request: impl FnMut() -> Result<(ErrorCode, T), ClientError>,
 ) -> Result<(ErrorCode, T), ClientError> {

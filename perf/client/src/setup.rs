@@ -54,7 +54,7 @@ pub fn create_topic(
     of.map_or(Ok(()), |t| granted(format!("cannot create topic {name}"), t.error_code, t.error_message))
 }
 
-/// CreateTopics for several topics with the same settings.
+/// Builds a CreateTopics request for several topics with the same settings.
 pub fn creation_request<'a>(
     names: &'a [impl AsRef<str>],
     partitions: i32,
@@ -84,7 +84,7 @@ pub fn grow_topic(client: &mut Client, name: &str, count: i32) -> Result<(), Cli
     })
 }
 
-/// DeleteTopics, in the format of the version that `client` will send.
+/// Builds a DeleteTopics request, in the format of the version that `client` will send.
 pub fn deletion_request<'a>(client: &Client, names: &'a [impl AsRef<str>]) -> delete_topics::Request<'a> {
     let names = names.iter().map(AsRef::as_ref);
     let mut request = delete_topics::Request { timeout_ms: TIMEOUT_MS, ..delete_topics::Request::default() };
@@ -132,7 +132,7 @@ pub fn view_topic(client: &mut Client, name: &str) -> Result<Option<TopicView>, 
 pub struct TopicMetadata {
     /// The topic's error code.
     pub error: ErrorCode,
-    /// Nil if the broker has no topic IDs.
+    /// The topic ID, or nil if the broker does not support topic IDs.
     pub id: Uuid,
     /// The node ID of each partition's leader, or [`NO_LEADER`]. Empty if there is an error.
     pub leaders: Vec<i32>,
@@ -176,8 +176,8 @@ pub fn describe_topics(
     Ok((names.iter().map(|name| found.remove(name.as_str()).unwrap_or_else(omitted)).collect(), nodes))
 }
 
-/// Waits until every partition has a leader and, if `partitions` is set, the topic has that many. Returns its
-/// metadata.
+/// Waits until every partition of the topic has a leader and, if `partitions` is set, the topic has that number of
+/// partitions. Returns the topic's metadata.
 pub fn await_topic(
     client: &mut Client,
     name: &str,
@@ -222,7 +222,7 @@ pub fn topic_configs(
     Ok(configs_by_topic(client, &[topic], names)?.into_values().next().unwrap_or_default())
 }
 
-/// [`topic_configs`] of several topics in one request, by topic name.
+/// Like [`topic_configs`], but for several topics in one request. Returns the settings by topic name.
 pub fn configs_by_topic(
     client: &mut Client,
     topics: &[impl AsRef<str>],

@@ -9,8 +9,8 @@ use auth::rustls::pki_types::ServerName;
 use auth::rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error};
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
-/// Maximum number of encrypted bytes per read or write call. By default, rustls reads only 4 KiB at a time. A much
-/// larger size would be evicted from the CPU cache between the cipher and the kernel.
+/// The maximum number of encrypted bytes per read or write call. By default, rustls reads only 4 KiB at a time. With
+/// a much larger limit, the data would be evicted from the CPU cache on its way between the cipher and the kernel.
 const CALL_BYTES: usize = 128 << 10;
 
 /// The initial buffer for encrypted bytes, which keeps idle connections small. It doubles whenever a read fills it.
@@ -78,8 +78,8 @@ impl Tls {
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
                 Err(e) => return Err(e),
             }
-            // The socket may block, so it is read only if there is nothing to return. Frames carry their length, so a
-            // missing close_notify cannot hide truncation.
+            // Reading the socket may block, so read it only if there is no plaintext to return. An end of stream
+            // without `close_notify` is accepted: frames carry their length, so a truncated frame is still detected.
             let has_enough = taken == into.len() || (taken > 0 && self.unread.is_empty());
             if has_enough || (self.unread.is_empty() && self.receive()? == 0) {
                 return Ok(taken);

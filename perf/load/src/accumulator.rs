@@ -1,7 +1,8 @@
-//! One producer's buffer: a queue of batches per partition, and per broker the order in which they become ready.
+//! One producer's buffer. It holds a queue of batches per partition and, for each broker, the order in which the
+//! batches become ready to send.
 //!
-//! Only the first batch of a queue can be sent, and only while its partition is *routed* to a broker. A retry returns to
-//! its place by sequence. Partitions without batches have no state.
+//! Only the first batch of a queue can be sent, and only while its partition is *routed*, that is, assigned to a
+//! broker. A retried batch is put back into its queue in sequence order. Partitions without batches have no state.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, VecDeque};
@@ -10,10 +11,11 @@ use rustc_hash::FxHashMap;
 
 use super::batch::Batch;
 
-/// The memory of a batch beyond its encoded bytes, so that the buffer size also bounds tiny batches.
+/// The memory that is counted for each batch in addition to its encoded bytes, so that the buffer size also limits
+/// the number of tiny batches.
 const BATCH_OVERHEAD_BYTES: usize = 256;
 
-/// Finding expired batches visits every queue, so it is done at most this often.
+/// The minimum time between two checks for expired batches, because each check visits every queue.
 const EXPIRY_PERIOD_NS: u64 = 20_000_000;
 
 #[derive(Debug)]
@@ -21,11 +23,12 @@ struct PartitionQueue {
     /// The first batch. It is kept inline, so that the usual queue of one batch allocates nothing.
     first: Batch,
     rest: VecDeque<Batch>,
-    /// The broker and the time under which it is listed in [`ReadyOrder`].
+    /// The broker index and ready time under which this queue is listed in [`ReadyOrder`].
     listed: Option<(usize, u64)>,
 }
 
-/// Per broker, the ready time and partition of each first batch.
+/// For each broker, the partitions that have a batch for it, ordered by the time at which their first batch is ready
+/// to send.
 #[derive(Debug, Default)]
 struct ReadyOrder(Vec<BTreeSet<(u64, usize)>>);
 
@@ -52,7 +55,7 @@ pub(super) struct Accumulator {
     /// Entry `n` counts the queues with more than `n` batches, and is never 0.
     longer_than: Vec<u32>,
     bytes: usize,
-    /// While there are batches: when to check for expired ones.
+    /// The time of the next check for expired batches. It is valid only while the accumulator holds batches.
     expiry_ns: u64,
 }
 
@@ -61,7 +64,8 @@ impl Accumulator {
         self.bytes == 0
     }
 
-    /// Whether another record may be added. A buffer as large as a batch can fill that batch.
+    /// Returns whether another record may be added. One batch's overhead is not counted, so that a buffer size equal
+    /// to the batch size still allows a full batch.
     pub(super) fn has_space(&self, buffer_bytes: usize) -> bool {
         self.bytes.saturating_sub(BATCH_OVERHEAD_BYTES) < buffer_bytes
     }
@@ -83,17 +87,18 @@ impl Accumulator {
         self.queues.get(&partition).map(|queue| queue.rest.back().unwrap_or(&queue.first))
     }
 
-    /// The batch that is ready first among those routed to a broker.
+    /// Returns the batch with the earliest ready time among the partitions that are assigned to broker `node`.
     pub(super) fn next_for(&self, node: usize) -> Option<&Batch> {
         self.first(self.order.0.get(node)?.first()?.1)
     }
 
-    /// Whether a batch that was ready at `now_ns` is waiting for its broker.
+    /// Returns whether any batch was ready to send at `now_ns` but is still queued for its broker.
     pub(super) fn has_backlog(&self, now_ns: u64) -> bool {
         self.order.0.iter().filter_map(BTreeSet::first).any(|(ready_ns, _)| *ready_ns <= now_ns)
     }
 
-    /// Lets `append` change the partition's open batch. Returns `None` if there is none.
+    /// Calls `append` on the partition's last batch. Returns `None` if the partition has no batch that still accepts
+    /// records.
     pub(super) fn fill<R>(&mut self, partition: usize, append: impl FnOnce(&mut Batch) -> R) -> Option<R> {
         let queue = self.queues.get_mut(&partition)?;
         let batch = queue.rest.back_mut().unwrap_or(&mut queue.first);
@@ -111,7 +116,8 @@ impl Accumulator {
         Some(result)
     }
 
-    /// Queues a new batch or a retry. If it becomes the partition's first, the partition is routed to `leader`.
+    /// Queues a new or retried batch. If the batch becomes the first in its partition's queue, the partition is
+    /// assigned to `leader`.
     pub(super) fn insert(&mut self, batch: Batch, leader: Option<usize>) {
         if self.is_empty() || batch.expires_ns < self.expiry_ns {
             self.expiry_ns = batch.expires_ns;
@@ -142,7 +148,8 @@ impl Accumulator {
         }
     }
 
-    /// Removes a partition's first batch and leaves the partition unrouted, because a request has one batch of each.
+    /// Removes and returns a partition's first batch. The partition is left without a broker until the next
+    /// [`Accumulator::route`], because a request can carry only one batch per partition.
     pub(super) fn take(&mut self, partition: usize) -> Option<Batch> {
         let Entry::Occupied(mut entry) = self.queues.entry(partition) else { return None };
         let queue = entry.get_mut();
@@ -157,7 +164,7 @@ impl Accumulator {
         Some(batch)
     }
 
-    /// Offers a partition's batches to this broker, or to none.
+    /// Assigns a partition's batches to broker `node`. With `None`, they cannot be sent.
     pub(super) fn route(&mut self, partition: usize, node: Option<usize>) {
         if let Some(queue) = self.queues.get_mut(&partition) {
             self.order.list(queue, node);
@@ -175,7 +182,8 @@ impl Accumulator {
         if self.is_empty() { u64::MAX } else { self.expiry_ns }
     }
 
-    /// Removes the batches whose delivery timeout has ended, each partition's in order.
+    /// Removes and returns the batches whose delivery timeout has expired. The batches of each partition stay in
+    /// order.
     pub(super) fn take_expired(&mut self, now_ns: u64) -> Vec<Batch> {
         let is_expired = |batch: &Batch| batch.expires_ns <= now_ns;
         let overdue = self.queues.values().filter(|queue| is_expired(&queue.first));
@@ -233,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn each_broker_drains_by_age_and_retries_keep_their_order() {
+    fn batches_for_a_broker_are_sent_oldest_first_and_retries_keep_their_order() {
         let mut buffer = filled(&[(1, 1), (0, 30), (2, 15), (0, 10), (0, 20)]);
         assert_eq!((buffer.longest_queue(), buffer.queue_len(2)), (3, 1));
         assert_eq!(drain(&mut buffer, 0), [10, 15, 20, 30]);

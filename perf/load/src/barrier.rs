@@ -10,24 +10,26 @@ use super::LoadError;
 use super::progress::Progress;
 use super::warm::WarmEnd;
 
-/// A slice's state at a barrier. Every slice receives the sum of all states, so all take the same next step.
+/// The state that a slice (one thread's share of the load) reports at a barrier between two phases. Every slice
+/// receives the sum of all states, so all slices take the same next step.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct BarrierState {
-    /// The latest arrival, on the common clock.
+    /// The time at which the last slice reached the barrier, on the clock that all workers share.
     pub(super) time_ns: u64,
     /// The acknowledged end offset of each partition; empty if the next phase does not need it.
     pub(super) ends: Vec<i64>,
     pub(super) records_sent: u64,
     pub(super) records_read: u64,
-    /// The calibrated maximum.
+    /// The maximum rate that calibration measured, in records per second.
     pub(super) records_per_s: f64,
     pub(super) created_topics: bool,
     pub(super) leader_changed: bool,
     pub(super) budget_spent: bool,
-    /// Some consumer has not joined its group or reached the end offsets yet.
+    /// Whether any consumer has yet to join its group or reach the end offsets.
     pub(super) consumers_pending: bool,
     pub(super) stopped: bool,
-    /// Some slice did not arrive, so the sums are too low.
+    /// Whether any slice (one thread's share of the load) failed to reach the barrier, in which case the sums are too
+    /// low.
     pub(super) incomplete: bool,
     /// The workers that left or were lost before this barrier.
     pub(super) absent_workers: Vec<usize>,
@@ -67,11 +69,12 @@ pub(super) enum SupervisorEvent {
     },
     /// All workers reached the current barrier, or coordination failed.
     WorkersArrived(Result<BarrierState, LoadError>),
-    /// A worker has sent its share of the byte budget, which ends the window for all.
+    /// A worker has sent its share of the run's byte limit, which ends the measurement window for all workers.
     WorkerBudgetSpent,
 }
 
-/// Shared by the threads of one process. Only `bytes_sent` is written more than once, and only in runs with a byte budget.
+/// Signals that the generator threads of one process share. Only `bytes_sent` is written more than once, and only in
+/// runs with a byte limit.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     /// A thread failed, so the others stop.

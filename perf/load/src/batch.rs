@@ -6,11 +6,13 @@ use wire::ErrorCode;
 
 use super::batch_template::BatchTemplate;
 
-/// A batch is sealed when it is first sent. A retry repeats the same bytes, which lets the broker detect a duplicate.
+/// A producer's record batch. Its header and checksum are fixed when it is first sent. A retry repeats the same
+/// bytes, which lets the broker detect a duplicate.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     pub(super) partition: usize,
-    /// The sequence in the stamp of its first record.
+    /// The sequence number in the first record's stamp, which is the value prefix that identifies a record to the
+    /// data check.
     pub(super) first_sequence: u64,
     pub(super) records: u64,
     /// Bytes of keys and values.
@@ -19,17 +21,18 @@ pub(super) struct Batch {
     pub(super) plain_bytes: usize,
     /// The scheduled time of each record, in an open loop.
     pub(super) planned: Vec<u64>,
-    /// Whether it takes no more records.
+    /// Whether the batch accepts no more records.
     pub(super) is_closed: bool,
-    /// When its linger time ends, or when it was closed or reached its `batch-records`, if that was earlier.
+    /// When the batch is ready to send: at the end of its linger time, or earlier if it is closed or reaches its
+    /// `batch-records` count.
     pub(super) ready_ns: u64,
-    /// When its delivery timeout ends.
+    /// When the batch's delivery timeout expires.
     pub(super) expires_ns: u64,
-    /// When it was first sent; 0 before that.
+    /// When the batch was first sent, or 0 if it has not been sent.
     pub(super) sent_ns: u64,
-    /// The producer epoch that it was sealed with.
+    /// The producer epoch in the batch's encoded header.
     pub(super) epoch: i16,
-    /// The encoded batch, kept for as long as it may have to be sent.
+    /// The encoded batch, kept for as long as it may have to be sent or retried.
     pub(super) template: Option<Rc<BatchTemplate>>,
     /// The error in the latest response.
     pub(super) refused: ErrorCode,

@@ -35,26 +35,30 @@ const POOL_BYTES_MAX: usize = 64 << 20;
 /// The transactional flag in a batch's attributes.
 const TRANSACTIONAL: i16 = 1 << 4;
 
-/// The payloads that follow the stamps. Record `n` of a batch has payload `n` modulo the pool size.
+/// A pool of payloads. A record's value is its identifying stamp followed by a payload. Record `n` of a batch uses
+/// payload `n` modulo the pool size.
 #[derive(Debug)]
 pub(super) struct Filler {
     bytes: Vec<u8>,
     pool: usize,
     /// The distance between the starts of two payloads.
     stride: usize,
-    /// The random share of a filler without a pool, whose payloads follow each other like the records of a batch.
+    /// The random fraction of the payload bytes, set only if payloads never repeat within a batch. A record then
+    /// takes its payload from its own byte position in the batch, rather than from a pool.
     distinct_share: Option<f64>,
 }
 
 impl Filler {
     pub(super) fn new(plan: &Plan) -> Filler {
-        // Compression works within a batch, so more payloads than a batch holds would make no difference.
+        // Limit the pool to the number of records in a batch. Compression works within one batch, so more payloads
+        // would make no difference.
         let pool =
             plan.payload_pool.min(plan.batch_bytes / plan.sizes.min).min(POOL_BYTES_MAX / plan.sizes.max);
         Filler::generate(plan.sizes.max, pool.max(1), &plan.payload, &mut Random::new(plan.seed))
     }
 
-    /// Payloads that never repeat within a batch, so that `share` alone determines how well it compresses.
+    /// Creates payloads that never repeat within a batch, so that `share`, the fraction of random bytes, alone
+    /// determines how well the batch compresses.
     pub(super) fn distinct(
         sizes: &Distribution,
         batch_records: Option<&Distribution>,
@@ -164,7 +168,7 @@ impl BatchTemplate {
         }
     }
 
-    /// Empties the batch. A stable layout is kept for reuse.
+    /// Empties the batch. If all records have the same size, their layout is kept for reuse.
     pub(super) fn clear(&mut self) {
         self.count = 0;
         if !self.stable {
@@ -222,7 +226,7 @@ impl BatchTemplate {
         if self.count == 0 { HEADER_BYTES } else { self.places[self.count - 1].1 as usize }
     }
 
-    /// Writes header and checksum. The batch is then [`BatchTemplate::bytes`].
+    /// Writes the batch header and checksum. [`BatchTemplate::bytes`] then returns the finished batch.
     pub(super) fn seal(
         &mut self,
         sender: BatchProducer,
@@ -244,7 +248,7 @@ impl BatchTemplate {
         write_header(batch, sender, timestamp_ms, codec, count);
     }
 
-    /// Returns the encoded batch after it has been sealed.
+    /// Returns the encoded batch. Call [`BatchTemplate::seal`] first.
     pub(super) fn bytes(&self) -> &[u8] {
         if self.packed.is_empty() { &self.bytes[..self.plain_bytes()] } else { &self.packed }
     }
@@ -364,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn unstable_template_supports_varying_value_sizes() {
+    fn template_supports_varying_value_sizes() {
         let mut template = BatchTemplate::new(16 << 10, false);
         for value_bytes in [24, 3_000, 100] {
             assert!(

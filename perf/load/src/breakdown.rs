@@ -1,4 +1,5 @@
-//! The measurements of the window per broker and per partition, in a form that merges exactly.
+//! The results of the measurement window per broker and per partition, in a form that can be merged without losing
+//! precision.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::interval::{Counts, LatencySet};
 use super::topics::Topics;
 
-/// The load on the partitions that one broker led.
+/// The measurements for the partitions that one broker led.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BrokerSamples {
-    /// `host:port`.
+    /// The broker's address, as `host:port`.
     pub address: String,
     /// Records acknowledged and read.
     pub counts: Counts,
@@ -27,7 +28,7 @@ pub struct PartitionSamples {
     pub sum_ns: f64,
     /// The largest sample.
     pub max_ns: u64,
-    /// The leader that the largest sample is attributed to.
+    /// The node ID of the broker that led the partition when the slowest record was due to be sent.
     pub broker: i32,
 }
 
@@ -58,9 +59,11 @@ impl PartitionSamples {
 pub struct Breakdown {
     /// The measurements of each broker, by node ID.
     pub brokers: BTreeMap<i32, BrokerSamples>,
-    /// By flat partition index. Empty until a slice has finished, because it is too large to report every second.
+    /// The response times of each partition, by flat index (partitions numbered across all topics). Empty until a
+    /// generator thread has finished, because the list is too large to report every second.
     pub partitions: Vec<PartitionSamples>,
-    /// The name of each topic by the flat index of its first partition. Present together with `partitions`.
+    /// The name of each topic, keyed by the index of its first partition in `partitions`. It is empty whenever
+    /// `partitions` is.
     topics: BTreeMap<usize, String>,
 }
 
@@ -69,25 +72,25 @@ impl Breakdown {
         self.brokers.entry(id).or_default()
     }
 
-    /// A copy for progress reports.
+    /// Returns a copy without the per-partition data, for progress reports.
     pub(super) fn without_partitions(&self) -> Breakdown {
         Breakdown { brokers: self.brokers.clone(), ..Breakdown::default() }
     }
 
-    /// A complete copy that can name its partitions.
+    /// Returns a complete copy with the topic names added, so that [`Breakdown::locate`] works on it.
     pub(super) fn with_topics(&self, topics: &Topics) -> Breakdown {
         let starts = (0..topics.count())
             .filter_map(|topic| Some((topics.flat(topic, 0)?, topics.name(topic).to_string())));
         Breakdown { topics: starts.collect(), ..self.clone() }
     }
 
-    /// The topic and the partition within it for a flat index.
+    /// Converts an index into `partitions` to a topic name and a partition number within that topic.
     #[must_use]
     pub fn locate(&self, flat: usize) -> Option<(&str, usize)> {
         self.topics.range(..=flat).next_back().map(|(first, name)| (name.as_str(), flat - first))
     }
 
-    /// Adds another slice of the same run.
+    /// Adds the measurements of another thread or worker of the same run.
     pub(super) fn add(&mut self, other: &Breakdown) {
         for (id, samples) in &other.brokers {
             let sum = self.broker(*id);
@@ -115,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_slowest_partition_need_not_be_the_slowest_of_any_slice() {
+    fn partitions_are_ranked_by_their_mean_over_all_merged_results() {
         let mut sum = Breakdown::default();
         for (broker, times) in [(1, [9, 8, 1, 0]), (2, [3, 6, 9, 0])] {
             let samples =

@@ -18,7 +18,7 @@ pub(super) struct Buffers {
 }
 
 impl Buffers {
-    /// An empty, unshared batch.
+    /// Returns an empty batch buffer that nothing else references, reusing a released one if possible.
     pub(super) fn template(&self, plan: &Plan) -> Rc<BatchTemplate> {
         let free = self.templates.borrow_mut().pop();
         free.unwrap_or_else(|| Rc::new(BatchTemplate::new(plan.batch_bytes, plan.has_uniform_records())))

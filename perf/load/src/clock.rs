@@ -26,7 +26,7 @@ pub(super) fn thread_cpu_ns() -> u64 {
     read_ns(ClockId::ThreadCPUTime)
 }
 
-/// A number that differs between runs, whatever their seed.
+/// Returns a number that differs between runs, even if they use the same seed.
 pub(super) fn unique_id() -> u64 {
     RandomState::new().hash_one(now_ns())
 }

@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of events, which is as many as a chart can show. Beyond it, the closest two of one kind are
-/// joined.
+/// The maximum number of events, which is as many as a chart can show. Above this limit, the two events of the same
+/// kind that are closest in time are merged.
 const EVENTS_MAX: usize = 100;
 
 /// Observations this close together are one event, because clients notice a change at different times.
@@ -28,9 +28,9 @@ pub enum ClusterEventKind {
 pub struct ClusterEvent {
     /// The kind of event.
     pub kind: ClusterEventKind,
-    /// In an [`EventLog`], relative to the start of the window.
+    /// The period of the event. In an [`EventLog`], it is relative to the start of the measurement window.
     pub time_ns: Range<u64>,
-    /// Partitions, or assignments in a rebalance.
+    /// The number of affected partitions or, for a rebalance, the number of new assignments.
     pub count: u64,
     /// The former leaders.
     pub from: BTreeSet<i32>,
@@ -39,7 +39,7 @@ pub struct ClusterEvent {
 }
 
 impl ClusterEvent {
-    /// One member's new assignment.
+    /// Creates a rebalance event for one member's new assignment.
     pub(super) fn rebalance(time_ns: Range<u64>) -> ClusterEvent {
         ClusterEvent { kind: ClusterEventKind::Rebalance, time_ns, count: 1, from: [].into(), to: [].into() }
     }
@@ -61,7 +61,7 @@ impl ClusterEvent {
     }
 }
 
-/// The events of the window, ordered by kind and then by time.
+/// The cluster events in the measurement window, ordered by kind and then by time.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct EventLog(Vec<ClusterEvent>);
 
@@ -71,17 +71,18 @@ impl EventLog {
         self.0.iter()
     }
 
-    /// Keeps the part of an observation that lies within `window`.
+    /// Records the part of `event` that lies within the measurement `window`.
     pub(super) fn record(&mut self, event: ClusterEvent, window: &Range<u64>) {
         let (start, end) = (event.time_ns.start.max(window.start), event.time_ns.end.min(window.end));
         if start <= end {
             self.0.push(ClusterEvent { time_ns: start - window.start..end - window.start, ..event });
-            // A leader that keeps timing out is lost and found again with every retry.
+            // A leader that keeps timing out becomes unavailable again with every retry, so treat those events as
+            // affecting the same partitions.
             self.compact(|kind| kind == ClusterEventKind::LeaderUnavailable);
         }
     }
 
-    /// Adds another slice, which has its own group members but observes the same partitions.
+    /// Adds the events of another thread or worker, which has its own group members but observes the same partitions.
     pub(super) fn add(&mut self, other: &EventLog) {
         self.0.extend_from_slice(&other.0);
         self.compact(|kind| kind != ClusterEventKind::Rebalance);
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn slices_observe_the_same_leader_change_but_different_members() {
+    fn merging_threads_counts_a_leader_change_once_but_sums_rebalances() {
         let mut sum =
             log([(Rebalance, 2, 3), (Rebalance, 8, 12), (LeaderChange, 20, 22), (LeaderChange, 20, 23)]);
         sum.add(&log([(Rebalance, 11, 13), (LeaderChange, 21, 24), (LeaderChange, 40, 41)]));
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_of_rebalances_is_bounded_and_keeps_a_single_leader_change() {
+    fn event_count_stays_bounded_and_rebalances_do_not_evict_a_leader_change() {
         let rebalances = (1..=1_440).map(|minute| (Rebalance, minute * 60, minute * 60 + 1));
         let day = log([(LeaderChange, 70, 71)].into_iter().chain(rebalances));
         assert_eq!((day.0.len(), day.iter().map(|event| event.count).sum()), (EVENTS_MAX, 1_441));

@@ -1,4 +1,4 @@
-//! Counts and times a batch when it is acknowledged or given up.
+//! Records the counts and latencies of a batch when it is acknowledged or the producer gives up on it.
 
 use super::batch::Batch;
 use super::interval::{Counts, LatencyKind};
@@ -9,7 +9,7 @@ pub(super) fn release(mut batch: Batch, run: &RunContext) {
     run.buffers.release_times(batch.planned);
 }
 
-/// Counts a failed batch. It may or may not be in the log, so the data check accepts both.
+/// Counts a failed batch. Its records may or may not be in the log, so the data check accepts either outcome.
 pub(super) fn count_failure(batch: &Batch, producer: usize, tally: &mut RunCounters) {
     let ledger = tally.ledger(batch.partition, producer);
     ledger.next = ledger.next.max(batch.end_sequence());
@@ -45,7 +45,8 @@ fn time_records(batch: &Batch, run: &RunContext, now_ns: u64, tally: &mut RunCou
 
 /// Records the service time of the request that carried `batch`. In a closed loop, that is also the response time.
 pub(super) fn time_request(batch: &Batch, now_ns: u64, tally: &mut RunCounters) {
-    // A warm-up request that completes within the window counts. Otherwise a closed loop would hide the stall.
+    // Count a request that was sent during the warm-up but completes in the measurement window. Otherwise a closed
+    // loop would hide a stall that began in the warm-up.
     let from_ns = tally.window_start_ns().min(now_ns).max(batch.sent_ns);
     let planned_ns = batch.planned.first().copied().unwrap_or(from_ns);
     if batch.planned.is_empty() {

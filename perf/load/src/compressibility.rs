@@ -9,13 +9,13 @@ use super::profile::Distribution;
 use super::random::EvenSequence;
 use super::stamp::Stamp;
 
-/// Bisection steps. They resolve the share to 0.05 %.
+/// The number of bisection steps, which determines `random-share` to within 0.05 %.
 const STEPS: usize = 11;
 
-/// The uncompressed bytes that one step aims for.
+/// The target number of uncompressed bytes to compress in each bisection step.
 const TRIAL_BYTES: f64 = 256e3;
 
-/// The batches of one topic.
+/// The record sizes, batch sizes and codec of one topic's batches.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchShape<'a> {
     /// The sizes of values.
@@ -29,7 +29,8 @@ pub struct BatchShape<'a> {
 }
 
 impl BatchShape<'_> {
-    /// The share that comes closest to `ratio`, and the ratio that it gives. Ratios include batch headers.
+    /// Returns the `random-share` whose compression ratio is closest to `ratio`, and the ratio that it achieves.
+    /// Ratios include batch headers.
     #[must_use]
     pub fn fit(self, ratio: f64) -> (f64, f64) {
         let mut compressor = Compressor::default();

@@ -20,8 +20,9 @@ use super::transaction::Transactor;
 /// Concurrent connection attempts. Kafka's listen backlog is 50, and overflowing it costs a second per connection.
 const CONCURRENCY: usize = 16;
 
-/// How long connecting may take before the broker counts as silent, and the allowance for each handshake. The read-back
-/// must turn to other leaders before the run stops waiting for progress.
+/// How long connecting may take before the broker counts as unresponsive. `HANDSHAKE_NS` is added for each
+/// consecutive handshake. The limit must be short enough that the final read-back tries other leaders before the run
+/// stops waiting for progress.
 const OVERDUE_NS: u64 = 4_000_000_000;
 const HANDSHAKE_NS: u64 = 200_000_000;
 
@@ -94,7 +95,7 @@ impl PendingConnections {
         let (sender, result) = sync_channel(1);
         let (address, access) = (run.leaders.address(node).to_owned(), run.plan.access.clone());
         std::thread::Builder::new().name("connect".to_string()).spawn(move || {
-            // The receiver is gone if the run has ended.
+            // Ignore a send error, which only means that the run has ended.
             let _ = sender.send(open(&address, &access, count));
         })?;
         let in_sequence = count.min(CONCURRENCY).max(count / CONCURRENCY) as u64;
@@ -105,7 +106,8 @@ impl PendingConnections {
         self.result.try_recv().ok()
     }
 
-    /// Whether it is time to check for other leaders, which recurs for as long as the attempt lasts.
+    /// Returns whether the connection attempt is overdue, so that the caller should check for other leaders. Returns
+    /// true again every [`OVERDUE_NS`] for as long as the attempt lasts.
     pub(super) fn take_overdue(&mut self, now_ns: u64) -> bool {
         let is_overdue = now_ns >= self.overdue_ns;
         if is_overdue {
@@ -115,7 +117,8 @@ impl PendingConnections {
     }
 }
 
-/// The bootstrap connection worked, so a failure among many connections points to a limit rather than to wrong settings.
+/// Adds advice about connection limits to an error from opening `count` connections. The bootstrap connection worked,
+/// so a limit is a more likely cause than wrong settings.
 fn explain_limit(error: ClientError, count: usize) -> ClientError {
     let (ClientError::Connect { address, source } | ClientError::Io { address, source, .. }) = &error else {
         return error;

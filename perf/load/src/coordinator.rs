@@ -1,5 +1,5 @@
-//! The connection to a transaction or group coordinator. It carries one request at a time, and resends it when the
-//! coordinator moves.
+//! The connection to a transaction or group coordinator. It carries one request at a time, and resends that request
+//! when the coordinator moves.
 
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,14 +20,15 @@ use super::socket::{Socket, SocketError};
 /// topic.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The delay before a transactional request is retried. Java's client waits 20 or 100 ms, which would count against the
-/// broker.
+/// The delay before a transactional request is retried. Java's client waits 20 or 100 ms, but such a long wait would
+/// make the broker's results look worse.
 pub(super) const BACKOFF_NS: u64 = 1_000_000;
 
 /// How often the event loop checks for the result of a lookup.
 const LOOKUP_POLL_NS: u64 = 5_000_000;
 
-/// The group leader's JoinGroup response contains the subscription of every member.
+/// The maximum response size. It is large because the group leader's JoinGroup response contains the subscription of
+/// every member.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// The maximum number of concurrent lookups. Each needs a thread, and thousands of members can lose their coordinator
@@ -69,7 +70,7 @@ enum CoordinatorConnection {
     Down {
         retry_ns: u64,
     },
-    /// The lookup blocks, so it runs on another thread.
+    /// Another thread is finding and connecting to the coordinator, because those calls block.
     Connecting(Receiver<Result<Client, ClientError>>),
     Up {
         socket: Box<Socket>,
@@ -77,7 +78,7 @@ enum CoordinatorConnection {
     },
 }
 
-/// The coordinator of one transactional ID or group member.
+/// The connection to the coordinator of one transactional ID or group member.
 #[derive(Debug)]
 pub(super) struct Coordinator {
     key: CoordinatorKey,
@@ -98,7 +99,7 @@ impl Coordinator {
         Coordinator { key, connection, broker: None, moves: 0, request: Writer::new(), due_ns: None }
     }
 
-    /// Takes over the connection that [`register`] opened.
+    /// Creates a coordinator client from the connection that [`register`] opened.
     pub(super) fn new(id: &str, client: Client, run: &RunContext) -> Result<Coordinator, LoadError> {
         let mut coordinator = Coordinator::unconnected(CoordinatorKey::Transaction(id.to_owned()));
         coordinator.adopt(client, run)?;
@@ -140,7 +141,7 @@ impl Coordinator {
         self.due_ns = Some(0);
     }
 
-    /// Schedules the request again if the error is transient, and returns whether it is.
+    /// Schedules a retry of the request if `code` is a transient error. Returns whether a retry was scheduled.
     pub(super) fn retry(&mut self, code: ErrorCode, now_ns: u64) -> bool {
         if matches!(code, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) {
             self.reconnect(now_ns);

@@ -24,7 +24,8 @@ use super::run::{RunContext, RunCounters};
 use super::sequencer::Sequencer;
 use super::socket::{Socket, SocketError};
 
-/// A broker whose request is abandoned after this long is marked as unavailable, although the request has not timed out.
+/// When the producer abandons a request that has waited at least this long, its broker is marked as unavailable, even
+/// though the request has not timed out.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
 
 /// One producer's connections and unacknowledged batches.
@@ -33,11 +34,12 @@ pub(super) struct Delivery {
     /// The producer's global index.
     producer: usize,
     transactional_id: Option<String>,
-    /// When the cluster last stopped delaying sends for a reason other than a busy connection.
+    /// When the last wait caused by the cluster ended, such as a wait for a new leader. Waits for a busy connection
+    /// do not count.
     resumed_ns: u64,
-    /// The version of `run.leaders` that the buffer is routed by.
+    /// The version of `run.leaders` that was used to assign the buffered batches to brokers.
     leaders_version: u64,
-    /// Indexed like the brokers in `run.leaders`.
+    /// The connection to each broker, indexed like the brokers in `run.leaders`.
     links: Vec<Option<Box<ProduceConnection>>>,
     one_way: Duration,
     pub(super) buffer: Accumulator,
@@ -71,7 +73,8 @@ impl Delivery {
     pub(super) fn connect(&mut self, node: usize, mut socket: Socket) {
         socket.delay(self.one_way);
         self.links.resize_with(self.links.len().max(node + 1), || None);
-        // Producers start at different partitions, so that they do not all fill the same one.
+        // Pass the producer's index as the start of the partition rotation, so that producers do not all write to the
+        // same partition at once.
         self.links[node] = Some(Box::new(ProduceConnection::new(socket, self.producer, now_ns())));
     }
 
@@ -83,7 +86,7 @@ impl Delivery {
         self.link(node).is_some()
     }
 
-    /// Notes that the cluster held up sends until `now_ns`, so that they do not count as late.
+    /// Notes that the cluster prevented sending until `now_ns`, so that the delayed sends do not count as late.
     pub(super) fn resume(&mut self, now_ns: u64) {
         self.resumed_ns = self.resumed_ns.max(now_ns);
     }
@@ -105,7 +108,7 @@ impl Delivery {
         timers.fold(self.buffer.expiry_ns(), u64::min)
     }
 
-    /// Follows leader changes, serves delayed sockets and applies the timeouts.
+    /// Follows leader changes, processes socket data whose simulated delay has elapsed, and applies the timeouts.
     pub(super) fn tick(
         &mut self,
         run: &RunContext,
@@ -170,8 +173,9 @@ impl Delivery {
         if fails_transaction { Err(LoadError::TransactionExpired) } else { Ok(()) }
     }
 
-    /// The broker whose response must arrive before a batch goes to `leader`. A batch must not overtake one that is in
-    /// flight to a former leader. A retry waits for later batches too, which will be rejected and return to the queue.
+    /// Returns the broker, if any, that must respond before a batch of `partition` may be sent to `leader`. A batch
+    /// must not overtake a batch that is in flight to a former leader. A retry also waits for later batches in
+    /// flight, which will be rejected and return to the queue.
     pub(super) fn blocker(
         &self,
         run: &RunContext,
@@ -221,14 +225,16 @@ impl Delivery {
         self.link(node).map_or(0, |link| link.backoff_until_ns)
     }
 
-    /// Since when the connection to a broker has been able to accept a request; `None` while it cannot.
+    /// Returns the time since which the connection to broker `node` has been able to accept a request, or `None` if
+    /// it cannot accept one now.
     pub(super) fn free_since(&self, run: &RunContext, node: usize) -> Option<u64> {
         let link = self.link(node)?;
         (link.inflight.len() < run.plan.depth && link.socket.is_idle())
             .then_some(link.free_ns.max(self.resumed_ns))
     }
 
-    /// In a closed loop, the next of this leader's `partitions` in rotation.
+    /// Returns the next of this leader's `partitions` in round-robin order. Used in a closed loop, where records have
+    /// no schedule.
     pub(super) fn next_in_turn(&mut self, node: usize, partitions: &[usize]) -> usize {
         let link = self.links[node].as_mut().expect("the connection is free");
         link.turn += 1;
@@ -253,7 +259,7 @@ impl Delivery {
         }
     }
 
-    /// Sends batches of different partitions in one request. The connection must be free.
+    /// Sends batches of different partitions in one request. The connection must be able to accept a request.
     pub(super) fn send(
         &mut self,
         node: usize,
@@ -307,7 +313,7 @@ impl Delivery {
         Ok(())
     }
 
-    /// Continues a request that the socket had not accepted in full.
+    /// Writes the rest of a request that the socket accepted only in part.
     pub(super) fn writable(
         &mut self,
         node: usize,
@@ -409,7 +415,8 @@ impl Delivery {
             if now_ns - batch.sent_ns >= run.plan.limits.request_timeout_ns() {
                 give_up(batch, self.producer, run, now_ns, tally);
             } else {
-                // Timing a quick rejection would improve the percentiles.
+                // Record no latency, because a quick rejection would make the latency percentiles look better than
+                // they are.
                 count_failure(&batch, self.producer, tally);
                 release(batch, run);
             }
@@ -455,7 +462,8 @@ impl RequestSize {
         RequestSize { bytes: 0, limit: run.plan.request_bytes.unwrap_or(0) }
     }
 
-    /// The first batch always fits, as in Java's producer.
+    /// Returns whether a batch of `bytes` bytes fits in the request. The first batch always fits, as in Java's
+    /// producer.
     pub(super) fn fits(&self, bytes: usize) -> bool {
         self.bytes == 0 || self.bytes + bytes <= self.limit
     }

@@ -1,4 +1,5 @@
-//! The event loop of one generator thread. A turn visits only clients that have a socket event or a timer due.
+//! The event loop of one generator thread. Each iteration visits only the clients that have a socket event or a due
+//! timer.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,10 +21,10 @@ use super::socket::Socket;
 use super::usage::UsageMeter;
 use super::wakeups::Wakeups;
 
-/// A wait ends when no record has moved for this long.
+/// The run stops waiting for its clients when no record has been transferred for this long.
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(10);
 
-/// How often a waiting thread evaluates its condition, which may visit every client.
+/// How often a waiting thread evaluates the condition that it waits for. An evaluation may visit every client.
 pub(super) const CHECK_NS: u64 = 5_000_000;
 
 /// How long a thread without its own CPU sleeps while it waits for something outside epoll.
@@ -32,10 +33,11 @@ const POLL_NS: u64 = 50_000;
 /// Like `POLL_NS`, but while other threads request metadata or connect, which can last as long as an outage.
 const FAILOVER_POLL_NS: u64 = 500_000;
 
-/// Spin-loop hints in an idle turn, which yield to a broker on the sibling hyperthread for less than a microsecond.
+/// The number of spin-loop hints in an idle iteration. They give way to a broker on the sibling hyperthread, and take
+/// less than a microsecond in total.
 const IDLE_HINTS: usize = 8;
 
-/// Enough for a Produce response that lists every partition.
+/// The maximum size of a Produce response, large enough for one that lists every partition.
 const PRODUCE_RESPONSE_BYTES_MAX: usize = 32 << 20;
 
 /// A Fetch response may exceed `fetch.max.bytes` by its first batch and a header per partition.
@@ -56,7 +58,8 @@ pub(super) struct EventLoop<'a> {
     pub(super) refresh: MetadataRefresh,
     /// The connections that are being opened, by broker index.
     pub(super) connecting: BTreeMap<usize, PendingConnections>,
-    /// Set while partitions have no leader: when that began, or when a broker last responded.
+    /// Set while any partition has no leader. Holds the start of that outage, or the time of the latest metadata
+    /// response during it.
     pub(super) missing_since_ns: Option<u64>,
     pub(super) stop: &'a AtomicBool,
     pub(super) signals: &'a Signals,
@@ -70,7 +73,7 @@ pub(super) struct EventLoop<'a> {
     due: Vec<usize>,
     /// Records scheduled from this time on are not sent.
     end_ns: u64,
-    /// When the previous turn ended, and whether it did any work.
+    /// When the previous event loop iteration ended. `worked` records whether that iteration did any work.
     turned_ns: u64,
     worked: bool,
 }
@@ -159,7 +162,8 @@ impl<'a> EventLoop<'a> {
         Ok(())
     }
 
-    /// Makes all clients due. Call it after any change to the set of clients, their schedules or the leaders.
+    /// Makes the next iteration visit every client. Call this after any change to the set of clients, their schedules
+    /// or the leaders.
     pub(super) fn wake_all(&mut self) {
         self.producer_wakeups.reset(self.producers.len());
         self.consumer_wakeups.reset(self.consumers.len());
@@ -172,7 +176,8 @@ impl<'a> EventLoop<'a> {
         self.wake_all();
     }
 
-    /// Serves ready sockets and due clients, and returns the time. It does not sleep past `deadline_ns`.
+    /// Runs one iteration: serves ready sockets and due clients, and returns the current time. Does not sleep past
+    /// `deadline_ns`.
     pub(super) fn turn(&mut self, deadline_ns: u64) -> Result<u64, LoadError> {
         if !self.worked {
             self.idle(deadline_ns)?;
@@ -219,7 +224,8 @@ impl<'a> EventLoop<'a> {
         for event in &self.ready {
             match self.owners[event.token] {
                 SocketOwner::Producer { index, node } => {
-                    // A child process between fork and exec keeps a closed producer's socket registered.
+                    // An event can arrive for a producer that was already closed, because a child process between
+                    // fork and exec keeps the socket registered with epoll.
                     let Some(producer) = self.producers.get_mut(index) else { continue };
                     if event.readable {
                         producer.way.readable(node, run, tally)?;
@@ -243,7 +249,7 @@ impl<'a> EventLoop<'a> {
         Ok(())
     }
 
-    /// Returns whether any client did more than poll.
+    /// Ticks the clients that are due. Returns whether any of them did real work, rather than only polling.
     fn tick_clients(&mut self, now: u64) -> Result<bool, LoadError> {
         let moved = self.tally.records_moved();
         let (run, tally) = (&self.run, &mut self.tally);
@@ -271,7 +277,7 @@ impl<'a> EventLoop<'a> {
         Ok(worked || tally.records_moved() != moved)
     }
 
-    /// Runs the event loop until `deadline_ns`, and returns the time.
+    /// Runs the event loop until `deadline_ns`, and returns the current time.
     pub(super) fn run_until(&mut self, deadline_ns: u64) -> Result<u64, LoadError> {
         loop {
             let now = self.turn(deadline_ns)?;
@@ -281,8 +287,8 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Runs the event loop until `done` holds, for at most `limit` and only while records make progress. Returns
-    /// whether `done` holds.
+    /// Runs the event loop until `done` returns true. Gives up after `limit`, or when no record has been transferred
+    /// for [`QUIET_MAX`]. Returns whether `done` returned true.
     pub(super) fn until_quiet(
         &mut self,
         limit: Duration,
@@ -304,7 +310,8 @@ impl<'a> EventLoop<'a> {
         Ok(true)
     }
 
-    /// Keeps serving clients until all slices have arrived, and returns the sum of their states.
+    /// Waits at a barrier, and keeps serving clients until the threads of all workers have reached it. Returns the
+    /// sum of their states.
     pub(super) fn barrier(&mut self, state: BarrierState) -> Result<BarrierState, LoadError> {
         self.reporter.arrive(BarrierState { time_ns: self.run.stamp_ns(now_ns()), ..state });
         loop {

@@ -1,4 +1,4 @@
-//! Follows leader changes under load, while partitions that kept their leader continue.
+//! Follows leader changes under load, without interrupting the partitions that kept their leader.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ impl EventLoop<'_> {
             || !self.connecting.is_empty()
     }
 
-    /// Forgets failed leaders, and refreshes metadata until every partition has one again. Never blocks.
+    /// Forgets failed leaders, and refreshes metadata until every partition has a leader again. Never blocks.
     pub(super) fn find_leaders(&mut self, now_ns: u64) -> Result<(), LoadError> {
         self.poll_connections(now_ns)?;
         self.forget_failed_leaders(now_ns);
@@ -28,7 +28,8 @@ impl EventLoop<'_> {
             match result {
                 Ok(view) => {
                     since_ns = now_ns;
-                    // The broker that failed may be isolated from the others and still name itself as the leader.
+                    // Ignore a failed broker's first response: that broker may be isolated from the others and still
+                    // name itself as the leader.
                     let may_be_stale = self.run.leaders.confirm(node);
                     let found = !may_be_stale && self.run.leaders.learn(&view, now_ns);
                     self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
@@ -68,7 +69,7 @@ impl EventLoop<'_> {
         self.wake_all();
     }
 
-    /// Opens missing connections. In a cluster, that happens in the background.
+    /// Opens missing connections. With several brokers, they are opened in the background.
     pub(super) fn reconnect(&mut self) -> Result<(), LoadError> {
         self.wake_all();
         if !self.run.leaders.are_several() {
@@ -88,8 +89,8 @@ impl EventLoop<'_> {
         Ok(())
     }
 
-    /// Polls the pending connections. A broker that refuses them or does not respond is treated as having lost its
-    /// partitions.
+    /// Polls the connections that are being opened. If a broker refuses a connection or does not respond, its
+    /// partitions are treated as having no leader.
     fn poll_connections(&mut self, now_ns: u64) -> Result<(), LoadError> {
         for node in 0..self.run.leaders.nodes() {
             let Some(pending) = self.connecting.get_mut(&node) else { continue };

@@ -96,8 +96,8 @@ fn write(
     })
 }
 
-/// Returns the value size of the first records. With topic profiles, one topic's large records must not be written to
-/// every partition of the others.
+/// Returns the value size of the record that is written to each partition before the load. With per-topic profiles it
+/// is the minimum size, so that one topic's large records are not written to all other topics.
 fn value_bytes(run: &RunContext) -> usize {
     if run.plan.profiles.is_some() { run.plan.sizes.min } else { run.plan.sizes.max }
 }

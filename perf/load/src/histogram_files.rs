@@ -1,6 +1,7 @@
 //! Encodes histograms in the file formats of the HdrHistogram tools.
 //!
-//! Interim reports do this under load. The functions have no type parameters, so that they are optimised with this crate.
+//! Interim reports call these functions during the load, so they must be fast. They have no type parameters, so that
+//! they are compiled with this crate's optimisation level rather than the caller's.
 
 use std::fmt::Write as _;
 use std::io;

@@ -13,12 +13,13 @@ pub fn serialize<S: Serializer>(histogram: &Histogram<u64>, serializer: S) -> Re
     serializer.serialize_str(&encode(histogram).map_err(<S::Error as ser::Error>::custom)?)
 }
 
-/// Reads a histogram, which grows as needed.
+/// Deserializes a histogram. The result resizes automatically for larger values.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Histogram<u64>, D::Error> {
     decode(&String::deserialize(deserializer)?).map_err(de::Error::custom)
 }
 
-// `encode` and `decode` have no type parameters, so that they are optimised with this crate. Workers call them under load.
+// Workers call `encode` and `decode` during the load, so they must be fast. They have no type parameters, so that
+// they are compiled with this crate's optimisation level rather than the caller's.
 fn encode(histogram: &Histogram<u64>) -> Result<String, Box<dyn Error>> {
     let mut bytes = Vec::new();
     V2Serializer::new().serialize(histogram, &mut bytes)?;

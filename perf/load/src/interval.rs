@@ -40,7 +40,8 @@ pub enum LatencyKind {
     Fetch,
 }
 
-/// Latency in nanoseconds, one histogram per [`LatencyKind`] that has samples. Create them with [`latency_histogram`].
+/// Latencies in nanoseconds, with one histogram per [`LatencyKind`] that has samples. Create the histograms with
+/// [`latency_histogram`].
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 pub struct LatencySet {
     /// From the scheduled send to the acknowledgement. In a closed loop, this equals the service time.
@@ -126,8 +127,8 @@ pub struct Counts {
     pub sends: u64,
     /// Requests sent later than the allowed delay after their scheduled time, although the connection was free.
     pub late_sends: u64,
-    /// Changes of the consumers' backlog that the record counts miss: positive for reads that bring a group no further,
-    /// and negative for records that expired unread.
+    /// A correction to the consumer lag that `records_in` and `records_out` imply. It is positive for reads that do
+    /// not advance a group, such as redeliveries, and negative for records that expired unread.
     #[serde(default)]
     pub lag_correction: i64,
 }
@@ -146,7 +147,8 @@ impl Counts {
         self.lag_correction += other.lag_correction;
     }
 
-    /// How much the number of unread records grew, summed over `groups` that each read everything.
+    /// Returns how much the number of unread records grew, summed over `groups` consumer groups that each read all
+    /// records.
     #[must_use]
     pub fn backlog_growth(&self, groups: usize) -> i64 {
         let due = self.records_in.saturating_mul(groups as u64);

@@ -29,16 +29,17 @@ use super::workers::WorkerLink;
 /// A worker connects at most this long before its start time, because brokers close idle connections.
 const CONNECT_LEAD_NS: u64 = 120_000_000_000;
 
-/// Carries out a plan on new threads. `watch` runs on the calling thread and does not delay the load.
+/// Runs the load that `plan` describes on new threads. `watch` receives progress reports on the calling thread, so it
+/// does not delay the load.
 ///
 /// # Errors
-/// Anything that prevents the start. A later failure is part of the outcome.
+/// Any error that prevents the run from starting. A later failure is part of the outcome.
 pub fn run(plan: &Plan, stop: &AtomicBool, watch: &mut dyn FnMut(&Progress)) -> Result<Outcome, LoadError> {
     run_tracking_topic(plan, stop, &AtomicBool::new(false), watch)
 }
 
-/// Like [`run`], and sets `created_topic` if the caller may delete the topics afterwards: this run created them, and no
-/// other worker still uses them.
+/// Like [`run`], but sets `created_topic` if the caller may delete the topics afterwards. That is the case if this
+/// run created the topics and no other worker still uses them.
 pub fn run_tracking_topic(
     plan: &Plan,
     stop: &AtomicBool,
@@ -100,11 +101,13 @@ struct ThreadInputs<'a> {
     began_ns: u64,
 }
 
-/// A thread's result and the error that ended it early, or the error that kept it from starting.
+/// The result of a generator thread. `Ok` holds its measurements and any error that ended it early. `Err` means that
+/// the thread could not start its load.
 type ThreadResult = Result<(SliceResult, Option<LoadError>), LoadError>;
 
 impl<'a> Launcher<'a> {
-    /// Returns `None` if the run is stopped while it waits for other workers.
+    /// Prepares the topics and the inputs of the generator threads. Returns `None` if the run is stopped while this
+    /// worker waits for the others.
     fn set_up(
         &mut self,
         mut client: Client,
@@ -131,7 +134,8 @@ impl<'a> Launcher<'a> {
         } else {
             vec![0; plan.total_partitions()]
         };
-        // Runs with the same seed send the same load, but must not mistake each other's records for their own.
+        // Make the run ID independent of the seed. Runs with the same seed send the same load, but must not mistake
+        // each other's records for their own.
         let run_id = plan.worker.map_or_else(|| unique_id() as u32, |worker| worker.run_id);
         let (signals, versions) = (Signals::default(), client.versions().clone());
         Ok(Some(ThreadInputs {
@@ -149,7 +153,8 @@ impl<'a> Launcher<'a> {
         }))
     }
 
-    /// A barrier before the threads exist. Returns false if the run is stopped first.
+    /// Waits until all workers have reached this point, before the generator threads are started. Returns false if
+    /// the run is stopped first.
     fn await_workers(&mut self) -> Result<bool, LoadError> {
         let Some(link) = &self.link else { return Ok(true) };
         link.arrive(BarrierState { created_topics: self.created_topics, ..BarrierState::default() });
@@ -214,7 +219,8 @@ impl ThreadInputs<'_> {
 
     fn run_thread(&self, thread: usize, reporter: Reporter) -> ThreadResult {
         pin(self.plan.cpus.get(thread).copied());
-        // The default slack of 50 µs would count as response time after every sleep. The run works without it.
+        // Minimize the timer slack, because the default of 50 µs would count as response time after every sleep. A
+        // failure is ignored, because the run also works with the default.
         let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
         let run = RunContext::new(self.plan, self.run_id, self.clock, &self.view, &self.versions)?;
         let mut event_loop = EventLoop::new(run, thread, reporter, self.stop, &self.signals)?;

@@ -13,13 +13,13 @@ struct Leadership {
     /// The leader before `changed_ns`.
     previous: i32,
     changed_ns: u64,
-    /// When the leader was last found, after a change or an outage.
+    /// When the partition last regained a leader, after a leader change or an outage.
     found_ns: u64,
-    /// The start of a failure that has not ended.
+    /// When the leader's current failure began, or `None` if the leader is not failing.
     lost_ns: Option<u64>,
-    /// Whether the last observation had no leader.
+    /// Whether the partition had no leader when it was last checked.
     is_missing: bool,
-    /// Whether the failure is more than an error response.
+    /// Whether the leader stopped responding or disappeared from the metadata, as opposed to only returning errors.
     is_unavailable: bool,
 }
 
@@ -36,13 +36,13 @@ impl Leadership {
         }
     }
 
-    /// The input for [`events`], if the leader is unavailable.
+    /// If the leader is unavailable, returns the outage in the form that [`events`] takes.
     fn outage(&self) -> Option<(u64, i32, Option<i32>)> {
         self.is_unavailable.then_some((self.lost_ns?, self.leader, None))
     }
 }
 
-/// The last two leaders of each flat partition, by node ID.
+/// The node IDs of each partition's last two leaders, indexed by partition across all topics.
 #[derive(Debug, Default)]
 pub(super) struct LeaderHistory(Vec<Leadership>);
 
@@ -53,7 +53,8 @@ impl LeaderHistory {
         if at_ns < known.changed_ns { known.previous } else { known.leader }
     }
 
-    /// Dates a leader's failure from the request that it did not serve, because a timeout notices it much later.
+    /// Notes that the partition's leader has been failing since `since_ns`. The caller passes the time of the failed
+    /// request, because a timeout detects the failure much later.
     pub(super) fn failing_since(&mut self, partition: usize, since_ns: u64) {
         let known = &mut self.0[partition];
         known.lost_ns = Some(since_ns.max(known.found_ns).min(known.lost_ns.unwrap_or(u64::MAX)));
@@ -65,7 +66,8 @@ impl LeaderHistory {
         self.0[partition].is_unavailable = true;
     }
 
-    /// Takes the current leader of every partition, and returns the events that have ended.
+    /// Records the current leader of every partition. Returns events for the leader changes and outages that have
+    /// just ended.
     pub(super) fn observe(
         &mut self,
         leaders: impl Iterator<Item = Option<i32>>,
@@ -101,7 +103,8 @@ impl LeaderHistory {
     }
 }
 
-/// One event per kind. Each partition has the time at which it lost its leader, that leader, and any successor.
+/// Summarizes affected partitions as one event per kind. Each item gives the time at which a partition lost its
+/// leader, that leader's node ID, and the new leader's node ID if there is one.
 fn events(partitions: impl IntoIterator<Item = (u64, i32, Option<i32>)>, now_ns: u64) -> Vec<ClusterEvent> {
     let mut events = BTreeMap::new();
     for (lost_ns, from, to) in partitions {
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_does_not_date_a_failure_before_the_leader_took_over() {
+    fn failure_start_is_never_earlier_than_when_the_leader_took_over() {
         let mut history = LeaderHistory::default();
         history.observe([Some(1)].into_iter(), 0);
         let starts = [(2, 30), (2, 60), (3, 90)].map(|(leader, now_ns)| {

@@ -1,7 +1,8 @@
-//! Tracks the leader of each flat partition.
+//! Tracks the leader of each partition of the run.
 //!
-//! After a retriable error or a disconnect, a partition has no leader until Metadata names one. Metadata goes on naming a
-//! dead broker for a while, so the broker that failed must also respond to a new request before it leads again.
+//! After a retriable error or a disconnect, a partition has no leader until a Metadata response names one. Metadata
+//! keeps naming a dead broker for a while, so a broker that failed must also respond to a new request before it is
+//! used as a leader again.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,7 +10,8 @@ use std::ops::Range;
 use super::LoadError;
 use super::topics::TopicsView;
 
-/// Tracks the brokers and each partition's leader. A broker's index never changes.
+/// Tracks the brokers and each partition's leader. Brokers are identified by an index, which differs from the node ID
+/// and never changes.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     nodes: Vec<(i32, String)>,
@@ -40,7 +42,8 @@ impl Leaders {
         Ok(leaders)
     }
 
-    /// Takes the leaders of partitions that have none, and returns whether it found any.
+    /// Takes leaders from `view` for the partitions that currently have none. Returns whether any partition got a
+    /// leader.
     pub(super) fn learn(&mut self, view: &TopicsView, now_ns: u64) -> bool {
         let mut known: Vec<(&i32, &String)> = view.nodes.iter().collect();
         known.sort_unstable();
@@ -86,12 +89,12 @@ impl Leaders {
         self.offline[partition]
     }
 
-    /// Changes whenever a partition loses or finds its leader.
+    /// Returns a counter that changes whenever a partition loses or regains its leader.
     pub(super) fn version(&self) -> u64 {
         self.version
     }
 
-    /// Forgets the leader of a partition if it is this broker.
+    /// Forgets the partition's leader if that leader is broker `node`.
     pub(super) fn lose(&mut self, partition: usize, node: usize) {
         if self.of[partition] == Some(node) {
             (self.of[partition], self.found_ns[partition]) = (None, u64::MAX);
@@ -163,12 +166,12 @@ impl Leaders {
         self.found_ns.iter().filter(|found_ns| **found_ns > 0).count()
     }
 
-    /// Whether the partition's current leader was still unknown at `due_ns`.
+    /// Returns whether the partition lost its leader, and had not yet found its current leader at `due_ns`.
     pub(super) fn were_missed(&self, partition: usize, due_ns: u64) -> bool {
         due_ns <= self.found_ns[partition]
     }
 
-    /// All addresses, current leaders first because they are most likely to be up.
+    /// Returns the addresses of all brokers. Current leaders come first, because they are most likely to be up.
     pub(super) fn addresses(&self) -> Vec<String> {
         let (leading, others): (Vec<usize>, Vec<usize>) =
             (0..self.nodes()).partition(|node| !self.led[*node].is_empty());
@@ -218,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn current_leaders_are_asked_first() {
+    fn addresses_list_current_leaders_first() {
         let mut leaders = Leaders::new(&view(&[1, 2], &[1, 2])).expect("leaders");
         leaders.lose(0, 0);
         assert_eq!(leaders.addresses(), ["h:2", "h:1"]);

@@ -50,8 +50,8 @@
 //! - **Memory is bounded** by the producers' buffers and requests in flight. Other overdue records exist only in the schedule.
 //! - Times are CLOCK_MONOTONIC nanoseconds, except in stamps and barriers, which use the workers' common clock.
 
-// Shadows the standard macro, which panics if the terminal has closed. The run must still finish and delete its topics.
-// Unit tests keep the standard macro, whose output is captured.
+// Shadows the standard `eprintln!`, which panics if the terminal has closed. A run must still finish and delete its
+// topics in that case. Unit tests keep the standard macro, because the test harness captures its output.
 #[cfg(not(test))]
 macro_rules! eprintln {
     ($($argument:tt)*) => {{

@@ -1,4 +1,5 @@
-//! Requests metadata while partitions lack a leader. Each request has its own thread, so a silent broker delays no other.
+//! Requests metadata while partitions lack a leader. Each request has its own thread, so an unresponsive broker does
+//! not delay requests to other brokers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,15 +11,15 @@ use super::provision;
 use super::run::RunContext;
 use super::topics::TopicsView;
 
-/// The delay between rounds is 1 % of the outage so far, within these bounds. Kafka's clients wait 100 ms from the start
-/// (`retry.backoff.ms`), which would count against the broker.
+/// The delay between rounds of Metadata requests is 1 % of the outage so far, within these bounds. Kafka's clients
+/// always wait 100 ms (`retry.backoff.ms`), which would make short failovers look longer than they are.
 const BACKOFF_MIN_NS: u64 = 5_000_000;
 const BACKOFF_MAX_NS: u64 = 100_000_000;
 
 /// An outage is over once no metadata was needed for this long.
 const OUTAGE_GAP_NS: u64 = 1_000_000_000;
 
-/// How long a broker may take to respond before the next one is asked too.
+/// How long to wait for one broker's Metadata response before also sending a request to the next broker.
 const HEDGE_NS: u64 = 50_000_000;
 
 /// A broker's index and its response.
@@ -28,9 +29,9 @@ type MetadataResult = (usize, Result<TopicsView, ClientError>);
 pub(super) struct MetadataRefresh {
     sender: Sender<MetadataResult>,
     receiver: Receiver<MetadataResult>,
-    /// The brokers with a request in flight, and when it began.
+    /// The brokers with a Metadata request in flight, each with the time at which that request began.
     pending: BTreeMap<usize, u64>,
-    /// The broker that was last asked in rotation.
+    /// The index of the broker that the round-robin rotation last selected.
     turn: usize,
     /// When the current outage began.
     lost_ns: u64,
@@ -47,8 +48,9 @@ impl MetadataRefresh {
         !self.pending.is_empty()
     }
 
-    /// Whether a round is due. A lasting error such as NOT_ENOUGH_REPLICAS loses and finds the same leader in every round,
-    /// so the backoff restarts only after a gap.
+    /// Returns whether a round of Metadata requests is due, and if so schedules the next one. With a lasting error
+    /// such as NOT_ENOUGH_REPLICAS, a partition loses and regains the same leader in every round. The backoff
+    /// therefore resets only after [`OUTAGE_GAP_NS`] without a round.
     fn take_due_round(&mut self, now_ns: u64) -> bool {
         let Some(gap_ns) = now_ns.checked_sub(self.next_round_ns) else { return false };
         if gap_ns >= OUTAGE_GAP_NS {
@@ -58,7 +60,8 @@ impl MetadataRefresh {
         true
     }
 
-    /// If a round is due, asks the next broker in rotation, and those that must respond before they count as leaders.
+    /// If a round is due, sends Metadata requests to the next broker in rotation, and to the failed brokers that must
+    /// respond before they are used as leaders again.
     pub(super) fn request(&mut self, run: &RunContext, now_ns: u64) -> io::Result<()> {
         if !self.take_due_round(now_ns) {
             return Ok(());
@@ -74,7 +77,8 @@ impl MetadataRefresh {
         unconfirmed: impl Iterator<Item = usize>,
         now_ns: u64,
     ) -> Vec<usize> {
-        // The rotation moves first. A dead broker that is asked in every round would otherwise keep its turn.
+        // Advance the rotation before marking this round's brokers as pending. Otherwise the rotation would get stuck
+        // at a dead broker that gets a request in every round.
         if self.pending.get(&self.turn).is_none_or(|began_ns| now_ns - began_ns >= HEDGE_NS) {
             let mut turns = (1..=nodes).map(|step| (self.turn + step) % nodes);
             self.turn = turns.find(|node| !self.pending.contains_key(node)).unwrap_or(self.turn);
@@ -92,7 +96,7 @@ impl MetadataRefresh {
         std::thread::Builder::new().name("leaders".to_string()).spawn(move || {
             let view = Client::connect(&address, &access)
                 .and_then(|mut client| provision::refresh(&mut client, &topics));
-            // The receiver is gone if the run has ended.
+            // Ignore a send error, which only means that the run has ended.
             let _ = sender.send((node, view));
         })?;
         Ok(())
@@ -120,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_a_dead_nor_a_silent_broker_holds_up_the_rotation() {
+    fn dead_or_unresponsive_broker_does_not_block_the_metadata_rotation() {
         // Broker 0 refuses connections at once, and broker 1 never responds.
         let mut refresh = MetadataRefresh::new();
         let rounds = [0, 1, HEDGE_NS, HEDGE_NS + 1, HEDGE_NS + 2].map(|now_ns| {

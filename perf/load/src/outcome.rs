@@ -1,4 +1,4 @@
-//! The outcome of a run, derived from the merged results of its slices.
+//! The outcome of a run, derived from the merged results of its threads and workers.
 
 use std::time::Duration;
 
@@ -21,9 +21,10 @@ use crate::group::ShareStats;
 pub struct Failover {
     /// The number of partitions that lost their leader.
     pub partitions: usize,
-    /// The longest resulting wait for an acknowledgement, from the scheduled send.
+    /// The longest wait for an acknowledgement that the leader loss caused, measured from the scheduled send time.
     pub pause: Duration,
-    /// Acknowledged records that were missing when everything was read again; `None` if it was not.
+    /// The number of acknowledged records that were missing when the whole log was read back, or `None` if it was not
+    /// read back.
     pub lost: Option<u64>,
 }
 
@@ -36,19 +37,20 @@ pub struct Outcome {
     pub breakdown: Breakdown,
     /// Leader changes and rebalances within the window.
     pub events: EventLog,
-    /// Unread records at the start of the window, summed over groups. It needs the counts of every worker.
+    /// The number of unread records at the start of the measurement window, summed over groups. It can be computed
+    /// only from the counts of all workers.
     pub start_backlog: Option<i64>,
-    /// The transaction protocol, 1 or 2, and the commits within the window.
+    /// The transaction protocol version (1 or 2), and the commits within the measurement window.
     pub transactions: Option<(u8, Commits)>,
-    /// Present with real consumer groups.
+    /// The consumer group measurements, if the consumers joined real consumer groups.
     pub groups: Option<GroupStats>,
-    /// Present with share groups.
+    /// The share group measurements, if the run used share groups.
     pub share_groups: Option<ShareStats>,
     /// The data check's results, which cover all records sent.
     pub findings: DataCheckCounts,
     /// Whether the records were read and checked.
     pub checked: bool,
-    /// Whether the check had the evidence of every worker. A worker's own outcome does not.
+    /// Whether the data check had the results of all workers. False in the outcome of one worker out of several.
     pub all_slices: bool,
     /// Records sent, including the warm-up.
     pub records_sent: u64,
@@ -58,19 +60,19 @@ pub struct Outcome {
     pub unanswered: u64,
     /// Rejected records by Kafka error code.
     pub errors: Vec<(i16, u64)>,
-    /// In an open loop: records scheduled within the window.
+    /// In an open loop, the number of records scheduled within the measurement window.
     pub records_planned: u64,
     /// The part of `records_planned` that was still unsent at the end of the window although the buffer had space.
     pub records_missed: u64,
-    /// The start of the window.
+    /// The start of the measurement window, in Unix milliseconds.
     pub started_unix_ms: i64,
-    /// Present if partitions lost their leader under load.
+    /// The effect of leader loss, if any partition lost its leader under load.
     pub failover: Option<Failover>,
-    /// Present if a rule ended the warm-up.
+    /// The results of the warm-up, if it was adaptive.
     pub warm_up: Option<WarmUp>,
     /// How long it took to prepare the topics.
     pub setup: SetupTimes,
-    /// The plan's pace, with a fraction of the maximum resolved to a rate.
+    /// The plan's pace. If the plan asked for a fraction of the maximum rate, this is the resulting absolute rate.
     pub pace: Pace,
     /// The measured maximum rate, if the pace is a fraction of it.
     pub max_records_per_s: Option<f64>,
@@ -80,11 +82,11 @@ pub struct Outcome {
     pub missing_workers: Vec<usize>,
     /// The run was stopped early, or has not ended yet.
     pub interrupted: bool,
-    /// The byte budget ended the load early.
+    /// Whether the load ended early because it reached its byte limit.
     pub budget_spent: bool,
     /// The error that ended the run.
     pub failure: Option<LoadError>,
-    /// The source of these figures, which a worker stores for [`merge`].
+    /// The raw result from which this outcome was computed. A worker stores it for [`merge`].
     pub result: SliceResult,
 }
 
@@ -138,7 +140,7 @@ impl Outcome {
     }
 }
 
-/// Results that do not form one run.
+/// An error that shows that the worker results to merge do not form one run.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum MergeError {
@@ -186,7 +188,8 @@ impl PartialRun {
         PartialRun(SliceResult::new(plan))
     }
 
-    /// Adds a progress report. It must be called with every report.
+    /// Adds a progress report. The caller must pass every report, because each holds only the intervals since the
+    /// previous one.
     pub fn add(&mut self, progress: &Progress) {
         self.0.add_intervals(progress);
         if let Some(totals) = &progress.totals {

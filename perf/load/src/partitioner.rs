@@ -1,13 +1,15 @@
 //! Chooses partitions for records without a key, like Java's uniform sticky partitioner (KIP-794).
 //!
-//! A producer stays on a partition for a number of bytes. Moving on with each request would favour slow brokers, whose
-//! batches have longer to fill. Partitions take turns, and one with a long queue is more likely to be skipped.
+//! A producer stays on a partition for a number of bytes. Switching with each request would send more data to slow
+//! brokers, because their batches have more time to fill. Partitions are chosen in rotation, and a partition with a
+//! long queue is more likely to be skipped.
 
 use std::ops::Range;
 
 use super::random::Random;
 
-/// Bounds on the partitions that one choice visits, and on the available ones among them.
+/// The maximum number of partitions that one choice examines. `CANDIDATES_MAX` limits how many of the available ones
+/// it considers.
 const VISITS_MAX: usize = 256;
 const CANDIDATES_MAX: usize = 16;
 
@@ -33,18 +35,19 @@ impl StickyPartitioner {
         StickyPartitioner { partitions, current: first, sticky_bytes, bytes: 0, must_switch: false, random }
     }
 
-    /// The current partition's open batch became full.
+    /// Notes that the current partition's batch became full, so the next record goes to another partition.
     pub(super) fn on_full(&mut self) {
         self.must_switch = true;
     }
 
-    /// The current partition's open batch was sent before it was full.
+    /// Notes that the current partition's batch of `bytes` bytes was sent before it was full.
     pub(super) fn on_sent(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_add(bytes);
         self.must_switch |= self.bytes >= self.sticky_bytes;
     }
 
-    /// The partition for the next record. `queue_len` is `None` for a partition that metadata reports as offline.
+    /// Returns the partition for the next record. `queue_len` gives a partition's number of queued batches, or `None`
+    /// if metadata reports it as offline.
     pub(super) fn choose(
         &mut self,
         longest_queue: usize,
@@ -56,13 +59,14 @@ impl StickyPartitioner {
         (self.must_switch, self.bytes) = (false, 0);
         let (after, mut shortest) = (self.current + 1, usize::MAX);
         let turns = (after..self.partitions.end).chain(self.partitions.start..after).take(VISITS_MAX);
-        // If all of them are offline, the next choice continues from the last one.
+        // If all examined partitions are offline, use the last of them, so that the next choice continues from there.
         let steps = VISITS_MAX.min(self.partitions.len());
         self.current =
             self.partitions.start + (self.current - self.partitions.start + steps) % self.partitions.len();
         let available = turns.filter_map(|partition| Some((partition, queue_len(partition)?)));
         for (partition, len) in available.take(CANDIDATES_MAX) {
-            // Java's weights: the longest queue plus one, less the partition's own.
+            // As in Java, a partition's weight is the length of the longest queue plus one, minus the length of its
+            // own queue.
             if self.random.below(longest_queue as u64 + 1) >= len as u64 {
                 self.current = partition;
                 break;
@@ -80,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_requests_stay_on_a_partition_for_the_sticky_bytes() {
+    fn small_batches_stay_on_one_partition_until_the_byte_threshold() {
         let mut partitioner = StickyPartitioner::new(4..6, 5, 1_000, 1);
         let chosen = [(); 7].map(|()| {
             let partition = partitioner.choose(0, |_| Some(0));

@@ -1,7 +1,7 @@
 //! Takes one thread through the phases of the load: joining groups, warm-up, measurement window, drain and read-back.
 //!
-//! All slices pass the same sequence of barriers, so a decision that affects the sequence uses only the plan and
-//! barrier sums.
+//! All threads of all workers must pass the same sequence of barriers. A decision that affects this sequence may
+//! therefore use only the plan and the combined state from earlier barriers.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,16 +22,18 @@ use super::slice_result::SliceResult;
 use super::totals::Totals;
 use super::warm::{self, WarmEnd, WarmRule};
 
-/// Consumers per worker that read everything back. Workers must agree on it without knowing each other's thread counts.
+/// The number of consumers per worker that read all records back after the load. It is fixed, because workers must
+/// agree on it without knowing each other's thread counts.
 const READ_BACK_CONSUMERS: usize = 4;
 
 /// How long the load waits for balanced group assignments. Kafka needs several heartbeat intervals.
 const JOIN_MAX_NS: u64 = 60_000_000_000;
 
-/// How long a slice waits for its own consumers before it compares progress with the others.
+/// How long a thread waits for its own consumers before it compares progress with the other threads.
 const ROUND: Duration = Duration::from_millis(250);
 
-/// From the last arrival at the final barrier to the start of the load, so that every thread or worker learns of it in time.
+/// The delay between the last arrival at the final barrier and the start of the load. It lets every thread or worker
+/// learn the start time before that time passes.
 const THREAD_LEAD_NS: u64 = 4 * CHECK_NS;
 const WORKER_LEAD_NS: u64 = 500_000_000;
 
@@ -49,7 +51,7 @@ pub(super) struct LoadPhases<'a> {
 }
 
 impl<'a> LoadPhases<'a> {
-    /// Takes over after [`EventLoop::prepare`].
+    /// Creates the phase driver for an event loop that has completed [`EventLoop::prepare`].
     pub(super) fn new(event_loop: EventLoop<'a>, plan: &'a Plan, starts: &'a [i64]) -> LoadPhases<'a> {
         let budget = ByteBudget::new(plan, &event_loop.signals.bytes_sent, event_loop.tally.bytes_sent);
         let prepared_ends = event_loop.tally.ends.clone();
@@ -66,7 +68,8 @@ impl<'a> LoadPhases<'a> {
 
     pub(super) fn run(&mut self) -> Result<(), LoadError> {
         if !self.plan.mode.produces() {
-            // The producers only wrote the preload, and a broker closes idle connections.
+            // Close the producers. They were needed only for the preload, and a broker would close their idle
+            // connections.
             self.event_loop.producers.clear();
         }
         if self.plan.queue.is_some() {
@@ -90,14 +93,15 @@ impl<'a> LoadPhases<'a> {
         if self.plan.mode.produces() { self.verify() } else { Ok(()) }
     }
 
-    /// Whether consumers skip the records written before the load. The first record of each partition is normally
-    /// read and checked, but a preload is read only if it is meant as a backlog.
+    /// Returns whether consumers skip the records written before the load. The one record written to each partition
+    /// during setup is normally read and checked. A preload is read only if it is meant as a consumer backlog.
     fn skips_prepared(&self) -> bool {
         let has_preload = self.plan.preload_bytes > 0 || self.event_loop.tally.max_records_per_s.is_some();
         has_preload && self.plan.start_at == StartAt::End
     }
 
-    /// The first slice sets the start offsets while the others wait, because that requires empty groups.
+    /// Creates the share groups with their start offsets. The first thread does this while all others wait, because
+    /// start offsets can be set only on empty groups.
     fn prepare_share_groups(&mut self) -> Result<(), LoadError> {
         if self.event_loop.slice.owns(0) && !self.event_loop.stopped() {
             let starts = if self.skips_prepared() { &self.prepared_ends } else { self.starts };
@@ -106,7 +110,7 @@ impl<'a> LoadPhases<'a> {
         self.event_loop.barrier(BarrierState::default()).map(drop)
     }
 
-    /// Starts this slice's share of `groups` groups with `of` consumers each.
+    /// Starts this thread's share of the consumers in `groups` groups with `of` consumers each.
     fn add_consumers(&mut self, role: Role, groups: usize, of: usize) -> Result<(), LoadError> {
         let skips_prepared = role == Role::Tail && self.skips_prepared();
         let (plan, EventLoop { run, tally, consumers, slice, .. }) = (self.plan, &mut self.event_loop);
@@ -116,7 +120,8 @@ impl<'a> LoadPhases<'a> {
         let from = if skips_prepared { &self.prepared_ends } else { self.starts };
         let until = matches!(role, Role::Again | Role::CatchUp).then_some(&self.prepared_ends[..]);
         let one_way = if role == Role::ReadBack { Duration::ZERO } else { plan.rtt / 2 };
-        // Numbering consumers after producers spreads few clients over all slices.
+        // Number the consumers after the producers, so that a small number of clients is still spread over all
+        // threads.
         let first = if role == Role::Again { 0 } else { plan.producers };
         for consumer in (0..groups * of).filter(|consumer| slice.owns(first + consumer)) {
             let (group, index) = (consumer / of, consumer % of);
@@ -127,7 +132,8 @@ impl<'a> LoadPhases<'a> {
         self.event_loop.reconnect()
     }
 
-    /// Waits until the consumers of all slices have their partitions, and returns the common start of the load.
+    /// Waits until the consumers of all threads and workers have their partitions, and returns the common start time
+    /// of the load.
     fn agree_on_start(&mut self) -> Result<u64, LoadError> {
         let is_ready = |this: &EventLoop<'_>| {
             this.connecting.is_empty() && this.consumers.iter().all(|consumer| consumer.is_ready(&this.run))
@@ -169,8 +175,8 @@ impl<'a> LoadPhases<'a> {
         self.event_loop.run.bytes_max = self.budget.update(self.event_loop.tally.bytes_sent);
     }
 
-    /// Runs until the supervisor sees stable results or a limit is reached, and returns that time. Schedules restart
-    /// there, so that the window does not inherit a backlog.
+    /// Runs the adaptive warm-up until the results are stable or a limit is reached, and returns the time at which it
+    /// ended. The send schedules restart at that time, so that the measurement does not inherit overdue records.
     fn warm_up(&mut self, rule: WarmRule, began_ns: u64) -> Result<u64, LoadError> {
         self.begin(began_ns, u64::MAX, rule.max)?;
         self.event_loop.send_until(u64::MAX);
@@ -190,12 +196,14 @@ impl<'a> LoadPhases<'a> {
             };
             warm_end.get_or_init(|| (reason, now));
         };
-        // The old schedule has already covered the time that this thread took to notice.
+        // Start the new schedules no earlier than `now`. The old schedules already covered the time that this thread
+        // took to notice the end of the warm-up.
         self.start_schedules(start_ns.max(now), start_ns);
         Ok(start_ns)
     }
 
-    /// Runs until the end of the window that opens at `start_ns`, and returns when the load ended.
+    /// Runs until the end of the measurement window that starts at `start_ns`, and returns the time at which the load
+    /// ended.
     fn measure(&mut self, start_ns: u64) -> Result<u64, LoadError> {
         let plan = self.plan;
         let end_ns = start_ns + plan.duration.as_nanos() as u64;
@@ -213,15 +221,16 @@ impl<'a> LoadPhases<'a> {
             if catch_up_ns.take_if(|at_ns| now >= *at_ns).is_some() {
                 self.add_consumers(Role::CatchUp, 1, plan.catch_up)?;
             }
-            // Waiting for the end with nothing left to send would be measured as low throughput.
+            // Stop early once the byte limit has been sent. Waiting with nothing left to send would be measured as
+            // low throughput.
             if now >= end_ns || self.event_loop.stopped() || self.is_budget_sent(now) {
                 return Ok(now.min(end_ns));
             }
         }
     }
 
-    /// Whether the byte budget has been sent. Records count against it when they are buffered, which can be long
-    /// before a slow broker takes them.
+    /// Returns whether the run's byte limit has been reached and those bytes have been sent. Records count against
+    /// the limit when they are buffered, which can be long before a slow broker accepts them.
     fn is_budget_sent(&self, now_ns: u64) -> bool {
         let has_backlog = |producer: &Producer| producer.way.buffer.has_backlog(now_ns);
         self.event_loop.signals.worker_budget_spent.load(Ordering::Relaxed)
@@ -261,7 +270,8 @@ impl<'a> LoadPhases<'a> {
         self.event_loop.wake_all();
     }
 
-    /// Waits for the producers of all slices, then reads up to their last records.
+    /// Waits until the producers of all threads and workers have finished, and then lets the consumers read up to the
+    /// last record.
     fn verify(&mut self) -> Result<(), LoadError> {
         let produced = self.event_loop.barrier(BarrierState {
             ends: self.event_loop.tally.ends.clone(),
@@ -272,7 +282,8 @@ impl<'a> LoadPhases<'a> {
         })?;
         self.event_loop.consumers.iter_mut().for_each(Consumer::drain);
         let mut groups = if self.plan.mode == Mode::Produce { 0 } else { self.plan.groups };
-        // Records that were read before a leader change may have been truncated since.
+        // Also read everything back after a leader change, because records that were read earlier may have been
+        // truncated since.
         if (groups == 0 || produced.leader_changed) && self.plan.read_back && !produced.stopped {
             self.event_loop.enter(Phase::ReadBack, now_ns(), Duration::ZERO);
             let consumers = READ_BACK_CONSUMERS * self.plan.slice().count;
@@ -281,7 +292,7 @@ impl<'a> LoadPhases<'a> {
             self.add_consumers(Role::ReadBack, 1, consumers.min(self.plan.total_partitions()))?;
             groups += 1;
         }
-        // With acks=0 the end offsets are unknown.
+        // With acks=0 the end offsets are unknown, so wait for a number of records instead.
         let expected = if self.plan.acks == Acks::None { produced.records_sent * groups as u64 } else { 0 };
         self.read_end = self.await_consumers(expected)?;
         Ok(())
@@ -291,7 +302,7 @@ impl<'a> LoadPhases<'a> {
     fn await_consumers(&mut self, expected: u64) -> Result<ReadEnd, LoadError> {
         let is_caught_up =
             |this: &EventLoop<'_>| this.consumers.iter().all(|c| c.is_caught_up(&this.tally.ends));
-        // A queue can be quiet until the locks of a lost session expire.
+        // Wait longer with share groups, which may get no records until the locks of a lost session expire.
         let quiet_max = QUIET_MAX + self.plan.queue.map_or(Duration::ZERO, |_| RECORD_LOCK_DURATION);
         let (mut read, mut read_ns) = (None, 0);
         loop {
@@ -315,12 +326,14 @@ impl<'a> LoadPhases<'a> {
                 self.event_loop.run_until(now_ns() + CHECK_NS)?;
                 continue;
             };
-            // An absent slice may have written beyond the end offsets known here.
+            // If a thread or worker missed the barrier, treat the read as incomplete. It may have written beyond the
+            // end offsets that are known here.
             return Ok(if sum.incomplete { ReadEnd::Interrupted } else { end });
         }
     }
 
-    /// The first slice reads how far the logs grew, which shows whether they can have reached `retention.bytes`.
+    /// Reads the log end offsets, which show whether the logs can have reached `retention.bytes`. Only the first
+    /// thread of the run does this.
     fn read_end_offsets(&mut self) {
         let EventLoop { run, tally, slice, .. } = &mut self.event_loop;
         if slice.owns(0) && tally.checker.needs_end_offsets() {

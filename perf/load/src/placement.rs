@@ -5,13 +5,13 @@ use std::ops::Range;
 use super::plan::Plan;
 
 impl Plan {
-    /// Partitions of all topics.
+    /// Returns the total number of partitions in all topics.
     #[must_use]
     pub fn total_partitions(&self) -> usize {
         self.partition_range(0..self.topics).end
     }
 
-    /// The flat indexes of the partitions of consecutive topics.
+    /// Returns the partition indexes of a range of topics. Partitions are numbered consecutively across all topics.
     pub(super) fn partition_range(&self, topics: Range<usize>) -> Range<usize> {
         match &self.profiles {
             Some(profiles) => profiles.partitions.range(topics),
@@ -23,7 +23,7 @@ impl Plan {
         self.partition_range(topic..topic + 1).len()
     }
 
-    /// The topic and the partition within it for a flat index.
+    /// Converts a partition index across all topics to a topic index and a partition number within that topic.
     #[must_use]
     pub fn locate(&self, flat: usize) -> (usize, usize) {
         match &self.profiles {
@@ -32,7 +32,7 @@ impl Plan {
         }
     }
 
-    /// The flat indexes of the partitions that a producer writes to.
+    /// Returns the partitions that a producer writes to, as indexes across all topics.
     #[must_use]
     pub fn producer_partitions(&self, producer: usize) -> Range<usize> {
         match &self.profiles {
@@ -50,8 +50,8 @@ impl Plan {
         }
     }
 
-    /// The topics of client `index` out of `clients`. As in OpenMessaging Benchmark, each client has one topic. With fewer
-    /// clients than topics, each has several consecutive ones.
+    /// Returns the topics of client `index` out of `clients`. As in OpenMessaging Benchmark, each client has one
+    /// topic. If there are fewer clients than topics, each client has several consecutive topics.
     #[must_use]
     pub fn topics_of(&self, index: usize, clients: usize) -> Range<usize> {
         if clients >= self.topics {
@@ -61,7 +61,7 @@ impl Plan {
         }
     }
 
-    /// The partitions of [`Plan::topics_of`], as flat indexes.
+    /// Returns the partitions of [`Plan::topics_of`], as indexes across all topics.
     #[must_use]
     pub fn partitions_of(&self, index: usize, clients: usize) -> Range<usize> {
         self.partition_range(self.topics_of(index, clients))

@@ -27,7 +27,7 @@ pub const PARTITIONS_MAX: usize = 100_000;
 /// The most generator threads in one process.
 pub const THREADS_MAX: usize = 1_024;
 
-/// The most workers in a run. Each reads the heartbeats of all others.
+/// The maximum number of workers in a run. It is limited because each worker reads the heartbeats of all others.
 pub const WORKERS_MAX: usize = 256;
 
 /// Maximum number of in-flight requests per connection.
@@ -37,7 +37,8 @@ pub const DEPTH_MAX: usize = 4_096;
 /// batches.
 pub const IDEMPOTENT_DEPTH_MAX: usize = 5;
 
-/// The most streams (a producer's records in one partition): the data check keeps state for each, per group.
+/// The maximum number of (producer, partition) pairs in a run. It is limited because the data check keeps state for
+/// each pair and consumer group.
 pub const STREAMS_MAX: usize = 1 << 25;
 
 /// Maximum added round-trip time. It must stay below the ten seconds without progress after which a run ends.
@@ -147,7 +148,8 @@ pub enum Pace {
         /// The distribution of arrival times.
         arrivals: Arrivals,
     },
-    /// An open loop at a fraction of the maximum rate, which a closed loop first measures for [`super::CALIBRATION`].
+    /// An open loop at a fraction of the maximum rate. The run first measures that maximum with a closed loop that
+    /// lasts for [`super::CALIBRATION`].
     OfMax {
         /// The fraction of the maximum rate, above 0 and at most 1.
         share: f64,
@@ -228,7 +230,7 @@ impl std::fmt::Display for StartAt {
     }
 }
 
-/// The contents of record values after the stamp.
+/// The contents of record values after the 24-byte prefix that identifies each record.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Payload {
     /// This fraction (0 to 1) of the bytes is random, and the rest is one repeated letter.
@@ -279,8 +281,8 @@ pub struct Membership {
     pub protocol: GroupProtocol,
     /// Time between commits; zero commits after every fetch that returned records.
     pub commit_interval: Duration,
-    /// Each topic has its own group IDs, as OpenMessaging Benchmark's subscriptions do, and members subscribe to
-    /// [`Plan::topics_of`]. Otherwise every member subscribes to all topics.
+    /// If set, each topic has its own group IDs, like OpenMessaging Benchmark's subscriptions, and members subscribe
+    /// to [`Plan::topics_of`]. Otherwise every member subscribes to all topics.
     pub per_topic: bool,
 }
 
@@ -302,13 +304,14 @@ pub struct Worker {
     pub slice: Slice,
     /// The run ID, which is the same for all workers and is written into every record.
     pub run_id: u32,
-    /// The earliest start of the warm-up on the common clock. The load also waits until all workers are ready.
+    /// The earliest start of the warm-up, on the clock that all workers share. The load also waits until all workers
+    /// are ready.
     pub start_unix_ms: Option<i64>,
-    /// Added to this host's wall clock to obtain the common clock.
+    /// The offset that is added to this host's wall clock to obtain the clock that all workers share.
     pub clock_offset_ns: i64,
 }
 
-/// A whole run. Client counts, rates and byte limits are totals over all workers.
+/// The settings of a whole run. Client counts, rates and byte limits are totals over all workers.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Bootstrap addresses as `host:port`.
@@ -319,13 +322,15 @@ pub struct Plan {
     pub topic: String,
     /// The number of topics.
     pub topics: usize,
-    /// The topics exist already. Consumers start at their end offsets and ignore other clients' records.
+    /// Whether the topics exist already. If so, consumers start at the topics' end offsets and ignore other clients'
+    /// records.
     pub existing_topic: bool,
     /// Topic settings, by their Kafka names.
     pub topic_configs: Vec<(String, String)>,
     /// Partitions per topic.
     pub partitions: usize,
-    /// Set if the topics differ. `partitions` and `sizes` are then bounds over all topics.
+    /// Per-topic settings, if the topics differ from each other. `partitions` and `sizes` are then bounds over all
+    /// topics.
     pub profiles: Option<Arc<TopicProfiles>>,
     /// The replication factor, or −1 for the broker's default.
     pub replication: i16,
@@ -357,7 +362,8 @@ pub struct Plan {
     pub batch_bytes: usize,
     /// Maximum time that a batch waits to fill, counted from its first record's scheduled time.
     pub linger: Duration,
-    /// Kafka's `max.request.size`: a request carries batches of many partitions up to this size. `None` sends one batch each.
+    /// Kafka's `max.request.size`: a request carries batches of many partitions up to this size. With `None`, each
+    /// request carries one batch.
     pub request_bytes: Option<usize>,
     /// The buffer size and timeouts of each producer.
     pub limits: ProducerLimits,
@@ -369,7 +375,7 @@ pub struct Plan {
     pub groups: usize,
     /// Makes the consumers join real consumer groups. `None` assigns partitions manually and commits nothing.
     pub membership: Option<Membership>,
-    /// Makes the consumers join share groups instead.
+    /// If set, the consumers join share groups instead of consumer groups.
     pub queue: Option<QueueSettings>,
     /// In mode `both`, the consumers' start position.
     pub start_at: StartAt,
@@ -412,7 +418,7 @@ pub struct Plan {
     pub threads: usize,
     /// Thread `i` is pinned to `cpus[i]` and busy-polls. A thread without an entry sleeps when idle.
     pub cpus: Vec<usize>,
-    /// Set if this process runs only a slice of the workload.
+    /// Set if this process is one of several workers and runs only its share of the workload.
     pub worker: Option<Worker>,
 }
 
@@ -429,7 +435,7 @@ impl Plan {
         unix_ms.max(0).saturating_mul(1_000_000) as u64
     }
 
-    /// The most threads that would each have a client in this process.
+    /// Returns the largest thread count at which every thread of this process still has a client.
     #[must_use]
     pub fn useful_threads(&self) -> usize {
         let consumers = if self.mode.fetches() { self.groups.saturating_mul(self.consumers) } else { 0 };
@@ -443,7 +449,8 @@ impl Plan {
         self.cpus.first().copied()
     }
 
-    /// Whether all batches have the same layout and payloads, so that a buffer can be reused by patching its stamps.
+    /// Returns whether all batches have the same layout and payloads, so that a batch buffer can be reused by
+    /// rewriting only each record's identifying prefix.
     pub(super) fn has_uniform_records(&self) -> bool {
         self.sizes.fixed() && self.profiles.is_none()
     }

@@ -11,11 +11,12 @@ use super::plan::Pace;
 use super::progress::Phase;
 use super::totals::SetupTimes;
 
-/// The length of the closed loop that finds the maximum rate. Only its second half counts.
+/// The duration of the closed-loop load that measures the maximum rate. Only its second half is measured.
 pub const CALIBRATION: Duration = Duration::from_secs(6);
 
 impl EventLoop<'_> {
-    /// Prepares the topics, whose creation began at `began_ns`. Afterwards every slice knows their end offsets.
+    /// Prepares the topics, whose creation began at `began_ns`. Afterwards every thread and worker knows the topics'
+    /// end offsets.
     pub(super) fn prepare(&mut self, setup: SetupTimes, began_ns: u64) -> Result<(), LoadError> {
         self.report(now_ns());
         // Every worker must have read the start offsets before the first record is written.
@@ -44,7 +45,7 @@ impl EventLoop<'_> {
         Ok(())
     }
 
-    /// Writes this slice's share of the preload in a closed loop.
+    /// Writes this thread's share of the preload in a closed loop.
     fn preload(&mut self) -> Result<(), LoadError> {
         self.barrier(BarrierState::default())?;
         let bytes = self.slice.share(self.run.plan.preload_bytes, self.run.plan.producers);
@@ -58,7 +59,7 @@ impl EventLoop<'_> {
         if written { Ok(()) } else { Err(LoadError::Silent) }
     }
 
-    /// This slice's records per second while all slices run a closed loop.
+    /// Measures this thread's records per second while all threads and workers run a closed loop.
     fn calibrate(&mut self) -> Result<f64, LoadError> {
         self.barrier(BarrierState::default())?;
         (self.run.pace, self.run.bytes_max) = (Pace::Closed, u64::MAX);
@@ -69,7 +70,8 @@ impl EventLoop<'_> {
         let (from_ns, before) = (self.run_until(began_ns.midpoint(end_ns))?, self.tally.records_acked);
         let (until_ns, after) = (self.run_until(end_ns)?, self.tally.records_acked);
         self.send_until(0);
-        // Records that arrived later would be mixed with those of the load.
+        // Wait for all outstanding responses, because calibration records that arrived later would be mixed with
+        // those of the load.
         if !self.until_quiet(self.run.plan.answers_max, |this| this.is_drained(0))? {
             return Err(LoadError::Silent);
         }

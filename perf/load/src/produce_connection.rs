@@ -19,7 +19,7 @@ const CLIENT_THROTTLES_FROM: i16 = 6;
 pub(super) struct InflightRequest {
     correlation_id: i32,
     pub(super) sent_ns: u64,
-    /// At most one per partition, in ascending partition order.
+    /// The request's batches, at most one per partition, in ascending partition order.
     pub(super) batches: Vec<Batch>,
 }
 
@@ -37,16 +37,17 @@ impl InflightRequest {
 pub(super) struct ProduceConnection {
     pub(super) socket: Socket,
     pub(super) inflight: VecDeque<InflightRequest>,
-    /// Since when the connection has been able to accept a request.
+    /// The time since which the connection has been able to accept a request.
     pub(super) free_ns: u64,
     correlation_id: i32,
-    /// In a closed loop, the position in the rotation over this leader's partitions.
+    /// In a closed loop, the position in the round-robin order of this leader's partitions.
     pub(super) turn: usize,
     /// The end of a throttle or retry backoff. Until then, no queued batch is sent and no request times out.
     pub(super) backoff_until_ns: u64,
-    /// When a request last timed out and the connection stayed open; 0 after any response.
+    /// When a request last timed out without the connection being closed. Any response resets it to 0.
     pub(super) timed_out_ns: u64,
-    /// Partitions that are unrouted until the next response, to keep their batches in order.
+    /// Partitions whose batches may not be sent until this connection's next response arrives, so that their batches
+    /// stay in order.
     pub(super) held: Vec<usize>,
 }
 
@@ -69,7 +70,8 @@ impl ProduceConnection {
         self.inflight.front().map(|oldest| oldest.sent_ns.max(self.backoff_until_ns))
     }
 
-    /// When the oldest request times out. It never does with a single broker, where there is no other leader to find.
+    /// Returns when the oldest request times out. With a single broker there is no timeout, because there is no other
+    /// leader to try.
     pub(super) fn deadline_ns(&self, run: &RunContext) -> u64 {
         match self.unanswered_since_ns() {
             Some(since_ns) if run.leaders.are_several() => {
@@ -79,7 +81,7 @@ impl ProduceConnection {
         }
     }
 
-    /// Awaits a response to the request that was just written.
+    /// Records the request that was just written as in flight.
     pub(super) fn await_response(&mut self, batches: Vec<Batch>, sent_ns: u64) {
         self.inflight.push_back(InflightRequest { correlation_id: self.correlation_id, sent_ns, batches });
     }
@@ -118,14 +120,16 @@ impl ProduceConnection {
         })
     }
 
-    /// The oldest request with its results, if its response has been received.
+    /// Removes and returns the oldest request in flight with its per-batch results, if its response has been
+    /// received.
     pub(super) fn take_response(
         &mut self,
         run: &RunContext,
         now_ns: u64,
     ) -> Result<Option<(InflightRequest, Vec<BatchResult>)>, LoadError> {
         if !self.socket.is_idle() {
-            // The next frame may complete a re-authentication that blocks the connection.
+            // The socket cannot send while it re-authenticates, and reading the next frame may finish that. Update
+            // `free_ns`, so that the wait does not count as a late send.
             self.free_ns = now_ns;
         }
         let Some(frame) = self.socket.frame()? else { return Ok(None) };

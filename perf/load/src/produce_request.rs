@@ -1,4 +1,5 @@
-//! Translates between flat partitions and the topics in Produce requests and responses.
+//! Translates between the generator's partition indexes, which run across all topics, and the topics and partitions
+//! in Produce requests and responses.
 
 use wire::{ErrorCode, List, Records, produce};
 
@@ -32,7 +33,8 @@ pub(super) fn with_request<'a, R>(
     send(&produce::Request { acks, timeout_ms, topic_data: List::of(&data), transactional_id })
 }
 
-/// One result for each of the `requested` partitions, which are in ascending order. Brokers respond in any order.
+/// Returns one result for each of the `requested` partitions, which must be in ascending order. The response may list
+/// them in any order.
 pub(super) fn results(
     topics: &Topics,
     response: &produce::Response<'_>,

@@ -23,26 +23,28 @@ use super::schedule::{Schedule, ScheduleSpec, Stage};
 use super::traffic::Traffic;
 use super::transaction::{NextRecord, Transactor};
 
-/// A send is late when it leaves this long after its batch was ready and the cluster could have taken it.
+/// A send counts as late if it happens more than this long after its batch was ready and the cluster could have
+/// accepted it.
 pub const LATE_NS: u64 = 1_000_000;
 
-/// In a closed loop with topic profiles: the batches that may wait per partition, and how soon a producer that is ahead
-/// of its share checks again.
+/// In a closed loop with per-topic profiles, the maximum number of queued batches per partition. `SHARE_CHECK_NS` is
+/// how long a producer pauses when it has sent more than its share of the records.
 const WEIGHTED_QUEUE_MAX: usize = 2;
 const SHARE_CHECK_NS: u64 = 1_000_000;
 
-/// Whether the generator delayed a batch that was ready at `due_ns` and that the cluster held up until `free_ns`. A delay
-/// of less than a tenth of the cluster's does not count, because the latency is then still the cluster's.
+/// Returns whether the generator itself made a send late. The batch was ready at `due_ns`, and the cluster could
+/// accept it from `free_ns` on. A delay of less than a tenth of the wait for the cluster does not count, because the
+/// cluster then still dominates the latency.
 fn is_late(due_ns: u64, free_ns: u64, now_ns: u64) -> bool {
     now_ns.saturating_sub(due_ns.max(free_ns)) > LATE_NS.max(free_ns.saturating_sub(due_ns) / 10)
 }
 
-/// Which queued batches start a request.
+/// Selects which queued batches cause a request to be sent.
 #[derive(Clone, Copy, Debug)]
 enum SendRule {
     /// Only full batches, because more records are due.
     Full,
-    /// Batches that are ready, and all batches from `flush_ns` on.
+    /// Batches that are ready to send. From time `flush_ns` on, all batches count as ready.
     Ready { flush_ns: u64 },
 }
 
@@ -50,7 +52,7 @@ enum SendRule {
 pub(super) struct Producer {
     /// The producer's index among the producers of all threads and workers.
     index: usize,
-    /// The flat partitions that the producer writes to.
+    /// The partitions that the producer writes to, as indexes across all topics.
     partitions: Range<usize>,
     /// The producer's connections and unacknowledged batches.
     pub(super) way: Delivery,
@@ -59,9 +61,9 @@ pub(super) struct Producer {
     partitioner: StickyPartitioner,
     /// Whether the next record is waiting for space in the buffer.
     is_blocked: bool,
-    /// When the next batch with a free connection must be sent.
+    /// The earliest time at which a queued batch is due on a connection that can accept a request.
     flush_due_ns: u64,
-    /// The transaction state, if the run uses transactions. It then owns the producer ID and epoch.
+    /// The transaction state, if the run uses transactions. In that case, it also holds the producer ID and epoch.
     transactor: Option<Box<Transactor>>,
 }
 
@@ -76,7 +78,8 @@ impl Producer {
         let seed = run.plan.seed ^ (index as u64 + 1).wrapping_mul(0x5851_F42D_4C95_7F2D);
         let partitions = run.plan.producer_partitions(index);
         let first = partitions.start + index * partitions.len() / run.plan.producers;
-        // A single broker cannot be favoured, so every batch goes to the next partition.
+        // Sticky partitioning only avoids favouring slow brokers. With a single broker it is not needed, so every
+        // batch goes to the next partition.
         let sticky_bytes = if run.leaders.are_several() { run.plan.batch_bytes } else { 0 };
         Producer {
             index,
@@ -101,9 +104,10 @@ impl Producer {
         !self.way.is_connected(node) && !run.leaders.led_within(node, &self.partitions).is_empty()
     }
 
-    /// After a tick, when the next one is needed. A socket event or a change of leaders, pace or limits also requires one.
+    /// Returns when [`Producer::tick`] must be called next. It must also be called after a socket event, or a change
+    /// of leaders, pace or limits.
     pub(super) fn next_due_ns(&self, run: &RunContext, tally: &RunCounters, end_ns: u64) -> u64 {
-        // The connection to the transaction coordinator is polled.
+        // Request a tick immediately, because the connection to the transaction coordinator has to be polled.
         if self.is_in_transaction() || (self.transactor.is_some() && !run.pace.is_open()) {
             return 0;
         }
@@ -113,8 +117,8 @@ impl Producer {
         record_ns.unwrap_or(u64::MAX).min(self.flush_due_ns).min(self.way.next_due_ns(run))
     }
 
-    /// Begins an open loop at `start_ns`; its stages begin with the window at `window_ns`. The backlog of an earlier
-    /// schedule is dropped, unless it is part of a transaction.
+    /// Starts an open-loop schedule at `start_ns`. Its rate stages begin at `window_ns`, the start of the
+    /// measurement. Unsent batches from an earlier schedule are dropped, unless the producer is transactional.
     pub(super) fn start(&mut self, run: &RunContext, tally: &mut RunCounters, start_ns: u64, window_ns: u64) {
         if self.transactor.is_none() {
             self.way.discard_unsent(run, tally);
@@ -153,7 +157,7 @@ impl Producer {
             (self.is_blocked, self.flush_due_ns) = (false, u64::MAX);
             self.buffer_due_records(run, tally, now_ns, end_ns)?;
             let flush_ns = self.transactor.as_ref().and_then(|t| t.flushing_since()).unwrap_or(end_ns);
-            // As in Java, nothing lingers while the buffer is full.
+            // As in Java, ignore the linger time while the buffer is full.
             let flush_ns = if self.is_blocked { flush_ns.min(now_ns) } else { flush_ns };
             for node in 0..run.leaders.nodes() {
                 self.drain(run, tally, node, SendRule::Ready { flush_ns }, now_ns)?;
@@ -241,7 +245,8 @@ impl Producer {
             if appended != Append::Added {
                 self.partitioner.on_full();
                 if let Some(node) = run.leaders.of(partition) {
-                    // A ready batch leaves before the next record is added, so that only a busy connection makes it grow.
+                    // Send a ready batch before adding the next record, so that the batch grows further only if the
+                    // connection is busy.
                     let rule = match appended {
                         Append::Ready => SendRule::Ready { flush_ns: end_ns },
                         _ => SendRule::Full,
@@ -284,7 +289,7 @@ impl Producer {
             }
             let batches = self.take_request(run, tally, node, next, now_ns);
             if batches[0].was_sent() {
-                // A retry has no scheduled time that it could miss.
+                // Skip the lateness check, because a retry has no scheduled time that it could miss.
                 self.way.send(node, run, tally, batches)?;
             } else {
                 self.dispatch(
@@ -300,7 +305,8 @@ impl Producer {
         Ok(())
     }
 
-    /// Takes and seals `next` and the broker's following batches, as far as they fit into a request.
+    /// Removes `next` and the broker's following batches from the buffer, as many as fit into one request, and
+    /// finishes encoding them.
     fn take_request(
         &mut self,
         run: &RunContext,
@@ -348,7 +354,8 @@ impl Producer {
         Ok(())
     }
 
-    /// In a closed loop, full batches for the next partitions of one broker.
+    /// Builds the batches of one closed-loop request: a full batch for each of the broker's next partitions in
+    /// rotation.
     fn fill_request(
         &mut self,
         run: &RunContext,
@@ -377,7 +384,8 @@ impl Producer {
         batches
     }
 
-    /// A closed loop that keeps the weights of topics and partitions, so that its rate is the maximum of that mix.
+    /// Sends records in a closed loop while preserving the configured weights of topics and partitions, so that the
+    /// resulting rate is the maximum for that traffic mix.
     fn tick_weighted(
         &mut self,
         run: &RunContext,
@@ -459,7 +467,8 @@ impl Producer {
         planned_ns: u64,
         now_ns: u64,
     ) -> Batch {
-        // The ledger covers a batch only once it is sent or given up.
+        // The data check's next sequence number advances only when a batch is sent or given up, so also consider the
+        // batches that are still queued.
         let queued = self.way.buffer.last(partition).map_or(0, Batch::end_sequence);
         Batch {
             partition,
@@ -492,7 +501,8 @@ impl Producer {
         self.way.send(node, run, tally, batches)
     }
 
-    /// Numbers, compresses and checksums a batch that is about to be sent for the first time.
+    /// Assigns sequence numbers to a batch that is about to be sent for the first time, compresses it and computes
+    /// its checksum.
     fn seal(&mut self, run: &RunContext, tally: &mut RunCounters, batch: &mut Batch, now_ns: u64) {
         batch.close(now_ns);
         let ledger = tally.ledgers.stream(batch.partition, self.index);
@@ -525,7 +535,8 @@ impl Producer {
             && schedule.due_ns() < end_ns
         {
             tally.planned(schedule.due_ns());
-            // Records held back by the byte limit say nothing about the broker.
+            // Record no latency for records that the byte limit held back, because their delay says nothing about the
+            // broker.
             if tally.bytes_sent < run.bytes_max {
                 tally.recorder.latency(LatencyKind::Response, schedule.due_ns(), schedule.due_ns(), now_ns);
             }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-/// The default buffers of all producers together. Java's 32 MiB each would let a stall exhaust the host's memory.
+/// The default total buffer memory of all producers together. Java's default of 32 MiB per producer would let a
+/// broker stall exhaust the host's memory.
 const SHARED_BUFFER_BYTES: usize = 512 << 20;
 
-/// Kafka's timeouts are 32-bit milliseconds.
+/// The maximum timeout, because Kafka's timeouts are 32-bit millisecond values.
 const TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 
 /// The buffer size and timeouts of one producer. The defaults are those of Java's producer.
@@ -30,7 +31,8 @@ impl Default for ProducerLimits {
 }
 
 impl ProducerLimits {
-    /// The defaults for a run with this many producers. A buffer holds at least one batch.
+    /// Returns the default limits for a run with `producers` producers. Each buffer holds at least one batch of
+    /// `batch_bytes`.
     #[must_use]
     pub fn for_producers(producers: usize, batch_bytes: usize) -> ProducerLimits {
         let java = ProducerLimits::default();
@@ -38,13 +40,13 @@ impl ProducerLimits {
         ProducerLimits { buffer_bytes: share.min(java.buffer_bytes).max(batch_bytes), ..java }
     }
 
-    /// The request timeout, short enough to be added to a time.
+    /// Returns the request timeout in nanoseconds, capped so that adding it to a timestamp cannot overflow.
     #[must_use]
     pub fn request_timeout_ns(&self) -> u64 {
         self.request_timeout.min(TIMEOUT_MAX).as_nanos() as u64
     }
 
-    /// The delivery timeout, short enough to be added to a time.
+    /// Returns the delivery timeout in nanoseconds, capped so that adding it to a timestamp cannot overflow.
     #[must_use]
     pub fn delivery_timeout_ns(&self) -> u64 {
         self.delivery_timeout.min(TIMEOUT_MAX).as_nanos() as u64

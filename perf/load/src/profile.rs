@@ -67,11 +67,12 @@ pub struct TopicProfile {
     pub weight: f64,
     /// The relative record rate of each partition; empty if all are equal.
     pub partition_weights: Vec<f64>,
-    /// Producers that write only to this topic; 0 for an idle topic.
+    /// The number of producers that write only to this topic; 0 for an idle topic.
     pub producers: usize,
     /// The sizes of values.
     pub sizes: Distribution,
-    /// Records per batch, unless it has to wait for its connection. `None` forms batches by size and linger time.
+    /// The number of records per batch. A batch can grow larger while it waits for a busy connection. With `None`,
+    /// batches are formed by size and linger time.
     pub batch_records: Option<Distribution>,
     /// The compression codec.
     pub codec: Codec,
@@ -112,7 +113,7 @@ impl TopicProfiles {
         self.producers.total()
     }
 
-    /// The smallest and the largest value of any topic.
+    /// Returns the smallest and the largest record value size over all topics.
     #[must_use]
     pub fn size_bounds(&self) -> Sizes {
         enclosing(self.topics.iter().map(|topic| topic.sizes.bounds()))
@@ -122,7 +123,8 @@ impl TopicProfiles {
         self.topics.iter().map(|topic| topic.sizes.mean() * (topic.weight / self.total_weight)).sum()
     }
 
-    /// The mean size of a batch's values, if every active topic sets its records per batch.
+    /// Returns the mean total size of the record values in a batch, or `None` unless every active topic sets its
+    /// records per batch.
     #[must_use]
     pub fn batch_bytes_mean(&self) -> Option<f64> {
         let active = self.topics.iter().filter(|topic| topic.weight > 0.0);

@@ -10,7 +10,7 @@ use super::histogram_serde;
 use super::interval::{Counts, Interval, latency_histogram};
 use super::totals::Totals;
 
-/// How long a silent source may hold back the live figures of the others.
+/// How long a thread or worker that sends no reports may delay the live figures of the others.
 const DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// The phases of a run, in order.
@@ -33,7 +33,7 @@ pub enum Phase {
     ReadBack,
 }
 
-/// Reported four times a second and at each change of phase.
+/// A progress report. One is sent four times a second and at each change of phase.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Progress {
     /// The current phase.
@@ -51,7 +51,8 @@ pub struct Progress {
     pub response: Histogram<u64>,
     /// Records acknowledged but not yet read, averaged over groups; zero without consumers.
     pub lag_records: u64,
-    /// This slice's term of the lag. It is negative if the slice reads more than it writes.
+    /// This thread's or worker's contribution to the total consumer lag. It is negative if that thread or worker
+    /// reads more than it writes.
     pub backlog: i64,
     /// Intervals of the window that were completed since the previous report.
     pub intervals: Vec<Interval>,
@@ -60,7 +61,8 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Adds the response times to `total`. Callers run concurrently with the load, so the loop is compiled in this crate.
+    /// Adds the response times to `total`. Callers run concurrently with the load, so the merge is done here, where
+    /// it gets this crate's optimisation level.
     pub fn add_response_to(&self, total: &mut Histogram<u64>) {
         *total += &self.response;
     }
@@ -91,21 +93,22 @@ struct Source {
     length: Duration,
     backlog: i64,
     totals: Option<Box<Totals>>,
-    /// The time covered by its reports that have not been passed on.
+    /// The time covered by this thread's or worker's reports that are not yet part of a combined report.
     pending: Option<Duration>,
-    /// The end of its last interval.
+    /// The end of the last interval that this thread or worker completed.
     completed: Duration,
     closed: bool,
 }
 
-/// Combines the reports of several threads or workers into one sequence. The run is in the phase of its slowest source.
+/// Combines the progress reports of several *sources* (threads or workers) into one sequence. The combined phase is
+/// that of the slowest source.
 #[derive(Debug)]
 pub struct ProgressMerger {
     sources: Vec<Source>,
     phase: Phase,
-    /// Counts and response times that have not been passed on.
+    /// Counts and response times that are not yet part of a combined report.
     pending: Progress,
-    /// Intervals that some source has yet to complete, by start.
+    /// Intervals that some thread or worker has not completed yet, by start time.
     intervals: BTreeMap<Duration, Interval>,
 }
 
@@ -122,7 +125,8 @@ impl ProgressMerger {
         }
     }
 
-    /// Takes one source's report. Returns a combined report once every source has reported or the phase changes.
+    /// Adds the report of one thread or worker. Returns a combined report once all of them have reported, or when the
+    /// phase changes.
     pub fn push(&mut self, source: usize, progress: Progress) -> Option<Progress> {
         let source = &mut self.sources[source];
         (source.phase, source.elapsed, source.length) = (progress.phase, progress.elapsed, progress.length);
@@ -138,7 +142,8 @@ impl ProgressMerger {
         self.combine()
     }
 
-    /// Stops waiting for a source that has ended. Closing the last one returns everything that is left.
+    /// Stops waiting for a thread or worker that has ended. Closing the last of them returns a report with all
+    /// remaining figures.
     pub fn close(&mut self, source: usize) -> Option<Progress> {
         self.sources[source].closed = true;
         self.combine()
@@ -196,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_is_reported_once_every_open_source_has_completed_it() {
+    fn interval_is_reported_once_every_running_thread_has_completed_it() {
         let seconds = |p: &Progress| {
             p.intervals.iter().map(|i| (i.start.as_secs(), i.counts.records_in)).collect::<Vec<_>>()
         };

@@ -15,8 +15,8 @@ use super::check::{Retention, TopicRetention};
 use super::plan::Plan;
 use super::topics::{Topics, TopicsView};
 
-/// Kafka's controller rejects a request that results in more than 10,000 metadata records. Each topic, partition and
-/// config is one record.
+/// The maximum number of metadata records that one request may create. Kafka's controller rejects a request that
+/// results in more than 10,000. Each topic, partition and config is one record.
 const RECORDS_PER_REQUEST: usize = 9_000;
 
 /// The number of topics per request. It is low enough for a broker that handles topics one at a time to respond
@@ -30,8 +30,8 @@ const RECORD_OVERHEAD_BYTES_MAX: usize = 256;
 /// An upper bound on the size of a transaction marker. A partition gets at most one per record.
 const MARKER_BYTES_MAX: usize = 128;
 
-/// Creates all of the plan's topics, and fails if one exists. After a failure, it deletes the topics whose creation the
-/// broker confirmed, and no others.
+/// Creates all of the plan's topics, and fails if any of them already exists. After a failure, deletes only the
+/// topics whose creation the broker confirmed.
 pub fn create(client: &mut Client, plan: &Plan) -> Result<(), ClientError> {
     let mut created = Vec::new();
     let mut by_count: BTreeMap<usize, Vec<String>> = BTreeMap::new();
@@ -41,7 +41,7 @@ pub fn create(client: &mut Client, plan: &Plan) -> Result<(), ClientError> {
     let result =
         by_count.iter().try_for_each(|(count, names)| create_each(client, plan, names, *count, &mut created));
     if result.is_err() && !created.is_empty() {
-        // The failure may have broken the connection.
+        // Use a new connection, because the failure may have broken the old one.
         let deleted = Client::connect_any(&plan.brokers, &plan.access)
             .and_then(|mut client| delete(&mut client, &created));
         if let Err(error) = deleted {
@@ -82,7 +82,8 @@ fn create_each(
         }
         for name in &new {
             for count in (initial..partitions).step_by(RECORDS_PER_REQUEST) {
-                // Until it has leaders, the topic may be unknown to the next request.
+                // Wait for leaders first. Until then, the broker may not know the topic and would reject the request
+                // that adds partitions.
                 await_topic(client, name, Some(count as i32))?;
                 grow_topic(client, name, (count + RECORDS_PER_REQUEST).min(partitions) as i32)?;
             }
@@ -118,7 +119,8 @@ pub fn existing_partitions(client: &mut Client, names: &[String]) -> Result<usiz
     Ok(count)
 }
 
-/// Fails unless the topics are known not to be compacted. Test records would replace records with the same keys.
+/// Fails unless the topics are known not to be compacted. In a compacted topic, the benchmark's records would replace
+/// existing records with the same keys.
 pub(super) fn check_not_compacted(client: &mut Client, names: &[String]) -> Result<(), ClientError> {
     for name in names {
         let configs = topic_configs(client, name, &["cleanup.policy"])?;
@@ -143,7 +145,7 @@ pub(super) fn retention(client: &mut Client, plan: &Plan, starts: &[i64]) -> Ret
         eprintln!("note    cannot read the topic's retention ({error}); expired records may count as lost");
     }
     let marker_bytes = if plan.transaction.is_some() { MARKER_BYTES_MAX } else { 0 };
-    // A codec can expand incompressible values slightly.
+    // Add 1 % to the value size, because a codec can expand incompressible values slightly.
     let record_bytes_max =
         (plan.sizes.max + plan.sizes.max / 100 + RECORD_OVERHEAD_BYTES_MAX + marker_bytes) as u64;
     let topics = names.iter().enumerate().map(|(topic, name)| {
@@ -204,14 +206,14 @@ pub fn await_leaders(client: &mut Client, plan: &Plan) -> Result<TopicsView, Cli
     }
 }
 
-/// Whether all partitions have a leader; an error if waiting cannot help.
+/// Returns whether all of the topic's partitions have a leader. Fails if further waiting cannot help.
 fn is_ready(name: &str, topic: &TopicMetadata, partitions: usize, plan: &Plan) -> Result<bool, ClientError> {
     if !plan.existing_topic && topic.error == ErrorCode::UnknownTopicOrPartition {
         return Ok(false);
     }
     topic.check(name)?;
     let count = topic.leaders.len();
-    // A large topic grows in steps, and a broker's metadata may lag.
+    // Too few partitions may be temporary: a large topic is created in steps, and a broker's metadata may lag.
     let may_grow = count < partitions && (!plan.existing_topic || count == 0);
     if count != partitions && !may_grow {
         return Err(wrong_partition_count(name, topic, partitions));
@@ -234,7 +236,8 @@ fn flatten(topics: Topics, described: Vec<TopicMetadata>, nodes: HashMap<i32, St
     TopicsView { leaders: leaders.collect(), topics, nodes }
 }
 
-/// The high watermark of each flat partition. Follows leader changes and waits for leaders that are not ready.
+/// Returns the high watermark of each partition, indexed across all topics. Follows leader changes and waits for
+/// leaders that are not ready.
 pub fn end_offsets(view: &TopicsView, access: &ConnectionConfig) -> Result<Vec<i64>, ClientError> {
     let retry = leader_retry();
     let brokers: Vec<String> = view.nodes.values().cloned().collect();

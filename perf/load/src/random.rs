@@ -35,8 +35,8 @@ impl Random {
     }
 }
 
-/// Multiples of an irrational number, modulo 1. They cover 0 to 1 evenly, so a few hundred draws match a distribution
-/// much more closely than random numbers do.
+/// A sequence of the multiples of an irrational number, modulo 1. Its values cover 0 to 1 evenly, so a few hundred of
+/// them match a distribution much more closely than random numbers do.
 #[derive(Clone, Debug)]
 pub(super) struct EvenSequence {
     position: u64,
@@ -44,12 +44,13 @@ pub(super) struct EvenSequence {
 }
 
 impl EvenSequence {
-    /// Steps by the golden ratio.
+    /// Creates a sequence that starts at `position` and steps by the golden ratio.
     pub(super) fn golden(position: u64) -> EvenSequence {
         EvenSequence { position, step: 0x9E37_79B9_7F4A_7C15 }
     }
 
-    /// Steps by the square root of 2, which is uncorrelated with [`EvenSequence::golden`].
+    /// Creates a sequence that starts at `position` and steps by the square root of 2. It is uncorrelated with
+    /// [`EvenSequence::golden`].
     pub(super) fn root_two(position: u64) -> EvenSequence {
         EvenSequence { position, step: 0x6A09_E667_F3BC_C909 }
     }

@@ -13,9 +13,10 @@ use super::traffic::Traffic;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Append {
     Added,
-    /// The record completed its profile's `batch-records`. The batch is ready, but stays open until it is sent.
+    /// The record brought the batch to the `batch-records` count of its topic's profile. The batch is ready to send,
+    /// but accepts more records until it is sent.
     Ready,
-    /// The record was added, and the batch is closed because no other will fit.
+    /// The record was added, and the batch is closed because no further record will fit.
     Filled,
     /// The record did not fit, and the batch is closed.
     NoSpace,
@@ -26,12 +27,13 @@ pub(super) struct RecordWriter {
     /// The producer's index among those of all threads and workers.
     producer: usize,
     pub(super) random: Random,
-    /// The next record, which is drawn before it is known whether it fits.
+    /// The key of the next record. The key and value size are drawn in advance, before it is known whether the record
+    /// fits into a batch.
     pub(super) key: u64,
     pub(super) value_bytes: usize,
     /// Keys drawn so far.
     drawn: u64,
-    /// Set if the producer's topic has a profile.
+    /// The state of the per-topic traffic distributions, if the producer's topic has a profile.
     pub(super) traffic: Option<Box<Traffic>>,
 }
 

@@ -61,13 +61,15 @@ impl Recorder {
         }
     }
 
-    /// Sets the window before anything has been measured, and keeps the live figures.
+    /// Sets the measurement window. It must be called before anything has been measured. The figures for the progress
+    /// line are kept.
     pub(super) fn open_window(&mut self, window: std::ops::Range<u64>) {
         (self.cut_ns, self.window) = (window.start, window);
     }
 
-    /// Records a latency from `from_ns` to `now_ns`, for work scheduled at `planned_ns`. Work counts if it was
-    /// scheduled within the window, even if it completes later. In a closed loop, `planned_ns` is the send time.
+    /// Records a latency from `from_ns` to `now_ns`, for an operation scheduled at `planned_ns`. The operation counts
+    /// if it was scheduled within the measurement window, even if it completes later. In a closed loop, `planned_ns`
+    /// is the send time.
     pub fn latency(&mut self, clock: LatencyKind, planned_ns: u64, from_ns: u64, now_ns: u64) {
         let histogram = match (clock, self.window.contains(&planned_ns)) {
             (LatencyKind::Response, true) => &mut self.recent_response,
@@ -94,10 +96,12 @@ impl Recorder {
         }
     }
 
-    /// Records the response times of a batch whose records were scheduled at `planned`. They count for the leader at that
-    /// time, so that a failover does not make the successor look slow.
+    /// Records the response times of a batch whose records were scheduled at the times in `planned`. They are
+    /// attributed to the broker that led the partition when the first record was due, so that a failover does not
+    /// make the new leader look slow.
     ///
-    /// In a closed loop, `planned` is empty and the batch is one sample of its partition, unless `sent_ns` is 0.
+    /// In a closed loop, `planned` is empty. The whole batch then counts as one sample for its partition, unless it
+    /// was never sent (`sent_ns` is 0).
     pub(super) fn batch_latency(&mut self, partition: usize, planned: &[u64], sent_ns: u64, now_ns: u64) {
         let broker = self.leaders.leader_at(partition, planned.first().copied().unwrap_or(sent_ns));
         let mut samples = PartitionSamples { broker, ..PartitionSamples::default() };
@@ -136,12 +140,13 @@ impl Recorder {
         }
     }
 
-    /// See [`Counts::lag_correction`].
+    /// Adjusts the consumer lag by `lag_correction` records; see [`Counts::lag_correction`].
     pub(super) fn correct_lag(&mut self, now_ns: u64, lag_correction: i64) {
         self.count(now_ns, Counts { lag_correction, ..Counts::default() });
     }
 
-    /// Must be called before any partition is measured, and whenever `leaders` has changed.
+    /// Records the current partition leaders. It must be called before any partition is measured, and whenever
+    /// `leaders` has changed.
     pub(super) fn observe_leaders(&mut self, leaders: &Leaders, now_ns: u64) {
         for (id, address) in leaders.brokers() {
             self.breakdown.broker(*id).address.clone_from(address);
@@ -165,7 +170,8 @@ impl Recorder {
         self.leaders.silent_since(partition, since_ns);
     }
 
-    /// Notes that a group member got a new assignment, whose partitions were not read since `paused_ns`.
+    /// Notes that a group member got a new assignment at `now_ns`, after a pause in reading that began at
+    /// `paused_ns`.
     pub(super) fn rebalanced(&mut self, paused_ns: u64, now_ns: u64) {
         self.events.record(ClusterEvent::rebalance(paused_ns.min(now_ns)..now_ns), &self.window);
     }
@@ -217,7 +223,8 @@ impl Recorder {
             |sum: &mut Histogram<u64>| sum.add(&self.recent_response).expect("the histogram grows as needed");
         add(self.current.latency.of_mut(LatencyKind::Response));
         if self.live_response.is_empty() {
-            // The usual case. It keeps the event loop's pause short.
+            // This is the usual case. Swapping the histograms is cheaper than adding them, which keeps the event
+            // loop's pause short.
             std::mem::swap(&mut self.live_response, &mut self.recent_response);
         } else {
             add(&mut self.live_response);
@@ -246,7 +253,8 @@ impl Recorder {
         std::mem::take(&mut self.intervals)
     }
 
-    /// Completes the last interval at `now_ns` at the latest. It includes responses that arrived after the window.
+    /// Ends the measurement window at `now_ns` at the latest, and completes its last interval. That interval includes
+    /// responses that arrived after the window.
     pub fn close_window(&mut self, now_ns: u64) {
         self.end_at(now_ns);
         self.cut(now_ns);
@@ -255,7 +263,7 @@ impl Recorder {
         }
     }
 
-    /// Closes the window and sums the intervals that have not been taken.
+    /// Ends the measurement window, and sums the intervals that [`Recorder::take_intervals`] has not returned yet.
     #[must_use]
     pub fn finish(mut self, now_ns: u64) -> Measurements {
         self.close_window(now_ns);
@@ -374,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn each_response_is_in_one_live_report_and_one_interval() {
+    fn each_response_counts_once_in_progress_reports_and_once_in_intervals() {
         let (mut recorder, mut live) = (Recorder::new(500 * MS, 2_500 * MS, SECOND), Vec::new());
         for i in 1..=2_800 {
             recorder.cut(i * MS + 1);

@@ -72,7 +72,8 @@ impl Reporter {
         self.send(SupervisorEvent::Arrived { thread: self.thread, state });
     }
 
-    /// The sum of all slices, once they have arrived.
+    /// Returns the sum of the states of all threads and workers once they have all reached the current barrier, or
+    /// `None` until then.
     pub(super) fn released(&self) -> Option<BarrierState> {
         match self.releases.try_recv() {
             Err(TryRecvError::Disconnected) => {
@@ -83,7 +84,7 @@ impl Reporter {
     }
 
     fn send(&self, event: SupervisorEvent) {
-        // The receiver outlives all threads.
+        // Ignore the result, because the receiver outlives all threads.
         let _ = self.events.send(event);
     }
 }

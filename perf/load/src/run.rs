@@ -25,21 +25,21 @@ use crate::group::ShareStats;
 #[derive(Debug)]
 pub(super) struct RunContext {
     pub(super) plan: Plan,
-    /// The run ID, which is written into every stamp.
+    /// The run ID, which is written into every record value.
     pub(super) id: u32,
     clock: CommonClock,
-    /// The current pace. A preload is a closed loop whatever the plan says.
+    /// The current pace. During a preload it is a closed loop, regardless of the plan's pace.
     pub(super) pace: Pace,
-    /// This thread stops sending at this many bytes.
+    /// This thread stops sending once it has sent this many bytes in total.
     pub(super) bytes_max: u64,
     pub(super) topics: Topics,
     pub(super) produce_version: i16,
     pub(super) fetch_version: i16,
-    /// `None` if the broker does not support ListOffsets.
+    /// The ListOffsets version to use, or `None` if the broker does not support that API.
     pub(super) offsets_version: Option<i16>,
-    /// `None` if the broker does not support share groups.
+    /// The ShareFetch version to use, or `None` if the broker does not support share groups.
     pub(super) share_fetch_version: Option<i16>,
-    /// `None` in a run without transactions.
+    /// The request versions for transactions, or `None` in a run without transactions.
     pub(super) transactions: Option<TransactionProtocol>,
     pub(super) leaders: Leaders,
     pub(super) filler: Filler,
@@ -92,14 +92,14 @@ impl RunContext {
         self.clock.local_ns(stamp_ns)
     }
 
-    /// Builds a group ID. The prefix lets one ACL pattern cover topics and groups. The run ID keeps other groups safe
-    /// from deletion.
+    /// Builds a group ID. It starts with `prefix`, so that one ACL pattern can cover the run's topics and groups. It
+    /// includes the run ID, so that deleting this run's groups cannot affect any other group.
     pub(super) fn group_id(&self, prefix: &str, index: usize) -> String {
         format!("{prefix}-{:08x}-g{index}", self.id)
     }
 
-    /// Returns a producer's transactional ID. It starts with the topic name, so that one prefix can be used in the
-    /// ACLs for both.
+    /// Returns a producer's transactional ID. It starts with the topic name, so that the ACLs for the topic and for
+    /// the transactional ID can use the same prefix.
     pub(super) fn transactional_id(&self, producer: usize) -> String {
         format!("{}-{producer}", self.plan.topic)
     }
@@ -151,7 +151,8 @@ pub(super) struct RunCounters {
     pub(super) ledgers: Ledgers,
     pub(super) setup: Option<SetupTimes>,
     pub(super) max_records_per_s: Option<f64>,
-    /// For the live lag: records read up to the last report, and preloaded records that no group will read.
+    /// The number of records read up to the last progress report. `records_skipped` counts the preloaded records that
+    /// no group will read. Both are used to compute the lag in progress reports.
     pub(super) records_consumed: u64,
     pub(super) records_skipped: u64,
     /// Acknowledged end offset of each partition.
@@ -163,14 +164,14 @@ pub(super) struct RunCounters {
     pub(super) unanswered: u64,
     /// Number of rejected records, by error code.
     pub(super) errors: BTreeMap<i16, u64>,
-    /// Partitions whose leader rejected a request, with that broker's index and the time since which a response was
-    /// due.
+    /// Partitions whose leader rejected a request, as (partition, broker index, time since which a response was due).
     pub(super) strays: Vec<(usize, usize, u64)>,
     /// Brokers that disconnected or timed out, by index, each with the time since which a response was due.
     pub(super) failed_brokers: BTreeMap<usize, u64>,
-    /// Partitions that lost their leader under load, and the longest time that a batch of each waited for a response, ns.
+    /// For each partition that lost its leader under load, the longest time that one of its batches waited for a
+    /// response, in nanoseconds.
     pub(super) waits: BTreeMap<usize, u64>,
-    /// The longest wait of a batch that was given up.
+    /// The longest time that a batch waited before its producer gave up on it.
     pub(super) abandoned_wait_ns: u64,
     window: std::ops::Range<u64>,
     /// Number of records scheduled within the measurement window.
@@ -219,7 +220,7 @@ impl RunCounters {
         self.window = window;
     }
 
-    /// Grows whenever a record is sent, acknowledged or read.
+    /// Returns a counter that grows whenever a record is sent, acknowledged or read.
     pub(super) fn records_moved(&self) -> u64 {
         self.records_sent + self.records_acked + self.checker.records_read()
     }

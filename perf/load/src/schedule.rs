@@ -102,10 +102,11 @@ pub struct Schedule {
     /// The segment that contains the next arrival. `next_stage` is the index of the stage after it.
     leg: RateSegment,
     next_stage: usize,
-    /// The position of the first arrival for fixed arrivals, or of the next arrival for Poisson arrivals.
+    /// For fixed arrivals, the position of the first arrival. For Poisson arrivals, the position of the next arrival.
+    /// Positions are measured in expected arrivals since the start.
     at: f64,
     moments: u64,
-    /// Number of records already taken from the current arrival.
+    /// The number of records already taken from the current arrival, which can consist of several records.
     taken: u32,
     /// Overrides the time of the next record; see [`Schedule::advance_within_batch`].
     held_ns: Option<u64>,
@@ -144,10 +145,10 @@ impl Schedule {
         schedule
     }
 
-    /// Returns the position of the next arrival, in expected arrivals.
+    /// Returns the position of the next arrival, measured as the expected number of arrivals since the start.
     fn position(&self) -> f64 {
         match self.shape.arrivals {
-            // Compute from the count, so that rounding errors do not accumulate.
+            // Compute the position from the arrival count, so that rounding errors do not accumulate.
             Arrivals::Fixed => self.at + self.moments as f64,
             Arrivals::Poisson => self.at,
         }

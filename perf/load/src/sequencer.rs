@@ -1,7 +1,8 @@
-//! The epochs and sequence numbers in the batch headers of a producer without transactions.
+//! Assigns the epochs and sequence numbers in the batch headers of a producer without transactions.
 //!
-//! They follow the sequences in the stamps until a batch fails. A broker accepts no gap, so the numbers of an unsent batch
-//! are reused. A sent batch may or may not be in the log, so its partition starts again at 0 in a new epoch (KIP-360).
+//! Until a batch fails, the header's sequence number equals the one that the data check writes into the batch's first
+//! record. A broker accepts no gap, so the numbers of a batch that failed unsent are reused. A batch that failed
+//! after being sent may or may not be in the log, so its partition restarts at 0 in a new epoch (KIP-360).
 
 use rustc_hash::FxHashMap;
 
@@ -12,7 +13,8 @@ use super::batch_template::BatchProducer;
 pub(super) struct Sequencer {
     /// The producer ID and first epoch; `None` without idempotence.
     identity: Option<(i64, i16)>,
-    /// For partitions with a failed batch: the epoch, and the stamp sequence that has number 0 once a batch uses it.
+    /// For each partition that had a failed batch: its producer epoch, and the data check's sequence number that
+    /// corresponds to header sequence number 0. The latter is `None` until a batch is sent in that epoch.
     shifted: FxHashMap<usize, (i16, Option<u64>)>,
 }
 
@@ -25,7 +27,7 @@ impl Sequencer {
         self.identity
     }
 
-    /// The header fields for a partition's next batch.
+    /// Returns the producer ID, epoch and base sequence number for the header of a partition's next batch.
     pub(super) fn seal(&mut self, batch: &mut Batch) -> BatchProducer {
         let Some((id, first_epoch)) = self.identity else {
             return BatchProducer { id: -1, epoch: -1, base_sequence: -1, is_transactional: false };

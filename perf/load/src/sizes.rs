@@ -3,7 +3,8 @@
 use super::plan::{Sizes, WeightedSize};
 use super::random::Random;
 
-/// Chooses a class by weight, or `bounds` if there are no classes, and then a size uniformly within it.
+/// Draws a value size. Chooses a size class by weight, or uses `bounds` if there are no classes, and then draws
+/// uniformly from that range.
 pub(super) fn draw(bounds: Sizes, classes: &[WeightedSize], random: &mut Random) -> usize {
     let Sizes { min, max } = choose(classes, random).unwrap_or(bounds);
     if min == max { min } else { min + random.below((max - min) as u64 + 1) as usize }

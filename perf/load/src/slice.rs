@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One of `count` disjoint shares of a workload. It owns the clients whose global index is `index` modulo `count`.
+/// One of `count` disjoint shares of a workload, which one worker or thread runs. It contains the clients whose
+/// global index modulo `count` equals `index`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Slice {
     /// The slice's index, from 0.
@@ -26,13 +27,15 @@ impl Slice {
         (self.index..total).step_by(self.count)
     }
 
-    /// Part `index` of `count` of this slice. Other slices may be split into a different number of parts.
+    /// Splits this slice into `count` parts and returns part `index`. Other slices may be split into a different
+    /// number of parts.
     #[must_use]
     pub fn split(self, index: usize, count: usize) -> Slice {
         Slice { index: self.index + self.count * index, count: self.count * count }
     }
 
-    /// This slice's part of `amount`, in proportion to its clients out of `total` and rounded up.
+    /// Returns this slice's part of `amount`, rounded up. The part is proportional to the slice's share of the
+    /// `total` clients.
     #[must_use]
     pub fn share(self, amount: u64, total: usize) -> u64 {
         (u128::from(amount) * self.clients(total).len() as u128).div_ceil(total.max(1) as u128) as u64
@@ -44,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn workers_with_different_thread_counts_own_every_client_once() {
+    fn each_client_runs_exactly_once_even_if_workers_have_different_thread_counts() {
         let mut owned = Vec::new();
         for (index, threads) in [1, 4, 3].into_iter().enumerate() {
             let worker = Slice { index, count: 3 };

@@ -9,23 +9,24 @@ use super::timeline::Timeline;
 use super::totals::Totals;
 use super::warm::WarmUp;
 
-/// An error that ended a slice early.
+/// An error that ended a thread's or worker's load early.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SliceFailure {
     pub(super) message: String,
     pub(super) is_connection: bool,
 }
 
-/// Everything that a slice measured, in a form that merges exactly.
+/// Everything that one thread or worker measured, in a form that can be merged without losing precision.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SliceResult {
-    /// The slice of the worker that produced the result.
+    /// The share of the workload that the reporting worker ran.
     pub slice: Slice,
     /// The workers' common run ID.
     pub run_id: Option<u32>,
-    /// False for a snapshot of a running worker, which has no evidence for the data check.
+    /// Whether the worker has finished. False for a snapshot of a running worker, which has no input for the data
+    /// check.
     pub finished: bool,
-    /// Other workers that this one saw leave early or fall silent.
+    /// The other workers that this worker saw leave early or stop sending heartbeats.
     pub(super) absent_workers: Vec<usize>,
     pub(super) pace: Pace,
     pub(super) totals: Totals,
@@ -55,7 +56,7 @@ impl SliceResult {
         }
     }
 
-    /// Whether it was stopped or failed.
+    /// Returns whether the worker was stopped early or failed.
     #[must_use]
     pub fn ended_early(&self) -> bool {
         self.interrupted || self.failure.is_some()
@@ -65,7 +66,7 @@ impl SliceResult {
         progress.intervals.iter().for_each(|interval| self.timeline.add(interval.clone()));
     }
 
-    /// Adds another thread or worker of the same run.
+    /// Adds the result of another thread or worker of the same run.
     pub(super) fn add(&mut self, other: SliceResult) {
         self.totals.add(&other.totals);
         self.timeline.merge(&other.timeline);

@@ -17,10 +17,12 @@ use super::delay::Delay;
 /// The initial receive buffer. It holds a few Produce responses, which is all that most connections need.
 const INBOX_BYTES_MIN: usize = 256;
 
-/// Up to this size, a receive buffer doubles whenever reads fill it. Beyond, it grows only for a frame that does not fit.
+/// Up to this size, a receive buffer doubles whenever reads fill it. Above this size, it grows only for a frame that
+/// does not fit.
 const INBOX_BYTES_BUSY: usize = 64 << 10;
 
-/// A request being sent: protocol bytes around record batches that are never copied.
+/// A request that is being sent. Its record batches are kept apart from the other protocol bytes, so that they are
+/// never copied.
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     /// The frame without its batches.
@@ -115,12 +117,13 @@ impl Socket {
         self.delay.set(one_way);
     }
 
-    /// Whether delayed data is due. The socket must then be flushed and filled, although epoll reports nothing.
+    /// Returns whether the simulated network delay of some data has elapsed. The caller must then call `flush` and
+    /// `fill`, although epoll reports no event.
     pub(super) fn is_due(&self, now_ns: u64) -> bool {
         self.next_due_ns() <= now_ns
     }
 
-    /// When delayed data is next due, or `u64::MAX`.
+    /// Returns when the simulated network delay of some data next elapses, or `u64::MAX` if no data is delayed.
     pub(super) fn next_due_ns(&self) -> u64 {
         self.delay.next_due_ns()
     }

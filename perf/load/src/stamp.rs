@@ -32,7 +32,7 @@ pub struct Stamp {
     pub producer: u32,
     /// The record's sequence number for its producer and partition.
     pub sequence: u64,
-    /// When it should have been sent, Unix nanoseconds on the workers' common clock.
+    /// When the record was scheduled to be sent, in Unix nanoseconds on the clock that all workers share.
     pub planned_ns: u64,
 }
 
@@ -45,7 +45,8 @@ impl Stamp {
         value[16..24].copy_from_slice(&self.planned_ns.to_le_bytes());
     }
 
-    /// Scrambles the given fraction of all stamps, chosen by their sequence numbers.
+    /// Returns this stamp scrambled, so that it looks random, if it belongs to the given `fraction` of all stamps.
+    /// The sequence number decides which stamps are scrambled.
     pub(super) fn scrambled(self, fraction: f64) -> Stamp {
         let sequence = self.sequence.wrapping_mul(MULTIPLIER);
         if (sequence as f64) < fraction * u64::MAX as f64 {
@@ -55,7 +56,7 @@ impl Stamp {
         }
     }
 
-    /// Masks the stamp. Applying the same mask twice restores it.
+    /// XORs the stamp with a random mask derived from `seed`. Applying the same mask twice restores the stamp.
     fn masked(self, seed: u64) -> Stamp {
         let mut mask = Random::new(seed.swap_bytes());
         Stamp {

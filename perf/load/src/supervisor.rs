@@ -1,4 +1,5 @@
-//! Runs on the calling thread: combines the generator threads' progress, ends the warm-up and completes barriers.
+//! The supervisor, which runs on the calling thread. It combines the generator threads' progress reports, ends the
+//! warm-up and completes barriers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
@@ -27,9 +28,9 @@ pub(super) struct Supervisor<'a> {
     stop: &'a AtomicBool,
     signals: &'a Signals,
     link: Option<&'a WorkerLink>,
-    /// `None` once the thread has exited.
+    /// The handle of each generator thread, or `None` once that thread has exited.
     threads: Vec<Option<ThreadHandle>>,
-    /// The sum of the threads at the current barrier.
+    /// The sum of the states of the threads that have reached the current barrier.
     sum: BarrierState,
     awaits_workers: bool,
     max_records_per_s: f64,
@@ -63,7 +64,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Runs until all threads have exited. Returns the intervals and the warm-up, and any failure to reach other workers.
+    /// Runs until all generator threads have exited. Returns the measured intervals, the warm-up results, and any
+    /// error in coordinating with other workers.
     pub(super) fn run(
         mut self,
         events: &Receiver<SupervisorEvent>,
@@ -106,7 +108,8 @@ impl<'a> Supervisor<'a> {
             }
         }
         if let Some(((tracker, lasted_ns), (end, _))) = self.warming.zip(self.signals.warm_end.get()) {
-            // Every partition took its first record before the warm-up.
+            // Pass 0 as the number of partitions without records, because every partition got its first record before
+            // the warm-up.
             self.result.warm_up = Some(tracker.finish(*end, 0, lasted_ns));
         }
         (self.result, failure)
@@ -134,7 +137,7 @@ impl<'a> Supervisor<'a> {
         self.max_records_per_s = self.max_records_per_s.max(sum.records_per_s);
         for thread in self.threads.iter_mut().flatten() {
             thread.arrived = false;
-            // A thread that failed while waiting reports its exit next.
+            // Ignore a send error. It means that the thread failed while waiting, and its exit will be reported next.
             let _ = thread.release.send(sum.clone());
         }
     }

@@ -7,14 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use super::interval::{INTERVALS_MAX, Interval};
 
-/// At most [`INTERVALS_MAX`] buckets, whose width doubles when the run outgrows them. No sample is dropped.
+/// Stores a run's intervals in at most [`INTERVALS_MAX`] buckets. The bucket width doubles when the run outgrows
+/// them, so no sample is dropped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Timeline {
     width: Duration,
     buckets: BTreeMap<u64, PackedInterval>,
 }
 
-/// An interval in its serialised form, which takes a few KiB instead of several hundred.
+/// An interval in its serialised form, which takes a few KiB of memory instead of several hundred KiB.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "Interval", into = "Interval")]
 struct PackedInterval(Box<[u8]>);
@@ -36,7 +37,7 @@ impl Timeline {
         Timeline { width, buckets: BTreeMap::new() }
     }
 
-    /// Adds an interval of any slice, in any order.
+    /// Adds an interval from any thread or worker. Intervals may arrive in any order.
     pub(super) fn add(&mut self, mut interval: Interval) {
         while self.bucket(&interval) >= INTERVALS_MAX as u128 {
             self.widen(self.width.saturating_mul(2).max(Duration::from_nanos(1)));
@@ -90,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn timelines_of_different_lengths_merge_exactly_within_the_bound() {
+    fn timelines_of_different_lengths_merge_losslessly_within_the_bucket_limit() {
         let mut merged = timeline(6);
         merged.merge(&timeline(601));
         let measured = Measurements::of(merged.intervals().collect());

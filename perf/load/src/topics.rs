@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-/// Consecutive numbers for the partitions or producers of several topics. Holds each topic's first number, then the total.
+/// Numbers the partitions, or the producers, of several topics consecutively. Holds the first number of each topic,
+/// followed by the total count.
 #[derive(Clone, Debug)]
 pub(super) struct Layout(Arc<[usize]>);
 
@@ -29,14 +30,15 @@ impl Layout {
         self.0[topics.start]..self.0[topics.end]
     }
 
-    /// The topic of a number, and its index within that topic.
+    /// Converts a number that runs across all topics to a topic index and an index within that topic.
     pub(super) fn locate(&self, flat: usize) -> (usize, usize) {
         let topic = self.0.partition_point(|start| *start <= flat) - 1;
         (topic, flat - self.0[topic])
     }
 }
 
-/// Maps between flat partition indexes and the topic names and IDs on the wire. Clones share the tables.
+/// Maps between *flat* partition indexes, which run across all topics, and the topic names and IDs on the wire.
+/// Clones share the tables.
 #[derive(Clone, Debug)]
 pub struct Topics {
     names: Arc<[String]>,
@@ -102,7 +104,7 @@ impl Topics {
         self.ids[topic]
     }
 
-    /// The topic and the partition within it for a flat index.
+    /// Converts a partition index across all topics to a topic index and a partition number within that topic.
     #[must_use]
     pub fn locate(&self, flat: usize) -> (usize, i32) {
         let (topic, partition) = self.layout.locate(flat);
@@ -115,7 +117,7 @@ impl Topics {
         if name.is_empty() { self.by_id.get(&id) } else { self.by_name.get(name) }.copied()
     }
 
-    /// The flat index of a topic's partition, or `None` if the partition is out of range.
+    /// Returns the index across all topics of a topic's partition, or `None` if the partition is out of range.
     #[must_use]
     pub fn flat(&self, topic: usize, partition: i32) -> Option<usize> {
         self.layout.range(topic..topic + 1).nth(usize::try_from(partition).ok()?)
@@ -144,9 +146,9 @@ impl Topics {
 pub struct TopicsView {
     /// Names, IDs and partition count.
     pub topics: Topics,
-    /// The leader's node ID for each flat partition, or -1.
+    /// The node ID of each partition's leader, or -1 if it has none. Partitions are indexed across all topics.
     pub leaders: Vec<i32>,
-    /// `host:port` by node ID.
+    /// Each broker's `host:port`, by node ID.
     pub nodes: HashMap<i32, String>,
 }
 
@@ -159,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_map_to_flat_partitions_by_name_or_id() {
+    fn response_topics_map_to_partition_indexes_by_name_or_id() {
         let topics = topics();
         assert_eq!(topics.find("t-2", Uuid::nil()), Some(2));
         assert_eq!(topics.find("", Uuid::from_u128(1)), Some(1));

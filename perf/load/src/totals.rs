@@ -1,4 +1,4 @@
-//! The cumulative figures of a slice, and how those of several slices add up.
+//! The cumulative figures of one thread or worker, and how to add up those of several.
 
 use std::collections::BTreeMap;
 
@@ -24,13 +24,14 @@ pub struct SetupTimes {
 /// How busy one generator thread was during the measured window.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct ThreadUsage {
-    /// The index of its worker; 0 without workers.
+    /// The index of the thread's worker, or 0 in a run without workers.
     pub worker: usize,
-    /// The CPU that it was pinned to.
+    /// The CPU that the thread was pinned to.
     pub cpu: Option<usize>,
-    /// The fraction of time in which it had work. Idle polling does not count; being preempted during work does.
+    /// The fraction of time in which the thread had work. Idle polling does not count as work, but being preempted
+    /// during work does.
     pub busy_share: f64,
-    /// Its CPU time, including idle polling.
+    /// The thread's CPU time, including idle polling.
     pub cpu_seconds: f64,
 }
 
@@ -45,44 +46,46 @@ pub struct Totals {
     pub unanswered: u64,
     /// Rejected records by Kafka error code.
     pub errors: BTreeMap<i16, u64>,
-    /// In an open loop: records scheduled within the window.
+    /// In an open loop, the number of records scheduled within the measurement window.
     pub records_planned: u64,
     /// The part of `records_planned` that was still unsent at the end of the window although the buffer had space.
     #[serde(default)]
     pub records_missed: u64,
-    /// The start of the window, once it is known.
+    /// The start of the measurement window in Unix milliseconds, once it is known.
     pub started_unix_ms: Option<i64>,
-    /// The transaction protocol, 1 or 2, and the commits within the window.
+    /// The transaction protocol version (1 or 2), and the commits within the measurement window.
     pub transactions: Option<(u8, Commits)>,
-    /// Present with real consumer groups.
+    /// The consumer group measurements, if the consumers joined real consumer groups.
     pub groups: Option<GroupStats>,
-    /// Present with share groups.
+    /// The share group measurements, if the run used share groups.
     pub share_groups: Option<ShareStats>,
     /// Partitions that lost their leader, each with the longest wait for an acknowledgement in nanoseconds.
     pub failovers: BTreeMap<usize, u64>,
-    /// The longest wait of a batch that was given up. Its leader may be found to have failed later, or by another slice.
+    /// The longest time that a batch waited before its producer gave up on it. It is kept apart from `failovers`,
+    /// because the leader's failure may be detected only later, or by another thread or worker.
     #[serde(default)]
     pub abandoned_wait_ns: u64,
     /// One entry per generator thread.
     pub threads: Vec<ThreadUsage>,
-    /// The topic setup times, which only the slice that wrote the first records has.
+    /// The topic setup times. Only the thread that wrote the first record to each partition has them.
     pub setup: Option<SetupTimes>,
-    /// The calibrated maximum of all slices together.
+    /// The maximum rate that calibration measured for all threads and workers together, in records per second.
     pub max_records_per_s: Option<f64>,
-    /// The window per broker and per partition.
+    /// The results of the measurement window per broker and per partition.
     #[serde(default)]
     pub breakdown: Breakdown,
     /// Leader changes and rebalances within the window.
     #[serde(default)]
     pub events: EventLog,
-    /// Unread records at the start of the window, summed over groups; `None` unless consumers follow the producers. It is
-    /// negative for a slice that reads more than it writes.
+    /// The number of unread records at the start of the measurement window, summed over groups. `None` unless
+    /// consumers read concurrently with the producers. It is negative for a thread or worker that reads more than it
+    /// writes.
     #[serde(default)]
     pub start_backlog: Option<i64>,
 }
 
 impl Totals {
-    /// Adds another slice of the same run.
+    /// Adds the totals of another thread or worker of the same run.
     pub(super) fn add(&mut self, other: &Totals) {
         self.records_sent += other.records_sent;
         self.records_acked += other.records_acked;

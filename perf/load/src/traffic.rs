@@ -26,7 +26,8 @@ struct TopicTables {
 
 impl TopicTables {
     fn new(profile: &TopicProfile, plan: &Plan) -> TopicTables {
-        // A waiting batch can grow beyond `batch-records`, so the filler covers a full one.
+        // Generate enough payload for a full batch, because a batch that waits for its connection can grow beyond
+        // `batch-records`.
         let filler = |share| Filler::distinct(&profile.sizes, None, plan.batch_bytes, share, plan.seed);
         let sums = profile.partition_weights.iter().scan(0.0, |sum, weight| {
             *sum += weight;
@@ -52,12 +53,13 @@ impl TopicTables {
 #[derive(Debug, Default)]
 pub(super) struct ThreadTraffic {
     topics: RefCell<FxHashMap<usize, Rc<TopicTables>>>,
-    /// Sums over the thread's producers.
+    /// The sum of the rate shares of the thread's producers. `records` is the total number of records that they have
+    /// written.
     rate_share: Cell<f64>,
     records: Cell<u64>,
 }
 
-/// One producer's position in its topic's distributions.
+/// One producer's state for drawing partitions, batch lengths and record sizes from its topic's profile.
 #[derive(Debug)]
 pub(super) struct Traffic {
     thread: Rc<ThreadTraffic>,
@@ -66,9 +68,10 @@ pub(super) struct Traffic {
     /// The producer's fraction of the run's record rate.
     pub(super) rate_share: f64,
     records: u64,
-    /// The flat partition of the next record.
+    /// The partition of the next record, as an index across all topics.
     pub(super) partition: usize,
-    /// The records that the current batch is to have, and has so far.
+    /// The target number of records for the current batch. `batch_filled` counts the records that the batch has so
+    /// far.
     batch_records: usize,
     batch_filled: usize,
     partition_positions: EvenSequence,
@@ -76,7 +79,7 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    /// `None` in a run without topic profiles.
+    /// Creates the state for one producer. Returns `None` in a run without topic profiles.
     pub(super) fn new(
         producer: usize,
         plan: &Plan,
@@ -112,8 +115,11 @@ impl Traffic {
         self.batch_filled = 0;
     }
 
-    /// Counts a record, and returns whether it completes the drawn `batch-records`. A closed loop fills every batch and
-    /// draws once per batch: using every n-th draw would, for some lengths, stay on one broker for hundreds of batches.
+    /// Counts a record, and returns whether the batch has now reached its drawn `batch-records` count.
+    ///
+    /// A closed loop ignores that count, fills every batch and draws a partition once per batch. If it also drew
+    /// here, it would use only every n-th draw, which for some batch lengths would stay on one broker for hundreds of
+    /// batches.
     pub(super) fn take_record(&mut self, is_open_loop: bool) -> bool {
         self.records += 1;
         self.thread.records.set(self.thread.records.get() + 1);
@@ -133,12 +139,14 @@ impl Traffic {
         self.batch_filled > 0
     }
 
-    /// Whether the profile replaces the choice of partitions by key or by the sticky partitioner.
+    /// Returns whether the topic's profile chooses the partitions, instead of the record key or the sticky
+    /// partitioner.
     pub(super) fn chooses_partitions(&self) -> bool {
         self.topic.profile.batch_records.is_some() || !self.topic.cumulative_weights.is_empty()
     }
 
-    /// Whether the producer has sent more than its share of the thread's records. This is never true for all of them.
+    /// Returns whether the producer has sent more than its share of the thread's records. This is never true for all
+    /// of the thread's producers at once.
     pub(super) fn is_ahead(&self) -> bool {
         let share = self.rate_share / self.thread.rate_share.get();
         self.records as f64 > SHARE_MARGIN * share * self.thread.records.get() as f64
@@ -166,7 +174,7 @@ mod tests {
     use crate::profile::Distribution;
 
     #[test]
-    fn a_closed_loop_spreads_batches_of_any_length() {
+    fn closed_loop_spreads_batches_over_partitions_for_any_batch_length() {
         let profile = TopicProfile {
             partitions: 3,
             weight: 1.0,

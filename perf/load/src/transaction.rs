@@ -55,12 +55,13 @@ pub(super) struct Transactor {
     unsealed: u64,
     /// Number of records sent to each partition in the current producer epoch.
     sequences: FxHashMap<usize, u64>,
-    /// The flat partitions that the producer writes to.
+    /// The partitions that the producer writes to, as indexes across all topics.
     partitions: Range<usize>,
 }
 
 impl Transactor {
-    /// Takes the coordinator connection and producer ID of producer `index`; `None` in a run without transactions.
+    /// Creates the transaction state of producer `index` from its coordinator connection and producer ID. Returns
+    /// `None` in a run without transactions.
     pub(super) fn new(
         index: usize,
         run: &RunContext,
@@ -100,8 +101,8 @@ impl Transactor {
         matches!(self.state, State::Open { .. }) && self.records < self.records_max
     }
 
-    /// Returns the time at which the transaction started flushing. While it flushes, batches are sent even if they
-    /// are not full.
+    /// Returns the time at which the transaction stopped accepting records and began to wait for their
+    /// acknowledgements, or `None` in other states. In this state, batches are sent even if they are not full.
     pub(super) fn flushing_since(&self) -> Option<u64> {
         if let State::Flushing { closed_ns } = self.state { Some(closed_ns) } else { None }
     }
@@ -121,7 +122,7 @@ impl Transactor {
         BatchProducer { id: self.producer_id, epoch: self.epoch, base_sequence, is_transactional: true }
     }
 
-    /// Advances the state machine. `is_clear` means that every sealed batch has been acknowledged.
+    /// Advances the state machine. `is_clear` means that the producer has no batch queued or in flight.
     pub(super) fn step(
         &mut self,
         run: &RunContext,

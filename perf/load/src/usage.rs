@@ -1,4 +1,5 @@
-//! Measures how busy a generator thread is. CPU time cannot show that for a thread that busy-polls.
+//! Measures how busy a generator thread is. CPU time alone cannot show this, because a thread that busy-polls uses
+//! CPU even when it is idle.
 
 use super::clock::thread_cpu_ns;
 use super::totals::ThreadUsage;

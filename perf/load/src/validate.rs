@@ -225,8 +225,8 @@ impl Plan {
         range("--keys", self.keys as usize, 0, self.key_spread.keys_max())
     }
 
-    /// Rejects options that a worker cannot support. Workers exchange offsets and totals, but neither per-stream
-    /// sequences nor live figures.
+    /// Rejects options that a run with several workers cannot support. During a run, workers exchange only offsets
+    /// and totals, not each producer's sequence numbers or live progress.
     fn check_worker(&self) -> Result<(), PlanError> {
         let slice = self.slice();
         range("the number of workers", slice.count, 1, WORKERS_MAX)?;
@@ -257,7 +257,8 @@ impl Plan {
 
     fn check_queue(&self) -> Result<(), PlanError> {
         let Some(queue) = self.queue else { return Ok(()) };
-        // The run ends when the group has no lag, which counts only records below the high watermark.
+        // Require `acks=all`, because the run ends when the share group has no lag, and the lag counts only records
+        // below the high watermark.
         if self.mode != Mode::Both || self.acks != Acks::All || self.transaction.is_some() {
             return Err(PlanError::QueueMode);
         }

@@ -1,11 +1,12 @@
-//! Tracks when each client next needs attention, so that idle clients cost nothing per turn.
+//! Tracks when each client next has work to do, so that idle clients cost nothing in an event loop iteration.
 
 use std::collections::BTreeSet;
 
 /// At most one pending wake-up per client.
 #[derive(Debug, Default)]
 pub(super) struct Wakeups {
-    /// Per client: 0 while it is in `immediate`, `u64::MAX` without a wake-up, otherwise its key in `timers`.
+    /// The wake-up time of each client: 0 while the client is in `immediate`, `u64::MAX` if it has no wake-up, and
+    /// otherwise its time in `timers`.
     due_ns: Vec<u64>,
     immediate: Vec<usize>,
     timers: BTreeSet<(u64, usize)>,

@@ -30,12 +30,13 @@ const KEEPS_UP: f64 = 0.99;
 pub struct WarmRule {
     /// Length of a window.
     pub window: Duration,
-    /// Two values agree if they differ by at most this fraction (0 to 1) of the larger one.
+    /// Two warm-up windows count as similar if their results differ by at most this fraction (0 to 1) of the larger
+    /// result.
     pub tolerance: f64,
-    /// Maximum duration of the warm-up, even if the windows never agree.
+    /// The maximum duration of the warm-up, even if consecutive windows never give similar results.
     pub max: Duration,
-    /// The steady-state result of an earlier run of this load on this broker. It serves as the window before the
-    /// first, so that a broker that is still warm needs only one window.
+    /// The steady-state result of an earlier run of this load on this broker. The first warm-up window is compared
+    /// with it, so that a broker that is still warm needs only one window.
     pub before: Option<WarmWindow>,
 }
 
@@ -43,7 +44,7 @@ pub struct WarmRule {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WarmEnd {
-    /// Two consecutive windows agreed.
+    /// Two consecutive warm-up windows gave similar results.
     Agreed,
     /// The time limit was reached.
     Time,
@@ -142,7 +143,7 @@ impl WarmUpTracker {
         self.window_ns = now_ns;
     }
 
-    /// Returns whether the last two windows agree.
+    /// Returns whether the last two warm-up windows gave similar results, within the rule's tolerance.
     pub(super) fn agrees(&self) -> bool {
         let (before, last) = match (&self.windows[..], &self.rule.before) {
             ([.., before, last], _) => (before, last),
@@ -185,8 +186,8 @@ mod tests {
         WarmUpTracker::new(rule, planned_per_s, 0)
     }
 
-    /// Feeds 5 s windows in 1 s ticks. Each element gives the rate of 1,000-byte records per second and the response
-    /// time in nanoseconds.
+    /// Feeds the tracker 5 s windows in 1 s steps. Each element of `windows` gives one window's rate, in 1,000-byte
+    /// records per second, and its response time in nanoseconds.
     fn feed(warming: &mut WarmUpTracker, windows: &[(u64, u64)]) {
         for &(records_in, response_ns) in windows {
             for _ in 0..5 {
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn two_consecutive_windows_must_agree() {
+    fn warm_up_ends_only_when_two_consecutive_windows_agree() {
         let mut w = warming(None);
         feed(&mut w, &[(100, 1)]);
         assert!(!w.agrees(), "one window agrees with nothing");

@@ -1,4 +1,4 @@
-//! Builds a report from a load's outcome. Final, interim and merged reports all take this path.
+//! Builds a report from a load's outcome. Final, interim and merged reports are all built here.
 
 use load::Outcome;
 use load::plan::Plan;
@@ -12,7 +12,7 @@ use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEM
 use crate::report::identity;
 use crate::report::json::RunReport;
 
-/// A report that describes the load, the broker and the machine. [`measured`] adds the figures.
+/// Creates a report that describes the load, the broker and the machine. [`measured`] adds the results.
 pub(super) fn description(
     args: &BenchArgs,
     settled: &ResolvedLoad,
@@ -70,7 +70,8 @@ pub(super) fn description(
     }
 }
 
-/// Replaces everything in `base` that the load measures. Its description and its observations of the broker remain.
+/// Replaces the load's results in `base` with those of `outcome`. The report's description of the run and its
+/// observations of the broker are kept.
 pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
     let interference = base.validity.steal_share.zip(base.validity.others_share);
     let interference = interference.map(|(steal, others)| CpuInterference { steal, others });
@@ -97,7 +98,7 @@ pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
     Run { document, latency: outcome.measured.latency.clone(), intervals: outcome.measured.intervals.clone() }
 }
 
-/// Computes percentiles and the verdict, and checks the limits.
+/// Computes the run's percentiles and verdict, and checks the results against the `slos`.
 pub(super) fn judged(run: Run, outcome: &Outcome, slos: &[Slo]) -> Run {
     let mut run = run.with_derived_fields();
     run.document.slo = slo::judge(slos, &run, outcome);

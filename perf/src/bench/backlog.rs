@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn cores_and_brokers_are_summed_and_earlier_limit_hits_do_not_count() {
+    fn backlog_is_summed_over_cores_and_brokers_and_ignores_earlier_limit_hits() {
         let below = reading(30, 7).since(reading(10, 7));
         assert_eq!(below, JournalBacklog { start_bytes: 20, end_bytes: 60, limit_reached: false });
         let total = JournalBacklog::total([below, reading(5, 1).since(reading(0, 0))].into_iter());

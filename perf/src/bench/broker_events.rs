@@ -12,7 +12,8 @@ const EVERY: Duration = Duration::from_secs(1);
 /// How early a poll may happen. `tick` is only called four times a second, so it rarely hits the exact time.
 const EARLY: Duration = Duration::from_millis(130);
 
-/// The maximum number of event marks, enough for an hour of every event kind. Beyond that, the resolution is halved.
+/// The maximum number of recorded events, enough for one of each kind per second for an hour. Beyond that, the
+/// polling period is doubled.
 const MARKS_MAX: usize = 5 * 3_600;
 
 /// Event counters by kind, summed over all cores.

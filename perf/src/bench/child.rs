@@ -38,7 +38,7 @@ pub struct BrokerProcess {
     killed: bool,
     /// The client `host:port` from the broker's `ready` line.
     pub address: String,
-    /// `host:port` of its admin endpoint.
+    /// The `host:port` of the broker's admin endpoint.
     pub admin: Option<String>,
     /// Time from process start to the `ready` line.
     pub ready: Duration,
@@ -50,8 +50,8 @@ pub struct BrokerProcess {
 pub struct ResourceUsage {
     /// User and system CPU time since the process started, in seconds.
     pub cpu_seconds: f64,
-    /// Current resident memory in bytes. The kernel's peak value is not used, because it includes earlier loads on
-    /// the same process.
+    /// Current resident memory in bytes. The kernel's peak value is not used, because it includes earlier benchmark
+    /// runs against the same process.
     pub rss_bytes: u64,
 }
 
@@ -116,7 +116,7 @@ impl BrokerProcess {
             command.args(["--set", set]);
         }
         let mut child = command
-            // The pipe closes however this process exits, which makes the broker stop.
+            // However the benchmark exits, this pipe closes and the broker then stops.
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log_file.try_clone()?)

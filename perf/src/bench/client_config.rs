@@ -1,5 +1,6 @@
-//! The producer and consumer properties in `--command-config` and `-X`. They apply only with `--apply-properties`, because
-//! the file is usually shared with other clients. Notes name every property, but never show a value.
+//! Handles the producer and consumer properties in `--command-config` and `-X`. They take effect only with
+//! `--apply-properties`, because the file is usually shared with other clients. Messages to the user name each
+//! property, but never show its value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,8 @@ use crate::report::data::Origin;
 /// Adds the properties to `workload` if they are to be applied. Returns notes for the user.
 pub(super) fn merge(args: &BenchArgs, workload: &mut LoadOptions) -> anyhow::Result<Vec<String>> {
     let given = match args.security.other_properties() {
-        // A local run does not need the file, which may come from the environment.
+        // The file may have been set by an environment variable. A run with a local broker does not need it, so
+        // ignore errors.
         Err(_) if args.brokers.is_empty() && !args.apply_properties => Vec::new(),
         given => given?,
     };
@@ -32,7 +34,7 @@ pub(super) fn merge(args: &BenchArgs, workload: &mut LoadOptions) -> anyhow::Res
     Ok(notes(&given, args, workload))
 }
 
-/// Whether `-X NAME=VALUE` belongs to the load rather than to the connection.
+/// Returns whether `-X NAME=VALUE` sets a producer or consumer property, rather than a connection property.
 pub(super) fn is_load_property(assignment: &str) -> bool {
     assignment.split_once('=').is_some_and(|(name, _)| properties::find(name.trim()).is_some())
 }
@@ -49,7 +51,8 @@ fn translate(given: &[(String, String)]) -> anyhow::Result<LoadOptions> {
     Ok(options)
 }
 
-/// Drops properties that contradict an option of a different name.
+/// Drops client properties that conflict with a flag or workload option, such as `enable.idempotence=true` with
+/// `--acks 1`.
 fn drop_conflicts(options: &mut LoadOptions, flags: &LoadOptions, workload: &LoadOptions) {
     let prevents_idempotence = |options: &LoadOptions| {
         (
@@ -115,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn properties_are_only_named_by_default() {
+    fn client_properties_are_listed_but_not_applied_by_default() {
         let (plan, notes) = resolve("-X linger.ms=5", "acks=1\nclient.id=a\nretries=3", "").unwrap();
         assert_eq!((plan.acks, plan.linger.as_millis()), (Acks::All, 0));
         assert!(
@@ -143,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn consumer_properties_apply_to_their_kind_of_group() {
+    fn consumer_properties_apply_only_to_the_matching_group_type() {
         let properties = "group.protocol=consumer\nauto.commit.interval.ms=70\nmax.poll.records=9";
         let (plan, notes) = resolve("--apply-properties", properties, "").unwrap();
         assert_eq!(plan.membership.unwrap().commit_interval.as_millis(), 70);
@@ -153,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_and_errors_show_no_values() {
+    fn notes_and_errors_never_show_property_values() {
         let (_, notes) = resolve("", "basic.auth.user.info=me:s3cret\nMIIs3cret+Q==", "").unwrap();
         assert!(notes.ends_with(": [hidden], basic.auth.user.info"), "{notes}");
         let error = resolve("--apply-properties", "acks=1\\\nsasl.password=s3cret", "").unwrap_err();
@@ -161,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_buffer_size_and_either_timeout_alone_are_applied() {
+    fn buffer_size_is_applied_and_either_timeout_can_be_set_alone() {
         for (properties, expected) in [
             ("buffer.memory=65536\ndelivery.timeout.ms=5000", (65_536, 5, 5)),
             ("queue.buffering.max.kbytes=64\nrequest.timeout.ms=1200000", (65_536, 1_200, 1_200)),

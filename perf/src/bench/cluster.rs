@@ -134,7 +134,7 @@ impl Killer<'_> {
     }
 }
 
-/// Returns the broker that leads the most partitions, and their number. Ties go to the lowest ID.
+/// Returns the broker that leads the most partitions, and how many it leads. Ties go to the lowest broker ID.
 fn leads_most(leaders: &[i32]) -> Option<(i32, u32)> {
     let led = |node: i32| leaders.iter().filter(|leader| **leader == node).count() as u32;
     let most = leaders.iter().copied().max_by_key(|node| (led(*node), std::cmp::Reverse(*node)))?;

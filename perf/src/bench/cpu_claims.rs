@@ -1,6 +1,7 @@
-//! Chooses CPUs for the load generator and local brokers, avoiding those that another benchmark uses.
+//! Chooses CPUs for the load generator and local brokers, avoiding CPUs that another benchmark uses.
 //!
-//! A claim is a lock on an empty file, so the kernel releases it even if the process is killed.
+//! A benchmark reserves (*claims*) a CPU by locking an empty file. The kernel releases the lock even if the process
+//! is killed.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,20 +23,21 @@ const LOCK_DIR: &str = "/tmp";
 pub(super) struct CpuPlacement {
     /// Up to one CPU for each generator thread.
     pub(super) generator: Vec<usize>,
-    /// Up to one CPU for each local broker. Empty if the user chose them or none is free.
+    /// Up to one CPU for each local broker. Empty if the user chose the brokers' CPUs, or if no CPU is free.
     pub(super) brokers: Vec<usize>,
 }
 
 #[derive(Debug)]
 enum CpuClaim {
-    /// This process has claimed the CPU. There is no lock if the lock file cannot be opened.
+    /// This process has reserved the CPU. `_lock` is `None` if the CPU's lock file could not be opened.
     Held {
         _lock: Option<File>,
     },
     Busy,
 }
 
-/// The claims of one command. Each CPU is tried only once, so all runs of a series get the same placement.
+/// The CPUs that one benchmark command has tried to reserve. Each CPU is tried only once, so all runs of the command
+/// use the same CPUs.
 #[derive(Debug)]
 pub(super) struct CpuClaims {
     dir: PathBuf,
@@ -48,7 +50,7 @@ impl CpuClaims {
         CpuClaims { dir: LOCK_DIR.into(), usable: usable_cpus(), tried: RefCell::default() }
     }
 
-    /// Places `threads` generator threads and, unless `--brokers` is given, `nodes` brokers.
+    /// Chooses CPUs for `threads` load generator threads and, unless `--brokers` is given, for `nodes` local brokers.
     pub(super) fn place(&self, args: &BenchArgs, nodes: usize, threads: usize) -> CpuPlacement {
         if args.unpinned {
             return CpuPlacement::default();
@@ -58,13 +60,14 @@ impl CpuClaims {
             .usable
             .iter()
             .partition(|&&cpu| args.load_core == Some(cpu) || chosen.contains(&(cpu as u32)));
-        // The user's choice applies even if it is busy. The claim keeps later benchmarks away.
+        // CPUs that the user chose are used even if they are busy. Reserve them, so that later benchmarks avoid them.
         for cpu in chosen {
             self.claim(cpu);
         }
         let nodes = if args.brokers.is_empty() && args.broker_cores.is_none() { nodes } else { 0 };
         let mut brokers = self.take(&mut candidates, nodes.min(1));
-        // The first CPU comes last: it handles most interrupts, and a broker on this machine probably uses it.
+        // Use the first CPU only as a last resort, because it handles most interrupts and a broker on this machine
+        // probably runs on it.
         let first = args.load_core.or(self.usable.first().copied());
         candidates.sort_by_key(|&cpu| Some(cpu) <= first);
         let mut generator = Vec::from_iter(args.load_core);
@@ -73,7 +76,8 @@ impl CpuClaims {
         CpuPlacement { generator, brokers }
     }
 
-    /// The thread count of `--threads auto`: the free CPUs that local brokers do not need, up to `useful`.
+    /// Returns the thread count for `--threads auto`, which is the number of free CPUs that local brokers do not
+    /// need, but at most `useful`.
     pub(super) fn auto_threads(&self, args: &BenchArgs, nodes: usize, useful: usize) -> usize {
         let nodes = if args.brokers.is_empty() && args.broker_cores.is_none() { nodes } else { 0 };
         // Unlike the affinity mask, this respects a container's CPU quota.
@@ -86,7 +90,7 @@ impl CpuClaims {
         (placed.generator.len() + placed.brokers.len()).saturating_sub(nodes).max(1)
     }
 
-    /// The CPUs that were wanted but belong to another benchmark.
+    /// Returns the CPUs that could not be reserved because another benchmark is using them.
     pub(super) fn busy(&self) -> Vec<usize> {
         let tried = self.tried.borrow();
         tried.iter().filter(|(_, claim)| matches!(claim, CpuClaim::Busy)).map(|(cpu, _)| *cpu).collect()

@@ -138,7 +138,8 @@ fn local_args(args: &BenchArgs) -> Vec<String> {
         words.push("--floors".to_string());
         words.extend(file.as_deref().map(path_text));
     }
-    // The number of disks changes the result, whereas the path of a single one is specific to the host.
+    // Include `--data` only if it lists several disks, because their number affects the result. A single path is
+    // specific to this host.
     if crate::default_dirs::split(&args.data).len() > 1 {
         push_each(&mut words, "data", [path_text(&args.data)]);
     }

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_stated_size_that_does_not_fit_is_refused() {
+    fn a_run_is_refused_only_if_its_stated_size_exceeds_the_free_space() {
         assert!(is_admitted("depth = 5\nnodes = 3\nduration = '24h'"));
         assert!(is_admitted("rate = 1000000\nduration = '24h'"));
         assert!(!is_admitted("preload = '900000GiB'"));

@@ -94,7 +94,8 @@ impl DiskCounters {
 }
 
 impl MonitoredDisk {
-    /// The disks of the comma-separated directories. `None` without processes, or if no directory is on a block device.
+    /// Finds the disks that hold the comma-separated directories in `data`. Returns `None` if `pids` is empty or no
+    /// directory is on a block device.
     pub(super) fn below(data: &Path, pids: Vec<u32>) -> Option<MonitoredDisk> {
         let blocks = crate::default_dirs::split(data).into_iter().filter_map(machine::block_dir);
         let blocks: BTreeSet<PathBuf> = blocks.filter(|block| block.join("stat").is_file()).collect();
@@ -245,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn several_disks_add_their_work_and_average_their_busy_time() {
+    fn several_disks_sum_their_counters_and_average_their_busy_time() {
         let both = combined(&[BEFORE, AFTER].map(|stat| counters(stat).expect("counters")));
         assert_eq!((both.writes, both.written_sectors, both.busy_ms), (400, 7296, 290));
     }
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_reports_the_change_of_the_counters() {
+    fn disk_use_is_the_difference_between_two_counter_readings() {
         let dir = tempfile::tempdir().expect("a directory");
         let stat = dir.path().join("stat");
         std::fs::write(&stat, BEFORE).expect("written");

@@ -1,4 +1,5 @@
-//! The summary of `ringlog` without arguments. Most virtual machines have steal time, so it is only a warning here.
+//! The summary that `ringlog` prints when it is run without arguments. CPU steal time is only a warning here, because
+//! most virtual machines have some.
 
 use crate::exit;
 use crate::report::{Run, summary, units, validity};

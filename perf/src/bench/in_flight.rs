@@ -1,7 +1,7 @@
-//! Distinguishes records in flight at the edges of the measurement from a producer backlog.
+//! Decides whether a run missed its rate only because records were in flight at the start or end of the measurement.
 //!
-//! A record is planned when it is due but counted when it is acknowledged. In a short measurement, a few requests that cross
-//! either edge are enough to move the acknowledged rate by more than the tolerance.
+//! A record counts as planned when it is due, but as achieved when it is acknowledged. In a short measurement, a few
+//! requests that span its start or end can therefore change the acknowledged rate by more than the tolerance.
 
 use load::interval::{Interval, latency_histogram};
 use load::recorder::Measurements;
@@ -21,13 +21,13 @@ pub(super) fn explains_difference(measured: &Measurements, planned: u64) -> bool
     let (Some(start), Some(end)) = (ResponseTime::of(&intervals[..third]), ResponseTime::of(last)) else {
         return false;
     };
-    // A cluster that misses the rate by 1 % adds 10 ms of latency per second.
+    // Check that latency did not grow. If a cluster missed the rate by 1 %, latency would grow by 10 ms per second.
     let elapsed_s: f64 = before_last.iter().map(|interval| interval.length.as_secs_f64()).sum();
     let noise_s = 2.0 * start.standard_error_s.hypot(end.standard_error_s);
     let is_steady = (end.mean_s - start.mean_s).abs() <= noise_s.max(RATE_TOLERANCE * elapsed_s);
 
-    // Little's law, plus three standard deviations of Poisson arrivals. Using the lower latency keeps a stall at one edge
-    // from raising its own allowance.
+    // Estimate the records in flight by Little's law, plus three standard deviations of Poisson arrivals. Use the
+    // lower of the initial and final latency, so that a stall at either end does not inflate the estimate.
     let (planned, acknowledged) = (planned as f64, measured.counts.records_in as f64);
     let per_request = (acknowledged / measured.counts.sends.max(1) as f64).max(1.0);
     let requests = planned / per_request * start.p99_s.min(end.p99_s) / measured.wall.as_secs_f64();

@@ -14,7 +14,8 @@ use load::{Phase, Progress};
 use super::progress::phase_name;
 use crate::exit::PreconditionError;
 
-/// The oldest connection is closed beyond this number, so idle clients cannot lock out a scraper.
+/// The maximum number of connections. Beyond it, the oldest is closed, so that idle clients cannot lock out a
+/// scraper.
 const CONNECTIONS_MAX: usize = 16;
 const REQUEST_BYTES_MAX: u64 = 16 << 10;
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
@@ -157,7 +158,7 @@ fn family(
     }
 }
 
-/// Six buckets per decade, from 10 µs to 70 s.
+/// Converts a latency histogram to Prometheus samples, with six buckets per decade from 10 µs to 70 s.
 fn histogram_samples(histogram: &Histogram<u64>) -> impl Iterator<Item = (String, f64)> {
     let bounds_ns = (3..10).flat_map(|power| [10, 15, 20, 30, 50, 70].map(|step| step * 10_u64.pow(power)));
     let bucket =

@@ -26,7 +26,8 @@ use crate::exit::sentence;
 use crate::report::Run;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint};
 
-/// Updates beyond this backlog are not displayed, so a blocked terminal cannot stall the load. Reports lose nothing.
+/// The capacity of the queue of progress updates. Updates that do not fit are not displayed, so a blocked terminal
+/// cannot stall the load. Reports still include them.
 const PROGRESS_QUEUE: usize = 64;
 
 /// The default of `--report-interval`.
@@ -70,7 +71,8 @@ impl Measurement<'_> {
         Ok((observer.finish(&outcome), outcome))
     }
 
-    /// Runs the load, and does the work that must not miss an update or wait for the observer.
+    /// Runs the load. Fault injection, metrics and free-space checks run here, because the observer thread may lag or
+    /// miss progress updates.
     fn drive(
         self,
         partial: &Mutex<PartialRun>,
@@ -123,7 +125,7 @@ struct RunObserver<'a> {
     durability: Option<DurabilityMode>,
     phase: Option<Phase>,
     display: Option<PhaseDisplay>,
-    /// The time of the last interim report, or else the start of the window.
+    /// The time of the last interim report, or the start of the measurement if there has been none.
     reported: Option<Instant>,
 }
 

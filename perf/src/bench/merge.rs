@@ -51,7 +51,7 @@ pub fn run(args: &MergeArgs) -> anyhow::Result<u8> {
 }
 
 fn merge(files: Vec<WorkerFile>) -> anyhow::Result<(Run, Outcome)> {
-    // A worker that finished has observed the cluster for the whole run.
+    // Base the report on a worker that finished, because such a worker observed the cluster for the whole run.
     let best = files.iter().min_by_key(|file| (!file.result.finished, file.report.remote.is_none()));
     let best =
         best.context("found no worker.json; pass the --out directories of `ringlog bench --worker`")?;

@@ -16,7 +16,7 @@ use crate::exit;
 use crate::report::json::RunReport;
 use crate::report::{terminal, validity};
 
-/// Minimum number of unusable runs before the command may give up.
+/// Minimum number of unusable runs before the command may stop without measuring a noise floor.
 const MISSED_MIN: usize = 2;
 
 /// Arguments of `ringlog bench noise`.

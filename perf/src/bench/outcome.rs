@@ -18,7 +18,8 @@ use crate::report::validity::{is_steal_excessive, was_mostly_idle};
 /// A thread that works for this share of the time has no headroom for bursts, so requests queue in the generator.
 const SATURATED_SHARE: f64 = 0.9;
 
-/// Sets the sections on the generator's threads and the consumer groups, and adds the reasons for a partial result.
+/// Fills in the report's sections on generator threads and consumer groups, and the reasons why the result is
+/// partial.
 pub(super) fn fill(report: &mut RunReport, outcome: &Outcome, plan: &Plan) {
     let threads = outcome.threads.iter().map(|thread| GeneratorThread {
         worker: thread.worker as u32,
@@ -39,7 +40,8 @@ pub(super) fn fill(report: &mut RunReport, outcome: &Outcome, plan: &Plan) {
     }
 }
 
-/// Whether any generator thread is saturated. Threads share no work, so one is enough to limit the load.
+/// Returns whether any generator thread is saturated. Threads share no work, so a single saturated thread limits the
+/// load.
 fn is_saturated(outcome: &Outcome) -> bool {
     outcome.threads.iter().any(|thread| thread.busy_share >= SATURATED_SHARE)
 }
@@ -143,7 +145,8 @@ pub(super) fn failover(outcome: &Outcome, killed: Option<KilledBroker>) -> Optio
 pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterference>) -> Validity {
     let counts = outcome.measured.counts;
     let late_share = if counts.sends == 0 { 0.0 } else { counts.late_sends as f64 / counts.sends as f64 };
-    // A generator that stalls until the window ends has no late sends within it.
+    // Also count records that were never sent, because a generator that stalls until the measurement ends records no
+    // late sends.
     let late_share = late_share.max(outcome.records_missed as f64 / outcome.records_planned.max(1) as f64);
     let open = plan.pace.is_open() && plan.mode.produces();
     let failed = outcome.unanswered + outcome.errors.iter().map(|(_, records)| records).sum::<u64>();
@@ -183,7 +186,7 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         reasons.push(format!("{:.1} % of the planned rate was acknowledged: {why}", achieved_share * 100.0));
     }
     let idle = if plan.mode.produces() { counts.records_in == 0 } else { counts.records_out == 0 };
-    // With fewer producers than workers, the last workers only consume.
+    // Skip workers that have no producer. With fewer producers than workers, the last workers only consume.
     if idle && !outcome.interrupted && outcome.result.slice.index < plan.producers.max(1) {
         reasons.push(
             "the broker stalled: no records were acknowledged or read during the measurement".to_string(),
@@ -227,7 +230,8 @@ mod tests {
 
     const MS: u64 = 1_000_000;
 
-    /// Measures from 2 s to 7 s. Each request has ten records, and is due and acknowledged at the given milliseconds.
+    /// Simulates a measurement from 2 s to 7 s. Each request has ten records, is due at a time in `due_ms`, and is
+    /// acknowledged at the time that `acknowledged_ms` returns.
     fn simulated(due_ms: impl Iterator<Item = u64>, acknowledged_ms: fn(u64) -> u64) -> (Outcome, Plan) {
         let options = LoadOptions { rate: Some(100.0), ..LoadOptions::default() };
         let plan = settle(&options, &LoadOptions::default(), "t".to_owned()).plan;
@@ -244,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn records_in_flight_at_either_edge_do_not_miss_the_rate() {
+    fn records_in_flight_at_the_start_or_end_do_not_count_as_a_missed_rate() {
         let regular = || (2_000..7_000).step_by(100);
         for (outcome, plan) in [
             simulated(regular().chain([6_980, 6_990]), |ms| ms + 40),
@@ -257,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_growing_backlog_or_a_final_stall_misses_the_rate() {
+    fn a_growing_backlog_or_a_final_stall_counts_as_a_missed_rate() {
         let brokers: [fn(u64) -> u64; 4] = [
             |ms| ms + ms / 70,
             |ms| ms + ms / 50 + 500,
@@ -272,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn late_sends_do_not_account_for_failed_records() {
+    fn a_rate_missed_through_failed_records_is_not_blamed_on_late_sends() {
         let (mut outcome, plan) = simulated((2_000..7_000).step_by(100), |ms| ms + 5);
         (outcome.measured.counts.records_in, outcome.measured.counts.late_sends) = (400, 12);
         assert!(validity(&outcome, &plan, None).reasons[1].ends_with("the late sends may account for this"));
@@ -282,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn unchecked_records_invalidate_a_finished_run_but_not_a_single_worker() {
+    fn unchecked_records_invalidate_a_whole_run_but_not_one_workers_result() {
         let plan = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
         for (unchecked, all_slices, valid) in [(0, true, true), (7, true, false), (7, false, true)] {
             let mut outcome = Outcome { all_slices, interrupted: false, ..PartialRun::new(&plan).outcome() };

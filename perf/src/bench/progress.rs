@@ -33,7 +33,7 @@ pub(super) struct PhaseDisplay {
     /// `None` when standard error is not a terminal.
     bar: Option<ProgressLine>,
     phase_counts: Counts,
-    /// The time since the last output, which `counts` and `response` cover.
+    /// The time since progress was last displayed. `counts` and `response` cover this period.
     pending: Duration,
     counts: Counts,
     response: Histogram<u64>,

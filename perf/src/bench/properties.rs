@@ -23,7 +23,7 @@ pub(super) struct ClientProperty {
     names: &'static [&'static str],
     pub(super) option: &'static str,
     expected: &'static str,
-    /// Returns `None` for an invalid value.
+    /// Sets the load option from the property's value. Returns `None` if the value is invalid.
     set: fn(&mut LoadOptions, &str) -> Option<()>,
 }
 
@@ -83,13 +83,14 @@ const CONSUMER: &[ClientProperty] = &[
     property(&["auto.commit.interval.ms"], "commit-interval", MILLISECONDS, |o, v| {
         set(&mut o.commit_interval, millis(v))
     }),
-    // Without automatic commits, the application decides when to commit, so the workload's interval stays.
+    // If automatic commits are disabled, the application decides when to commit, so keep the workload's commit
+    // interval.
     property(&["enable.auto.commit"], "commit-interval", BOOLEAN, |o, v| {
         let enabled: bool = v.parse().ok()?;
         o.commit_interval = enabled.then(|| o.commit_interval.unwrap_or(AUTO_COMMIT_INTERVAL));
         Some(())
     }),
-    // Redpanda's fork of OMB uses this to space manual commits. A negative value means no delay.
+    // Redpanda's fork of OMB uses this property as the time between manual commits. A negative value means no delay.
     property(&["offsetCommitLingerMs"], "commit-interval", MILLISECONDS, |o, v| {
         let millis = u64::try_from(v.parse::<i64>().ok()?).unwrap_or(0);
         o.commit_interval.get_or_insert(DurationArg(Duration::from_millis(millis)));
@@ -124,10 +125,10 @@ pub(super) fn find(name: &str) -> Option<&'static ClientProperty> {
     Client::Producer.find(name).or(Client::Consumer.find(name))
 }
 
-/// Applies the last value of each property of `client`.
+/// Applies the properties in `given` that belong to `client`. If a property is repeated, its last value wins.
 ///
 /// # Errors
-/// An invalid value. It is not quoted, because a stray line continuation can join a secret to it.
+/// If a value is invalid. The message omits the value, because a stray line continuation can append a secret to it.
 pub(super) fn apply(
     options: &mut LoadOptions,
     client: Client,

@@ -156,7 +156,7 @@ impl RecordSizes {
         Sizes { min: min as usize, max: max as usize }
     }
 
-    /// The weighted classes; empty for a single size or range.
+    /// Returns each size range with its weight. Empty if there is only one size or range.
     #[must_use]
     pub fn weights(&self) -> Vec<WeightedSize> {
         let class = |&(range, weight): &(SizeRange, f64)| WeightedSize {
@@ -356,7 +356,8 @@ impl fmt::Display for CodecArg {
 
 impl fmt::Display for DurationArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The text must parse again, and `Debug` uses other units for zero and below a millisecond.
+        // Format zero and sub-millisecond times by hand, because `Debug` uses other units for them and the text must
+        // be parseable again.
         match self.0.as_nanos() {
             0 => f.write_str("0s"),
             nanos @ 1..1_000_000 => write!(f, "{}us", nanos as f64 / 1e3),

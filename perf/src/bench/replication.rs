@@ -1,8 +1,8 @@
 //! Measures the cost of replication by running the same load on the same brokers with one replica.
 //!
 //! One baseline run of half the duration precedes the main run and another follows it, so that drift in the machine's
-//! speed is not mistaken for replication cost. Killing a broker changes the cluster, so in that case only the first
-//! baseline is used, and only the part of the main run before the kill.
+//! speed is not mistaken for replication cost. If a broker is killed, the cluster changes, so only the first baseline
+//! is compared with the part of the main run before the kill.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ impl SingleReplicaBaseline {
             terminal::note("note    the cost of replication is not measured with --rate-of-max; use --rate");
             return None;
         }
-        // A rate plan runs at full length, because its first half would be a different load.
+        // Do not halve the duration of a rate plan, because its first half alone would be a different load.
         let halves = if plan.stages.is_empty() { 2 } else { 1 };
         let knobs = LoadOptions {
             replication_factor: Some(1),

@@ -138,7 +138,7 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
     let mut p = OptionResolver { flags, file, settings: Vec::new() };
     let nodes = p.maybe("nodes", |k| &k.nodes).unwrap_or(1);
     let kill_one = p.maybe("kill-one", |k| &k.kill_one).unwrap_or(false);
-    // Recorded for the report; the session makes the connections.
+    // Only record the setting for the report. `BenchSession` sets up TLS itself.
     p.maybe("tls", |k| &k.tls);
     let mut plan = base_plan(&mut p, topic);
     plan.idempotence = idempotence(&mut p, &plan, nodes);
@@ -270,7 +270,8 @@ fn warm_rule(p: &mut OptionResolver<'_>) -> Option<WarmRule> {
     })
 }
 
-/// As in Java's producer, conflicting `acks` or `depth` settings disable the default instead of failing.
+/// Resolves whether producers are idempotent. As in Java's producer, a conflicting `acks` or `depth` turns default
+/// idempotence off instead of causing an error.
 fn idempotence(p: &mut OptionResolver<'_>, plan: &Plan, nodes: usize) -> bool {
     let preferred =
         p.flags.prefer_idempotence || p.file.prefer_idempotence || nodes > 1 || plan.transaction.is_some();
@@ -279,7 +280,8 @@ fn idempotence(p: &mut OptionResolver<'_>, plan: &Plan, nodes: usize) -> bool {
 }
 
 fn membership(p: &mut OptionResolver<'_>, mode: Mode) -> Option<Membership> {
-    // A workload with groups can still run with `--mode produce`.
+    // Ignore the workload's group protocol in the other modes, so that such a workload can still run with `--mode
+    // produce`.
     if mode != Mode::Both && p.flags.group_protocol.is_none() {
         return None;
     }
@@ -352,7 +354,7 @@ fn topic_configs(p: &mut OptionResolver<'_>) -> Vec<(String, String)> {
         p.note("topic-config", pair, Origin::Flag);
         configs.push((pair.name.clone(), pair.value.clone()));
     }
-    // Only the effective option is recorded, because the two flags conflict on a command line.
+    // Record only one of `--promise` and `--relaxed`, because a command line cannot have both.
     let relaxed = if flags.promise.is_some() { None } else { p.maybe("relaxed", |k| &k.relaxed) };
     let messages =
         relaxed.or_else(|| p.maybe("promise", |k| &k.promise).map(TopicDurability::flush_messages));
@@ -521,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn promise_sets_flush_messages_and_flags_take_precedence() {
+    fn the_promise_option_sets_flush_messages_and_flags_override_the_workload() {
         let messages = |flags: &str, file: &str| {
             let mut configs = settle(&knobs(flags), &knobs(file), String::new()).plan.topic_configs;
             configs.retain(|(name, _)| name == "flush.messages");
@@ -534,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_rate_uses_the_weighted_mean_size() {
+    fn a_rate_in_megabytes_uses_the_weighted_mean_record_size() {
         let plan =
             settle(&knobs("mb-rate = 1\nrecord-size = '100:9,1100:1'"), &knobs(""), String::new()).plan;
         assert!(matches!(plan.pace, Pace::Open { records_per_s: 5_000.0, .. }), "{:?}", plan.pace);

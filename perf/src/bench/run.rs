@@ -37,7 +37,8 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) ->
     session.start(&settled)?;
     session.header(&settled);
     let out = session.out().to_path_buf();
-    // The effect of a fault would be reported as a cost of replication.
+    // Skip the single-replica baseline if `--at` injects faults, because their effect would be reported as a cost of
+    // replication.
     let mut turns = SingleReplicaBaseline::beside(&settled, &args.knobs).filter(|_| args.commands.is_empty());
     turns.as_mut().map_or(Ok(()), |turns| turns.take(&mut session))?;
     let slos = settled.slos.clone();
@@ -52,7 +53,7 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) ->
             }
             turns.compare(&mut run);
         }
-        // A limit may name a figure that was just added.
+        // Evaluate the SLOs again, because they may refer to metrics that were just added to the report.
         run.document.slo = slo::judge(&slos, &run, &outcome);
         Ok((run, outcome))
     });
@@ -80,11 +81,11 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) ->
     Ok(code)
 }
 
-/// The exit code of a finished run. A failed data check takes precedence, followed by a failure of the load. A late generator
-/// takes precedence over a violated limit, which it may have caused.
+/// Returns the exit code of a finished run. A failed data check takes precedence, followed by a failure of the load.
+/// Late sends by the generator take precedence over a violated SLO, because they may have caused the violation.
 pub(super) fn exit_code(report: &RunReport, outcome: &Outcome) -> u8 {
     let verdict = report.verdict.exit_code();
-    // A single worker leaves the limits that it cannot measure to `report merge`.
+    // A single worker ignores SLOs that it cannot measure alone. `report merge` evaluates them later.
     let broken = report.slo.iter().any(|slo| !slo.held && (outcome.all_slices || slo.value.is_some()));
     let is_late = verdict == exit::INVALID && validity::generator_was_late(report);
     match &outcome.failure {

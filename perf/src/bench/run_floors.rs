@@ -20,7 +20,7 @@ use crate::report::data::{Floors, FloorsSource, GENERATOR_SHARE_MAX};
 use crate::report::floors::rounded;
 use crate::report::json::RunReport;
 
-/// Number of passes over the floors: one before the run and one after it.
+/// How often the hardware limits are measured: once before the run and once after it.
 const PASSES: u64 = 2;
 
 /// Warm-up before measuring the generator's maximum throughput.
@@ -29,7 +29,7 @@ const CEILING_WARM_UP: Duration = Duration::from_millis(500);
 /// Duration of the measurement of the generator's maximum throughput.
 const CEILING_WINDOW: Duration = Duration::from_secs(2);
 
-/// Time for the broker to finish its background work before the second pass.
+/// Time for the broker to finish its background work before the hardware limits are measured after the run.
 const SETTLE: Duration = Duration::from_secs(2);
 
 /// The source of the hardware limits that `--floors` selects.
@@ -61,7 +61,7 @@ pub(super) fn null_options(plan: &Plan, cores: Cores) -> Options {
 }
 
 impl RunFloors {
-    /// Runs the first pass and measures the generator's maximum throughput, before the broker starts.
+    /// Measures the hardware limits and the generator's maximum throughput, before the broker starts.
     pub(super) fn before(args: &BenchArgs, plan: &Plan, broker_cpus: &[usize]) -> anyhow::Result<RunFloors> {
         let Some(from) = &args.floors else { return Ok(RunFloors::Nothing) };
         if let Some(file) = from {
@@ -87,7 +87,8 @@ impl RunFloors {
         Ok(RunFloors::Measured { session, ceiling_mb_per_s })
     }
 
-    /// Runs the second pass while the broker is idle, and adds the results of both passes to the report.
+    /// Measures the hardware limits again while the broker is idle, and adds the results from before and after the
+    /// run to the report.
     pub(super) fn after(self, args: &BenchArgs, report: &mut RunReport) -> anyhow::Result<()> {
         let floors = match self {
             RunFloors::Nothing => return Ok(()),

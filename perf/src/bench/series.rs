@@ -30,8 +30,8 @@ impl Series {
         Ok(Series { watch: DiskIdleMonitor::new(data, DIRTY_MAX, quiet_max.0), runs: 0 })
     }
 
-    /// Runs the session's load once and writes the report to a subdirectory of the session's directory. `word` is
-    /// printed before the results. Returns the report and the run's exit code.
+    /// Runs the session's load once and writes the report to a subdirectory of the session's directory. `word` is a
+    /// label that is printed after the run's number. Returns the report and the run's exit code.
     pub(super) fn run(
         &mut self,
         session: &mut BenchSession,

@@ -39,7 +39,7 @@ const PAYLOAD_FILE_BYTES_MAX: u64 = 64 << 20;
 /// A benchmark command, from setup to cleanup.
 #[derive(Debug)]
 pub(super) struct BenchSession {
-    /// The benchmark's arguments. Their `set` includes the workload's broker settings.
+    /// The benchmark's arguments. The workload's broker settings have been added to `args.set`.
     args: BenchArgs,
     file: LoadOptions,
     machine: MachineFingerprint,
@@ -84,7 +84,7 @@ impl BenchSession {
         let out = folder::create(args.out.as_deref(), &run_id)?;
         let folder_lock = folder::lock(&out)?;
         if args.out.is_some() {
-            // Checked before the load, so that a conflict does not cost the user a whole run.
+            // Check for conflicting files before the load starts, so that the user does not lose a whole run.
             Run::claim_files(&out).map_err(exit::UsageError::because)?;
         }
         let profiler = args.profile.then(|| Profiler::new(&out)).transpose()?;
@@ -110,14 +110,15 @@ impl BenchSession {
         })
     }
 
-    /// Opens a second session whose runs alternate with this one's, on the same CPUs and with the same metrics
-    /// endpoint.
+    /// Opens a second session that shares this session's CPUs and metrics endpoint. Runs of the two sessions
+    /// alternate.
     pub(super) fn open_alternate(&self, args: BenchArgs) -> anyhow::Result<BenchSession> {
         let session = BenchSession::open(&BenchArgs { metrics_listen: None, ..args })?;
         Ok(BenchSession { cpus: Rc::clone(&self.cpus), metrics: self.metrics.clone(), ..session })
     }
 
-    /// Resolves and validates one load, and claims its CPUs. `step` makes its topic name unique within the session.
+    /// Resolves and validates one load, and reserves CPUs for it. `step` makes its topic name unique within the
+    /// session.
     pub(super) fn settle(&self, knobs: &LoadOptions, step: Option<usize>) -> anyhow::Result<ResolvedLoad> {
         if step.is_some() && self.role.is_worker() {
             anyhow::bail!(exit::UsageError::new("--worker runs a single load; use --hosts for this command"));
@@ -128,7 +129,8 @@ impl BenchSession {
         let mut settled = settle(knobs, &self.file, topic);
         let plan = &mut settled.plan;
         if self.args.null {
-            // The null broker keeps only recent records and has no group coordinator.
+            // Disable the read-back, catch-up consumers and groups, because the null broker keeps only recent records
+            // and has no group coordinator.
             (plan.read_back, plan.catch_up) = (false, 0);
             if plan.membership.take().is_some() || plan.queue.take().is_some() {
                 terminal::note("note    consumers do not join groups or commit on the null broker");
@@ -165,11 +167,12 @@ impl BenchSession {
             plan.threads = self.cpus.auto_threads(&self.args, settled.nodes, plan.useful_threads());
         }
         let cpus = self.cpus.place(&self.args, settled.nodes, plan.threads).generator;
-        // With too few CPUs, the kernel balances the threads better than a fixed assignment.
+        // Leave the threads unpinned if there are too few CPUs, because the kernel then balances them better than a
+        // fixed assignment.
         plan.cpus = if cpus.len() == plan.threads { cpus } else { Vec::new() };
     }
 
-    /// The CPUs claimed for local brokers.
+    /// Returns the CPUs reserved for local brokers.
     pub(super) fn broker_cpus(&self, settled: &ResolvedLoad) -> Vec<usize> {
         if !self.args.brokers.is_empty() {
             return Vec::new();
@@ -221,8 +224,8 @@ impl BenchSession {
         &self.run_id
     }
 
-    /// Runs the load that `knobs` resolved to, writes its report and deletes the topics that it created. `name` selects a
-    /// subfolder for one of several runs. [`BenchSession::stop`] reports a failed deletion.
+    /// Runs the load `settled`, writes its report and deletes the topics that the load created. `name` selects a
+    /// subfolder for one of several runs. If the deletion fails, [`BenchSession::stop`] returns the error.
     pub(super) fn measure(
         &mut self,
         knobs: &LoadOptions,
@@ -249,11 +252,12 @@ impl BenchSession {
             run_id: &run_id,
             dir: &dir,
         };
-        // The report comes first, because cleanup can outlast the grace period between SIGTERM and SIGKILL.
+        // Write the report before cleaning up, because cleanup can outlast the grace period between SIGTERM and
+        // SIGKILL.
         let measured = load.run(target).and_then(|(run, outcome)| {
             measurement::save(&self.role, &run, &outcome, &dir).map(|()| (run, outcome))
         });
-        // The bootstrap broker may have failed during the run.
+        // Add all known brokers for the topic deletion, because the bootstrap broker may have failed during the run.
         if let Some(cluster) = measured.as_ref().ok().and_then(|(run, _)| run.document.remote.as_ref()) {
             settled.plan.brokers.extend(cluster.brokers.iter().map(|broker| broker.address.clone()));
         }
@@ -285,7 +289,7 @@ impl BenchSession {
 /// is only 1,024.
 fn raise_open_file_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    // A run that fits within the current limit still works.
+    // Ignore a failure, because the run may fit within the current limit.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
@@ -321,7 +325,7 @@ fn payload(file: &Path) -> anyhow::Result<Payload> {
     Ok(Payload::Bytes(std::fs::read(file).map_err(|e| refuse(e.to_string()))?.into()))
 }
 
-/// The measurement window of an earlier report.
+/// Reads the results of an earlier report, as the reference for the warm-up (`--warmup-like`).
 fn measured_before(file: &Path) -> anyhow::Result<WarmWindow> {
     let refuse = |what: String| exit::UsageError::new(format!("--warmup-like {}: {what}", file.display()));
     let text = std::fs::read_to_string(file).map_err(|e| refuse(e.to_string()))?;

@@ -94,7 +94,8 @@ impl SideOverrides {
         let matches = knobs_command().try_get_matches_from(std::iter::once("side".to_string()).chain(flags));
         let first = |e: clap::Error| e.to_string().lines().next().unwrap_or_default().replace("error: ", "");
         let matches = matches.map_err(|e| UsageError::new(first(e)))?;
-        // Next to `--topic-profile`, a flag is only a default, but a side's setting must apply to every topic.
+        // Topic profiles normally override flags. Remove the keys that this side sets from the profiles, so that its
+        // settings apply to every topic.
         let overrides = LoadOptions::from_arg_matches(&matches)?;
         args.knobs.topic_profile =
             args.knobs.topic_profile.into_iter().map(|profile| profile.without(&overrides)).collect();
@@ -112,7 +113,8 @@ impl SideOverrides {
                 "{what} applies only to local brokers, not to a broker that is already running"
             )));
         }
-        // A different binary may have different settings, so it validates them itself.
+        // Skip the validation if the broker is another binary, because that binary may support different settings and
+        // validates them itself.
         if !self.broker.is_empty() && args.broker_binary.is_none() {
             (known.check)(&self.broker).context("invalid broker setting").map_err(UsageError::because)?;
         }

@@ -23,7 +23,7 @@ const KEYS: &str = include_str!("../../tests/data/report_keys.txt");
 
 type HistogramOf = for<'a> fn(&'a Run, &'a Outcome) -> Option<&'a Histogram<u64>>;
 
-/// The distributions of a report whose samples are available, so that a limit can name any of their percentiles.
+/// The latency distributions whose histograms are available, so that an SLO can name any of their percentiles.
 const HISTOGRAMS: [(&str, HistogramOf); 10] = [
     ("produce.response_us", |run, _| run.latency.produce_response.as_ref()),
     ("produce.service_us", |run, _| run.latency.produce_service.as_ref()),
@@ -37,7 +37,8 @@ const HISTOGRAMS: [(&str, HistogramOf); 10] = [
     ("consumer_groups.lag_records", |_, outcome| Some(&outcome.groups.as_ref()?.lag)),
 ];
 
-/// The data check's fault counts. They are 0 if the check was incomplete, so a 0 then proves nothing.
+/// The counts of errors that the data check found. They are also 0 if the check was incomplete, so 0 does not prove
+/// that the data is intact.
 const FAULT_COUNTS: [&str; 4] = ["check.lost", "check.duplicate", "check.reordered", "check.corrupt"];
 
 /// The comparison between a metric and its limit.
@@ -141,8 +142,8 @@ impl Slo {
         document.pointer(&format!("/{}", self.key.replace('.', "/")))?.as_f64()
     }
 
-    /// Whether the true figure may be higher, because it depends on records that were never acknowledged or on a failover
-    /// that no record waited for.
+    /// Returns whether the metric's true value may be higher than `value`. That is so if it leaves out records that
+    /// were never acknowledged, or if it times a failover that no record waited for.
     fn is_lower_bound(&self, value: f64, outcome: &Outcome) -> bool {
         let failed = outcome.unanswered + outcome.errors.iter().map(|(_, records)| records).sum::<u64>();
         if self.key == "failover.pause_ms" {
@@ -151,7 +152,8 @@ impl Slo {
         let times_records = self.key.starts_with("produce.") || self.key.starts_with("end_to_end_us.");
         let tail_share =
             split_percentile(&self.key).map_or(0.0, |(_, percentile)| 1.0 - percentile.quantile());
-        // Ignore failures that amount to less than a tenth of the tail, because they barely move the percentile.
+        // Ignore failed records if there are fewer than a tenth as many as samples above the percentile, because they
+        // barely change it.
         times_records
             && Unit::of(&self.key) == Unit::Microseconds
             && failed as f64 > outcome.measured.counts.records_in as f64 * tail_share / 10.0
@@ -168,7 +170,7 @@ impl Slo {
             LimitOperator::AtLeast => value >= self.limit,
         };
         let is_lower_bound = |value| unrecovered_s.is_some() || self.is_lower_bound(value, outcome);
-        // A lower bound can violate a limit, but cannot show that it holds.
+        // A value that is only a lower bound can prove that an upper limit is violated, but not that it is met.
         let is_ceiling = matches!(self.order, LimitOperator::Below | LimitOperator::AtMost);
         let value = value.filter(|value| !(is_ceiling && holds(*value) && is_lower_bound(*value)));
         let (key, limit) = (self.key.clone(), self.text.clone());
@@ -243,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn unrecovered_fault_violates_a_shorter_recovery_limit_and_never_meets_one() {
+    fn an_unrecovered_fault_never_meets_a_recovery_time_limit() {
         let mut run = crate::report::sample_distributed::run(1);
         assert!(result("faults.recovery_s < 5s", &run).held);
         let faults = run.document.faults.as_mut().unwrap();
@@ -253,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_were_never_acknowledged_do_not_satisfy_a_limit() {
+    fn unacknowledged_records_keep_a_tail_latency_limit_from_being_met() {
         let plan = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
         let (run, mut outcome) = (sample::run(1), PartialRun::new(&plan).outcome());
         outcome.measured.counts.records_in = 1_000;
@@ -267,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn any_percentile_comes_from_the_histogram() {
+    fn a_limit_on_any_percentile_is_evaluated_from_the_histogram() {
         let run = sample::run(1);
         let histogram = run.latency.end_to_end.as_ref().unwrap();
         for (name, quantile) in [("p95", 0.95), ("p99.95", 0.9995), ("p9995", 0.9995)] {
@@ -278,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_was_not_assessed_does_not_hold() {
+    fn a_limit_on_a_metric_that_was_not_assessed_is_not_met() {
         let mut run = sample::run(1);
         run.document.check.verdict = CheckVerdict::NotChecked;
         for limit in ["check.lost <= 0", "end_to_end_us.p99.999999 < 10s", "transactions.commit_us.p95 < 10s"]

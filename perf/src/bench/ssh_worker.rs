@@ -38,7 +38,8 @@ pub(super) fn run() -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// Resolves the job as `--worker` would. The session holds the claim on the plan's CPUs.
+/// Resolves the job into a plan, as `--worker` would. The plan's CPUs stay reserved until the returned session is
+/// dropped.
 fn prepare(job: &Job, files: &mut MemoryFiles) -> anyhow::Result<(BenchSession, Plan)> {
     // A session needs a report folder, although only the coordinator writes a report.
     let out = tempfile::tempdir().context("cannot create a temporary directory")?;

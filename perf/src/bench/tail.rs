@@ -14,7 +14,8 @@ use crate::report::units;
 /// The number of slowest partitions to report. It is enough to show whether they share a broker or a topic.
 const SLOWEST_PARTITIONS: usize = 10;
 
-/// Replaces these sections. Commands stay on the timeline, because the load does not observe them.
+/// Replaces the report's sections on brokers, partitions, consumer lag and events. The events of `--at` commands are
+/// kept, because `outcome` does not contain them.
 pub(super) fn fill(report: &mut RunReport, outcome: &Outcome, plan: &Plan) {
     report.per_broker = brokers(outcome, plan);
     report.slowest_partitions = slowest_partitions(outcome);

@@ -36,7 +36,8 @@ pub(super) enum Target {
     Own { name: String, nodes: Vec<Node> },
     /// A null broker, for measuring the generator's maximum throughput.
     Null(NullBroker),
-    /// `--brokers`, with `--broker-pid`, `--broker-name` and `--broker-flushes`.
+    /// External brokers given with `--brokers`. The fields come from `--broker-pid`, `--broker-name` and
+    /// `--broker-flushes`.
     Foreign { pids: BTreeSet<u32>, name: Option<String>, flushes: bool },
 }
 
@@ -82,7 +83,8 @@ impl Drop for DataDir {
 }
 
 impl Target {
-    /// Starts local brokers, which share `cpus` or are unpinned if it is empty. `run_id` names data that is kept.
+    /// Starts the local brokers on `cpus`, or unpinned if `cpus` is empty. With `--keep-data`, their data directories
+    /// are named after `run_id`.
     pub(super) fn start(
         args: &BenchArgs,
         settled: &ResolvedLoad,
@@ -127,7 +129,7 @@ impl Target {
         // their data directories.
         let (mut places, mut starting) = (Vec::new(), Vec::new());
         for ((id, cpu), more) in (1..).zip(start_cpus).zip(cluster::settings(*nodes)?) {
-            // The first broker's names have no suffix, as with a single broker.
+            // The first broker's file names have no suffix, so they are the same as in a run with a single broker.
             let number = if id == 1 { String::new() } else { format!("-{id}") };
             let data = parents
                 .iter()
@@ -291,7 +293,7 @@ impl Target {
         match Client::connect_any(&plan.brokers, &plan.access)
             .and_then(|mut client| provision::delete(&mut client, &plan.topic_names()))
         {
-            // A local broker's data is deleted anyway.
+            // Ignore the error for a local broker, because its data is deleted anyway.
             Err(e) if matches!(self, Target::Foreign { .. }) => Err(e).with_context(left),
             _ => Ok(()),
         }

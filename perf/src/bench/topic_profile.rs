@@ -21,7 +21,7 @@ pub struct TopicProfileArg {
     pub weight: Option<f64>,
     /// The relative record rate of each partition.
     pub partition_weights: Option<Vec<f64>>,
-    /// The topic's own producers.
+    /// The number of producers that write only to this topic.
     pub producers: Option<usize>,
     /// The sizes of values.
     pub record_size: Option<RecordSizes>,
@@ -71,7 +71,8 @@ impl TopicProfileArg {
     }
 }
 
-/// Gives the plan one topic per profile, and updates its totals and bounds.
+/// Gives the plan one topic per profile, and updates the plan's topic, partition and producer counts and its record
+/// size range.
 pub(super) fn apply(args: &[TopicProfileArg], plan: &mut Plan) {
     if args.is_empty() {
         return;
@@ -139,7 +140,7 @@ impl Display for TopicProfileArg {
         pair(f, "record-size", self.record_size.as_ref())?;
         pair(f, "batch-records", self.batch_records.as_ref())?;
         pair(f, "compression", self.compression)?;
-        // A percentage would not always parse back to the same number.
+        // Print a plain fraction, because a percentage would not always parse back to the same number.
         pair(f, "random-share", self.random_share.map(|share| share.0))
     }
 }

@@ -87,7 +87,8 @@ impl LocalObserver {
     pub(super) fn window_ended(&mut self, target: &Target) {
         self.read_kernel_counters(target);
         let Some(samplers) = self.samplers.take() else { return };
-        // Read the backlogs first, because an idle broker starts to copy its backlog at once.
+        // Read the journal backlogs first, because a broker starts to copy its backlog to segments as soon as it is
+        // idle.
         let backlogs = target.backlogs().into_iter().zip(samplers.backlogs_at_start);
         self.backlog = JournalBacklog::total(backlogs.filter_map(|(end, start)| Some(end?.since(start?))));
         self.stages = samplers.metrics_at_start.and_then(|start| target.metrics()?.since(&start).ok());

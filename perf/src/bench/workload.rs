@@ -76,7 +76,8 @@ pub(super) fn print(args: &WorkloadsArgs) -> anyhow::Result<()> {
 pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     let mut file = read_any_format(args)?;
     let flags = &args.knobs;
-    // Leaders in a running cluster can change at any time, and only idempotent producers retry.
+    // Prefer idempotent producers on an external cluster, because its leaders can change at any time and only
+    // idempotent producers retry.
     file.prefer_idempotence |= !args.brokers.is_empty();
     for note in client_config::merge(args, &mut file).map_err(UsageError::because)? {
         eprintln!("note    {note}");
@@ -114,7 +115,8 @@ fn adapt_topic_profiles(args: &BenchArgs, file: &mut LoadOptions) -> Result<(), 
     if flags.topics.or(file.topics).is_some_and(|topics| topics != count) {
         return Err(UsageError::new("each topic profile is one topic; remove --topics or the key topics"));
     }
-    // A captured workload has its source's replication factor, but must also run on a local broker.
+    // A workload captured from a cluster has that cluster's replication factor, which may exceed the number of local
+    // brokers.
     let nodes = i16::try_from(flags.nodes.or(file.nodes).unwrap_or(1)).unwrap_or(i16::MAX);
     if args.brokers.is_empty() && flags.replication_factor.is_none() && file.replication_factor > Some(nodes)
     {

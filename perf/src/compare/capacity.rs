@@ -17,7 +17,8 @@ use crate::report::{Run, identity, units};
 
 /// The maximum number of rates over all systems. Their histograms are held in memory.
 const POINTS_MAX: usize = 1_024;
-/// Searches never test exactly the same rates, so a system's nearest rate stands in if it is this close.
+/// A system's nearest tested rate is used in place of a given rate if it differs by at most this fraction. Searches
+/// on different systems never test exactly the same rates.
 pub const NEAREST_RATE_SHARE: f64 = 0.1;
 
 /// The directory of a search or curve.
@@ -55,7 +56,7 @@ pub struct SystemCapacity {
     pub path: String,
     /// The broker's product, build and address.
     pub target: String,
-    /// Caveats, and what is missing.
+    /// Caveats about the system's results, and notes on missing data.
     pub notes: Vec<String>,
     /// The contents of the system's `curve.json`.
     #[serde(flatten)]
@@ -63,7 +64,7 @@ pub struct SystemCapacity {
     /// The histograms of each point; empty if its run cannot be read.
     #[serde(skip)]
     pub samples: Vec<LatencySet>,
-    /// One of the system's runs with its rate removed, which describes the load and the cluster.
+    /// One of the system's runs, with the rate removed. It is used to describe the load and the cluster.
     #[serde(skip)]
     setup: Option<Run>,
 }
@@ -103,7 +104,7 @@ impl CapacityDocument {
         self.systems.iter().any(|system| system.sweep.data_check_failed())
     }
 
-    /// The percentile of summaries and tables.
+    /// Returns the percentile that summaries and tables show.
     pub fn main_percentile(&self) -> Percentile {
         CurveDocument::main_percentile(&self.systems.iter().map(|system| &system.sweep).collect::<Vec<_>>())
     }
@@ -164,7 +165,8 @@ impl SystemCapacity {
         self.sweep.points.iter().position(|point| std::ptr::eq(point, best))
     }
 
-    /// The index of the point nearest to `rate`, within [`NEAREST_RATE_SHARE`]. Of a repeated rate, the last run counts.
+    /// Returns the index of the point nearest to `rate`, within [`NEAREST_RATE_SHARE`]. If that rate was tested
+    /// several times, the last run is used.
     pub fn nearest(&self, rate: f64) -> Option<usize> {
         let distances = self.sweep.points.iter().map(|point| (point.records_per_s - rate).abs()).enumerate();
         let (index, distance) = distances.rev().min_by(|a, b| a.1.total_cmp(&b.1))?;
@@ -232,13 +234,14 @@ fn cpu_note(sweep: &CurveDocument, report: &RunReport) -> Option<&'static str> {
         .then_some("broker CPU covers only one broker of the cluster; list all of them in --broker-pid")
 }
 
-/// A property in which comparable systems agree; `None` if it is unknown.
+/// Returns a property that must be equal for systems to be comparable, or `None` if it is unknown.
 type Property = fn(&SystemCapacity) -> Option<String>;
 
 fn warnings(systems: &[SystemCapacity]) -> Vec<String> {
     let runs: Vec<&Run> = systems.iter().filter_map(|system| system.setup.as_ref()).collect();
     let Mismatches { blocking, tolerated } = comparability::mismatches(&runs);
-    // Durability is compared below, where it is also known for a system without runs.
+    // Leave out the durability mismatch here. It is checked below from `curve.json`, which also works for a system
+    // without readable runs.
     let durability = comparability::unlike_durability(&runs);
     let mismatches =
         blocking.into_iter().chain(tolerated).filter(|phrase| Some(phrase) != durability.as_ref());

@@ -15,12 +15,12 @@ const NEW_EACH_RUN: [&str; 4] = ["load.topic", "load.brokers", "listeners", "ben
 /// Maximum number of distinct values to list per setting.
 const VALUES_SHOWN_MAX: usize = 4;
 
-/// Present if an OpenMessaging workload ran with its own topics and subscriptions.
+/// The setting that a report has if an OpenMessaging workload ran with its own topics and subscriptions.
 const OMB_REVISION: &str = "load.omb-revision";
 const OMB_WARNING: &str = "these runs translated their OpenMessaging workload differently (setting load.omb-revision); \
     earlier releases used Poisson arrivals or one combined topic, so repeat the older runs";
 
-/// Settings that shape the load but are not in `report.load`, with the value that their absence implies.
+/// Settings that affect the load but are not in `report.load`, each with the value to assume if a report lacks it.
 const LOAD_SETTINGS: [(&str, &str); 7] = [
     ("group-protocol", "none"),
     ("commit-interval", "none"),
@@ -34,7 +34,7 @@ const LOAD_SETTINGS: [(&str, &str); 7] = [
 /// A report has this load field only with topic profiles.
 const TOTAL_PARTITIONS: &str = "total_partitions";
 
-/// Present if the producers had a buffer and a sticky partitioner.
+/// The setting that a report has if its producers used a buffer and a sticky partitioner.
 const BUFFER_MEMORY: &str = "load.buffer-memory";
 const PARTITIONER_WARNING: &str = "the producers' partitioner and buffering differ (earlier releases changed partition with \
     every batch and had no buffer), which affects latency on a cluster, so repeat the older runs";
@@ -55,8 +55,8 @@ impl Mismatches {
     }
 }
 
-/// Finds the mismatches among runs. Those that an upgrade of Ringlog can introduce between two runs of the same command are
-/// tolerated, so that a saved baseline stays usable.
+/// Finds the differences that keep runs from being comparable. A difference that a Ringlog upgrade can cause between
+/// two runs of the same command is only a warning, so that saved baselines stay usable.
 pub fn mismatches(runs: &[&Run]) -> Mismatches {
     let reports = || runs.iter().map(|run| &run.document);
     let mut found = Mismatches::default();
@@ -83,7 +83,8 @@ pub fn mismatches(runs: &[&Run]) -> Mismatches {
             .any(|setting| setting.name == "load.idempotence" && setting.origin == Origin::Default)
     });
     for (name, values) in differing_fields(&reports().map(load_fields).collect::<Vec<_>>()) {
-        // Without topic profiles, the total only repeats a difference in topics or partitions.
+        // Without topic profiles, the total partition count differs only if the topic or partition count does, and
+        // that is already reported.
         if name == TOTAL_PARTITIONS && reports().all(|report| report.load.total_partitions.is_none()) {
             continue;
         }
@@ -144,7 +145,7 @@ pub(super) fn series_key(report: &RunReport) -> BTreeMap<String, String> {
     key
 }
 
-/// The size of the generator and of the cluster, as far as the report has them.
+/// Returns the sizes of the load generator and of the cluster by name, omitting those that the report lacks.
 pub(super) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     let (local, remote) = (report.cluster.as_ref(), report.remote.as_ref());
     let replicas = remote
@@ -161,7 +162,7 @@ pub(super) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     ];
     let mut fields: BTreeMap<_, _> =
         counts.iter().filter_map(|(name, count)| Some((name.to_string(), (*count)?.to_string()))).collect();
-    // Reports that do not name the backend of a Ringlog broker predate the epoll backend.
+    // A report that does not name a Ringlog broker's I/O backend predates the epoll backend, so assume io_uring.
     let remote_brokers = || remote.iter().flat_map(|cluster| &cluster.brokers);
     if report.broker.buffers != BufferMode::Unknown || remote_brokers().any(|broker| broker.machine.is_some())
     {
@@ -188,14 +189,14 @@ fn differing_fields(runs: &[BTreeMap<String, String>]) -> Vec<(&str, String)> {
     names.into_iter().filter_map(values).collect()
 }
 
-/// The load's settings by name. Runs have the same load if only their seeds differ, or if each used the same share of its
-/// own measured maximum.
+/// Returns the load's settings by name, for comparing loads. Loads count as equal if only their seeds differ, or if
+/// each ran at the same fraction of its own measured maximum rate.
 fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
     let setting = |(name, absent): (&str, &str)| {
         (name.to_string(), report.setting(&format!("load.{name}")).unwrap_or(absent).to_string())
     };
     let mut out = BTreeMap::from(LOAD_SETTINGS.map(setting));
-    // A workload can have a thousand profiles, which are too long to list.
+    // Compare topic profiles by checksum, because a workload can have a thousand of them.
     let profiles = report.settings.iter().filter(|setting| setting.name == "load.topic-profile");
     let checksum = profiles
         .fold(None, |crc, setting| Some(crc32c::crc32c_append(crc.unwrap_or(0), setting.value.as_bytes())));
@@ -203,7 +204,7 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
         "topic profiles".to_string(),
         checksum.map_or("none".to_string(), |crc| format!("checksum {crc:08x}")),
     );
-    // `record_bytes` is only the mean.
+    // Also compare the weighted record sizes, because `record_bytes` is only their mean.
     let weights = report.setting("load.record-size").filter(|sizes| sizes.contains([',', ':']));
     out.insert("record size weights".to_string(), weights.unwrap_or("none").to_string());
     out.insert("share_of_max".to_string(), "none".to_string());
@@ -299,7 +300,7 @@ pub fn differences(a: &[Run], b: &[Run]) -> Vec<Difference> {
         .collect()
 }
 
-/// The values that one fact had in a side's runs.
+/// Formats the values that one setting or property had in a side's runs.
 pub(super) fn list_values(values: Option<&BTreeSet<String>>) -> String {
     let Some(values) = values else { return "not set".to_string() };
     let more = (values.len() > VALUES_SHOWN_MAX).then_some("…");
@@ -368,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_without_topic_profiles_has_a_partition_total() {
+    fn partition_totals_are_compared_even_if_one_run_has_no_topic_profiles() {
         let [plain, wider, profiled] = [(3, None), (4, None), (3, Some(5))].map(|(partitions, total)| {
             let mut run = sample::run(7);
             let load = &mut run.document.load;
@@ -395,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn another_partitioner_only_warns_and_only_where_it_matters() {
+    fn a_different_partitioner_warns_only_for_keyless_open_loops_on_several_brokers() {
         let (open, closed) = (Arrivals::Fixed { records_per_s: 100.0 }, Arrivals::Closed { depth: 1 });
         for (brokers, keys, arrivals, warns) in
             [(3, 0, open, true), (1, 0, open, false), (3, 9, open, false), (3, 0, closed, false)]
@@ -413,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn the_omb_correction_warns_instead_of_blocking() {
+    fn a_different_omb_translation_revision_warns_instead_of_blocking() {
         let mut new = run_with(OMB_REVISION, "2");
         new.document.load.topics = 100;
         let found = mismatches(&[&sample::run(7), &new]);
@@ -434,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clients_disk_does_not_matter_to_remote_runs() {
+    fn the_client_machines_disk_is_ignored_when_comparing_remote_runs() {
         let mut first = sample::run(7);
         (first.document.remote, first.document.broker.pid) = (Some(RemoteCluster::default()), None);
         for (more_cores, comparable) in [(0, true), (1, false)] {

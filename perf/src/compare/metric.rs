@@ -114,7 +114,7 @@ impl LatencyMetric {
         format!("{}_{}", self.prefix, self.percentile.key())
     }
 
-    /// Whether `report.json` has it, so that no histogram is needed.
+    /// Returns whether `report.json` contains this percentile, so that no histogram is needed.
     pub(super) fn is_stored(self) -> bool {
         STANDARD_PERCENTILES.map(Percentile::from).contains(&self.percentile)
     }
@@ -123,7 +123,8 @@ impl LatencyMetric {
         self.percentile.us(latency.of(self.kind)?)
     }
 
-    /// The next higher or equal percentile in [`METRICS`], for which noise floors are saved.
+    /// Returns the metric whose noise floor applies to this percentile. It is the next higher or equal percentile in
+    /// [`METRICS`], because only those have saved noise floors.
     pub(super) fn noise_metric(self) -> Option<&'static str> {
         let covers = |other: LatencyMetric| other.kind == self.kind && other.percentile >= self.percentile;
         METRICS.iter().map(|(name, _)| *name).find(|name| LatencyMetric::parse(name).is_some_and(covers))
@@ -141,7 +142,7 @@ impl LatencyMetric {
     }
 }
 
-/// The names as documents spell them: `produce_p999` for `produce_p99.9`.
+/// Converts metric names to the spelling used in JSON output, such as `produce_p999` for `produce_p99.9`.
 pub(super) fn canonical(names: &[String]) -> Vec<String> {
     names
         .iter()

@@ -120,10 +120,11 @@ pub fn answer(
     ))
 }
 
-/// Compares any number of sources. Those with enough comparable runs are also tested against the first.
+/// Compares any number of sources. Each source with enough comparable runs is also tested for a significant
+/// difference from the first source.
 ///
 /// # Errors
-/// An unknown metric, or a noise file that cannot be read.
+/// If a metric is unknown, or a noise file cannot be read.
 pub fn compare_sources(
     sources: &[Source],
     stores: &[PathBuf],

@@ -205,8 +205,8 @@ impl NoiseFile {
     }
 }
 
-/// Selects the noise floors for a run. If its workload has none, uses each metric's largest floor among loads of the
-/// same shape, or failing that among all loads.
+/// Selects the noise floors for a run. If none were measured for its workload, each metric gets its largest noise
+/// floor among loads of the same kind (open or closed loop), or else among all loads.
 pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
     let (workload, durability) = (&document.workload, &document.durability.label);
     let Some(file) = file.filter(|file| !file.entries.is_empty()) else {
@@ -216,7 +216,8 @@ pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
         };
     };
     let entry = |label: &str| file.entries.iter().find(|e| e.workload == *workload && e.durability == label);
-    // A floor may have been saved by a release that did not read a remote cluster's flush settings.
+    // Also look for a noise floor with unknown durability, because earlier releases did not read a remote cluster's
+    // flush settings.
     let unknown =
         document.remote.as_ref().map(|_| DurabilityMode::Unknown { acks: document.load.acks }.label());
     if let Some(own) = entry(durability).or_else(|| entry(unknown.as_ref()?)) {
@@ -350,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn load_uses_the_noise_floor_of_loads_with_the_same_shape() {
+    fn a_load_uses_the_noise_floor_of_loads_with_the_same_loop_type() {
         let planned = sample::run(7).document;
         let mut saturated = planned.clone();
         saturated.load.arrivals = Arrivals::Closed { depth: 5 };

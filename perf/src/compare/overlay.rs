@@ -40,7 +40,7 @@ pub struct OverlayEntry {
     pub facts: SourceFacts,
     /// The source's latency summary for each operation, shown as a table row below that operation's chart.
     pub latency_us: BTreeMap<Operation, LatencySummary>,
-    /// The paired test against the baseline, if both have enough comparable runs.
+    /// The result of the significance test against the baseline, if both sources have enough comparable runs.
     pub finding: Option<Finding>,
     /// The result of the paired test, as a sentence.
     pub verdict: Option<String>,
@@ -52,7 +52,7 @@ pub fn source_id(index: usize) -> String {
     format!("{prefix}{}", char::from(b'A' + (index % 26) as u8))
 }
 
-/// The operations to draw, each with its curves and the indexes of their sources.
+/// Returns the latency curves to draw for each operation, each with the index of its source.
 pub fn charts(sources: &[Source]) -> BTreeMap<Operation, Vec<(usize, &Distribution)>> {
     let first = sources.iter().flat_map(|source| source.latency.keys()).min();
     // Fetch latency includes waiting for new records, so it is of interest only if a source measured nothing else.
@@ -71,7 +71,8 @@ pub fn charts(sources: &[Source]) -> BTreeMap<Operation, Vec<(usize, &Distributi
     charts
 }
 
-/// The sources' names without the directory that all unnamed sources share.
+/// Returns the sources' display names. Sources that are named after their paths lose the directory prefix that they
+/// all share.
 pub fn short_names(sources: &[Source]) -> Vec<&str> {
     let facts = || sources.iter().map(|source| &source.facts);
     let paths: Vec<&str> = facts()
@@ -128,7 +129,7 @@ impl OverlayDocument {
     /// Verdicts, warnings and the sources' notes. A note that several sources share appears once.
     pub fn notes(&self) -> Vec<String> {
         let mut shared: Vec<(&String, Vec<&str>)> = Vec::new();
-        // Imports come first, so that a long list of invalid runs cannot displace their notes.
+        // List the notes of imported sources first, so that they are not cut off by a long list of invalid runs.
         let (imports, native): (Vec<_>, Vec<_>) =
             self.sources.iter().partition(|entry| entry.facts.runs.is_none());
         for entry in imports.into_iter().chain(native) {

@@ -9,7 +9,7 @@ use crate::report::{identity, units};
 /// The headings of [`fact_cells`].
 pub const FACT_HEADINGS: [&str; 4] = ["broker", "workload", "data check", "records/s"];
 
-/// The main facts of a source.
+/// Returns the table cells for a source's broker, workload, data check and rate.
 pub fn fact_cells(facts: &SourceFacts) -> [String; 4] {
     let check = facts.data_check.map(|verdict| match verdict {
         CheckVerdict::Passed => "passed",
@@ -46,7 +46,7 @@ pub fn render(document: &OverlayDocument, format: TextFormat) -> String {
 fn latency_table(document: &OverlayDocument, operation: Operation, format: TextFormat) -> String {
     let row = |(index, entry): (usize, &OverlayEntry)| {
         let summary = entry.latency_us.get(&operation)?;
-        // Names would not fit into 80 columns.
+        // Plain text shows only each source's letter, because the names would not fit into 80 columns.
         let name = if format == TextFormat::Plain {
             entry.id.clone()
         } else {

@@ -15,9 +15,10 @@ pub const RUNS_MAX: usize = 1_000;
 pub struct RunSet {
     /// The path that the user gave.
     pub path: PathBuf,
-    /// The side's overrides, if its runs were made for a comparison.
+    /// The settings that this side overrides, if its runs were made for a comparison.
     pub label: Option<String>,
-    /// The runs; at least one. Their intervals are merged in [`RunSet::intervals`] and dropped here.
+    /// The runs, of which there is at least one. Each run's own `intervals` is empty, because they are merged into
+    /// [`RunSet::intervals`].
     pub runs: Vec<Run>,
     /// The directory of each run.
     pub dirs: Vec<PathBuf>,
@@ -67,7 +68,7 @@ pub fn folders(path: &Path) -> Result<Vec<PathBuf>, RunSetError> {
     for entry in std::fs::read_dir(path).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let dir = entry.path();
-        // A report is staged in a hidden directory while it is written.
+        // Skip hidden directories, because they hold reports that are still being written.
         if run::is_run(&dir) && !entry.file_name().as_encoded_bytes().starts_with(b".") {
             found.push(dir);
         }

@@ -108,7 +108,7 @@ pub enum Distribution {
     Samples(Histogram<u64>),
     /// Only the percentiles that another tool calculated.
     Quantiles {
-        /// Quantile below 1 and its latency, in ascending order.
+        /// Pairs of a quantile below 1 and its latency, in ascending order.
         points: Vec<(f64, f64)>,
         /// The figures that the file provides.
         summary: LatencySummary,
@@ -150,21 +150,22 @@ pub struct SourceFacts {
     pub runs: Option<usize>,
     /// The broker, or OMB's driver.
     pub broker: Option<String>,
-    /// The broker and its address; of the first run if there are several.
+    /// The broker and its address. If there are several runs, they are taken from the first.
     pub target: Option<String>,
     /// Name of the workload.
     pub workload: Option<String>,
     /// The durability mode of the acknowledgements.
     pub durability: Option<String>,
-    /// Produce rate; the median of several runs.
+    /// The produce rate, or the median rate if there are several runs.
     pub records_per_s: Option<f64>,
-    /// The worst result of its data checks.
+    /// The worst data check result among the source's runs.
     pub data_check: Option<CheckVerdict>,
     /// Assumptions and limitations.
     pub notes: Vec<String>,
 }
 
-/// An input that has at most one curve in each chart.
+/// One input of an overlay comparison, such as a set of runs or an imported file. It has at most one curve in each
+/// chart.
 #[derive(Debug, Clone)]
 pub struct Source {
     /// The source's description.

@@ -236,7 +236,7 @@ mod tests {
 
     fn share_of_changes(n: usize, shift: f64, floor: f64) -> f64 {
         const WORLDS: u64 = 300;
-        // Using a tenth of the draws shifts the interval's bounds by less than their own noise.
+        // Use a tenth of the bootstrap draws. That changes the interval's bounds by less than their sampling noise.
         const FEW_DRAWS: usize = DRAWS / 10;
         let found = (0..WORLDS)
             .filter(|world| {
@@ -251,7 +251,8 @@ mod tests {
     fn identical_runs_are_rarely_reported_as_different() {
         for n in [5, 7, 10] {
             let share = share_of_changes(n, 0.0, 0.0);
-            // Nominal 5 % (6.25 % at five pairs), plus three standard deviations of 300 trials.
+            // Allow the expected false positive rate of 5 % (6.25 % at five pairs), plus three standard deviations
+            // for 300 trials.
             assert!(share <= 0.105, "{n} pairs: {share}");
         }
         let floor = noise_floor(&simulated(1, 40, 0.02, 0.0), 5).expect("pairs enough");

@@ -120,7 +120,8 @@ pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) ->
     }
 }
 
-/// A verdict must not rest on a partial run. With too few pairs for any verdict, its figures are still shown.
+/// Returns whether to exclude partial runs, which must not affect a verdict. If there are too few pairs for a verdict
+/// anyway, partial runs are kept so that their figures are shown.
 fn excludes_partial_runs(a: &RunSet, b: &RunSet) -> bool {
     a.runs.len().min(b.runs.len()) >= PAIRS_MIN
 }

@@ -14,11 +14,11 @@ use crate::report::data::{Arrivals, DurabilityMode, Floor, FloorRatio, FloorUnit
 use crate::report::floors::rounded;
 use crate::report::json::{Percentiles, RunReport};
 
-/// A limit on one metric: its description, the IDs of its floor rows, and its value.
+/// A hardware limit on one metric: its description, the IDs of the tests that it is derived from, and its value.
 type Limit = (String, Vec<String>, f64);
 
-/// Compares each of the run's metrics with the measured floors that bound it. Flush limits apply only if the run
-/// waited for flushes.
+/// Compares each of the run's metrics with the measured hardware limits that bound it. Flush limits apply only if the
+/// run waited for flushes.
 #[must_use]
 pub fn shares(run: &RunReport, floors: &Floors) -> Vec<FloorRatio> {
     let flushed = matches!(run.durability.mode, DurabilityMode::Flushed { .. });
@@ -41,8 +41,8 @@ pub fn shares(run: &RunReport, floors: &Floors) -> Vec<FloorRatio> {
     found
 }
 
-/// Appends the ratio of `ours` to each limit to `found`. The smallest of `limits` is marked as binding. Those in
-/// `more` are informational.
+/// Compares the run's value `ours` with each hardware limit, and appends the ratios to `found`. The smallest of
+/// `limits` is marked as binding. The limits in `more` are only informational.
 fn beside(
     figure: &str,
     unit: FloorUnit,
@@ -128,7 +128,8 @@ fn best(floors: &Floors, prefix: &str) -> Option<Limit> {
 
 fn produced(run: &RunReport, floors: &Floors, flushed: bool, found: &mut Vec<FloorRatio>) {
     let limits = ["write_recycled_", "stream_in_"].iter().filter_map(|prefix| best(floors, prefix)).collect();
-    // The echo result is only informational, because a broker may have more than one flush in flight and exceed it.
+    // The echo server's throughput is only informational, because a broker with several flushes in flight can exceed
+    // it.
     let echo = best(floors, "echo_saturated_").filter(|_| flushed).into_iter().collect();
     beside("throughput.mb_per_s", FloorUnit::MbPerS, run.throughput.mb_per_s, limits, echo, found);
 }
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn throughput_is_bounded_by_the_lowest_of_each_tests_best_result() {
+    fn throughput_limit_is_the_best_result_of_the_slowest_hardware_test() {
         use FloorUnit::MbPerS;
         let rows = vec![
             row("write_recycled_1m_d4", MbPerS, 100.0),
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn depth_one_latency_is_bounded_by_the_faster_echo_and_compared_with_its_parts() {
+    fn depth_one_latency_is_compared_with_the_faster_echo_and_with_flush_plus_round_trip() {
         use FloorUnit::P50Us;
         let rows = vec![
             row("echo_one_sleep", P50Us, 200.0),

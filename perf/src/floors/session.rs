@@ -181,7 +181,8 @@ mod tests {
     use super::super::spec::{all, at_rate};
     use super::*;
 
-    /// Direct I/O needs a real disk. The build directory is on one, and `/tmp` may not be.
+    /// Creates a temporary directory in the build directory, because direct I/O needs a real disk and `/tmp` may not
+    /// be on one.
     fn on_a_disk() -> tempfile::TempDir {
         let binary = std::env::current_exe().expect("a test binary");
         tempfile::tempdir_in(binary.parent().expect("in a directory")).expect("a directory on a disk")

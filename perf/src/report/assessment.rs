@@ -1,4 +1,5 @@
-//! The labels that sum up a run. A run is green only if it is valid, complete and verified, and met every limit.
+//! The status labels of a run. A run is shown in green only if it is valid and complete, passed its data check and
+//! met every SLO.
 
 use super::data::{CheckVerdict, SloResult, Verdict};
 use super::json::RunReport;
@@ -27,7 +28,7 @@ impl Severity {
 }
 
 impl RunReport {
-    /// The verdict, followed by everything that qualifies it.
+    /// Returns the run's status labels: the verdict, followed by qualifiers such as an incomplete data check.
     pub fn badges(&self) -> Vec<(Severity, &'static str)> {
         let has_slo = |severity| self.slo.iter().any(|slo| self.slo_severity(slo) == severity);
         let unchecked = if self.check.is_incomplete() { "DATA CHECK INCOMPLETE" } else { "DATA NOT CHECKED" };

@@ -4,13 +4,13 @@ use serde::{Deserialize, Serialize};
 
 use super::units;
 
-/// The number of intervals in a report.
+/// The maximum number of slow intervals that a report lists.
 const INTERVALS_MAX: usize = 5;
 
-/// The number of intervals in the terminal summary.
+/// The maximum number of slow intervals that the terminal summary lists.
 const SENTENCES_MAX: usize = 3;
 
-/// Intervals that are closer than this are adjacent.
+/// Two intervals count as adjacent if the gap between them is shorter than this.
 const ADJACENT_S: f64 = 0.001;
 
 /// Explains the peaks of produce latency.
@@ -26,7 +26,7 @@ pub struct AttributedInterval {
     /// The latency peak that the clients measured.
     #[serde(flatten)]
     pub peak: LatencyPeak,
-    /// Where the time went.
+    /// The diagnosed cause of the peak.
     pub cause: LatencyCause,
     /// The node ID of the broker to investigate, if the metrics single one out.
     pub broker: Option<i32>,
@@ -37,11 +37,11 @@ pub struct AttributedInterval {
 /// The highest produce latencies that ended in one interval.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct LatencyPeak {
-    /// From the start of the measurement.
+    /// The interval's start, in seconds from the start of the measurement.
     pub start_s: f64,
     /// The length of the interval.
     pub length_s: f64,
-    /// From the scheduled send to the acknowledgement.
+    /// Maximum time from the scheduled send to the acknowledgement.
     pub response_max_us: f64,
     /// Maximum time from the actual send to the acknowledgement.
     pub service_max_us: f64,
@@ -113,7 +113,7 @@ impl Attribution {
             .then(|| Attribution { intervals: worst(intervals, |interval| &interval.peak) })
     }
 
-    /// One line for the worst interval of each distinct cause and broker.
+    /// Returns one line for each distinct pair of cause and broker, describing that pair's worst interval.
     pub(super) fn sentences(&self) -> Vec<String> {
         let first_of_kind = self.intervals.iter().enumerate().filter(|&(rank, interval)| {
             !self.intervals[..rank].iter().any(|i| (i.cause, i.broker) == (interval.cause, interval.broker))

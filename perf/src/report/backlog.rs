@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::units;
 
-/// Acknowledged bytes that are only in journal files, before and after the measurement.
+/// The acknowledged bytes that are in journal files but not yet in segments, at the start and end of the measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalBacklog {
     /// The backlog at the start of the measurement.

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_second_pass_explains_the_extra_reads() {
+    fn the_summary_explains_extra_reads_by_an_incomplete_second_read_pass() {
         let mut document = sample::run(7).document;
         document.failover.iter_mut().for_each(|seen| seen.lost = None);
         (document.check.sent, document.check.found.read, document.catch_up) = (2_583, 3_727, None);

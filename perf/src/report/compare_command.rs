@@ -95,10 +95,10 @@ struct OutputArgs {
 }
 
 impl OutputArgs {
-    /// `render` receives the page's directory.
+    /// Writes the HTML page if `--html` was given. `render` receives the directory that the page is written to.
     fn write_page(&self, render: impl FnOnce(&Path) -> String) -> anyhow::Result<()> {
         let Some(file) = &self.html else { return Ok(()) };
-        // Catches `--html *.hlog`, where the page's name was forgotten.
+        // Refuse to overwrite an input file, as `--html *.hlog` would if the user forgot the page's name.
         if file.exists()
             && file.extension().is_some_and(|extension| extension == "hlog" || extension == "json")
         {
@@ -178,7 +178,8 @@ pub(super) fn run_compare(args: &CompareArgs) -> anyhow::Result<u8> {
     Ok(document.exit_code())
 }
 
-/// The inputs, if they call for a capacity comparison. `--metric` asks for a verdict, which only sets of runs get.
+/// Returns the inputs for a capacity comparison, if all are searches or curves. Returns `None` with `--overlay`, or
+/// with `--metric`, because only sets of runs get a verdict.
 fn sweep_inputs(args: &CompareArgs) -> Option<Vec<SweepInput>> {
     let arguments = [&args.a].into_iter().chain(&args.b);
     let sweeps: Vec<_> =
@@ -226,7 +227,8 @@ fn read_sources(args: &CompareArgs) -> anyhow::Result<Vec<Source>> {
     Ok(sources)
 }
 
-/// A run that cannot be loaded is a failure. Any other unusable input is a usage error.
+/// Converts an error in reading an input to a usage error, except that a run that cannot be loaded remains a general
+/// failure.
 pub(super) fn input_error(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
         Some(RunSetError::Run(_) | RunSetError::TooMany { .. }) => error,

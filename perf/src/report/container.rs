@@ -4,10 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use super::units;
 
-/// With this share of periods throttled, the quota can determine p99.
+/// The report warns if at least this fraction of CPU quota periods was throttled, because throttling can then
+/// determine p99 latency.
 const THROTTLED_SHARE_NOTED: f64 = 0.01;
 
-/// One broker's container. If a limit changed during the run, this is its lowest value.
+/// The cgroup limits and CPU throttling of one broker. If a limit changed during the run, its lowest value is
+/// reported.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct BrokerContainer {
     /// The node ID.
@@ -18,9 +20,9 @@ pub struct BrokerContainer {
     pub memory_limit_bytes: Option<u64>,
     /// Quota periods in which the container was runnable.
     pub periods: u64,
-    /// Periods in which it used up its quota.
+    /// Quota periods in which the container used up its CPU quota.
     pub throttled_periods: u64,
-    /// The time for which it was throttled, summed over CPUs.
+    /// The time for which the container was throttled, summed over CPUs.
     pub throttled_s: f64,
 }
 
@@ -46,7 +48,8 @@ impl BrokerContainer {
         format!("container of broker {}: {}", self.broker, parts.join(" · "))
     }
 
-    /// A warning about the most throttled broker, which can look idle by its CPU use.
+    /// Returns a warning about the most throttled broker, because CPU use alone can make a throttled broker look
+    /// idle.
     pub(super) fn caveat(containers: &[BrokerContainer]) -> Option<String> {
         let shares =
             containers.iter().map(|c| (c.throttled_periods as f64 / c.periods.max(1) as f64, c.broker));

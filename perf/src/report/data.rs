@@ -188,7 +188,7 @@ pub struct LoadSettings {
     /// The number of topics.
     #[serde(default = "one_topic")]
     pub topics: u32,
-    /// Partitions of each topic; with topic profiles, of the largest.
+    /// The number of partitions per topic. With topic profiles, it is that of the largest topic.
     pub partitions: u32,
     /// Partitions of all topics. `None` without topic profiles.
     #[serde(default)]
@@ -277,11 +277,11 @@ pub enum DurabilityMode {
     },
 }
 
-/// The suffix of the durability label by which saved reports and noise floors are matched. It is stored for every
-/// broker, although it is true only of Ringlog.
+/// A suffix of the stored durability label, which is used to match saved reports and noise floors. It is stored for
+/// every broker, although only Ringlog flushes this way.
 const FLUSH_METHOD: &str = " (fdatasync per group)";
 
-/// A stored durability label as pages and summaries show it, for any broker.
+/// Returns a stored durability label for display, without the suffix that applies only to Ringlog.
 pub(crate) fn displayed_durability(label: &str) -> &str {
     label.strip_suffix(FLUSH_METHOD).unwrap_or(label)
 }
@@ -376,7 +376,8 @@ impl BrokerFacts {
         self.io_backend.as_deref() == Some(Self::EPOLL)
     }
 
-    /// The buffer mode as displayed. On epoll, the memlock limit is not the reason for it.
+    /// Returns the buffer mode for display. With epoll, the text omits the memlock limit, because that limit is not
+    /// why buffers are unregistered.
     pub fn buffers_text(&self) -> &'static str {
         if self.uses_epoll() { "unregistered" } else { self.buffers.word() }
     }

@@ -35,7 +35,7 @@ pub struct TimelineEvent {
     pub kind: EventKind,
     /// Start time, in seconds from the start of the measurement.
     pub start_s: f64,
-    /// Zero if the event has no duration.
+    /// The event's duration in seconds, or zero if it has none.
     pub length_s: f64,
     /// Details as plain text.
     pub label: String,

@@ -10,9 +10,10 @@ use super::units;
 /// The `faults` section of a report.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Faults {
-    /// The time before the first command.
+    /// The results before the first command.
     pub before: Option<FaultPeriod>,
-    /// The range that counts as recovered. `None` if no load preceded the first fault command.
+    /// The latency and throughput limits within which the load counts as recovered. `None` if no load preceded the
+    /// first command.
     pub normal: Option<NormalRange>,
     /// The longest recovery; `None` unless the load recovered from every command.
     pub recovery_s: Option<f64>,
@@ -20,7 +21,7 @@ pub struct Faults {
     pub commands: Vec<FaultCommand>,
 }
 
-/// The limits of a normal interval.
+/// The latency and throughput limits within which an interval counts as normal.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct NormalRange {
     /// The highest p99 of response time.
@@ -42,7 +43,7 @@ pub struct FaultCommand {
     pub at_s: f64,
     /// The actual start; `None` if it was not run.
     pub started_s: Option<f64>,
-    /// How long it ran; `None` until it exits.
+    /// How long the command ran; `None` until it exits.
     pub took_s: Option<f64>,
     /// The exit code as a shell reports it; `None` until the command exits.
     pub exit_code: Option<i32>,
@@ -51,7 +52,7 @@ pub struct FaultCommand {
     pub effect: FaultEffect,
 }
 
-/// The load from one command to the next.
+/// The load's results from the start of one `--at` command to the start of the next.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct FaultEffect {
     /// The period up to the end of the disturbance; `None` if there was no disturbance.
@@ -65,7 +66,7 @@ pub struct FaultEffect {
 /// Consecutive intervals, merged.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct FaultPeriod {
-    /// From the start of the measurement.
+    /// The period's start, in seconds from the start of the measurement.
     pub start_s: f64,
     /// The length of the period in seconds.
     pub length_s: f64,

@@ -17,9 +17,9 @@ pub struct Floors {
     pub started_unix_ms: u64,
     /// Total duration of all passes.
     pub seconds: f64,
-    /// The CPU of the test server, which represents the broker.
+    /// The CPU on which the server side of the hardware tests ran, in place of the broker.
     pub server_core: Option<u32>,
-    /// The CPU of the test client, which represents the load generator.
+    /// The CPU on which the client side of the hardware tests ran, in place of the load generator.
     pub client_core: Option<u32>,
     /// One row per hardware test, in the group order disk, network, processor, echo.
     pub rows: Vec<Floor>,

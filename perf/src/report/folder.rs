@@ -1,4 +1,4 @@
-//! The folder of a report. A report may replace an earlier report, but no other file.
+//! Manages the folder of a report. Writing a report may overwrite an earlier report, but never any other file.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
@@ -9,7 +9,8 @@ use anyhow::Context;
 use crate::default_dirs;
 use crate::exit::UsageError;
 
-/// Lists the files that a run may write, so that the same command can be repeated after a run that left logs but no report.
+/// The name of a file that lists the files that runs may write. It lets a command be repeated in a folder where an
+/// earlier run left logs but no report.
 const MANIFEST: &str = ".ringlog-files";
 
 /// Holds the files of a report while they are written. It is discarded after a crash.
@@ -21,7 +22,8 @@ const COMMITTED: &str = ".ringlog-committed";
 /// Text near the start of every JSON document of a report.
 const JSON_SIGNATURE: &str = "\"schema_version\"";
 
-/// The files that can be recognised as Ringlog's, with text that every release puts near their start.
+/// The names of a report's pages and documents, each with text that every release writes near the start and that
+/// identifies the file as Ringlog's.
 const SIGNATURES: [(&str, &str); 5] = [
     ("index.html", "content=\"default-src 'none'; style-src 'unsafe-inline'"),
     ("report.json", JSON_SIGNATURE),
@@ -47,7 +49,7 @@ pub(crate) fn create(out: Option<&Path>, default_name: &str) -> anyhow::Result<P
 /// Reserves `dir` for one benchmark until the returned file is closed.
 pub(crate) fn lock(dir: &Path) -> anyhow::Result<File> {
     let folder = File::open(dir).with_context(|| format!("cannot open {}", dir.display()))?;
-    // Other errors mean that the file system cannot lock directories, which is no reason to refuse a run.
+    // Ignore other errors, which mean that the file system cannot lock directories.
     if let Err(TryLockError::WouldBlock) = folder.try_lock() {
         let advice = "choose another folder with --out";
         anyhow::bail!(UsageError::new(format!(
@@ -98,14 +100,15 @@ pub(crate) fn current(dir: &Path, name: &str) -> PathBuf {
     Some(dir.join(COMMITTED).join(name)).filter(|path| path.exists()).unwrap_or_else(|| dir.join(name))
 }
 
-/// Fails if `dir` holds a foreign file under the name of a report's page or document.
+/// Fails if `dir` contains a file that has the name of a report's page or document but was not written by Ringlog.
 pub(crate) fn check_documents(dir: &Path) -> io::Result<()> {
     let foreign = SIGNATURES.iter().find(|(name, text)| has_signature(&dir.join(name), text) == Some(false));
     foreign.map_or(Ok(()), |(name, _)| Err(would_overwrite(&dir.join(name))))
 }
 
-/// Returns the path for a log or another file whose content does not show its origin. It may exist only if an earlier run
-/// claimed it too, or as part of a report without a manifest, as earlier releases wrote them.
+/// Reserves `name` in the manifest and returns its path. It is meant for logs and other files whose content does not
+/// identify them as Ringlog's. Fails if the file exists, unless the manifest already lists it or `dir` holds a report
+/// from a release that wrote no manifest.
 pub(crate) fn claim(dir: &Path, name: &str) -> io::Result<PathBuf> {
     let path = dir.join(name);
     let manifest = fs::read_to_string(dir.join(MANIFEST)).ok();
@@ -120,7 +123,8 @@ pub(crate) fn claim(dir: &Path, name: &str) -> io::Result<PathBuf> {
     Ok(path)
 }
 
-/// `None` if the file is missing or empty. A shell redirection of `--json` creates an empty one before the run starts.
+/// Returns whether `signature` appears near the start of the file, or `None` if the file is missing or empty.
+/// Redirecting `--json` output in the shell creates an empty file before the run starts.
 pub(super) fn has_signature(path: &Path, signature: &str) -> Option<bool> {
     let mut start = Vec::new();
     File::open(path).ok()?.take(SIGNATURE_WITHIN_BYTES).read_to_end(&mut start).ok()?;
@@ -148,7 +152,7 @@ mod tests {
             .unwrap_err();
         assert_eq!(read(), ["1", "1"]);
 
-        // A directory in the place of `b` stops the update after its commit.
+        // Replace `b` with a directory, so that the update fails after its commit point.
         fs::remove_file(dir.join("b")).and_then(|()| fs::create_dir(dir.join("b"))).unwrap();
         publish(dir, |to| write(to, "3")).unwrap_err();
         assert_eq!(read(), ["3", "3"]);

@@ -23,11 +23,11 @@ pub struct GeneratorFacts {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GeneratorThread {
-    /// The index of its worker; 0 for a single process.
+    /// The index of the worker that ran the thread; 0 for a single process.
     pub worker: u32,
-    /// The CPU that it was pinned to.
+    /// The CPU that the thread was pinned to.
     pub cpu: Option<u32>,
-    /// The share of the time in which it had work to do, 0 to 1.
+    /// The fraction (0 to 1) of the time in which the thread was busy.
     pub busy_share: f64,
     /// User and system CPU time.
     pub cpu_seconds: f64,
@@ -37,17 +37,18 @@ pub struct GeneratorThread {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WorkerFacts {
-    /// The index of its slice, from 0.
+    /// The worker's index, from 0, which selects its slice of the load.
     pub index: u32,
-    /// Its host name; empty if unknown.
+    /// The worker's host name; empty if unknown.
     pub host: String,
-    /// Whether its final result is missing.
+    /// Whether the worker's final result is missing.
     pub lost: bool,
     /// The worker's hardware.
     pub machine: Option<MachineFingerprint>,
     /// Records acknowledged per second during the measurement.
     pub records_per_s: f64,
-    /// The measured offset of its clock from the coordinator's, which the latencies are corrected for.
+    /// The measured offset of the worker's clock from the coordinator's clock. Latencies are corrected by this
+    /// offset.
     pub clock_offset_us: Option<f64>,
 }
 
@@ -57,7 +58,7 @@ impl GeneratorFacts {
         self.threads.iter().map(|thread| thread.busy_share).fold(0.0, f64::max)
     }
 
-    /// Whether nothing is known, as in reports of earlier versions.
+    /// Returns whether the report has no generator details, as with reports of earlier versions.
     pub(super) fn is_empty(&self) -> bool {
         self.threads.is_empty() && self.workers.is_empty()
     }
@@ -83,7 +84,7 @@ impl GeneratorFacts {
         self.bottleneck.then_some("the load generator was the bottleneck; raise --threads or add --hosts")
     }
 
-    /// How far end-to-end latency can be trusted. `None` if a single clock timed all records.
+    /// Returns a note on the clock error in end-to-end latency, or `None` if a single clock timed all records.
     pub(super) fn clock_note(&self) -> Option<String> {
         (self.workers.len() > 1).then(|| match self.clock_error_us {
             Some(us) => format!(

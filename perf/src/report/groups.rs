@@ -18,11 +18,11 @@ pub struct ConsumerGroups {
     pub commit_errors: u64,
     /// From OffsetCommit to its response.
     pub commit_us: Option<Percentiles>,
-    /// From a member's start to its first assignment, which precedes the measurement.
+    /// Time from a member's start to its first assignment. Members join before the measurement begins.
     pub join_us: Option<Percentiles>,
     /// Rebalances, counted once for each member that they paused.
     pub rebalance_pauses: u64,
-    /// The length of those pauses.
+    /// How long rebalances paused each member.
     pub rebalance_pause_us: Option<Percentiles>,
     /// How often a member found its coordinator on another broker.
     pub coordinator_changes: u64,
@@ -31,7 +31,7 @@ pub struct ConsumerGroups {
 }
 
 impl ConsumerGroups {
-    /// The latencies that have samples: key, name, figures and meaning.
+    /// Returns the JSON key, name, percentiles and description of each latency that has samples.
     pub(super) fn rows(
         &self,
     ) -> impl Iterator<Item = (&'static str, &'static str, Percentiles, &'static str)> {
@@ -45,7 +45,7 @@ impl ConsumerGroups {
 
     /// The protocol and the counts in one line.
     pub(super) fn sentence(&self) -> String {
-        // At the default commit interval, a short run has too few commits for percentiles.
+        // Also show the mean, because at the default commit interval a short run has too few commits for percentiles.
         let mean = self.commit_us.map(|us| format!(" (mean {})", units::latency((us.mean * 1e3) as u64)));
         let mut parts = vec![
             format!("{} protocol", self.protocol),

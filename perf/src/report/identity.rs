@@ -4,7 +4,8 @@ use std::sync::OnceLock;
 
 use super::data::BrokerFacts;
 
-/// The `workload` of a run without `--name` or `--workload`. Trends and noise floors match saved reports by it.
+/// The `workload` name of a run without `--name` or `--workload`. Trends and noise floors use the workload name to
+/// match saved reports.
 pub const DEFAULT_WORKLOAD: &str = "embedded-default";
 
 /// The `broker.name` of `ringlog bench null`.
@@ -27,12 +28,12 @@ pub fn workload_label(workload: &str) -> &str {
     if workload == DEFAULT_WORKLOAD { "Unnamed workload" } else { workload }
 }
 
-/// The heading of a run: the workload's name, or the target if it has none.
+/// Returns the heading of a run, which is the workload's name, or the target broker if the workload is unnamed.
 pub fn title(workload: &str, broker: &BrokerFacts) -> String {
     if workload != DEFAULT_WORKLOAD {
         return workload.to_string();
     }
-    // A broker that the run started has an arbitrary port.
+    // A local broker's address does not identify it, because its port is arbitrary.
     let is_local = broker.ready_ms.is_some() || broker.name == NULL_BROKER;
     let first = broker.address.split(',').next().unwrap_or_default();
     if is_local { "Local benchmark".to_string() } else { format!("Load on {first}") }

@@ -83,7 +83,8 @@ pub struct RunReport {
     /// The partitions with the highest mean response time, slowest first.
     #[serde(default)]
     pub slowest_partitions: Vec<SlowPartition>,
-    /// `None` unless consumers followed the producers and every worker is included.
+    /// The consumer lag over time. `None` unless consumers read the records as they were produced and the report
+    /// includes every worker.
     #[serde(default)]
     pub consumer_lag: Option<ConsumerLag>,
     /// The marks on the timeline, in order of time.
@@ -207,7 +208,7 @@ pub struct Transactions {
     /// Time from when a transaction stops accepting records to the EndTxn response. This corresponds to the duration
     /// of `commitTransaction`.
     pub pause_us: Option<Percentiles>,
-    /// Fraction (0 to 1) of the producers' time spent in these pauses.
+    /// Fraction (0 to 1) of the producers' time that was spent in the commit pauses of `pause_us`.
     pub pause_share: f64,
 }
 
@@ -415,7 +416,7 @@ pub struct Validity {
     /// The rate is off by more than the tolerance only because of records in flight at the edges of the measurement.
     #[serde(default)]
     pub explained_by_in_flight: bool,
-    /// Records that were rejected or received no response, over the planned records; 0 in a closed loop.
+    /// The fraction of planned records that were rejected or received no response; 0 in a closed loop.
     #[serde(default)]
     pub failed_share: f64,
     /// The generator's maximum throughput in MB/s of keys and values, measured against a null broker with the same

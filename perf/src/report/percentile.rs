@@ -7,12 +7,13 @@ use hdrhistogram::Histogram;
 
 use super::quantile::{PercentileSpec, SAMPLES_BEYOND_MIN, value_ns};
 
-/// The maximum number of decimals. The highest percentile with this many already needs a billion samples.
+/// The maximum number of decimals in a percentile. p99.999999 already needs a billion samples.
 const DECIMALS_MAX: usize = 6;
 const UNITS_PER_PERCENT: u64 = 10_u64.pow(DECIMALS_MAX as u32);
 const UNITS_MAX: u64 = 100 * UNITS_PER_PERCENT;
 
-/// A percentile above 0 and up to 100, in fixed point so that its name and the samples that it needs are exact.
+/// A percentile above 0 and up to 100. It is stored in fixed point, so that its name and its minimum sample count are
+/// exact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Percentile(u64);
 
@@ -22,12 +23,13 @@ impl Percentile {
         self.0 as f64 / UNITS_MAX as f64
     }
 
-    /// Its name in JSON, which omits the decimal point after the second digit: `p999` for p99.9.
+    /// Returns the percentile's JSON key, which omits the decimal point after the second digit: `p999` for p99.9.
     pub fn key(self) -> String {
         format!("p{:02}{}", self.0 / UNITS_PER_PERCENT, self.decimals())
     }
 
-    /// Its value in the histogram's unit; `None` with too few samples beyond it. p100 is the maximum.
+    /// Returns the percentile's value in the histogram's unit, or `None` if too few samples lie above it. p100 is the
+    /// maximum.
     pub fn value(self, histogram: &Histogram<u64>) -> Option<u64> {
         let samples_needed = match UNITS_MAX - self.0 {
             0 => 1,
@@ -49,7 +51,7 @@ impl Percentile {
         let number = text.strip_prefix('p')?;
         let (whole, decimals) = match number.split_once('.') {
             Some(parts) => parts,
-            // A key never ends in a zero decimal, so `p150` is not p15.0.
+            // JSON keys never have trailing zeros in their decimals, so do not read `p150` as p15.0.
             None if number.len() <= 2 || number.ends_with('0') => (number, ""),
             None => number.split_at_checked(2)?,
         };
@@ -88,7 +90,7 @@ mod tests {
     use crate::report::data::latency_histogram;
 
     #[test]
-    fn both_spellings_name_the_same_percentile() {
+    fn the_displayed_name_and_the_json_key_parse_to_the_same_percentile() {
         for (label, key) in [("p95", "p95"), ("p99.95", "p9995"), ("p7.5", "p075"), ("p100", "p100")] {
             let percentile: Percentile = label.parse().unwrap();
             assert_eq!((percentile.to_string().as_str(), percentile.key().as_str()), (label, key));
@@ -100,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_needs_ten_samples_beyond_it() {
+    fn a_percentile_needs_ten_samples_above_it() {
         let p95: Percentile = "p95".parse().unwrap();
         let mut histogram = latency_histogram();
         (1..200).for_each(|ns| histogram.record(ns).unwrap());

@@ -22,8 +22,8 @@ pub struct RemoteCluster {
     pub notes: Vec<String>,
 }
 
-/// The settings that decide what an acknowledgement means. Where topics differ, each is the weakest value. `None` if the
-/// broker did not report it.
+/// The topic settings that determine the durability of an acknowledgement. If topics differ, each field has the least
+/// durable value. A field is `None` if the broker did not report it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicDurability {
@@ -43,25 +43,25 @@ pub struct TopicDurability {
 pub struct RemoteBroker {
     /// The broker's node ID.
     pub id: i32,
-    /// Its advertised address.
+    /// The broker's advertised address.
     pub address: String,
-    /// The address of its admin endpoint.
+    /// The address of the broker's admin endpoint.
     pub admin: Option<String>,
     /// Product and version, for example `ringlog 0.1.0 (a1b2c3d)`.
     pub version: Option<String>,
-    /// Its I/O backend, such as `io_uring` or `epoll`.
+    /// The broker's I/O backend, such as `io_uring` or `epoll`.
     pub io_backend: Option<String>,
     /// The broker's hardware.
     pub machine: Option<MachineFingerprint>,
-    /// CPU time of its process during the measurement.
+    /// CPU time of the broker's process during the measurement.
     pub cpu_seconds: Option<f64>,
-    /// Its resident memory at the last sample.
+    /// The broker's resident memory at the last sample.
     pub rss_bytes: Option<u64>,
-    /// Its stage latencies and per-core CPU utilization.
+    /// The broker's stage latencies and per-core CPU utilization.
     pub stages: Option<BrokerStages>,
-    /// Its journal backlog.
+    /// The broker's journal backlog.
     pub backlog: Option<JournalBacklog>,
-    /// The disk that holds its data directory.
+    /// The activity of the disk that holds the broker's data directory.
     pub disk: Option<DiskUse>,
     /// A note on broker information that could not be obtained.
     pub note: Option<String>,
@@ -85,12 +85,13 @@ impl TopicDurability {
 }
 
 impl RemoteBroker {
-    /// The highest CPU utilization among its cores.
+    /// Returns the highest CPU utilization among the broker's cores.
     pub(super) fn busiest_core(&self) -> Option<f64> {
         self.stages.as_ref()?.cores.iter().map(|core| core.busy_share).reduce(f64::max)
     }
 
-    /// The write rate of its process, or of the whole disk if the kernel does not account for processes.
+    /// Returns the write rate of the broker's process, or of the whole disk if the kernel has no per-process I/O
+    /// counters.
     pub(super) fn written_mb_per_s(&self) -> Option<f64> {
         let disk = self.disk.as_ref()?;
         Some(per_s(disk.broker_written_bytes.unwrap_or(disk.total.written_bytes), disk.window_s) / 1e6)
@@ -107,7 +108,7 @@ impl RemoteBroker {
             .p99
     }
 
-    /// Its main figures in one line; `None` if it has none.
+    /// Formats the broker's main figures as one line. Returns `None` if there are none.
     pub(super) fn sentence(&self) -> Option<String> {
         let parts = [
             self.version.clone(),
@@ -126,7 +127,8 @@ impl RemoteCluster {
     /// that lack that setting have their own flush rules.
     pub fn durability(&self, acks: Acks) -> DurabilityMode {
         let flush_ms = self.topic.flush_ms.unwrap_or(i64::MAX);
-        // Kafka applies flush.ms in a background task, so there even 0 does not delay the acknowledgement.
+        // `flush.ms=0` means a flush before the acknowledgement only in Ringlog. Kafka applies `flush.ms` in a
+        // background task.
         let is_ringlog = self.versions().is_some();
         match self.topic.flush_messages {
             Some(1) => DurabilityMode::Flushed { acks },
@@ -143,7 +145,7 @@ impl RemoteCluster {
         versions.sort_unstable();
         versions.dedup();
         if versions.len() > 1 {
-            // A broker whose admin endpoint is unavailable is known only by its product name.
+            // Drop bare product names, which come from brokers whose admin endpoint is unavailable.
             versions.retain(|version| version.contains(' '));
         }
         (!versions.is_empty()).then(|| versions.join(", "))

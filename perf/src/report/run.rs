@@ -165,7 +165,8 @@ pub fn is_run(dir: &Path) -> bool {
 /// If a file is missing, too large or invalid, or if the files are from different runs.
 pub fn read(dir: &Path) -> Result<Run, ReadRunError> {
     match read_once(dir) {
-        // A running benchmark may have replaced the files between the two reads.
+        // Retry once, because a running benchmark may have replaced the files between reading `report.json` and
+        // `latency.hlog`.
         Err(ReadRunError::Disagree { .. } | ReadRunError::Read { .. }) => read_once(dir),
         result => result,
     }

@@ -107,7 +107,7 @@ pub fn run(seed: u64) -> Run {
     run
 }
 
-/// A slow broker 2, whose partitions move during the run's stall.
+/// Adds per-broker results in which broker 2 is slow, and its partitions change leader during the run's stall.
 fn add_tail(Run { document: report, intervals, .. }: &mut Run) {
     let rates = Rates::of(200_000, 200_000 << 10, Duration::from_secs(30));
     let broker = |id| {

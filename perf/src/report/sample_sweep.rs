@@ -16,11 +16,11 @@ const RECORD_BYTES: u64 = 1_024;
 /// A system whose latency rises with its utilization, and whose queues grow beyond its capacity.
 #[derive(Debug, Clone, Copy)]
 pub struct SampleSystem {
-    /// The records per second that it can acknowledge.
+    /// The records per second that the system can acknowledge.
     pub produce_max: f64,
-    /// The records per second that its consumers can read.
+    /// The records per second that the system's consumers can read.
     pub consume_max: f64,
-    /// Its lowest latency.
+    /// The system's lowest latency, in microseconds.
     pub idle_us: f64,
 }
 
@@ -81,10 +81,10 @@ impl SampleSystem {
         Run { document, latency, intervals }.with_derived_fields()
     }
 
-    /// Writes a curve, or with a `limit` a search, and its runs.
+    /// Writes a sweep and its runs to `dir`. The sweep is a search if it has a `limit`, and otherwise a curve.
     ///
     /// # Errors
-    /// A file cannot be written.
+    /// If a file cannot be written.
     pub fn write(self, dir: &Path, rates: &[f64], limit: Option<CurveLimit>) -> io::Result<SweepInput> {
         let mut document = CurveDocument::new(&sample::run(7).document, limit);
         for (number, &rate) in (1..).zip(rates) {
@@ -99,10 +99,11 @@ impl SampleSystem {
     }
 }
 
-/// Writes a search that its latency limit ends, and two curves that consumers and producers end.
+/// Writes three sweeps: a search that is limited by latency, a curve that is limited by consumer throughput, and a
+/// curve that is limited by producer throughput.
 ///
 /// # Errors
-/// A file cannot be written.
+/// If a file cannot be written.
 pub fn write_systems(dir: &Path) -> io::Result<Vec<SweepInput>> {
     let system = |produce_max, consume_max, idle_us| SampleSystem { produce_max, consume_max, idle_us };
     let limit = CurveLimit { percentile: "p95".to_string(), label: "p95 ≤ 10 ms".to_string(), us: 1e4 };

@@ -1,4 +1,4 @@
-//! Commands that a report suggests. They keep the load and the target of the run.
+//! Builds the commands that a report suggests. They use the same load and the same brokers as the reported run.
 
 use std::path::Path;
 
@@ -26,7 +26,7 @@ const NOT_FOR_NULL_BROKER: [&str; 15] = [
     "release-fraction",
 ];
 
-/// Whether the run loaded brokers that were given with `--brokers`.
+/// Returns whether the run tested external brokers, given with `--brokers`.
 pub fn is_remote(document: &RunReport) -> bool {
     flags(&document.command_line).any(|(name, _)| name == "brokers")
 }
@@ -43,7 +43,8 @@ pub fn command(document: &RunReport, subcommand: &str, changed: &[(&str, String)
     let builtin = builtin::workload(Path::new(&document.workload)).map(|(name, _)| name);
     let is_implied = |name: &str| {
         let key = format!("load.{name}");
-        // A repeated option lists the workload's values first, so its last origin shows whether a flag added any.
+        // A repeatable option lists the workload's values before those from flags, so the origin of its last value
+        // shows whether a flag was given.
         match document.settings.iter().rfind(|setting| setting.name == key).map(|setting| setting.origin) {
             Some(Origin::Workload) => builtin.is_some(),
             Some(Origin::Default) => true,

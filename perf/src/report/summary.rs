@@ -16,7 +16,7 @@ use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::{RemoteBroker, RemoteCluster};
 use super::{terminal, units, validity};
 
-/// The brokers and events that the summary lists. The page has the others.
+/// The maximum number of brokers and of events that the summary lists. The HTML page lists more.
 const LISTED_MAX: usize = 5;
 
 /// Prints [`summary`] to standard output.
@@ -77,7 +77,8 @@ pub fn figures(run: &Run) -> String {
     out
 }
 
-/// Appends a line. Its text may come from another host, which must not be able to control the terminal.
+/// Appends a line with control characters replaced by spaces, so that text from another host cannot control the
+/// terminal.
 fn line(out: &mut String, text: &str) {
     let _ = writeln!(out, " {}", text.replace(char::is_control, " "));
 }
@@ -223,7 +224,8 @@ fn disk(out: &mut String, document: &RunReport) {
 /// Explains in parentheses why more records were read than sent. Empty if there is nothing to explain.
 pub(super) fn repeated_reads_note(document: &RunReport) -> String {
     let verified = document.failover.as_ref().map(|failover| failover.lost.is_some());
-    // An incomplete second pass shows only in the counts.
+    // If the second read of all records after a failover was incomplete, only the record counts show that it
+    // happened.
     let read_again = document.catch_up.is_none()
         && document.throughput.records > 0
         && document.check.found.read > document.check.sent.saturating_mul(document.load.groups.max(1).into());

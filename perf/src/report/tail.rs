@@ -13,13 +13,13 @@ pub struct BrokerLoad {
     pub id: i32,
     /// `host:port`.
     pub address: String,
-    /// Records that it acknowledged.
+    /// The records that this broker acknowledged.
     pub throughput: Rates,
-    /// Records read from it; `None` without consumers.
+    /// The records read from this broker; `None` without consumers.
     pub throughput_read: Option<Rates>,
-    /// Latency of the batches that were scheduled while it was the leader.
+    /// Latency of the batches that were scheduled while this broker led their partition.
     pub produce: Produce,
-    /// Latency of its fetch responses with records.
+    /// Latency of this broker's fetch responses that contained records.
     pub fetch_us: Option<Percentiles>,
 }
 
@@ -32,7 +32,7 @@ pub struct SlowPartition {
     pub partition: usize,
     /// The leader when the slowest record was scheduled.
     pub broker: i32,
-    /// Records, or batches in a closed loop.
+    /// The number of latency samples, which is one per record, or one per batch in a closed loop.
     pub samples: u64,
     /// The mean response time.
     pub mean_us: f64,
@@ -50,13 +50,13 @@ impl SlowPartition {
 /// Records that were acknowledged but not yet read, summed over partitions and averaged over groups.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ConsumerLag {
-    /// The lag at the start of the window.
+    /// The lag at the start of the measurement.
     pub start_records: u64,
-    /// The lag at the end of the window.
+    /// The lag at the end of the measurement.
     pub end_records: u64,
     /// The highest of `points`.
     pub max_records: u64,
-    /// The lag at the start of the window and at the end of each interval.
+    /// The lag at the start of the measurement and at the end of each interval.
     pub points: Vec<LagPoint>,
 }
 
@@ -70,7 +70,8 @@ pub struct LagPoint {
 }
 
 impl ConsumerLag {
-    /// Accumulates the intervals' counts. `start_backlog` is summed over the groups.
+    /// Computes the lag over time from each interval's record counts. `start_backlog` is the initial lag, summed over
+    /// the groups.
     pub fn of(start_backlog: i64, groups: usize, intervals: &[Interval]) -> ConsumerLag {
         // The backlog is negative while consumers have records whose acknowledgement is still in flight.
         let per_group = |backlog: i64| backlog.max(0) as u64 / groups.max(1) as u64;

@@ -8,11 +8,12 @@ use super::{suggestion, units};
 /// Maximum fraction of late sends in a valid run.
 const LATE_SHARE_MAX: f64 = 0.01;
 
-/// The factor by which a rate shortfall may exceed the share of late sends and still be explained by them. A stalled
-/// generator also leaves responses unread.
+/// Late sends can explain a rate shortfall of up to this multiple of their share of all sends. It exceeds 1, because
+/// a stalled generator also leaves responses unread.
 const LATE_REACH: f64 = 1.1;
 
-/// The factor by which the busy CPUs' steal time may exceed the reported value, which is an average over all CPUs.
+/// The factor by which the steal time of the busy CPUs may exceed the reported steal time, because the report
+/// averages over all CPUs.
 const STEAL_REACH: f64 = 2.0;
 
 /// The share by which a valid run may miss the planned rate.
@@ -34,19 +35,20 @@ impl Validity {
             || (ACHIEVED_SHARE_MIN..=2.0 - ACHIEVED_SHARE_MIN).contains(&self.achieved_share)
     }
 
-    /// Whether failed records alone are enough to miss the rate.
+    /// Returns whether the failed records alone explain why the planned rate was missed.
     pub fn missed_rate_by_failures(&self) -> bool {
         self.achieved_share < ACHIEVED_SHARE_MIN && self.failed_share > RATE_TOLERANCE
     }
 
-    /// Whether a disturbance that cost `share` of the throughput accounts for any shortfall.
+    /// Returns whether the run would have reached its planned rate without a disturbance that cost `share` of the
+    /// throughput.
     pub fn shortfall_is_within(&self, share: f64) -> bool {
         self.kept_up()
             || (!self.missed_rate_by_failures() && self.achieved_share + share >= ACHIEVED_SHARE_MIN)
     }
 
-    /// Whether late sends spoiled a run. They did not if the generator had time to spare and the cluster fell further behind
-    /// than they can explain.
+    /// Returns whether the load generator's late sends are to blame for an invalid run. They are not if the generator
+    /// was unsaturated and the cluster missed the rate by more than the late sends explain.
     pub fn blames_generator(&self, is_saturated: bool) -> bool {
         is_late(self.late_share) && (is_saturated || self.shortfall_is_within(self.late_share * LATE_REACH))
     }
@@ -67,7 +69,8 @@ pub fn generator_was_late(document: &RunReport) -> bool {
     document.validity.blames_generator(document.generator.bottleneck)
 }
 
-/// Whether threads with these busy shares were too idle for the load to explain late sends.
+/// Returns whether every generator thread was busy for less than half of the time, so that overload cannot explain
+/// late sends.
 pub fn was_mostly_idle(busy_shares: impl Iterator<Item = f64>) -> bool {
     busy_shares.reduce(f64::max).is_some_and(|busiest| busiest < 0.5)
 }
@@ -90,7 +93,8 @@ pub fn is_invalid_only_from_steal(document: &RunReport) -> bool {
         && is_steal_excessive(validity.steal_share.unwrap_or(0.0))
 }
 
-/// Like [`is_invalid_only_from_steal`], but also accepts late sends, which steal time causes unless the generator was saturated.
+/// Like [`is_invalid_only_from_steal`], but also allows late sends. They are attributed to steal time unless the
+/// generator was saturated.
 pub fn is_only_steal(document: &RunReport) -> bool {
     let validity = &document.validity;
     let is_open_loop = document.load.arrivals.records_per_s().is_some();
@@ -225,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn run_with_steal_time_keeps_its_data_check_and_gives_bounds() {
+    fn a_run_with_steal_time_lists_its_data_check_and_bounds_as_usable_results() {
         let document = run(0.05, 1.0);
         assert!(is_invalid_only_from_steal(&document));
         let rest = rest(&document).expect("it does not count");
@@ -252,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn all_advice_for_a_remote_run_keeps_its_brokers() {
+    fn every_suggested_command_for_a_remote_run_targets_the_same_brokers() {
         for mut document in [run(0.05, 1.0), run(0.0, 0.5), run(0.0, 1.0)] {
             document.command_line.push_str(" --brokers b1:9092");
             for (_, command) in rest(&document).expect("it is invalid").next {
@@ -271,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn advice_names_the_cause_first_and_offers_a_late_generator_a_lower_rate() {
+    fn advice_addresses_the_cause_first_and_suggests_a_lower_rate_after_late_sends() {
         for (achieved_share, busy_share, advice) in [
             (0.5, 0.1, "find the highest rate"),
             (1.0, 0.1, "stop other programs"),

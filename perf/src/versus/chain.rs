@@ -12,33 +12,35 @@ use super::document::{Side, SideDocument};
 use super::peer::{BrokerDefinition, Mode};
 use super::suite::{Row, has_tls};
 
-/// Maximum number of rows per chain. Chains are kept short because an interrupted one is repeated in full.
+/// Maximum number of scenarios (rows) that are measured together as a chain. It is small because an interrupted chain
+/// is repeated in full.
 const ROWS_MAX: usize = 3;
 
 /// A *lane*: one load on one broker.
 #[derive(Debug, Clone)]
 pub(super) struct BrokerLoad<'a> {
-    /// The first row that uses this lane. It gives the lane's directories their name.
+    /// The first scenario (row) that uses this load. The load's run directories are named after it.
     pub(super) row: &'a Row,
-    /// The lane's side in that row.
+    /// The side that this load has in `row`.
     pub(super) side: Side,
     /// The broker that receives the load.
     pub(super) broker: Side,
     pub(super) document: SideDocument,
 }
 
-/// One row of a chain.
+/// One scenario (row) in a group of scenarios that are measured together.
 #[derive(Debug)]
 pub(super) struct ChainedRow<'a> {
     pub(super) row: &'a Row,
     pub(super) ours: SideDocument,
-    /// The other side, or the reason why there is none. In that case the row has no slots.
+    /// The side that Ringlog is compared with, or the reason why there is none. Without that side, the scenario is
+    /// not run.
     pub(super) theirs: Result<SideDocument, String>,
-    /// Indexes of the row's lanes in the chain, with Ringlog's first.
+    /// The indexes of the scenario's two loads in `RowChain::lanes`, with Ringlog's load first.
     lanes: Option<[usize; 2]>,
 }
 
-/// Rows that are measured together.
+/// Scenarios (rows) that are measured together because they share a load.
 #[derive(Debug, Default)]
 pub(super) struct RowChain<'a> {
     pub(super) links: Vec<ChainedRow<'a>>,
@@ -50,13 +52,13 @@ pub(super) struct RowChain<'a> {
 pub(super) type Peers = BTreeMap<Side, (BrokerDefinition, PathBuf)>;
 
 impl<'a> RowChain<'a> {
-    /// Returns the lanes in the order in which they run for the 1-based `pair`.
+    /// Returns the chain's loads in the order in which they run for the 1-based `pair`.
     pub(super) fn walk(&self, pair: u32) -> Vec<&BrokerLoad<'a>> {
         let forwards = self.order.iter().map(|index| &self.lanes[*index]);
         if pair % 2 == 1 { forwards.collect() } else { forwards.rev().collect() }
     }
 
-    /// Returns the index of each row that uses `lane`, and the lane's side in that row.
+    /// Returns the index of each scenario that uses the load `lane`, and the load's side in that scenario.
     pub(super) fn rows_of(&self, lane: &BrokerLoad<'_>) -> Vec<(usize, Side)> {
         let index = self.lanes.iter().position(|one| one.is(lane));
         let side = |link: &ChainedRow<'_>| match link.lanes {
@@ -68,12 +70,12 @@ impl<'a> RowChain<'a> {
         sides.filter_map(|(row, side)| Some((row, side?))).collect()
     }
 
-    /// Returns the number of slots that run per pair.
+    /// Returns the number of benchmark runs that the chain needs per pair.
     pub(super) fn len(&self) -> usize {
         self.lanes.len()
     }
 
-    /// Adds a row if its lanes fit the chain, and returns whether it was added.
+    /// Adds a scenario if its two loads can run next to each other in the chain. Returns whether it was added.
     fn take(&mut self, row: &'a Row, ours: &BrokerLoad<'a>, theirs: &BrokerLoad<'a>) -> bool {
         let ends =
             [self.order.front(), self.order.back()].map(|end| end.map(|index| self.lanes[*index].clone()));
@@ -88,7 +90,7 @@ impl<'a> RowChain<'a> {
         let known =
             |lanes: &[BrokerLoad<'_>], lane: &BrokerLoad<'_>| lanes.iter().position(|one| one.is(lane));
         match found {
-            // The new lane must not be in the chain already, or it would run twice.
+            // The new load must not be in the chain already, or it would run twice.
             Some((end, new)) if known(&self.lanes, new).is_none() => {
                 let index = self.lanes.len();
                 self.lanes.push(new.clone());
@@ -108,7 +110,7 @@ impl<'a> RowChain<'a> {
 }
 
 impl BrokerLoad<'_> {
-    /// Returns whether both lanes run the same load on the same broker for the same duration.
+    /// Returns whether `self` and `other` run the same load on the same broker for the same duration.
     fn is(&self, other: &BrokerLoad<'_>) -> bool {
         let shape = |row: &Row| (row.kind, row.warm, row.duration);
         let same_broker = (self.broker, &self.document) == (other.broker, &other.document);
@@ -116,10 +118,11 @@ impl BrokerLoad<'_> {
     }
 }
 
-/// Groups rows into chains with as few slots as possible, keeping each row's lanes adjacent and the rows in order.
+/// Groups scenarios into chains that share loads, so that as few runs as possible are needed. Scenarios stay in
+/// order, and the two loads of each scenario run consecutively.
 ///
 /// # Errors
-/// If a row requests a mode that Ringlog does not have.
+/// If a scenario requests a durability mode that Ringlog does not have.
 pub(super) fn chains<'a>(rows: &[&'a Row], peers: &Peers) -> anyhow::Result<Vec<RowChain<'a>>> {
     let mut all: Vec<RowChain<'a>> = Vec::new();
     for row in rows {
@@ -142,8 +145,8 @@ pub(super) fn chains<'a>(rows: &[&'a Row], peers: &Peers) -> anyhow::Result<Vec<
     Ok(all)
 }
 
-/// Returns a row's lanes for Ringlog and for the other side. Each is an error message if its broker lacks the
-/// requested mode.
+/// Returns a scenario's loads for Ringlog and for the other side. Each is an error message if its broker lacks the
+/// requested durability mode.
 fn lanes<'a>(
     row: &'a Row,
     peers: &Peers,
@@ -226,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn built_in_chains_keep_each_rows_lanes_adjacent_and_repeat_no_load() {
+    fn built_in_scenarios_run_their_two_loads_consecutively_and_repeat_no_load() {
         let lab = Suite::read(&perf()).expect("the lab");
         for peer in ["kafka", "tansu", "ringlog"] {
             let rows = lab.rows(true, &[]).expect("rows");
@@ -250,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn row_without_a_second_side_has_no_slots_and_gives_the_reason() {
+    fn a_scenario_without_a_second_side_has_no_runs_and_gives_the_reason() {
         let lab = Suite::read(&perf()).expect("the lab");
         let rows = lab.rows(false, &["depth1-flushed".to_string()]).expect("a row");
         let all = chains(&rows, &peers("tansu")).expect("chains");

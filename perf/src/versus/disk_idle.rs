@@ -19,7 +19,8 @@ const LOOK_SPACE: Duration = Duration::from_millis(50);
 /// writes.
 const WRITTEN_MAX: u64 = 1 << 20;
 
-/// Space that may remain in use, because brokers deliberately keep recycled segments and journal files.
+/// How much of the previous run's disk space may remain in use, because brokers keep segment and journal files for
+/// reuse.
 const SPACE_SLACK: u64 = 2 << 30;
 
 /// Sector size in `/sys/block/*/stat`, regardless of the device's actual sector size.

@@ -35,7 +35,7 @@ pub struct VersusReport {
     pub load_core: Option<usize>,
     /// The warm-up and disk-idle rules that applied to every run.
     pub rule: RuleDocument,
-    /// The brokers that stayed running across slots, with Ringlog first.
+    /// The brokers that stayed running between benchmark runs, with Ringlog first.
     pub brokers: Vec<BrokerDocument>,
     /// Finished rows in the order of `versus.toml`.
     pub rows: Vec<RowDocument>,
@@ -43,7 +43,7 @@ pub struct VersusReport {
 
 impl VersusReport {
     /// Returns the name and version of Ringlog, and of the other broker if any row has one. They come from the rows,
-    /// because `brokers` omits brokers that were started for a single slot.
+    /// because `brokers` omits brokers that were started for a single run.
     pub fn names(&self) -> Vec<&str> {
         let ours = self.rows.first().map(|row| &row.ours);
         // Skip rows whose second side is another Ringlog load.
@@ -85,7 +85,7 @@ pub struct BrokerDocument {
     pub command: Vec<String>,
     /// Time from process start to the first Metadata response that listed a broker.
     pub ready_ms: f64,
-    /// Throughput in MB/s of each warm-up run between startup and the first slot.
+    /// Throughput in MB/s of each warm-up run between the broker's startup and its first measured run.
     pub warm_runs_mb_per_s: Vec<f64>,
     /// Total duration of the warm-up runs.
     pub warm_s: f64,
@@ -147,19 +147,20 @@ pub struct RowDocument {
     pub ours: SideDocument,
     /// The side that Ringlog is compared with, or `null` if the other broker lacks the required mode.
     pub theirs: Option<SideDocument>,
-    /// The reason why the row was not measured, if it has no slots.
+    /// The reason why the scenario was not measured, if it has no runs.
     pub not_measured: Option<String>,
     /// Start time, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
-    /// Total duration of the row's slots, including those shared with another row.
+    /// Total duration of the scenario's runs, including runs shared with another scenario.
     pub seconds: f64,
-    /// Duration of each slot's measurement.
+    /// Duration of each run's measurement.
     pub duration_s: f64,
     /// The generator's maximum throughput for this load in MB/s, measured against a null broker on the same CPUs.
-    /// `None` if it was not measured. A slot that reaches half of it gets a note.
+    /// `None` if it was not measured. A run that reaches half of this throughput gets a note.
     #[serde(default)]
     pub ceiling_mb_per_s: Option<f64>,
-    /// The slots in chronological order. A slot shared with another row may be stored in that row's directory.
+    /// The scenario's runs in chronological order. A run shared with another scenario may be stored in that
+    /// scenario's directory.
     pub slots: Vec<SlotDocument>,
     /// One run per side without CPU pinning, with Ringlog's first, or empty. These runs do not affect `results` or
     /// the goals.
@@ -174,29 +175,29 @@ pub struct RowDocument {
 /// The results of one slot, which is one run on one broker.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SlotDocument {
-    /// The 1-based number of the slot's pair, or 0 for an unpinned run.
+    /// The 1-based number of the pair that this run belongs to, or 0 for an unpinned run.
     pub pair: u32,
-    /// The side that the slot belongs to.
+    /// The side that this run belongs to.
     pub side: Side,
-    /// The slot's run directory, relative to the directory of `versus.json`.
+    /// The run's directory, relative to the directory of `versus.json`.
     pub folder: String,
     /// Number of attempts.
     pub tries: u32,
     /// `valid`, `invalid` or `data_check_failed` as in `report.json`, or `failed` if there is no report.
     pub verdict: String,
-    /// Problems with the slot, such as a missed rate or a warm-up that did not converge.
+    /// Problems with the run, such as a missed rate or a warm-up that did not converge.
     pub notes: Vec<String>,
-    /// Whether CPU steal time or late sends disturbed the slot. `None` if there is no report.
+    /// Whether CPU steal time or late sends disturbed the run. `None` if there is no report.
     #[serde(default)]
     pub disturbed: Option<bool>,
-    /// The slot's warm-up.
+    /// The run's warm-up.
     pub warm_up: Option<WarmUpFacts>,
-    /// The wait for an idle disk before the slot.
+    /// The wait for an idle disk before the run.
     pub quiet: Option<DiskIdleWait>,
-    /// A breakdown of the slot's duration.
+    /// A breakdown of the run's duration.
     #[serde(default)]
     pub time: SlotTime,
-    /// The slot's limit on bytes written.
+    /// The maximum number of bytes that the run was allowed to write.
     pub bytes_max: u64,
     /// The value of each of the row's metrics, or `null` if the report lacks it.
     pub values: BTreeMap<String, Option<f64>>,
@@ -210,7 +211,7 @@ impl SlotDocument {
     }
 }
 
-/// A breakdown of a slot's duration, in seconds.
+/// A breakdown of one benchmark run's duration, in seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct SlotTime {
     /// Time to start and warm up the broker, or to resume it.
@@ -241,7 +242,7 @@ impl SlotTime {
         self.start_s + self.settle_s + self.warm_s + self.measured_s + self.other_s
     }
 
-    /// Adds another slot's times.
+    /// Adds another run's times.
     pub(super) fn add(&mut self, other: &Self) {
         self.start_s += other.start_s;
         self.settle_s += other.settle_s;
@@ -262,9 +263,9 @@ pub struct ResultDocument {
     pub unit: String,
     /// Whether higher or lower values are better.
     pub better: BetterDirection,
-    /// Median over Ringlog's slots.
+    /// Median over Ringlog's runs.
     pub ours: Option<f64>,
-    /// Median over the other side's slots.
+    /// Median over the other side's runs.
     pub theirs: Option<f64>,
     /// The factor by which Ringlog is better: `ours / theirs` if higher is better, and `theirs / ours` otherwise.
     pub times_better: Comparison,

@@ -11,14 +11,14 @@ use super::suite::{Kind, Suite};
 use crate::bench::{quantity::DurationArg, workload};
 use crate::report::units;
 
-/// Estimated overhead per slot beyond warm-up and measurement: topic creation, draining, topic deletion and waiting
+/// Estimated overhead per run beyond warm-up and measurement: topic creation, draining, topic deletion and waiting
 /// for an idle disk.
 const OVERHEAD_S: f64 = 4.0;
 
-/// Estimated time for the hardware tests before and after a slot.
+/// Estimated time for the hardware tests before and after a run.
 const FLOORS_S: f64 = 8.0;
 
-/// Estimated extra time for a footprint slot, which starts, idles and stops its own broker.
+/// Estimated extra time for a run that measures memory footprint, because it starts, idles and stops its own broker.
 const FOOTPRINT_S: f64 = 20.0;
 
 /// Assumed write speed for estimating the duration of a preload.
@@ -57,8 +57,8 @@ pub(super) fn announce(
     eprintln!("time    about {}, or longer if the warm-up or the disk is slow", units::about(seconds));
 }
 
-/// Estimates the seconds that a lane's slots take. Assumes the shortest warm-ups: two windows for the first slot, and
-/// one for each later slot.
+/// Estimates the seconds that `slots` runs of one load take. Assumes the shortest warm-ups: two windows for the first
+/// run, and one for each later run.
 fn lane_s(lab: &Suite, lane: &BrokerLoad<'_>, slots: u32, workloads: &Path, duration: DurationArg) -> f64 {
     let row = lane.row;
     let window = row.duration.unwrap_or(duration).0.as_secs_f64();

@@ -41,7 +41,7 @@ pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) ->
     }
 }
 
-/// Returns the pairs of slots, with Ringlog's slot first.
+/// Returns the pairs of runs, with Ringlog's run first in each.
 pub(super) fn pairs(slots: &[SlotDocument]) -> impl Iterator<Item = (&SlotDocument, &SlotDocument)> {
     slots.iter().filter(|slot| slot.side == Side::Ours).filter_map(|ours| {
         let theirs = slots.iter().find(|slot| slot.side == Side::Theirs && slot.pair == ours.pair)?;

@@ -1,11 +1,11 @@
-//! Test fixtures: a minimal suite and slots with values for it.
+//! Test fixtures: a minimal suite, and run results for it.
 
 use std::collections::BTreeMap;
 
 use super::document::{Side, SlotDocument};
 use super::suite::Suite;
 
-/// Returns a valid, undisturbed slot.
+/// Returns the result of a valid, undisturbed run.
 pub(super) fn slot(pair: u32, side: Side, value: f64) -> SlotDocument {
     SlotDocument {
         pair,

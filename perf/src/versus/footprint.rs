@@ -1,5 +1,5 @@
-//! Runs a slot of the footprint row, which starts a fresh broker with default settings, lets it idle, loads it and
-//! stops it.
+//! Measures a broker's startup time and memory use. It starts a fresh broker with default settings, lets it idle,
+//! puts it under load and stops it.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,8 +14,8 @@ use super::slot::Load;
 /// How long the broker idles before its idle memory use is read.
 const REST: Duration = Duration::from_secs(10);
 
-/// Runs a footprint slot. Returns the load's report with an added `footprint` object that has `ready_ms`,
-/// `resident_idle_bytes` and `resident_loaded_bytes`.
+/// Measures a fresh broker's startup time and memory use. Returns the load's report with an added `footprint` object
+/// that has `ready_ms`, `resident_idle_bytes` and `resident_loaded_bytes`.
 pub(super) fn run<'a>(
     (peer, home): (&BrokerDefinition, &Path),
     place: &BrokerEnvironment,

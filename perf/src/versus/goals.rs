@@ -42,7 +42,7 @@ pub(super) fn reevaluate_goals(lab: &Suite, row: &mut RowDocument, out: &Path) {
     }
 }
 
-/// Evaluates a goal. `not_measured` gives the reason if the row has no slots.
+/// Evaluates a goal. `not_measured` gives the reason if the scenario has no runs.
 pub(super) fn judge(
     lab: &Suite,
     goal: &Goal,
@@ -102,7 +102,7 @@ pub(super) fn judge(
 }
 
 fn is_in_doubt(lab: &Suite, goal: &Goal, verdict: GoalVerdict, slots: &[SlotDocument]) -> bool {
-    // The median stays within the undisturbed values as long as fewer than half of the slots are disturbed.
+    // The median stays within the undisturbed values as long as fewer than half of the runs are disturbed.
     let suffered = |side: Side| {
         let of_side = || slots.iter().filter(|slot| slot.side == side);
         of_side().filter(|slot| slot.disturbed == Some(true)).count() * 2 >= of_side().count().max(1)
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn verdict_is_in_doubt_only_if_disturbed_slots_could_have_caused_it() {
+    fn verdict_is_in_doubt_only_if_disturbed_runs_could_have_caused_it() {
         let with = |side: Side, pairs: u32| {
             let mut slots = slots();
             slots

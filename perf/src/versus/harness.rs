@@ -15,11 +15,12 @@ use super::process::{BrokerEnvironment, RunningBroker};
 use super::slot::Load;
 use super::suite::Suite;
 
-/// The workload for brokers whose definition requests an initial warm-up. It runs in pieces of `WARM_PIECE`.
+/// The workload for brokers whose definition requests an initial warm-up. The warm-up consists of runs that each last
+/// `WARM_PIECE`.
 const WARM_WORKLOAD: &str = "durable-16p";
 const WARM_PIECE: Duration = Duration::from_secs(15);
 
-/// Maximum bytes that one warm-up piece may write.
+/// Maximum bytes that one warm-up run may write.
 const WARM_BYTES: u64 = 8 << 30;
 
 /// The state shared by all rows of a comparison.
@@ -37,7 +38,7 @@ pub(super) struct Harness<'a> {
     pub(super) peers: Peers,
     /// The brokers that have been started.
     pub(super) running: BTreeMap<Side, (RunningBroker, BrokerDocument)>,
-    /// For each broker and load, the report of the last slot whose warm-up converged.
+    /// For each broker and load, the report of the last run whose warm-up converged.
     pub(super) warm_for: BTreeMap<(Side, String), PathBuf>,
     /// The generator's maximum throughput for each load.
     pub(super) ceilings: BTreeMap<String, f64>,
@@ -59,7 +60,7 @@ impl Harness<'_> {
         }
     }
 
-    /// Discards a broker that no longer responds, so that the next slot starts a new one.
+    /// Discards a broker that no longer responds, so that the next run starts a new broker.
     fn give_up_if_dead(&mut self, side: Side) {
         if self.running.get_mut(&side).is_some_and(|(running, _)| running.wake().is_err()) {
             self.running.remove(&side);

@@ -84,7 +84,7 @@ pub(super) struct StartSpec {
     pub(super) stop_within: DurationArg,
 }
 
-/// The initial warm-up that a broker needs after startup, in addition to each slot's own warm-up.
+/// The initial warm-up that a broker needs after startup, in addition to each run's own warm-up.
 #[derive(Deserialize, Debug, Clone, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct WarmUpSpec {

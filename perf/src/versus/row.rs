@@ -1,4 +1,4 @@
-//! Runs the slots of a chain of rows, and collects each row's results.
+//! Runs the benchmarks for a group of scenarios (rows) that share a load, and collects each scenario's results.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,16 +22,16 @@ use crate::exit::PreconditionError;
 use crate::exit::sentence;
 use crate::report::data::{GENERATOR_SHARE_MAX, WarmUpFacts};
 
-/// Maximum number of attempts for a slot that produces no report.
+/// Maximum number of attempts for a run that produces no report.
 const TRIES_MAX: u32 = 2;
 
-/// Free space to keep in addition to a slot's write limit.
+/// Free disk space to keep in addition to the bytes that a run may write.
 const RESERVE: u64 = 6 << 30;
 
-/// Minimum write limit for which a slot is worth running.
+/// A run is worthwhile only if it may write at least this many bytes.
 const BYTES_MIN: u64 = 1 << 30;
 
-/// The result of one slot, before it is added to the rows that share it.
+/// The result of one run, before it is added to the scenarios that share it.
 #[derive(Debug)]
 struct SlotResult {
     pair: u32,
@@ -43,12 +43,12 @@ struct SlotResult {
     time: SlotTime,
 }
 
-/// The results of a chain so far, by row.
+/// The results so far of each scenario in a group that is measured together.
 #[derive(Debug)]
 struct RowResults {
     slots: Vec<Vec<SlotDocument>>,
-    /// The reason why each row was abandoned, if it was. A load that fails in its first slot would fail in all of
-    /// them, wasting minutes each time.
+    /// The reason why each scenario was abandoned, if it was. A load that fails in its first run would fail in every
+    /// run, wasting minutes each time.
     given_up: Vec<Option<String>>,
 }
 
@@ -67,7 +67,7 @@ struct Target<'a> {
 }
 
 impl Harness<'_> {
-    /// Measures the rows of a chain. `command` returns the command line that reproduces a row.
+    /// Measures the scenarios in `chain`. `command` returns the command line that reproduces a scenario.
     pub(super) fn measure(
         &mut self,
         chain: &RowChain<'_>,
@@ -94,7 +94,7 @@ impl Harness<'_> {
             .collect())
     }
 
-    /// Runs each lane of the chain once, and returns the slots of each row.
+    /// Runs each load in `chain` once, and returns the results of each scenario.
     pub(super) fn one_each(
         &mut self,
         chain: &RowChain<'_>,
@@ -168,12 +168,13 @@ impl Harness<'_> {
         }
     }
 
-    /// Measures the generator's maximum throughput for the row's Ringlog load against a null broker, while the real
-    /// brokers are paused. Returns `None` if that is irrelevant to the row, or if the row uses `--share-of-limit`.
+    /// Measures the generator's maximum throughput for the scenario's Ringlog load against a null broker, while the
+    /// real brokers are paused. Returns `None` if the maximum is irrelevant to the scenario, or if the scenario uses
+    /// `--share-of-limit`.
     fn ceiling(&mut self, link: &ChainedRow<'_>, duration: DurationArg) -> anyhow::Result<Option<f64>> {
         let row = link.row;
         let about_it = row.ours_flags.iter().any(|flag| flag == "--share-of-limit");
-        // The null broker does not support TLS, and a plaintext maximum would be too high.
+        // Skip TLS scenarios, because the null broker does not support TLS and a plaintext maximum would be too high.
         if !row.warm || row.needs_tls() || row.kind != Kind::Load || about_it || link.theirs.is_err() {
             return Ok(None);
         }
@@ -209,7 +210,7 @@ impl Harness<'_> {
             let starting = Instant::now();
             match lane.row.kind {
                 Kind::Load => self.activate_broker(lane.broker)?,
-                // A footprint slot starts its own broker, so pause both of the others.
+                // A run that measures memory footprint starts its own broker, so pause both long-running brokers.
                 Kind::Footprint => self.rest(None),
             }
             start_s += starting.elapsed().as_secs_f64();
@@ -235,7 +236,7 @@ impl Harness<'_> {
         Ok(SlotResult { pair, folder, tries, report, quiet, bytes_max, time })
     }
 
-    /// Remembers a valid slot whose warm-up converged, as the warm-up reference for the next slot of the same load.
+    /// Remembers a valid run whose warm-up converged, as the warm-up reference for the next run of the same load.
     fn remember(&mut self, lane: &BrokerLoad<'_>, out: &Path, report: Option<&Value>) {
         let settled = |report: &Value| report["warm_up"]["end"] == "agreed" && report["verdict"] == "valid";
         let key = (lane.broker, load_name(lane));
@@ -349,8 +350,8 @@ fn faults(check: &Value) -> Option<String> {
     (!found.is_empty()).then(|| format!("acknowledged records: {}", found.join(", ")))
 }
 
-/// Returns a note if the slot's throughput is so close to the generator's maximum that the generator may have limited
-/// it.
+/// Returns a note if the run's throughput is so close to the load generator's maximum that the generator may have
+/// been the bottleneck.
 fn generator_bound(report: &Value, ceiling_mb_per_s: f64) -> Option<String> {
     let rate = |key: &str| report[key]["mb_per_s"].as_f64().filter(|rate| *rate > 0.0);
     let share = rate("throughput").or_else(|| rate("throughput_read"))? / ceiling_mb_per_s;
@@ -370,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slot_at_half_the_generators_maximum_is_marked_generator_bound() {
+    fn a_run_at_half_the_generators_maximum_is_marked_generator_bound() {
         let produced = |mb: f64| json!({"throughput": {"mb_per_s": mb}, "throughput_read": null});
         assert_eq!(generator_bound(&produced(499.0), 1_000.0), None);
         let said = generator_bound(&produced(500.0), 1_000.0).expect("half of it");

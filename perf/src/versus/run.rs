@@ -27,7 +27,7 @@ use crate::report::{calendar, folder, machine, page};
 /// Name of Ringlog's own broker definition.
 const OURS: &str = "ringlog";
 
-/// Default measurement duration of a slot, in seconds.
+/// Default measurement duration of a run, in seconds.
 const DURATION_S: u64 = 10;
 
 /// The error for a run that was interrupted with Ctrl-C.

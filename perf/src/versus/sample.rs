@@ -18,10 +18,10 @@ use crate::report::{Run, units};
 
 /// Number of pairs per row.
 const PAIRS: u32 = 5;
-/// Milliseconds between the starts of consecutive slots.
+/// Milliseconds between the starts of consecutive runs.
 const STEP_MS: u64 = 60_000;
 
-/// Writes the slots of a synthetic row to `dir` and returns the report. `run` creates a slot's run from its position
+/// Writes the runs of a synthetic scenario to `dir` and returns the report. `run` creates each run from its position
 /// and its broker's slowdown factor.
 ///
 /// # Errors

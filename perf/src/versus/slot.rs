@@ -1,5 +1,5 @@
-//! Runs one slot as a separate `ringlog bench` process. Each slot therefore starts with a fresh generator, and can be
-//! reproduced with the command in its report.
+//! Runs one benchmark of a comparison (a *slot*) as a separate `ringlog bench` process. Each run therefore starts
+//! with a fresh load generator, and can be reproduced with the command in its report.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -20,14 +20,14 @@ use crate::process::{end_within, last_output_line, signal};
 /// Polling interval for the child process and the stop flag.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Time allowed beyond a slot's warm-up and measurement before it is terminated. It covers topic creation, preload
-/// and topic deletion.
+/// Time allowed beyond a run's warm-up and measurement before the run is terminated. It covers topic creation,
+/// preload and topic deletion.
 const OVERTIME: Duration = Duration::from_secs(600);
 
-/// Minimum duration of an adaptive warm-up, and the whole warm-up if there is no rule.
+/// Minimum duration of an adaptive warm-up. It is also the whole warm-up of a load without an adaptive one.
 const WARM_UP_MIN: Duration = Duration::from_secs(1);
 
-/// The load that a slot runs.
+/// The load and settings of one benchmark run.
 #[derive(Debug)]
 pub(super) struct Load<'a> {
     pub(super) workload: PathBuf,
@@ -63,7 +63,7 @@ impl Load<'_> {
         let mut flag = |name: &str, value: String| all.extend([format!("--{name}"), value]);
         flag("workload", self.workload.display().to_string());
         flag("brokers", self.address.clone());
-        // Polling an admin port would add work for only one of the brokers.
+        // Do not poll admin endpoints, because that would add work for only one of the two brokers.
         flag("broker-admin", "none".to_string());
         flag("broker-pid", self.pid.to_string());
         flag("broker-name", self.name.clone());
@@ -90,7 +90,8 @@ impl Load<'_> {
             flag("command-property", certificate.trust());
         }
         if !self.determines_idempotence() {
-            // The brokers are local, so the row gets the default of a local run rather than that of `--brokers`.
+            // `--brokers` enables idempotence by default, but these brokers are local, so disable it as in a local
+            // run.
             flag("idempotence", "false".to_string());
         }
         match self.core {
@@ -106,7 +107,7 @@ impl Load<'_> {
     }
 
     fn determines_idempotence(&self) -> bool {
-        // The benchmark process reports an unreadable workload.
+        // Ignore an unreadable workload here, because the `ringlog bench` child process reports it.
         let file = workload::read(&self.workload).unwrap_or_default();
         file.idempotence.is_some()
             || file.transactional.is_some()
@@ -137,7 +138,8 @@ impl Load<'_> {
         .args(self.arguments())
         .arg("--out")
         .arg(out)
-        // The user's client configuration is meant for their own brokers, not for these.
+        // Hide the user's client configuration, because it is meant for the user's own cluster and not for these
+        // local brokers.
         .env_remove(client::security::CONFIG_VARIABLE)
         .stdin(Stdio::null())
         .stdout(Stdio::null())

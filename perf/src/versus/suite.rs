@@ -19,7 +19,7 @@ pub(super) struct Suite {
     pub(super) row: Vec<Row>,
 }
 
-/// The rules that apply to every slot.
+/// The warm-up, disk-idle and size rules that apply to every run.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct Rule {
@@ -27,19 +27,19 @@ pub(super) struct Rule {
     pub(super) window: DurationArg,
     /// Two warm-up windows agree if they differ by at most this fraction.
     pub(super) tolerance: f64,
-    /// Maximum warm-up duration per slot.
+    /// Maximum warm-up duration per run.
     pub(super) warm_max: DurationArg,
-    /// Maximum wait for an idle disk between slots.
+    /// Maximum wait for an idle disk between runs.
     pub(super) quiet_max: DurationArg,
     /// The disk counts as idle only if dirty memory is below this size.
     pub(super) dirty_max: Bytes,
     /// The broker for which the comparative goals are defined. They are not evaluated against any other broker.
     pub(super) goals_against: String,
-    /// Maximum bytes that a slot may write, including its warm-up.
+    /// Maximum bytes that a run may write, including its warm-up.
     pub(super) slot_bytes: Bytes,
 }
 
-/// The kind of slot that a row runs.
+/// The kind of benchmark that a scenario runs.
 #[derive(Deserialize, Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Kind {
@@ -66,19 +66,20 @@ pub(super) struct Row {
     /// Additional `ringlog bench` flags.
     #[serde(default)]
     pub(super) flags: Vec<String>,
-    /// Additional flags for Ringlog's slots only, such as `--floors`.
+    /// Additional flags for Ringlog's runs only, such as `--floors`.
     #[serde(default)]
     pub(super) ours_flags: Vec<String>,
     /// Ringlog's durability mode: `flushed` or `unflushed`.
     #[serde(default = "flushed")]
     pub(super) ours: String,
-    /// The other broker's durability mode. Absent if the row uses `beside`.
+    /// The other broker's durability mode. Absent if the scenario compares two Ringlog loads (`beside`).
     pub(super) theirs: Option<String>,
     /// A second Ringlog load to compare with, instead of the other broker.
     pub(super) beside: Option<BaselineLoad>,
     /// Overrides the measurement duration for this row.
     pub(super) duration: Option<DurationArg>,
-    /// Whether slots warm up. Rows that measure first use disable this.
+    /// Whether each run starts with a warm-up. Scenarios that measure first use, such as writing to new partitions,
+    /// disable this.
     #[serde(default = "yes")]
     pub(super) warm: bool,
     /// Whether `--quick` includes this row.

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_started_for_a_single_slot_are_named_in_the_table() {
+    fn brokers_started_for_a_single_run_are_named_in_the_table() {
         let mut document = crate::versus::sample::document();
         document.brokers.clear();
         let text = markdown(&document);

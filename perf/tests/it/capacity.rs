@@ -36,7 +36,7 @@ fn assert_shows(page: &str, document: &Value, keys: &[&str]) {
 }
 
 #[test]
-fn pages_show_the_limited_percentile_consumers_cpu_and_histograms() {
+fn pages_show_the_latency_limit_percentile_consumers_cpu_and_histograms() {
     let dir = tempfile::tempdir().unwrap();
     let inputs = write_systems(dir.path()).unwrap();
     let search = curve::read(&inputs[0].dir).unwrap();

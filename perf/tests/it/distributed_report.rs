@@ -56,14 +56,14 @@ fn summary_and_page_show_the_slowest_brokers_and_partitions() {
 }
 
 #[test]
-fn offset_commits_are_not_named_like_transaction_commits() {
+fn the_summary_labels_offset_commits_differently_from_transaction_commits() {
     let [summary, _] = outputs(&sample_distributed::run(7));
     let row = summary.lines().find(|line| line.ends_with("OffsetCommit→acked")).expect("a row");
     assert!(row.starts_with(" offsets "), "{row}");
 }
 
 #[test]
-fn a_share_group_run_makes_no_claim_about_order() {
+fn a_share_group_run_reports_that_order_was_not_checked() {
     let mut run = sample_distributed::run(7);
     assert!(outputs(&run).iter().all(|text| text.contains("order not checked")));
     run.document.share_groups = None;

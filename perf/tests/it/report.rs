@@ -147,7 +147,7 @@ fn the_second_read_pass_after_a_failover_is_explained() {
 }
 
 #[test]
-fn a_backlog_is_shown_and_its_setting_is_named_at_the_limit() {
+fn the_journal_backlog_is_shown_and_its_setting_is_named_if_it_is_full() {
     let mut run = SAMPLE.clone();
     for (end_bytes, limit_reached) in [(0, false), (3 << 20, false), (3 << 20, true)] {
         let backlog = run.document.broker.backlog.as_mut().expect("the sample has a backlog");

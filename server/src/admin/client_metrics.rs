@@ -23,7 +23,7 @@ pub(super) fn render(out: &mut String, snapshot: &TelemetrySnapshot) {
     all.sort_by_key(|series| &series.name);
     for same_name in all.chunk_by(|a, b| a.name == b.name) {
         let name = &same_name[0].name;
-        // The name decides the type, so that clients cannot disagree about it.
+        // Derive the metric's type from its name, so that clients cannot report conflicting types.
         let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
         let _ = writeln!(out, "# HELP {name} Reported by clients.\n# TYPE {name} {kind}");
         for Series { labels, value, .. } in same_name {

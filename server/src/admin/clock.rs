@@ -8,10 +8,10 @@ use serde_json::json;
 
 use super::state::CoreReport;
 
-/// How long an accept request waits for the cores to apply it.
+/// How long `POST /clock/accept` waits for the cores to accept the wall clock.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How often an accept request checks whether the cores have applied it.
+/// How often `POST /clock/accept` checks whether the cores have accepted the wall clock.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Tracks requests to accept the wall clock: the number of the latest request, and of the last one that each core has
@@ -27,13 +27,13 @@ impl ClockAcceptance {
         ClockAcceptance { said: AtomicU64::new(0), heeded: (0..cores).map(|_| AtomicU64::new(0)).collect() }
     }
 
-    /// Returns the number of the latest accept request, if `core` has not applied it yet.
+    /// Returns the number of the latest request to accept the wall clock, if `core` has not applied that request yet.
     pub(super) fn word(&self, core: usize) -> Option<u64> {
         let said = self.said.load(Ordering::Acquire);
         (self.heeded[core].load(Ordering::Relaxed) < said).then_some(said)
     }
 
-    /// Records that `core` has applied the accept request numbered `word`.
+    /// Records that `core` has applied request number `word` to accept the wall clock.
     pub(super) fn mark_applied(&self, core: usize, word: u64) {
         self.heeded[core].store(word, Ordering::Release);
     }

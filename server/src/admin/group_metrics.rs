@@ -12,7 +12,8 @@ use super::core_metrics::family;
 /// Renders the lag metrics. `now_ms` is the Unix time.
 pub(super) fn render<'a>(out: &mut String, cores: impl Iterator<Item = &'a GroupLag> + Clone, now_ms: i64) {
     let mut topics: Vec<&TopicLag> = cores.clone().flat_map(|lag| &lag.topics).collect();
-    // A stable order makes every scrape omit the same series: those of the least active groups.
+    // Sort by activity and name, so that every scrape over the series limit omits the same groups, namely the least
+    // active.
     topics.sort_unstable_by_key(|lag| (lag.activity, &lag.group, &lag.topic));
 
     let all_commits = topics.iter().flat_map(|&lag| lag.commits.iter().map(move |commit| (lag, commit)));
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn abandoned_groups_do_not_hide_a_live_one() {
+    fn abandoned_groups_do_not_push_a_live_group_past_the_series_limit() {
         let commit =
             CommitLag { partition: 0, committed: 7, share_state: None, lag: Some(3), first_unread_ms: None };
         let lag = |group, activity| TopicLag {

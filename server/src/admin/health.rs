@@ -27,8 +27,8 @@ impl Health {
     }
 }
 
-/// Checks the broker. A failed log directory without the metadata is only a warning: a failing probe would take the
-/// replicas on the other disks out of service too.
+/// Checks the broker's health. The failure of a log directory other than the metadata directory is only a warning,
+/// because a failing probe would also take the replicas on the other disks out of service.
 pub(super) fn of(dirs: &[LogDir], cores: &[CoreReport]) -> Health {
     let mut health = of_storage(dirs, cores);
     if let Some(fault) = cores.iter().find_map(|core| core.membership_fault) {
@@ -52,7 +52,8 @@ fn of_storage(dirs: &[LogDir], cores: &[CoreReport]) -> Health {
     health
 }
 
-/// Like [`of`], but fails unless the cluster can count on this node's replicas and vote, so that a rolling restart waits.
+/// Like [`of`], but also fails if this node's replicas are out of sync or its quorum vote is unavailable, so that a
+/// rolling restart waits.
 pub(super) fn in_sync(dirs: &[LogDir], cores: &[CoreReport]) -> Health {
     let mut health = of_storage(dirs, cores);
     if let Some(fault) = cores.iter().find_map(|core| core.membership_fault) {
@@ -80,8 +81,8 @@ fn warnings(cores: &[CoreReport]) -> String {
             let _ = writeln!(out, "warning: {count} {what}");
         }
     };
-    // This is only a warning, because other brokers cause it. Restarting this broker would take more replicas
-    // offline.
+    // Partitions without a leader are only a warning, because other brokers are the cause. Restarting this broker
+    // would take more replicas offline.
     warn(
         sum(|core| core.partitions.leaderless),
         "partitions have no leader until a replica with all committed records returns: see `ringlog cluster status`",
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_metadata_directory_fails_the_check() {
+    fn a_failed_log_directory_fails_the_check_only_if_it_holds_the_metadata() {
         let (dirs, mut cores) = ([dir("/a", 1), dir("/b", 2)], vec![CoreReport::default(); 3]);
         cores[2].shard.offline = 1;
         let text = of(&dirs, &cores).text();

@@ -17,7 +17,8 @@ pub struct HostPage {
 }
 
 impl HostPage {
-    /// One JSON object. The ids let a client behind a port mapping verify which broker it reached.
+    /// Renders `/host` as one JSON object. The node and cluster IDs let a client behind a port mapping verify which
+    /// broker it reached.
     pub(super) fn render(&self, cluster_id: Option<&str>, dirs: &[LogDir]) -> String {
         let online = dirs.iter().filter(|dir| dir.status.lost_reason().is_none());
         let paths: Vec<&str> = online.map(|dir| dir.path.as_str()).collect();

@@ -82,7 +82,7 @@ fn parse(mut head: Vec<u8>) -> Option<HttpRequest> {
         head.splice(line_end..line_end, *b" HTTP/1.0");
     }
     head.extend_from_slice(b"\n\n");
-    // One slot per line, so only the size of the head limits the number of headers.
+    // Allocate one header per line, so that the number of headers is limited only by the request's size.
     let mut headers = vec![httparse::EMPTY_HEADER; head.split(|&byte| byte == b'\n').count()];
     let mut request = httparse::Request::new(&mut headers);
     if request.parse(&head).ok()?.is_partial() {
@@ -105,8 +105,10 @@ fn parse(mut head: Vec<u8>) -> Option<HttpRequest> {
     })
 }
 
-/// Browsers send `Origin` with every POST. It is not enough that it equals `Host`, because any site can point its own name at
-/// this port (DNS rebinding). The admin pages make only same-origin GET requests, which carry no `Origin` under any name.
+/// Returns whether a browser sent the request on behalf of another site. Browsers send `Origin` with every POST. It
+/// must equal `Host` and also be `localhost` or an IP address, because any site can point its own DNS name at this
+/// port (DNS rebinding). The admin pages still work under any host name, because their same-origin GET requests carry
+/// no `Origin`.
 fn has_foreign_origin(headers: &[httparse::Header<'_>]) -> bool {
     let header = |name: &str| {
         headers.iter().find(|header| header.name.eq_ignore_ascii_case(name)).map(|header| header.value)

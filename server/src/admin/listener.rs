@@ -62,7 +62,7 @@ impl AdminListener {
 
 impl Drop for AdminListener {
     fn drop(&mut self) {
-        // This wakes the threads that are blocked in `accept`.
+        // Shutting down the socket wakes the threads that are blocked in `accept`.
         let _ = SockRef::from(&*self.socket).shutdown(Shutdown::Both);
     }
 }
@@ -83,7 +83,7 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 fn accept(socket: &Weak<TcpListener>, keys: Option<&ReloadableTls>, routes: &Routes) {
     while let Some(accepted) = socket.upgrade().map(|socket| socket.accept()) {
         match accepted {
-            // An error affects only that client.
+            // Ignore errors from `serve`, because they affect only that client.
             Ok((client, _)) => drop(serve(client, keys, routes)),
             Err(_) => std::thread::sleep(ACCEPT_BACKOFF),
         }

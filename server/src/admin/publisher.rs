@@ -21,10 +21,12 @@ const PUBLISH_EVERY: Duration = Duration::from_millis(250);
 /// The pause after a scrape, which keeps a scraper in a tight loop from occupying the cores.
 const SCRAPE_PAUSE: Duration = Duration::from_millis(50);
 
-/// A publication that is this late counts as a stall of the core. Less is ordinary scheduling jitter.
+/// If a core publishes its metrics at least this late, the delay counts as a stall. A shorter delay is ordinary
+/// scheduling jitter.
 const STALL_MIN: Duration = Duration::from_millis(10);
 
-/// Starts a core's tasks. A broker without an admin endpoint only responds to the status queries of other brokers.
+/// Starts a core's admin tasks. On a broker without an admin endpoint, they only respond to status queries from other
+/// brokers.
 pub fn start_core_tasks(
     core: &Rc<Core>,
     state: &Arc<AdminState>,
@@ -37,7 +39,7 @@ pub fn start_core_tasks(
         tasks.push(spawn(state.status.serve(core.clone())));
     }
     if has_endpoint {
-        // The first health check must not see an empty report.
+        // Publish once now, so that the first health check does not see an empty report.
         state.publish(core, connections());
         tasks.push(spawn(publish(core.clone(), state.clone(), connections)));
     }

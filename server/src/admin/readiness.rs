@@ -1,7 +1,9 @@
-//! `/health/ready`: whether a load balancer may send clients here, and an orchestrator may stop another broker.
+//! `/health/ready` reports whether a load balancer may send clients to this broker, and whether an orchestrator may
+//! stop another broker.
 //!
-//! A full disk, an offline partition and replica lag under load can affect all brokers at once. Clients must still be able
-//! to bootstrap then, so none of them fails this check. Lag counts only after a restart or an isolation.
+//! A full disk, an offline partition and replica lag under load can affect all brokers at once. Clients must still be
+//! able to bootstrap then, so none of these conditions fails the check. Replica lag fails it only while the broker
+//! catches up after a restart or after being cut off from the cluster.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -12,7 +14,8 @@ use engine::node::LogDir;
 use super::health::Health;
 use super::state::CoreReport;
 
-/// How long after an isolation a broker's metadata may still show it in the ISRs that it has left.
+/// After a broker was cut off from the cluster, its metadata may still list it for this long in ISRs from which it
+/// was removed.
 const STALE_ISR_MAX: Duration = Duration::from_secs(5);
 
 /// Remembers whether the broker has rejoined its ISRs.
@@ -22,7 +25,7 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    /// Checks the broker. The metadata directory and core 0 come first.
+    /// Checks whether the broker is ready. `dirs` must start with the metadata directory, and `cores` with core 0.
     pub(super) fn check(&self, dirs: &[LogDir], cores: &[CoreReport]) -> Health {
         let lagging: u64 =
             cores.iter().map(|core| core.partitions.out_of_sync - core.partitions.adding).sum();
@@ -32,7 +35,8 @@ impl Readiness {
         }
         let stale_until = cores[0].membership_fault_at.map(|at| at.after(STALE_ISR_MAX));
         let has_rejoined = lagging == 0 || *in_sync_at > stale_until;
-        // A follower with a full disk cannot rejoin until a client frees space.
+        // Stay ready if the disk is full, because the followers cannot rejoin the ISR until a client connects and
+        // frees space.
         let is_full = cores.iter().any(|core| core.shard.disk_level > 0);
         let faults = [
             dirs[0].status.lost_reason().map(|reason| format!("{reason}\n")),

@@ -19,7 +19,7 @@ pub struct Routes {
     pub state: Arc<AdminState>,
     /// The source of `/host`.
     pub host: HostPage,
-    /// Why the starting broker waits for its cluster.
+    /// The reason why the broker is still waiting for its cluster during startup.
     pub startup: StartupStatus,
 }
 

@@ -9,7 +9,7 @@ use base::CoreId;
 use engine::node::{GroupLag, TopicLogs};
 use futures_util::task::AtomicWaker;
 
-/// How long a scrape waits for the cores. A late core is represented by its previous response.
+/// How long a scrape waits for the cores. If a core responds too late, its previous response is used.
 const CORE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The figures that a core computes only for a scrape.
@@ -35,7 +35,7 @@ impl ScrapeExchange {
         ScrapeExchange { requested: AtomicU64::new(0), responses, responded: Condvar::new(), wakers }
     }
 
-    /// Waits for a scrape after `completed`, and returns its number.
+    /// Waits for a scrape with a number above `completed`, and returns that number.
     pub(super) fn next(&self, core: CoreId, completed: u64) -> impl Future<Output = u64> {
         std::future::poll_fn(move |context| {
             self.wakers[usize::from(core.0)].register(context.waker());

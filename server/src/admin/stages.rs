@@ -23,7 +23,7 @@ const PRODUCE_STAGES: [Stage; 7] = [
     Stage::ProduceTotal,
 ];
 
-/// Identifies this process. It changes with a restart, when all counters start again from zero.
+/// Identifies this run of the process, so that a client can detect a restart, which resets all counters to zero.
 static INCARNATION: LazyLock<i64> = LazyLock::new(|| clock::now().wall.0);
 
 /// One JSON object. `produce_us` maps each stage to its request counts, keyed by the upper bound of their latency.

@@ -57,9 +57,9 @@ pub struct CoreReport {
     pub metadata: Position,
     /// Whether this broker is the active controller. Only core 0 sets this.
     pub leads_quorum: bool,
-    /// The reason that the cluster cannot count on this node. Only core 0 reports it.
+    /// The reason why this node is not a working member of the cluster, if any. Only core 0 reports it.
     pub membership_fault: Option<MembershipFault>,
-    /// When the node last had such a fault.
+    /// When the node last had a `membership_fault`.
     pub membership_fault_at: Option<Instant>,
     /// The number of durable topics, which acknowledge records after a flush. Only core 0 sets this.
     pub topics_durable: usize,
@@ -174,7 +174,7 @@ impl AdminState {
         core.clocks.with(|histograms| report.histograms.copy_from(histograms));
     }
 
-    /// Records a time in which a core did not run its timers.
+    /// Records a stall, which is a period in which the core did not run its timers.
     pub(super) fn add_stall(&self, core: &Core, stall: Duration) {
         self.stalled_micros[usize::from(core.id.0)].fetch_add(stall.as_micros() as u64, Ordering::Relaxed);
     }
@@ -190,13 +190,14 @@ impl AdminState {
         self.clock.word(usize::from(core.id.0))
     }
 
-    /// Records that this core has applied an acceptance and published the result.
+    /// Records that this core has applied the `POST /clock/accept` request numbered `acceptance`, and has published
+    /// the result.
     pub fn confirm_clock_acceptance(&self, core: &Core, acceptance: u64) {
         self.clock.mark_applied(usize::from(core.id.0), acceptance);
     }
 
-    /// Asks all cores to accept the current wall clock, and returns whether they all have. Any remaining cores do so
-    /// later.
+    /// Asks all cores to accept the current wall clock, and returns whether they all did before the timeout. Any
+    /// remaining cores accept it later.
     #[must_use]
     pub fn accept_clock(&self) -> bool {
         self.clock.say()
@@ -211,7 +212,7 @@ impl AdminState {
         self.is_serving.load(Ordering::Acquire)
     }
 
-    /// Has every core publish now, and returns the reports with the figures of groups and logs.
+    /// Makes every core publish its report now. Returns the reports, and each core's group lag and log statistics.
     #[must_use]
     pub(super) fn refresh(&self) -> (Vec<CoreReport>, Vec<Arc<ScrapeResponse>>) {
         let responses = self.scrapes.request();

@@ -86,7 +86,7 @@ fn has_text(table: &toml::Table) -> bool {
     })
 }
 
-/// Removes shell-style quotes, which no broker setting needs around its value.
+/// Removes shell-style double quotes around a value. This is safe, because no broker setting needs a quoted value.
 fn unquoted(value: &str) -> &str {
     value.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(value)
 }

@@ -25,7 +25,7 @@ pub(super) fn resolve(layers: &mut [Layer]) -> Result<(), InvalidConfig> {
     Ok(())
 }
 
-/// Splits `NAME:NUMBER`, unless the engine understands the host without a lookup.
+/// Splits `HOST:NUMBER` if the host needs a DNS lookup. Returns `None` for an IP address or `localhost`.
 fn split_name(text: &str) -> Option<(&str, &str)> {
     let (host, number) = text.split_once(':').map(|(host, number)| (host.trim(), number.trim()))?;
     (number.parse::<u32>().is_ok() && host != "localhost" && host.parse::<IpAddr>().is_err())
@@ -54,8 +54,8 @@ fn admin_address(value: &str, resolver: Resolver) -> Result<String, InvalidConfi
     }
 }
 
-/// Resolves the host name in a connection limit. A name that does not resolve is kept, and the engine refuses it if
-/// it lowers the limit.
+/// Resolves the host name in a per-host connection limit. An entry that does not resolve is returned unchanged, and
+/// the engine rejects that entry if it lowers the limit.
 fn connection_limit(item: &str, resolver: Resolver) -> String {
     match split_name(item).map(|(host, count)| (resolver(host), count)) {
         Some((Ok(all), count)) => {
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_limit_covers_every_address() {
+    fn a_connection_limit_applies_to_every_address_of_its_host() {
         assert_eq!(connection_limit(" broker:0", RESOLVER), "192.0.2.1:0,[2001:db8::1]:0");
         assert_eq!(connection_limit("typo:0", RESOLVER), "typo:0");
     }

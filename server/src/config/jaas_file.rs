@@ -20,7 +20,8 @@ const MODULES: [&str; 2] = ["PlainLoginModule", "OAuthBearerLoginModule"];
 #[derive(Default)]
 pub(super) struct JaasFile {
     pub(super) settings: BTreeMap<String, String>,
-    /// Why the file could not be read. That alone does not stop the start, because `KAFKA_OPTS` may be meant for Kafka's tools.
+    /// The reason why the JAAS file could not be read. This error alone does not fail startup, because `KAFKA_OPTS`
+    /// may be meant for Kafka's tools.
     pub(super) read_error: Option<String>,
 }
 
@@ -48,7 +49,8 @@ fn settings(text: &str, options: &JvmOptions<'_>) -> Result<BTreeMap<String, Str
     let mut settings = BTreeMap::new();
     for (section, mut modules) in LoginModule::sections(text)? {
         let name = match section.strip_suffix(".KafkaServer") {
-            // Kafka skips such a section, so neither using nor skipping it is safe.
+            // Kafka ignores a section whose listener name is not in lower case. Neither using nor ignoring the
+            // section is safe, so reject it.
             Some(listener) if listener != listener.to_ascii_lowercase() => {
                 return Err(format!("write the listener name of the section {section} in lower case"));
             }

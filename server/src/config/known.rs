@@ -5,7 +5,8 @@ use metadata::config::broker;
 /// The prefix of the settings that declare config providers.
 pub(super) const PROVIDER_PREFIX: &str = "config.providers.";
 
-/// Whether the broker uses or refuses a setting. Its value is checked later, once placeholders are resolved.
+/// Returns whether the broker recognizes a setting, either to apply it or to reject it. The value is validated later,
+/// once placeholders are resolved.
 pub(super) fn is_known(name: &str, value: &str) -> bool {
     broker::def(name).is_some()
         || name.starts_with(PROVIDER_PREFIX)

@@ -4,8 +4,9 @@ use metadata::config::{BrokerSettings, Layer, Origin, listener_protocol};
 
 use super::InvalidConfig;
 
-/// Refuses a bare address that is less protected than a listener it replaces. An address with a listener name is a deliberate
-/// choice, and only yields a warning. A listener that looks equally protected but loses its own TLS or SASL settings is refused.
+/// Checks whether `--listen` replaces a configured listener with a less secure one. Dropping TLS or SASL is an error
+/// if the flag is a bare address, and only a warning if the flag names a listener, which is a deliberate choice.
+/// Keeping the protocol but losing the old listener's own TLS or SASL settings is also an error.
 pub(super) fn check(layers: &[Layer], broker: &BrokerSettings) -> Result<Option<String>, InvalidConfig> {
     let mut values =
         layers.iter().rev().filter_map(|layer| Some((layer.origin, layer.values.get("listeners")?)));

@@ -107,8 +107,8 @@ pub struct Config {
     pub journal_files: usize,
     /// The address of the admin endpoint, if it is enabled (`admin.listen`).
     pub admin: Option<SocketAddr>,
-    /// Supplies the hardware description of the admin endpoint's `/host`. The binary sets it to the load generator's
-    /// own probe, which this crate cannot depend on.
+    /// Supplies the hardware description for the admin endpoint's `/host` page. The binary passes in the load
+    /// generator's hardware probe, because this crate cannot depend on the load generator.
     pub host_probe: Option<HostProbe>,
 }
 
@@ -140,7 +140,8 @@ impl Config {
         Config::load_below(Path::new("/"), sources)
     }
 
-    /// Looks for the well-known files of container images below `root`.
+    /// Loads the configuration, treating `root` as the file system root when it looks for the files of container
+    /// images.
     fn load_below(root: &Path, sources: &ConfigSources) -> Result<Config, InvalidConfig> {
         let mut unknown = Vec::new();
         let env = Environment { variables: &sources.env, root };
@@ -317,7 +318,7 @@ fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
         parts.push(format!("ignored unknown settings: {}", unknown.join(", ")));
     }
     let brokers = broker.peers.as_ref().map_or(1, |peers| peers.voters.len().max(peers.bootstrap.len() + 1));
-    // Dedicated controllers say nothing about the number of brokers.
+    // The voter count is an estimate of the broker count only if there are no dedicated controllers.
     let is_combined = broker.roles.is_broker() && broker.roles.is_controller();
     if (is_combined || broker.peers.is_none())
         && usize::from(broker.default_replication_factor.unsigned_abs()) > brokers
@@ -364,7 +365,8 @@ fn from_env(whole: &str, rest: &str) -> Result<String, InvalidConfig> {
     )))
 }
 
-/// Expands `~` in the data directories and drops empty list items. A directory that exists under the literal name is kept.
+/// Expands `~` in the data directories and drops empty list items. A path that exists exactly as written is left
+/// unchanged.
 fn at_home(values: &mut BTreeMap<String, String>, env: &[(String, String)]) {
     let home = env.iter().find(|(name, home)| name == "HOME" && !home.is_empty());
     let expand = |dir: &str| match (dir.strip_prefix("~/"), home) {

@@ -1,6 +1,7 @@
 //! Resolves config provider placeholders (KIP-421) in the settings from every source.
 //!
-//! A placeholder that cannot be resolved stops the start. Kafka keeps its text, which then works as the password.
+//! A placeholder that cannot be resolved fails startup. Kafka instead keeps the placeholder's text, which can then be
+//! used as a password.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
@@ -13,12 +14,13 @@ use metadata::config::Layer;
 use super::InvalidConfig;
 use super::known::PROVIDER_PREFIX as PREFIX;
 
-/// Whether a setting gives a provider's class or one of its parameters.
+/// Returns whether a setting declares a config provider's class or one of the provider's parameters.
 pub(super) fn is_declaration(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-/// Removes the provider declarations from the layers, which are ordered weakest first, and replaces all placeholders.
+/// Removes the config provider declarations from `layers` and replaces all placeholders. The layers are ordered from
+/// the lowest precedence to the highest.
 pub(super) fn resolve(layers: &mut [Layer], env: &[(String, String)]) -> Result<(), InvalidConfig> {
     let declarations =
         layers.iter_mut().flat_map(|layer| layer.values.extract_if(.., |name, _| is_declaration(name)));
@@ -76,7 +78,8 @@ impl Providers<'_> {
             return Err(format!("the variable {name} does not match the provider's allowlist.pattern"));
         }
         let given = self.env.iter().find(|(variable, _)| variable == name).map(|(_, value)| value.clone());
-        // Commands that only check a file pass no variables, so that none is taken as a setting.
+        // Fall back to the process's environment. Commands that only check a file leave `env` empty, so that no
+        // variable is treated as a setting.
         given.or_else(|| std::env::var(name).ok()).ok_or_else(|| format!("the variable {name} is not set"))
     }
 

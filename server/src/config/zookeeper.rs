@@ -1,4 +1,5 @@
-//! `zookeeper.connect` cannot be honoured, and ignoring it would turn each broker of a cluster into a separate cluster.
+//! Checks for `zookeeper.connect`, which Ringlog does not support. Silently ignoring it would turn each broker of a
+//! cluster into a separate cluster.
 
 use metadata::config::BrokerSettings;
 
@@ -11,12 +12,14 @@ pub(super) fn servers(file: &[(String, String)], env: &[(String, String)]) -> us
     setting.map_or(0, |(_, value)| value.split(',').filter(|server| !server.trim().is_empty()).count())
 }
 
-/// Refuses settings that rely on ZooKeeper to find other brokers. Those of a single broker only yield a warning.
+/// Rejects a configuration that relies on ZooKeeper to find other brokers. A single-broker configuration only gets a
+/// warning.
 pub(super) fn check(broker: &BrokerSettings, servers: usize) -> Result<Option<String>, &'static str> {
     let has_quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
         .into_iter()
         .any(|name| broker.given(name).is_some_and(|given| !given.value.is_empty()));
-    // A single Kafka broker has to lower the replication factor of the offsets topic, so its settings are recognisable.
+    // A single-broker Kafka configuration is recognisable, because it has to lower the replication factor of the
+    // offsets topic to 1.
     let is_single_broker = servers == 1
         && broker.node_id.0 <= 1
         && broker.groups.offsets_replication == 1

@@ -32,11 +32,12 @@ enum SendOutcome {
     Enough,
 }
 
-/// Bytes that a connection sends before yielding to other tasks. A response can be fifty times as large.
+/// The number of bytes that a connection sends before yielding to other tasks. The limit is needed because one
+/// response can be fifty times as large.
 const SENT_AT_ONCE_MAX: usize = 2 * 1024 * 1024;
 
-/// The smaller send limit that applies while the core is committing. Applying it always would cost consumers a third
-/// of their throughput.
+/// The number of bytes that a connection sends before yielding while the core is committing writes. Always using this
+/// lower limit would cost consumers a third of their throughput.
 const SENT_BESIDE_COMMITS_MAX: usize = 256 * 1024;
 
 fn sent_at_once_max() -> usize {
@@ -53,7 +54,8 @@ pub(super) struct Conn {
     phase: Cell<ConnectionPhase>,
     closed: Signal,
     blocked: Cell<bool>,
-    /// While zero-copy sends pin buffers: the position that the client has acknowledged, and when it was first seen.
+    /// The stream position that the client has acknowledged, and when that position was first observed. Set only
+    /// while zero-copy sends pin buffers.
     acknowledged: Cell<Option<(u64, Instant)>>,
     pub(super) marks: ConnectionActivity,
 }
@@ -119,7 +121,8 @@ impl Conn {
         !self.marks.busy.get() && self.out.is_empty() && self.acknowledged.get().is_none()
     }
 
-    /// Samples the client's progress on pinned buffers, and returns the time at which it last made any.
+    /// Checks how much zero-copy data the client has acknowledged, and returns the time at which that amount last
+    /// changed.
     pub(super) fn sample_pinned_progress(&self, now: Instant) -> Option<Instant> {
         let position = self.socket.plaintext().and_then(RingSocket::acknowledged_while_pinned);
         if position != self.acknowledged.get().map(|(position, _)| position) {

@@ -13,18 +13,20 @@ use super::conn::Conn;
 use super::socket::Socket;
 use crate::runtime::{CloseReason, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, ReceiveWaiter, clock};
 
-/// The largest allocation that a length prefix alone can cause for a client that has not sent large frames yet.
+/// The largest allocation that a length prefix alone can cause, unless the client has already sent a larger complete
+/// frame.
 const UNPROVEN_BYTES_MAX: usize = RECEIVE_BYTES_SMALL;
 
-/// The limit up to which the buffer size doubles whenever a read fills it. This lets a busy connection read many
-/// frames per system call.
+/// A receive buffer doubles whenever a read fills it, up to this size. This lets a busy connection read many frames
+/// per system call.
 const BUSY_BYTES_MAX: usize = 128 * 1024;
 
-/// Partial frames up to this size are copied out, so that the buffer can be released while waiting for the rest.
+/// A partial frame up to this size is copied out of the receive buffer, so that the buffer can return to the pool
+/// until the rest of the frame arrives.
 const PARKED_BYTES_MAX: usize = 2 * 1024;
 
-/// Under memory pressure, requests up to this size are copied out, so that the buffer can be released while they are
-/// processed.
+/// Under memory pressure, requests up to this size are copied out of the receive buffer, so that the buffer can
+/// return to the pool while the requests are processed.
 const PACKED_BYTES_MAX: usize = 8 * 1024;
 
 /// The bytes that a connection has received but not yet consumed.
@@ -37,9 +39,9 @@ pub(super) struct Inbox {
     /// Bytes held outside the pool while `buf` is released: a partial frame of an idle connection, requests being
     /// processed under memory pressure, or requests that migrated from another core.
     parked: Vec<u8>,
-    /// The bytes reserved for a request larger than [`RECEIVE_BYTES_SMALL`].
+    /// The bytes of receive memory reserved for a request larger than [`RECEIVE_BYTES_SMALL`].
     aside: usize,
-    /// The connection's entry in the queue for such a reservation.
+    /// The connection's entry in the queue of connections that wait to reserve memory for a large request.
     place: Option<ReceiveWaiter>,
     /// The preferred size of the next buffer.
     wish: usize,
@@ -88,8 +90,8 @@ impl Inbox {
         if self.start == self.end {
             self.start = 0;
             self.end = 0;
-            // Release the reservation if other connections are waiting. A connection that is never idle would
-            // otherwise keep it indefinitely.
+            // Release the memory reserved for large requests if other connections are waiting for it. A connection
+            // that is never idle would otherwise keep that memory indefinitely.
             if self.aside > 0 && self.net.buffers.has_waiters(self.aside) {
                 self.give_back();
             }
@@ -149,8 +151,8 @@ impl Inbox {
         true
     }
 
-    /// Releases the buffer before a request is processed, if memory is short. A fetch can wait for a long time, and a
-    /// thousand of them would otherwise hold all receive memory.
+    /// Releases the receive buffer before a request is processed, if memory is short. A fetch can wait for a long
+    /// time, so a thousand waiting fetches would otherwise hold all receive memory.
     pub(super) fn pack_if_tight(&mut self) {
         if self.net.buffers.is_under_pressure() {
             self.park(PACKED_BYTES_MAX);

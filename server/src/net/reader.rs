@@ -67,13 +67,14 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
     conn.end(if conn.net.is_draining() { CloseReason::Stopping } else { reason });
     conn.clone().flush();
     conn.until_closed().await;
-    // The connection stays subject to limits and timeouts while it pins memory.
+    // Wait until zero-copy sends have released their buffers, so that connection limits and timeouts still apply
+    // while the connection pins memory.
     conn.until_released().await;
     ConnectionEnd::Closed
 }
 
-/// Applies the connection rate limit and completes the TLS handshake, if any. Returns the client with the identity
-/// from its certificate.
+/// Applies the connection rate limit and completes the TLS handshake, if any. Returns the client's details, including
+/// the identity from its certificate.
 async fn greet(
     conn: &Conn,
     encryption: Option<&ListenerTls>,
@@ -212,8 +213,8 @@ async fn read_frames<S: Service<CoreRuntime>>(
     }
 }
 
-/// Discards the next `left` bytes, because some clients cannot handle a response to a request that they are still
-/// sending. Returns false if the input ends first.
+/// Reads and discards the remaining `left` bytes of a rejected request, because some clients cannot handle a response
+/// while they are still sending the request. Returns false if the input ends first.
 async fn discard(conn: &Rc<Conn>, inbox: &mut Inbox, mut left: usize) -> Result<bool, CloseReason> {
     loop {
         let here = inbox.bytes().len().min(left);
@@ -233,8 +234,8 @@ async fn discard(conn: &Rc<Conn>, inbox: &mut Inbox, mut left: usize) -> Result<
     }
 }
 
-/// Runs a request, and flushes earlier responses if it has to wait. Those responses may hold the memory that it
-/// needs, and the client may be waiting for them.
+/// Runs `request`, and flushes the connection's earlier responses if the request has to wait. Those responses may
+/// hold memory that the request needs, and the client may be waiting for them.
 async fn flush_if_it_waits<T>(conn: &Rc<Conn>, mut request: Pin<&mut impl Future<Output = T>>) -> T {
     let mut flushed = false;
     std::future::poll_fn(|cx| {

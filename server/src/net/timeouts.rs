@@ -34,8 +34,8 @@ const TIMEOUT_UNDER_MEMORY_PRESSURE: Duration = Duration::from_secs(2);
 /// The minimum receive rate of a frame while memory is short.
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
 
-/// The minimum receive rate of a frame that holds the only reservation for large requests. With a higher rate,
-/// requests on equally slow links would be dropped one after another, and none would complete.
+/// The minimum receive rate of a large request when no other large request has memory reserved. With a higher
+/// minimum, requests on equally slow links would be dropped one after another, and none would complete.
 const BYTES_PER_SECOND_ALONE: usize = 8 << 10;
 
 /// The reason why a connection timed out.
@@ -45,7 +45,7 @@ enum TimeoutKind {
     Silent,
     /// A request is arriving slowly while receive memory is short.
     Slow,
-    /// A large request is arriving slowly while other large requests wait for its reservation.
+    /// A large request is arriving slowly while other large requests wait for the memory that it has reserved.
     SlowLargeRequest,
     /// The client does not read its responses.
     StalledReader,
@@ -87,8 +87,8 @@ impl Net {
                 let conns = self.conns.borrow();
                 conns.iter().filter_map(|(_, c)| self.late(c, now).map(|why| (c.clone(), why))).collect()
             };
-            // Close only the least complete of the slow large requests, which frees enough memory for one waiter. If
-            // all were closed, they would all start over and none would complete.
+            // Of the slow large requests, close only the least complete one, which frees enough memory for one
+            // waiting request. If all were closed, their clients would all start over and no request would complete.
             late.sort_by_key(|(conn, _)| conn.marks.frame_received.get());
             let first = late.iter().position(|(_, why)| *why == TimeoutKind::SlowLargeRequest);
             let mut at = 0..;
@@ -129,7 +129,8 @@ impl Net {
             if bytes == 0 && !marks.greeted.get() {
                 return (now.since(since) > settings.first_frame).then_some(TimeoutKind::Silent);
             }
-            // Do not penalize a connection that is waiting for memory, unless it holds a large request itself.
+            // Do not time out a connection that is waiting for receive memory, unless it is itself using memory for a
+            // large request.
             let (large, starved) = (bytes > RECEIVE_BYTES_SMALL, marks.starved.get());
             if !starved && still_for > settings.frame {
                 return Some(TimeoutKind::Silent);

@@ -19,8 +19,9 @@ const LENGTH_BYTES: usize = 4;
 /// The maximum number of slices in one send system call.
 const PARTS_MAX: usize = 1024;
 
-/// The largest allocation that a length prefix alone can cause. It fits a whole message part, so that records are not
-/// copied again while they arrive. Before the handshake, the frame size limit is much lower.
+/// The largest allocation that a length prefix alone can cause. It is enough for one whole part of an inter-broker
+/// message, so that records are not copied again while they arrive. Before the handshake, the frame size limit is
+/// much lower.
 const UNSEEN_BYTES_MAX: usize = PART_HEADER_BYTES + PART_BYTES_MAX;
 
 /// The read-ahead size for small reads. One system call then returns a short frame with its length prefix, and shows
@@ -46,7 +47,7 @@ struct ReadAhead {
 #[derive(Debug, Default)]
 struct PartialFrame {
     length: [u8; LENGTH_BYTES],
-    /// The bytes received so far of the length prefix, and then of the frame.
+    /// The number of bytes of the length prefix received so far. `bytes` counts those of the frame itself.
     length_bytes: usize,
     bytes: usize,
     frame: Vec<u8>,
@@ -65,8 +66,8 @@ impl PeerLink {
         PeerLink { socket, peer, arriving: RefCell::default() }
     }
 
-    /// Completes the TLS handshake if necessary. It runs as part of the first send or receive, under that call's
-    /// deadline, so that it cannot block the accept loop.
+    /// Completes the TLS handshake if necessary. The handshake runs as part of the first send or receive, under that
+    /// call's deadline, so that it cannot block the accept loop.
     async fn greeted(&self) -> Result<(), LinkError> {
         match &self.socket {
             AnySocket::Tls(socket) if socket.is_new() => socket.greet().await.map_err(|error| {
@@ -223,7 +224,8 @@ impl ReadAhead {
 }
 
 impl PartialFrame {
-    /// Reserves memory for the next bytes and returns their number, which is 0 once the frame is complete.
+    /// Reserves memory for the next bytes of the frame. Returns the number of bytes to read next, which is 0 once the
+    /// frame is complete.
     fn reserve(&mut self, bytes_max: usize) -> Result<usize, LinkError> {
         if self.length_bytes < LENGTH_BYTES {
             return Ok(LENGTH_BYTES - self.length_bytes);
@@ -239,7 +241,8 @@ impl PartialFrame {
         Ok(length.min(self.frame.capacity()) - self.bytes)
     }
 
-    /// Receives up to `missing` reserved bytes. The memory is zeroed first only if the socket cannot append to it.
+    /// Receives up to `missing` bytes into the reserved memory. That memory is zeroed first only if the socket cannot
+    /// read into uninitialized memory.
     fn poll_fill(
         &mut self,
         socket: &AnySocket,

@@ -11,8 +11,8 @@ use std::time::Duration;
 use base::io::Address;
 use runtime::executor::sleep;
 
-/// How often a core polls for the result. The lookup thread does not wake the core, because the core may have stopped
-/// by then.
+/// How often a core polls for the result of a DNS lookup. The lookup thread does not wake the core, because the core
+/// may have stopped by then.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 type LookupResult = io::Result<Vec<SocketAddr>>;

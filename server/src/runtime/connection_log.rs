@@ -10,7 +10,8 @@ use super::clock;
 
 const EVERY: Duration = Duration::from_secs(10);
 
-/// Returns true at most once every ten seconds for each `last`.
+/// Returns whether a message may be logged now, which is at most once every ten seconds. `last` holds the time at
+/// which the message was last logged.
 fn may(last: &AtomicU64) -> bool {
     let now = clock::now().mono;
     let before = last.load(Ordering::Relaxed);

@@ -41,7 +41,7 @@ pub type Core = engine::node::Core<CoreRuntime>;
 /// The request handler for a core's connections.
 pub type Handler = engine::node::RequestHandler<CoreRuntime>;
 
-/// Ends a unit of work. If the executor's time slice is used up, yields so that it can process I/O.
+/// Ends a unit of work. If the time slice is used up, yields so that the executor can process I/O.
 pub async fn fair(work: WorkSlice) {
     work.end().await;
 }

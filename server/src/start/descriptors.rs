@@ -28,8 +28,9 @@ const FILES_MIN: u64 = 16;
 /// The minimum number of connections that a broker must be able to accept.
 const CONNECTIONS_MIN: u64 = 16;
 
-/// The maximum number of open segment files. More would help little, because few are in use at once, and operators
-/// usually raise the limit for connections. Each open file uses about 2 KiB of kernel memory.
+/// The maximum number of open segment files. A higher maximum would help little, because few files are in use at
+/// once, and operators who raise the descriptor limit usually want more connections. Each open file uses about 2 KiB
+/// of kernel memory.
 const FILES_MAX: u64 = 8_192;
 
 /// The descriptor budgets for segment files and connections.
@@ -56,7 +57,8 @@ impl DescriptorBudget {
         })
     }
 
-    /// Divides `limit`. If it is too low, returns the minimum sufficient limit as the error.
+    /// Divides the descriptor `limit` between segment files and connections. If `limit` is too low, the error is the
+    /// lowest sufficient limit.
     fn share(limit: u64, cores: u64) -> Result<DescriptorBudget, u64> {
         let fixed = OF_PROCESS + OF_CORE * cores;
         let needed = fixed + 2 * CONNECTIONS_MIN.max(FILES_MIN * cores);

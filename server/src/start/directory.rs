@@ -1,4 +1,5 @@
-//! Checks periodically that each log directory is still in place. The cores read the result at their next tick.
+//! Checks periodically that each log directory still exists and is writable. The cores read the result at their next
+//! tick.
 
 use std::io;
 use std::path::Path;
@@ -15,20 +16,23 @@ use crate::runtime::Core;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long the metadata directory may reject writes before it counts as lost. A brief error must not stop the other disks.
+/// How long the metadata directory may reject writes before it counts as lost, which stops the broker. The delay
+/// keeps a brief error from stopping the other disks too.
 const OFFLINE_MAX: Duration = Duration::from_secs(30);
 
-/// How long the other directories get to close after that loss. The shutdown itself may block on the failed disk.
+/// How long the broker may take to shut down after losing its metadata directory. The process then exits anyway,
+/// because the shutdown may block on the failed disk.
 const EXIT_DEADLINE: Duration = Duration::from_secs(30);
 
-/// The thread that checks one directory. Dropping this stops it without waiting, because it may be blocked on a hung disk.
+/// A handle to the thread that checks one directory. Dropping the handle stops the thread without joining it, because
+/// the thread may be blocked on a hung disk.
 #[derive(Debug)]
 pub(super) struct DataDirMonitor {
     _stop: mpsc::Sender<()>,
 }
 
 impl DataDirMonitor {
-    /// Monitors the online directories, once all cores have created their files.
+    /// Starts a monitor for each online directory. All cores must already have created their files.
     pub(super) fn start_all(dirs: &[LogDir]) -> Result<Vec<DataDirMonitor>, StartError> {
         let start = |dir: &LogDir| {
             DataDirMonitor::start(dir.clone()).map_err(|e| {
@@ -55,8 +59,8 @@ impl DataDirMonitor {
     }
 }
 
-/// Runs on core 0 of a broker with several directories, and marks the metadata directory as lost if it keeps failing.
-/// A full disk does not count, because retention can free it.
+/// Marks the metadata directory as lost if writes to it keep failing. A full disk does not count as a failure,
+/// because retention can free space. This task runs on core 0 of a broker with several directories.
 pub(super) async fn watch_metadata_writes(core: Rc<Core>) {
     let mut offline_for = Duration::ZERO;
     while offline_for < OFFLINE_MAX {
@@ -71,7 +75,8 @@ pub(super) async fn watch_metadata_writes(core: Rc<Core>) {
     ));
 }
 
-/// Waits for a signal, or until a broker with several directories loses its metadata directory. Returns the time of that.
+/// Waits for a stop signal, or until a broker with several directories loses its metadata directory. Returns the time
+/// at which either happened.
 pub(super) fn wait_for_stop(dirs: &[LogDir], signals: &mpsc::Receiver<Instant>) -> Instant {
     if dirs.len() == 1 {
         return signals.recv().expect("the signal thread runs until the process exits");

@@ -15,8 +15,8 @@ use crate::tls::{
     KeyLoadError, ReloadCheck, ReloadThread, ReloadableTls, TlsPeers, issuer_keys, on_change, watch,
 };
 
-/// The minimum interval between key requests to a token issuer. Unauthenticated clients can trigger these by
-/// presenting tokens with unknown keys.
+/// The minimum interval between requests for an OAuth token issuer's keys. The limit is needed because
+/// unauthenticated clients can trigger such requests by presenting tokens with unknown keys.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
 
 /// The TLS configurations of all ports.
@@ -64,7 +64,7 @@ fn live(
     Ok(keys)
 }
 
-/// Loads a token issuer's keys for a listener, and returns a check that refreshes them.
+/// Loads an OAuth token issuer's keys for a listener, and returns a periodic callback that refreshes the keys.
 fn follow_issuer(
     source: &KeySource,
     listener: usize,

@@ -1,5 +1,5 @@
-//! Queues [`BootstrapUsers`] in a data directory, as the records of one metadata entry per file. The next start offers
-//! them to the cluster and removes the files.
+//! Stores [`BootstrapUsers`] in a data directory until the broker's next startup, which submits the users to the
+//! cluster and removes the files. Each file holds the records of one metadata entry.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -13,8 +13,8 @@ use super::error::StartError;
 
 const ADDED_FILE: &str = "first_users";
 
-/// The users that only a new cluster creates. They need a separate file, because an earlier release would create
-/// every user in [`ADDED_FILE`].
+/// The file of users that are created only if the cluster is new. They need a separate file, because an earlier
+/// release would unconditionally create every user in [`ADDED_FILE`].
 const INITIAL_FILE: &str = "initial_users";
 
 /// Queues users for the next start, in addition to those already queued.
@@ -74,7 +74,7 @@ fn read_file(path: &Path) -> io::Result<Credentials> {
     entry.records.into_iter().map(user).collect()
 }
 
-/// Empties the queue after the cluster has processed it.
+/// Removes the files of queued users, after the cluster has processed those users.
 pub(super) fn remove(data: &Path) -> io::Result<()> {
     for path in [data.join(INITIAL_FILE), data.join(ADDED_FILE)] {
         if path.try_exists()? {

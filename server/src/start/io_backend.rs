@@ -1,4 +1,5 @@
-//! Logs at startup why the broker does not use the fastest I/O backend. `ringlog bench` searches the log for both warnings.
+//! Logs at startup why the broker does not use the fastest I/O backend. `ringlog bench` searches the log for the text
+//! of this module's two warnings.
 
 use runtime::executor::{Executor, RingKind, probe_io_uring};
 
@@ -24,7 +25,8 @@ pub(super) fn log<T>(config: &Config, cores: &[Executor<T>]) {
 }
 
 fn log_epoll(config: &Config) {
-    // An explicit setting avoids the probe, which some seccomp filters punish by killing the process.
+    // Skip the io_uring probe if `server.ring` is set explicitly, because some seccomp filters kill a process that
+    // calls io_uring.
     match config.is_ring_auto.then(probe_io_uring) {
         Some(Err(error)) => {
             tracing::warn!("falling back to epoll, which is slower but equally durable, because {error}")

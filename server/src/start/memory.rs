@@ -26,8 +26,8 @@ const POOL_BYTES_MIN: u64 = 4 * MIB;
 /// The floor for the request size limit, which is twice Kafka's default batch size limit.
 const REQUEST_BYTES_MIN: u64 = 2 * MIB;
 
-/// The maximum bytes of copied records in fetch responses, per core. It fits one response of 50 MiB, the size that
-/// consumers request, and as much again for others.
+/// The per-core limit on the record bytes that are copied into fetch responses. It is enough for one 50 MiB response,
+/// the size that consumers request, plus as much again for other responses.
 const COPY_BYTES_MAX: u64 = 128 * MIB;
 
 /// The number of maximum-size requests that a core can receive concurrently, if the memory limit allows.

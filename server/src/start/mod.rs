@@ -89,7 +89,8 @@ pub struct RunningBroker {
     peers: Option<SocketAddr>,
     log_dirs: LogDirs,
     stop: Duration,
-    /// A read-only run does not report an earlier crash to the cluster, so the next start has to.
+    /// Whether the clean shutdown marker must be omitted. A read-only broker does not report an earlier crash to the
+    /// cluster, so the next startup must still see the shutdown as unclean.
     stays_unclean: bool,
     _monitors: Vec<DataDirMonitor>,
     _watch: Option<ReloadThread>,
@@ -103,7 +104,7 @@ impl RunningBroker {
         self.advertised.first().map(Listener::address).unwrap_or_default()
     }
 
-    /// The log directories, the metadata directory first.
+    /// Returns the log directories, starting with the metadata directory.
     #[must_use]
     pub fn log_dirs(&self) -> &LogDirs {
         &self.log_dirs
@@ -416,8 +417,9 @@ where
     Ok(runtime::executor::start(settings, main)?)
 }
 
-/// Signals within this interval of the first count as the same stop request. Duplicates come from `timeout`, an init
-/// process that signals a whole group, or a hook that runs alongside the container's supervisor.
+/// Signals within this interval of the first signal count as the same stop request. Duplicate signals come from
+/// `timeout`, from an init process that signals a whole process group, or from a hook that runs alongside the
+/// container's supervisor.
 const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 
 /// Runs a broker until it receives a signal. Prints one line once it is serving, and returns after a clean shutdown.
@@ -478,8 +480,8 @@ pub fn run(config: Config) -> Result<(), StartError> {
     running.stop()
 }
 
-/// Disables transparent huge pages. The heap is small compared with the buffer pool, and huge pages would waste a
-/// third of it: an idle broker used 91 MiB with them and 75 MiB without. Failure is harmless.
+/// Disables transparent huge pages, which would waste a third of the heap: an idle broker used 91 MiB with them and
+/// 75 MiB without. The heap is small compared with the buffer pool. A failure to disable them is harmless.
 fn keep_pages_small() {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "failed to disable transparent huge pages");

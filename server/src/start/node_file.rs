@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use super::error::StartError;
 
-/// The identity stored in a data directory, and how it was last shut down.
+/// The identity stored in a data directory, and whether the directory's last shutdown was clean.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DataDirIdentity {
     pub(super) cluster: Uuid,
@@ -48,7 +48,7 @@ pub(super) struct StoredIdentity {
     /// An ID that is the same in all directories of one broker.
     pub(super) origin: Uuid,
     pub(super) directory: Uuid,
-    /// `None` for the metadata directory itself.
+    /// The ID of the broker's metadata directory, or `None` if this is the metadata directory.
     pub(super) metadata_directory: Option<Uuid>,
 }
 
@@ -125,7 +125,7 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
     Ok(DataDirIdentity { cluster: file.cluster_id, directory: file.directory_id, unclean: !clean && !first })
 }
 
-/// Opens a directory other than the metadata directory, which must be open. An empty one is formatted.
+/// Opens an additional log directory, and formats it if it is empty. The metadata directory must already be open.
 pub(super) fn open_extra(data: &Path, metadata_dir: &Path) -> Result<DataDirIdentity, StartError> {
     let owner = upgrade(metadata_dir).map_err(|e| unusable(metadata_dir, e))?;
     keep_copy(metadata_dir)?;
@@ -140,7 +140,8 @@ pub(super) fn open_extra(data: &Path, metadata_dir: &Path) -> Result<DataDirIden
     Ok(identity)
 }
 
-/// Raises the metadata directory's version. An older release would serve the other directories' replicas as empty logs.
+/// Raises the format version of the metadata directory, so that older releases refuse to open it. They would serve
+/// the replicas in the other directories as empty logs.
 fn upgrade(data: &Path) -> io::Result<NodeFile> {
     let mut file = read(data)?;
     if file.version < VERSION_SEVERAL_DIRS {
@@ -150,8 +151,9 @@ fn upgrade(data: &Path) -> io::Result<NodeFile> {
     Ok(file)
 }
 
-/// Formats an empty metadata directory for the broker of the data directory `survivor`. Its first start counts as
-/// unclean. The new directory ID keeps it from inheriting the vote and the replicas of the lost directory.
+/// Formats `data` to replace a lost metadata directory, for the broker that owns the data directory `survivor`. The
+/// next startup treats the previous shutdown as unclean. The replacement gets a new directory ID, so that it does not
+/// inherit the lost directory's quorum vote and replicas.
 pub(super) fn format_replacement(data: &Path, survivor: StoredIdentity) -> Result<(), StartError> {
     let file = NodeFile {
         version: VERSION_SEVERAL_DIRS,
@@ -164,7 +166,8 @@ pub(super) fn format_replacement(data: &Path, survivor: StoredIdentity) -> Resul
     write(data, &file).map_err(|e| unusable(data, e))
 }
 
-/// Changes the metadata directory that a data directory names. Older releases refuse to use it with any other.
+/// Stores the ID of a new metadata directory in a data directory's `node.json`. Older releases use a data directory
+/// only with the metadata directory that it names.
 pub(super) fn set_metadata_directory(data: &Path, id: Uuid) -> Result<(), StartError> {
     let change = |file| rewrite(data, &NodeFile { metadata_directory_id: Some(id), ..file });
     read(data).and_then(change).map_err(|e| unusable(data, e))?;
@@ -172,7 +175,7 @@ pub(super) fn set_metadata_directory(data: &Path, id: Uuid) -> Result<(), StartE
 }
 
 fn rewrite(data: &Path, file: &NodeFile) -> io::Result<()> {
-    // Clear the copy first, or it would restore the old contents.
+    // Clear the backup copy of `node.json` first. Otherwise the old contents would be restored from that copy.
     if read_copy(data).is_some() {
         replace(&data.join(COPY_FILE), &[])?;
     }
@@ -240,7 +243,7 @@ fn write(data: &Path, file: &NodeFile) -> io::Result<()> {
     replace(&data.join(NODE_FILE), &serde_json::to_vec_pretty(file)?)
 }
 
-/// Writes the copy of `node.json`, unless it is intact.
+/// Writes the backup copy of `node.json`, unless an intact copy already exists.
 pub(super) fn keep_copy(data: &Path) -> Result<(), StartError> {
     if read_copy(data).is_some() {
         return Ok(());
@@ -325,7 +328,7 @@ mod tests {
         let directory = start();
         for path in [COPY_FILE, NODE_FILE].map(|name| dir.path().join(name)) {
             let mut bytes = fs::read(&path).unwrap();
-            // Still valid JSON, with another directory id.
+            // Change one digit, so that the file is still valid JSON but has a different directory ID.
             let digit = bytes.iter_mut().rfind(|byte| byte.is_ascii_digit()).unwrap();
             *digit ^= 1;
             fs::write(&path, bytes).unwrap();

@@ -13,7 +13,7 @@ use super::error::StartError;
 use super::log_dirs::StoredDirs;
 use super::node_file;
 
-/// A recovery that is planned but not yet written. It keeps the data directory locked.
+/// A metadata quorum recovery that is planned but not yet written. It keeps the data directory locked.
 #[derive(Debug)]
 pub struct PendingRecovery {
     /// The changes that [`PendingRecovery::apply`] will make.
@@ -23,13 +23,14 @@ pub struct PendingRecovery {
 }
 
 impl PendingRecovery {
-    /// Plans the recovery of the cluster from this directory. An empty `lost` means all other voters.
+    /// Plans the recovery of the metadata quorum from this directory. `lost` lists the lost brokers, and an empty
+    /// list means all other voters.
     ///
     /// # Errors
     /// The broker is running, or the directory does not hold intact metadata of a cluster.
     pub fn prepare(data: &Path, lost: &[NodeId]) -> Result<PendingRecovery, StartError> {
         let data = &StoredDirs::identify(data)?.metadata;
-        // Read the identity before locking, because locking would create a mistyped directory.
+        // Read the identity before locking, because locking would create the directory if its path was mistyped.
         let own = node_file::replica_key(data)?;
         let _lock = DataDir::lock(data)?;
         let (image, ballot) = with_metadata(data, async |stored| Ok((stored.newest, stored.ballot)))?;

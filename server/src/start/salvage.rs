@@ -21,7 +21,7 @@ pub struct SalvageReport {
     pub directories: Vec<PathBuf>,
     /// The rebuilt partitions, each with the name of its topic.
     pub partitions: Vec<(String, SalvagedPartition)>,
-    /// Whether a directory or a metadata log that is older than the rest was accepted.
+    /// Whether salvage accepted a directory or a metadata log that is older than the broker's other data.
     pub accepted_stale: bool,
 }
 
@@ -86,7 +86,8 @@ async fn salvage_locked(dirs: &StoredDirs, own: ReplicaKey) -> Result<SalvageRep
             (image.topic_by_id(id).map_or_else(|| id.to_string(), |topic| topic.name.clone()), partition)
         }));
     }
-    // Unlike the metadata, the start counter uses the metadata directory's own ID.
+    // The start counter identifies the metadata directory by its real directory ID, whereas the metadata uses a
+    // placeholder ID.
     disks[0].0 = own.directory;
     let counters = StartCounters::read(&disks).await;
     report.accepted_stale =

@@ -57,7 +57,8 @@ pub(super) struct CoreParts {
     pub(super) mailboxes: Mailboxes,
     pub(super) doors: CoreSockets,
     pub(super) shared: Arc<BrokerContext>,
-    /// Reports success after recovery and again when the core serves clients, or the startup error.
+    /// The channel on which the core reports a startup error, or reports success twice: after recovery, and when it
+    /// starts serving clients.
     pub(super) report: mpsc::Sender<Result<(), StartError>>,
 }
 
@@ -119,7 +120,8 @@ pub(super) async fn further(
     report_and_serve(result.await, &report).await
 }
 
-/// Adds the directory to everything that this thread logs, because file names and shard numbers are relative to it.
+/// Adds the core's log directory to every message that this thread logs, because file names and shard numbers are
+/// relative to that directory.
 fn name_directory_in_logs(parts: &CoreParts) -> Option<tracing::span::EnteredSpan> {
     let dirs = &parts.shared.log_dirs;
     (dirs.len() > 1).then(|| tracing::error_span!("log_dir", path = dirs.of_core(parts.id).path).entered())
@@ -205,11 +207,11 @@ struct RunningCore {
     doors: Vec<Task<()>>,
     /// The engine's background tasks.
     engine_tasks: Vec<Task<()>>,
-    /// The connection sweep and the metrics publisher.
+    /// The tasks that close timed-out connections and publish metrics.
     server_tasks: Vec<Task<()>>,
 }
 
-/// One core's share of the boot results.
+/// The results of the broker's boot that one core needs in order to start.
 struct CoreStart {
     seed: CoreSeed,
     registration: Option<BrokerRegistration>,
@@ -321,7 +323,7 @@ impl RunningCore {
         for task in server_tasks {
             task.cancel().await;
         }
-        // The disk operations of cancelled tasks still complete on this core.
+        // Wait for the disk operations of cancelled tasks, because they still complete on this core.
         let deadline = clock::now().mono.after(DISK_WAIT);
         while runtime::ops_in_flight() > 0 && clock::now().mono < deadline {
             sleep(Duration::from_millis(1)).await;

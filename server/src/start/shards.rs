@@ -8,17 +8,19 @@ use crate::cores::CpuSelection;
 
 const MIB: u64 = 1024 * 1024;
 
-/// The memory per shard at which its default buffer pool, 32 MiB, fits into the pools' quarter of the memory limit.
+/// The memory that each shard needs for a default buffer pool of 32 MiB, given that the pools may use a quarter of
+/// the memory limit.
 const AUTO_SHARD_BYTES: u64 = 128 * MIB;
 
-/// The memory per shard at which the smallest default pool, 4 MiB, fits into that quarter.
+/// The memory that each shard needs for the smallest buffer pool, 4 MiB, given that the pools may use a quarter of
+/// the memory limit.
 const SHARD_BYTES_MIN: u64 = 16 * MIB;
 
 /// The highest value of `server.shards`.
 const SHARDS_MAX: usize = 1024;
 
-/// Returns the shard count of each directory, at least 1. The first directory holds the metadata, and needs only one
-/// shard if it holds nothing else.
+/// Returns the shard count of each directory, which is at least 1. The first directory is the metadata directory, and
+/// needs only one shard if it hosts no replicas.
 ///
 /// # Errors
 /// If the shards do not fit into the memory limit.
@@ -54,7 +56,8 @@ pub(super) fn count(
     Ok(counts)
 }
 
-/// Divides `total` evenly, unless the directories already have that many shards, in which case no partition has to move.
+/// Divides `total` shards evenly between the directories. If their existing shards already add up to `total`, keeps
+/// those counts, so that no partition has to move.
 fn divide(total: usize, dirs: &[&Path]) -> Vec<usize> {
     let existing: Vec<usize> = dirs.iter().map(|dir| existing_count(dir)).collect();
     if existing.iter().sum::<usize>() == total && !existing.contains(&0) {
@@ -67,8 +70,9 @@ fn existing_count(dir: &Path) -> usize {
     (0..SHARDS_MAX).take_while(|shard| dir.join(format!("cores/{shard}")).is_dir()).count()
 }
 
-/// One shard per CPU, as far as the memory allows. Existing shards are kept, because removing one would move its
-/// partitions to shards that may be at their partition limit, and close its core-direct port.
+/// Returns the automatic shard count, which is one per CPU as far as the memory limit allows. Existing shards are
+/// kept, because removing a shard would close its core-direct port and move its partitions to shards that may be at
+/// their partition limit.
 fn automatic_count(cpus: usize, memory_limit: u64, data: &Path) -> usize {
     let affordable = usize::try_from(memory_limit / AUTO_SHARD_BYTES).unwrap_or(usize::MAX).clamp(1, cpus);
     let existing = existing_count(data).min(cpus);
@@ -103,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_limits_only_the_automatic_count() {
+    fn the_memory_limit_reduces_only_the_automatic_shard_count() {
         let count = |memory_mib| placed(&Config::default(), 63, memory_mib, 0).unwrap();
         assert_eq!([64, 511, 512, 65_536].map(count), [1, 3, 4, 63]);
         let all = Config { cores: CpuSelection::All, ..Config::default() };
@@ -127,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_does_not_remove_existing_shards() {
+    fn a_low_memory_limit_does_not_remove_existing_shards() {
         let count = |existing| placed(&Config::default(), 15, 512, existing).unwrap();
         assert_eq!([2, 9, 32].map(count), [4, 9, 15]);
     }

@@ -34,7 +34,7 @@ pub(super) fn read(path: &str) -> Result<Vec<u8>, KeyLoadError> {
     Ok(bytes)
 }
 
-/// A store's name in messages.
+/// Returns the name by which error messages refer to a key store or trust store.
 pub(super) fn name(store: &StoreSource) -> String {
     match store {
         StoreSource::File { path, .. } => path.clone(),

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trust_store_replaces_the_system_cas_and_its_client_certificates_are_no_anchors() {
+    fn a_trust_store_replaces_the_system_cas_but_its_client_certificates_are_not_trust_anchors() {
         let (ca, valid) = (Authority::new("ca").unwrap(), UNIX_EPOCH..UNIX_EPOCH);
         let entries = [
             ca.certificate_pem(&valid).unwrap(),

@@ -25,19 +25,20 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 pub enum TlsPeers {
     /// Kafka or HTTP clients.
     Clients,
-    /// Other brokers, which this broker also dials with the same certificate.
+    /// Other brokers. This broker also presents the same certificate when it connects to them.
     Brokers,
 }
 
 impl TlsPeers {
-    /// The identities that these peers would reject, each with the reason.
+    /// Returns this broker's identities (certificate and key) that these peers would reject, each with the reason.
     fn rejected(self, side: &ServerTlsOptions) -> Vec<(&Identity, CertificateDefect)> {
         let (identities, now) = (side.identities.iter(), UnixTime::now());
         match self {
             TlsPeers::Clients => {
                 identities.filter_map(|own| Some((own, check_for_clients(own, now).err()?))).collect()
             }
-            // A broker dials with its first identity.
+            // Check only the first identity, which is the one that a broker presents when it connects to another
+            // broker.
             TlsPeers::Brokers => identities
                 .take(1)
                 .filter_map(|own| Some((own, check_for_brokers(own, side, now).err()?)))
@@ -66,7 +67,8 @@ impl ReloadableTls {
             if peers == TlsPeers::Brokers {
                 return Err(error);
             }
-            // As in Kafka, one listener's certificate does not keep the other listeners from starting.
+            // Only warn. As in Kafka, a bad certificate on one listener does not keep the other listeners from
+            // starting.
             tracing::warn!(%error, "clients will reject this broker's certificate");
         }
         Ok(ReloadableTls { settings: settings.clone(), peers, current: Mutex::new(files::configs(side)?) })
@@ -131,7 +133,8 @@ pub fn on_change(
     renew: impl Fn() -> Result<(), KeyLoadError> + Send + 'static,
 ) -> ReloadCheck {
     let mut seen = stamps(&sources);
-    // A fresh certificate from a CA whose clock is ahead becomes valid without another change to its file.
+    // Retry a certificate that is not valid yet. If the CA's clock is ahead, the certificate becomes valid later
+    // without any change to its file.
     let mut awaits_validity = false;
     Box::new(move || {
         let has_changed = std::mem::replace(&mut seen, stamps(&sources)) != seen;

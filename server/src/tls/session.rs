@@ -1,4 +1,5 @@
-//! The TLS state of one connection. It is independent of the socket, so that both can migrate to another core.
+//! The TLS state of one connection. It is independent of the socket, so that the state and the socket can both
+//! migrate to another core.
 //!
 //! The socket's owner passes in callbacks for receiving and sending. A callback returns [`ErrorKind::WouldBlock`]
 //! instead of waiting, and the owner retries the call later.
@@ -16,11 +17,11 @@ use auth::records::{RECORD_BYTES_MAX, Records, declared_record_len};
 use auth::rustls::pki_types::{CertificateDer, ServerName};
 use auth::rustls::{ClientConfig, ServerConfig};
 
-/// The maximum bytes per socket read or write, plus the remainder of the last TLS record.
+/// The maximum number of bytes per socket read or write. It may be exceeded to complete the last TLS record.
 const AT_ONCE: usize = 256 * 1024;
 
-/// The minimum size of a socket read. A caller that reads only a length prefix will ask for the rest of the frame
-/// next.
+/// The minimum size of a socket read. Reading ahead is useful, because a caller that asks only for a length prefix
+/// will ask for the rest of the frame next.
 const RECEIVED_MIN: usize = 4096;
 
 /// The number of connections per core that may each hold a full-size buffer of unsent ciphertext. Further connections
@@ -30,8 +31,8 @@ const KEPT_MAX: usize = 16;
 thread_local! {
     static RECEIVED: RefCell<Vec<u8>> = RefCell::new(vec![0; AT_ONCE + RECORD_BYTES_MAX]);
     static SEALED: RefCell<Vec<u8>> = RefCell::default();
-    /// Counts the connections that hold one of this core's full-size send buffers, including those that have since
-    /// migrated.
+    /// Its reference count tracks the connections that hold one of this core's full-size send buffers, including
+    /// connections that have since migrated to another core.
     static KEPT: Arc<()> = Arc::default();
 }
 
@@ -182,7 +183,8 @@ impl TlsSession {
             let mut there = self.raw.len();
             received[..there].copy_from_slice(&self.raw);
             let outcome = loop {
-                // Read little more than fits in `into`, because any excess must be copied into `raw`.
+                // Limit the read to roughly the free space in `into`, because any excess would have to be copied into
+                // `raw`.
                 let (room, missing) =
                     (into.len() - given, declared_record_len(&received[..there]).unwrap_or(0));
                 let end = (there + (room + room / 256).max(RECEIVED_MIN)).max(missing).min(received.len());

@@ -71,7 +71,8 @@ impl Client {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
         let length = i32::from_be_bytes(length) as usize;
-        // An unoptimised `resize` of a large response can take so long that the broker disconnects a stalled reader.
+        // Allocate a zeroed buffer, because in a debug build `resize` can take so long for a large response that the
+        // broker disconnects this client as stalled.
         if length > self.answer.capacity() {
             self.answer = vec![0; length];
         }

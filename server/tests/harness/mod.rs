@@ -155,8 +155,8 @@ impl Broker {
         page
     }
 
-    /// Returns a counter's sum over all cores. Waits until every core has published a report from at least 500 ms
-    /// after this call, so that it includes all earlier work. Requires `admin.listen`.
+    /// Returns a counter's sum over all cores. Waits until every core has published metrics from at least 500 ms
+    /// after this call, so that the sum includes all earlier work. Requires `admin.listen`.
     pub(crate) fn counted(&self, name: &str) -> u64 {
         let settled = server::runtime::clock::monotonic().after(Duration::from_millis(500));
         let end = Instant::now() + PATIENCE;
@@ -189,8 +189,8 @@ impl Drop for Broker {
     }
 }
 
-/// Whether io_uring is available. If not, the caller tests the fallback of `feature`, so that `cargo test` works in a
-/// default container. CI sets `TEST_REQUIRE_IO_URING`, which makes that a failure.
+/// Returns whether io_uring is available. If it is not, the caller tests the fallback of `feature`, so that `cargo
+/// test` works in a default container. CI sets `TEST_REQUIRE_IO_URING`, which makes this function panic instead.
 pub(crate) fn can_check_io_uring(feature: &str) -> bool {
     let is_available = runtime::executor::probe_io_uring().is_ok();
     if !is_available {

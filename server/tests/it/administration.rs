@@ -214,7 +214,7 @@ fn the_cluster_id_setting_applies_only_to_a_new_cluster() {
         let body = broker.client().call(1, &describe_cluster::Request::default());
         describe_cluster::Response::decode(1, &mut Reader::new(&body)).unwrap().cluster_id.into_owned()
     };
-    // Common in Compose files, although it is not the notation of any UUID.
+    // This cluster ID is common in Docker Compose files, although it is not a valid encoding of a UUID.
     for configured in ["abcdefghijklmnopqrstuv", ""] {
         let mut broker = Broker::start(&[&format!("cluster.id={configured}")]);
         let first = id(&broker);

@@ -351,7 +351,7 @@ fn describe_cluster_lists_brokers_and_rejects_other_endpoint_types() {
 }
 
 #[test]
-fn epoch_request_from_a_replica_closes_a_client_connection() {
+fn offset_for_leader_epoch_with_a_replica_id_closes_a_client_connection() {
     let (_broker, mut client) = Broker::with_topic(&[], "t", 1);
     client.fetch("t", 0, 0, Want::default());
     client.send(3, &offset_for_leader_epoch::Request { replica_id: 1, topics: Vec::new() });

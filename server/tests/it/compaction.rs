@@ -198,7 +198,8 @@ fn low_traffic_topic_is_compacted_after_max_compaction_lag() {
         let batch = keyed(Codec::None, &[("a", Some(&[value]))]);
         assert_eq!(client.produce("quiet", 0, -1, &batch), (ErrorCode::None, i64::from(value)));
     }
-    // The next record rolls the segment, which is now older than the lag. That record does not fill a block itself.
+    // The next record rolls the segment, which by then is older than `max.compaction.lag.ms`. That record is too
+    // small to fill a disk block.
     std::thread::sleep(Duration::from_millis(400));
     assert_eq!(client.produce("quiet", 0, -1, &keyed(Codec::None, &[("b", Some(b"x"))])).1, 50);
     let latest = vec![(49, "a".to_owned(), Some(vec![49])), (50, "b".to_owned(), Some(b"x".to_vec()))];
@@ -215,8 +216,8 @@ fn batches_larger_than_the_pool_are_compacted() {
         [("cleanup.policy", "compact"), ("segment.bytes", "12582912"), ("min.cleanable.dirty.ratio", "0.01")];
     assert_eq!(client.create_topic("documents", 1, &configs), ErrorCode::None);
     let documents: Vec<Vec<u8>> = (1..4).map(|fill| vec![fill; LARGE]).collect();
-    // Compaction keeps only the large record of the first batch, and removes the second batch's large record. The
-    // fourth batch closes the third one's segment.
+    // Compaction removes the small record of the first batch and the large record of the second, because later
+    // records have their keys. The fourth batch rolls the segment that holds the third.
     for (small, key, document) in [("s", "a", 0), ("s", "b", 1), ("t", "b", 2), ("u", "c", 0)] {
         let batch = keyed(Codec::None, &[(small, Some(b"x")), (key, Some(&documents[document]))]);
         assert_eq!(client.produce("documents", 0, -1, &batch).0, ErrorCode::None);

@@ -12,8 +12,8 @@ use crate::harness::{Broker, Client, records};
 const PACKED: [(&str, Codec); 4] =
     [("gzip", Codec::Gzip), ("snappy", Codec::Snappy), ("lz4", Codec::Lz4), ("zstd", Codec::Zstd)];
 
-/// The record counts of a small batch, which is validated on the connection's core, and of a large one, which goes to
-/// a helper thread.
+/// The record counts of a small batch and a large batch. The small batch is validated on the connection's core, and
+/// the large one on a helper thread.
 const SIZES: [usize; 2] = [3, 3000];
 
 /// Returns a moderately compressible value that differs for each number.

@@ -209,7 +209,7 @@ fn resources_beyond_the_response_size_limit_fail_individually() {
     let list = "leader.replication.throttled.replicas";
     let long = (10_000..12_000).map(|n| format!("0:{n}")).collect::<Vec<_>>().join(",");
     assert_eq!(client.create_topic("t", 1, &[(list, &long)]), ErrorCode::None);
-    // Add a different name to each entry, so that the entries are not duplicates.
+    // Request a different extra setting in each entry, so that the broker does not treat the entries as duplicates.
     let others: Vec<String> = (0..8_000).map(|n| format!("no.such.{n}")).collect();
     let ask = others.iter().map(|other| describe_configs::Resource {
         resource_type: RESOURCE_TOPIC,
@@ -306,7 +306,8 @@ fn altered_broker_default_applies_on_every_core_and_survives_a_restart() {
             (value("1000"), SOURCE_DYNAMIC_BROKER)
         );
         assert_eq!(setting(&mut client, THIS.0, THIS.1, "message.max.bytes").0, value("1000"));
-        // The cluster-wide resource lists only the settings that were set on it, with its own values.
+        // The cluster-wide broker resource lists only the settings that were set cluster-wide, with their
+        // cluster-wide values.
         let (_, told) = describe(&mut client, 4, ALL.0, ALL.1, None);
         assert_eq!(told.keys().collect::<Vec<_>>(), ["message.max.bytes"]);
         let told = &told["message.max.bytes"];
@@ -339,7 +340,7 @@ fn altering_a_static_broker_setting_is_an_invalid_request() {
 }
 
 #[test]
-fn unknown_setting_can_be_deleted_anywhere_and_stored_on_a_broker() {
+fn unknown_setting_can_be_deleted_from_any_resource_and_set_on_a_broker() {
     let (mut broker, mut client) = Broker::with_topic(&[], "t", 1);
     let unset = ("a.setting.of.tomorrow", OPERATION_DELETE, None);
     for (resource, name) in
@@ -350,7 +351,7 @@ fn unknown_setting_can_be_deleted_anywhere_and_stored_on_a_broker() {
         assert_eq!(change(&mut client, resource, &ops, false).0, ErrorCode::None, "{name}");
         assert_eq!(setting(&mut client, resource.0, resource.1, name).0.as_deref(), Some("50000"));
     }
-    // Deleting a static setting and setting one that has no effect also succeed.
+    // The broker also accepts deleting a static setting, and changing a setting that has no effect.
     let ops = [("node.id", OPERATION_DELETE, None), ("num.io.threads", OPERATION_SET, Some("9"))];
     assert_eq!(change(&mut client, THIS, &ops, false).0, ErrorCode::None);
     assert_eq!(setting(&mut client, THIS.0, THIS.1, "num.io.threads").0.as_deref(), Some("9"));
@@ -364,7 +365,7 @@ fn unknown_setting_can_be_deleted_anywhere_and_stored_on_a_broker() {
 }
 
 #[test]
-fn an_override_replaces_the_connection_limit_of_its_address() {
+fn a_per_ip_override_replaces_the_connection_limit_for_that_address() {
     const OVERRIDES: &str = "max.connections.per.ip.overrides";
     let broker = Broker::start(&["max.connections.per.ip=1", &format!("{OVERRIDES}=localhost:9")]);
     let [_first, mut client] = [broker.client(), broker.client()];
@@ -468,7 +469,7 @@ fn alter_request_with_too_many_settings_closes_the_connection() {
 }
 
 #[test]
-fn override_invalidated_by_a_broker_setting_is_ignored_and_others_are_kept() {
+fn topic_override_that_conflicts_with_a_broker_setting_is_ignored_and_others_still_apply() {
     let mut broker = Broker::start(&[
         "admin.listen=127.0.0.4:0",
         "log.retention.ms=1",

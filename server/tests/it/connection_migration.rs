@@ -54,11 +54,13 @@ fn pipelined_requests_migrate_with_their_connection() {
     // migrates partway through.
     ask_ahead(&mut few, 50);
     assert_eq!(moves(&broker), 1);
-    // These requests are too many to migrate with the connection. They must still get responses in order.
+    // This many pipelined requests are too large to migrate with the connection. They must still get their responses
+    // in order.
     ask_ahead(&mut broker.client(), 1_000);
 }
 
-/// Sends `each` fetches per partition in one write, and asserts that the responses arrive in order.
+/// Sends the number of fetches given by `each` for every partition, all in one write, and asserts that the responses
+/// arrive in order.
 fn ask_ahead(client: &mut Client, each: i32) {
     let first = client.correlation() + 1;
     let partitions = (0..2 * each).map(|n| n / each);

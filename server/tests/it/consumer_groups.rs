@@ -222,7 +222,7 @@ fn a_regex_subscription_reveals_no_topic_that_the_client_may_not_describe() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ]);
-    // An ACL for another user closes the topic to this client.
+    // Creating an ACL for another user removes this client's access to the topic.
     let hide = |client: &mut Client, topic| {
         let creation = create_acls::Creation {
             resource_type: ResourceType::Topic as i8,

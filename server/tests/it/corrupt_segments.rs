@@ -106,7 +106,8 @@ fn lost_after(change: impl FnOnce(&mut Vec<u8>, &[usize], &[PathBuf])) -> (Vec<i
     broker.restart();
     let mut client = broker.client();
     let lost = lost(&mut client);
-    // A timestamp lookup for a lost record returns the next readable one. All other records are found exactly.
+    // A timestamp lookup for a lost record returns the next readable record. A lookup for any other record returns
+    // that record.
     for offset in 0..RECORDS {
         let found = client.list_offset("t", 0, 1_000 + offset);
         let next = (offset..).find(|next| !lost.contains(next)).expect("a record");
@@ -142,7 +143,7 @@ fn bit_flip_in_any_header_field_loses_that_batch() {
     ];
     for (field, at) in fields {
         let (lost, first) = lost_after(|bytes, begins, _| bytes[begins[6] + at] ^= 0x04);
-        // With a corrupt length, the next batch is lost too unless the index points to it.
+        // If the length field is corrupt, the next batch is lost too, unless the index points to that batch.
         let next = if field.starts_with("length") { 2 } else { 1 };
         assert!(
             lost[0] == first + 6 && lost.len() <= next,
@@ -211,7 +212,7 @@ fn bytes_beyond_the_log_end_are_ignored() {
     let mut client = broker.client();
     assert_eq!(lost(&mut client), [] as [i64; 0]);
     assert_eq!(client.fetch("t", 0, RECORDS, Want::default()), (ErrorCode::None, RECORDS, vec![]));
-    // The extra bytes must stay ignored after appends partly overwrite them and the broker restarts.
+    // The bytes beyond the log end must still be ignored after appends partly overwrite them and the broker restarts.
     for offset in RECORDS..RECORDS + 3 {
         let sent = client.produce("t", 0, -1, &batch_at(1_000 + offset, &[&value(offset)[..500]]));
         assert_eq!(sent, (ErrorCode::None, offset));

@@ -106,7 +106,8 @@ fn every_partition_is_served_regardless_of_request_order() {
         for partition in 0..4 {
             writer.produce("t", partition, -1, &batch(&[b"v"]));
         }
-        // With a one-byte limit, each response holds only the first batch, which is always returned.
+        // With a one-byte limit, each response holds exactly one batch, because the first batch is returned
+        // regardless of the limit.
         let narrow = Ask { partition_bytes_max: 1, ..AT_ONCE };
         let turns = |broker: &Broker, limits: Ask<'_>, order: fn(usize, usize) -> usize| {
             let mut client = broker.client();
@@ -151,7 +152,7 @@ fn unknown_partition_does_not_complete_a_long_poll_early() {
     // If all partitions are unknown, the response is immediate.
     let alone = Ask { partitions: &[("gone", 0, 0), ("t", 9, 0)], wait: LONG, ..AT_ONCE };
     assert_eq!(ask(&mut broker.client(), alone), [unknown; 2]);
-    // A partition that is deleted during the wait completes the fetch.
+    // Deleting a partition while the fetch is waiting completes the fetch.
     let mut readers = [broker.client(), broker.client()];
     for reader in &mut readers {
         send(reader, Ask { partitions: &[("gone", 0, 0), ("t", 0, 1), ("t", 1, 1)], wait: LONG, ..AT_ONCE });

@@ -165,7 +165,8 @@ fn no_partition_in_a_session_is_starved() {
             client.produce("t", partition, -1, &batch(&[b"record"]));
         }
     }
-    // With a one-byte limit, each response holds only the first batch, which is always returned.
+    // With a one-byte limit, each response holds exactly one batch, because the first batch is returned regardless of
+    // the limit.
     let narrow = |session, partitions| Ask {
         version: 12,
         session,
@@ -177,7 +178,7 @@ fn no_partition_in_a_session_is_starved() {
     let first = ask(&mut client, narrow((0, 0), &all));
     let mut gave: Vec<i32> = first.partitions.iter().filter(|p| p.records > 0).map(|p| p.index).collect();
     for epoch in 1..6 {
-        // The partitions rotate even though the client never advances its offsets.
+        // The broker serves the partitions in turn, even though the client never advances its fetch offsets.
         let told = ask(&mut client, narrow((first.session, epoch), &[]));
         gave.extend(told.partitions.iter().filter(|p| p.records > 0).map(|p| p.index));
     }
@@ -243,7 +244,7 @@ fn client_can_close_its_session() {
         gone(&mut client, opened.session, 2);
         let id = open(&mut client, &[(0, 0)]).session;
         ask(&mut other, Ask { version: 12, session: (id, -1), ..Default::default() });
-        // Cross-core messages are ordered, so the close has been processed once these later requests complete.
+        // Cross-core messages are ordered, so the session has been closed by the time these later requests complete.
         other.produce("t", 0, -1, &batch(&[b"x"]));
         other.produce("t", 1, -1, &batch(&[b"x"]));
         gone(&mut client, id, 1);

@@ -123,7 +123,7 @@ fn api_versions_gets_a_response_at_any_version() {
 }
 
 #[test]
-fn fetch_from_a_replica_closes_a_client_connection() {
+fn fetch_with_a_replica_id_closes_a_client_connection() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     client.send(12, &fetch::Request { replica_id: 1, ..Default::default() });
@@ -256,7 +256,7 @@ fn connections_above_the_limit_are_refused() {
     }
     assert!(broker.client().is_closed());
     drop(kept.pop());
-    // The slot is freed only after the broker has noticed the disconnect.
+    // The closed connection counts toward the limit until the broker has noticed the disconnect, so retry.
     let mut admitted = false;
     for _ in 0..200 {
         let mut client = broker.client();
@@ -326,7 +326,8 @@ fn long_poll_fetches_do_not_exhaust_receive_memory() {
     let broker = Broker::start(&["net.receive_bytes=1048576"]);
     let mut producer = broker.client();
     producer.create_topic("t", 1, &[]);
-    // If each fetch kept its 16 KiB buffer, they would exceed the receive budget.
+    // If each waiting fetch kept its 16 KiB receive buffer, the fetches together would exceed the receive memory
+    // budget.
     let mut readers: Vec<Client> = (0..200).map(|_| broker.client()).collect();
     for reader in &mut readers {
         reader.send_fetch("t", 0, 0, Want { max_wait_ms: 60_000, ..Want::default() });

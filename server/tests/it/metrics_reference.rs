@@ -13,7 +13,8 @@ use crate::harness::{Broker, batch, until};
 
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test it metrics_reference";
 
-/// Scrapes a broker that has a relaxed topic and a committed offset, so that every metric has a sample to take labels from.
+/// Returns the metrics page of a broker that has a relaxed topic and a committed offset. This gives every metric at
+/// least one sample, from which its labels are taken.
 fn scrape() -> String {
     let broker = Broker::start(&["admin.listen=127.0.0.1:0"]);
     let mut client = broker.client();

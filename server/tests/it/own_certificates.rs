@@ -68,7 +68,7 @@ fn handshake(
 }
 
 #[test]
-fn an_interbroker_certificate_that_peers_would_reject_stops_the_start() {
+fn an_interbroker_certificate_that_peers_would_reject_fails_startup() {
     let (dir, [ca, other]) = (directory(), ["ca", "other"].map(|name| Authority::new(name).unwrap()));
     for (key_store, expected) in [
         (issue(&ca, &EXPIRED), "expired"),
@@ -83,7 +83,7 @@ fn an_interbroker_certificate_that_peers_would_reject_stops_the_start() {
 }
 
 #[test]
-fn a_bad_renewal_keeps_the_certificate_but_updates_the_trust_store() {
+fn a_bad_renewed_certificate_is_not_used_but_the_trust_store_is_still_updated() {
     let (dir, [ca, next]) = (directory(), ["ca", "next"].map(|name| Authority::new(name).unwrap()));
     for peers in [TlsPeers::Clients, TlsPeers::Brokers] {
         let broker = ReloadableTls::load(&write_stores(&dir, &issue(&ca, &valid()), &ca), peers).unwrap();
@@ -98,7 +98,7 @@ fn a_bad_renewal_keeps_the_certificate_but_updates_the_trust_store() {
 }
 
 #[test]
-fn a_certificate_that_is_not_valid_yet_is_retried_until_it_is() {
+fn a_certificate_that_is_not_yet_valid_is_loaded_once_it_becomes_valid() {
     let (dir, attempts) = (directory(), Arc::new(AtomicUsize::new(0)));
     let (path, counter) = (dir.path().join("keys.pem"), attempts.clone());
     let mut poll =

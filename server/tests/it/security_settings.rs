@@ -1,4 +1,4 @@
-//! Security settings are enforced or stop the start, whichever source they come from.
+//! Tests that each security setting is either enforced or fails startup, regardless of its source.
 
 use server::{Config, ConfigSources};
 use wire::{ErrorCode, Message, Reader, sasl_authenticate, sasl_handshake};
@@ -132,7 +132,7 @@ fn oauthbearer_requires_an_issuer_and_an_audience_and_a_built_in_validator() {
 }
 
 #[test]
-fn settings_that_cannot_be_enforced_stop_the_start_only_where_they_apply() {
+fn unenforceable_security_settings_fail_startup_only_where_they_apply() {
     let mutual = "listeners=SSL://127.0.0.1:1\nssl.client.auth=required\nssl.keystore.location=/k\nssl.truststore.location=/t\n";
     for (listeners, setting, expected) in [
         (mutual, "ssl.trustmanager.algorithm=Spiffe", "ssl.trustmanager.algorithm"),
@@ -151,7 +151,7 @@ fn settings_that_cannot_be_enforced_stop_the_start_only_where_they_apply() {
 }
 
 #[test]
-fn protection_requested_between_brokers_is_not_dropped() {
+fn interbroker_tls_or_sasl_that_is_requested_but_not_configured_fails_startup() {
     let map = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,TLS:SSL,LOGIN:SASL_PLAINTEXT";
     let certificates = "interbroker.ssl.keystore.location=/k\ninterbroker.ssl.truststore.location=/t";
     let secret = "interbroker.secret=a-long-enough-shared-secret";
@@ -212,7 +212,7 @@ fn login_with(password: &str) -> Option<ErrorCode> {
 }
 
 #[test]
-fn a_login_above_the_receive_size_is_refused() {
+fn a_sasl_message_above_the_receive_size_limit_closes_the_connection() {
     assert_eq!(login_with("short"), Some(ErrorCode::None));
     assert_eq!(login_with(&"x".repeat(200)), None);
 }

@@ -74,7 +74,7 @@ fn zookeeper_era_file_is_accepted_with_a_warning_about_ignored_settings() {
 }
 
 #[test]
-fn a_broker_of_a_zookeeper_cluster_does_not_start_alone() {
+fn a_config_from_a_multi_broker_zookeeper_cluster_is_rejected() {
     let single = "zookeeper.connect=zk:2181\nbroker.id=1\noffsets.topic.replication.factor=1\n";
     assert!(kafkas(single).warning.unwrap().contains("runs standalone"));
     for clustered in [

@@ -298,7 +298,7 @@ fn aborted(client: &mut Client) -> Vec<i64> {
     partition.aborted_transactions.iter().flatten().map(|aborted| aborted.first_offset).collect()
 }
 
-/// The response is assembled from both disk and memory, and must list the aborted transactions of both parts.
+/// The fetch response combines batches from disk and from memory, and must list the aborted transactions of both.
 #[test]
 fn fetch_lists_an_aborted_transaction_nested_in_a_longer_one() {
     let (mut broker, _) = Broker::with_topic(&[], "t", 1);

@@ -1,4 +1,5 @@
-//! Zero-copy sends on loopback sockets. The kernel copies there only on delivery, so a stalled reader does pin buffers.
+//! Tests zero-copy sends on loopback sockets. On loopback, the kernel copies the data only on delivery, so a stalled
+//! reader still pins the sender's buffers.
 
 use std::io::{ErrorKind, Read};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -23,7 +24,7 @@ use crate::harness::{PATIENCE, can_check_io_uring};
 const POOL_BYTES: usize = 2 << 20;
 const SEND_BYTES: usize = 64 * 1024;
 
-/// More than the socket buffers of both ends can hold.
+/// A frame size that exceeds the socket buffers of both ends.
 const FRAME_BYTES: usize = 12 << 20;
 
 #[derive(Clone)]
@@ -97,7 +98,7 @@ async fn links() -> (PeerLink, PeerLink) {
 }
 
 #[test]
-fn a_buffer_is_held_until_it_is_delivered_even_after_close() {
+fn a_zero_copy_buffer_is_pinned_until_delivery_even_after_close() {
     forced(|| async {
         let (socket, mut reader) = connect();
         let buffer = send(&socket).expect("zero-copy sends need Linux 6.2");
@@ -112,7 +113,7 @@ fn a_buffer_is_held_until_it_is_delivered_even_after_close() {
 }
 
 #[test]
-fn stalled_readers_are_limited_per_connection_and_per_core() {
+fn memory_pinned_by_stalled_readers_is_limited_per_connection_and_per_core() {
     forced(|| async {
         let [first, second, third] = [connect(), connect(), connect()];
         let fill = |socket| std::iter::from_fn(|| send(socket)).count() * SEND_BYTES;
@@ -153,7 +154,7 @@ fn never_mode_and_the_fallback_backends_use_plain_sends() {
 }
 
 #[test]
-fn a_rejected_send_is_not_retried() {
+fn zero_copy_is_not_tried_again_on_a_socket_that_rejects_it() {
     forced(|| async {
         // Unix sockets do not support zero-copy sends.
         let (sender, _reader) = UnixStream::pair().unwrap();
@@ -181,7 +182,7 @@ fn a_frame_arrives_intact_after_partial_sends() {
 }
 
 #[test]
-fn a_cancelled_send_holds_its_buffer_until_the_notification() {
+fn a_cancelled_send_pins_its_buffer_until_the_kernel_releases_it() {
     forced(|| async {
         let ((sender, _stalled), payload) = (links().await, Payload::new(FRAME_BYTES));
         assert!(sender.send_shared(b"head", payload.clone()).now_or_never().is_none());

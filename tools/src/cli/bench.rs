@@ -1,4 +1,4 @@
-//! `ringlog bench`: the load generator's commands, and `capture`, which is built on the administrative client.
+//! `ringlog bench`: the load generator's commands, plus the `capture` command, which uses the admin client.
 
 use perf::bench::{self, Bench, BrokerSettingChecks};
 

@@ -1,4 +1,5 @@
-//! `ringlog clock`, which shows whether a running broker trusts its wall clock and can accept a clock jump.
+//! `ringlog clock`, which shows whether a running broker trusts its wall clock, and lets an operator accept a clock
+//! jump.
 
 use std::time::Duration;
 

@@ -75,9 +75,9 @@ impl Cluster {
         Ok(self.clients.get_mut(&node).expect("it was just opened"))
     }
 
-    /// Omits unreachable brokers from [`Cluster::nodes`] until the next metadata request, with a warning. The metadata
-    /// lists a dead broker until it is fenced. If no broker is reachable, the advertised addresses are probably wrong,
-    /// which is an error.
+    /// Omits unreachable brokers from [`Cluster::nodes`] until the next metadata request, with a warning. This is
+    /// needed because the metadata lists a dead broker until it is fenced. Fails if no broker is reachable, since the
+    /// advertised addresses are then probably wrong.
     pub(super) fn skip_unreachable(&mut self) -> Result<(), ClientError> {
         for node in self.nodes() {
             let Err(error) = self.node(node) else { continue };
@@ -154,7 +154,8 @@ impl Cluster {
             }
             let answer: describe_log_dirs::Response<'_> =
                 client.call(&describe_log_dirs::Request { topics: None })?;
-            // An offline directory has an error of its own and lists no partitions.
+            // Check only the top-level error. An offline directory has its own error code and simply lists no
+            // partitions.
             granted(format!("describe the log directories of broker {node}"), answer.error_code, None)?;
             for topic in answer.results.into_iter().flat_map(|dir| dir.topics) {
                 for p in topic.partitions {

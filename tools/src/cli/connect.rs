@@ -48,13 +48,14 @@ impl ConnectionArgs {
         Ok(profile)
     }
 
-    /// The security flags, with the selected profile as their property file.
+    /// Returns the security options, using the selected connection profile as the client property file.
     pub(super) fn security(&self) -> anyhow::Result<SecurityArgs> {
         let mut security = self.security.clone();
         let has_file = security.command_config.is_some();
         let has_brokers = !self.brokers.is_empty() || security.sets_brokers();
         if let Some(name) = self.profile.as_deref().filter(|name| !name.is_empty()) {
-            // An exported RINGLOG_BROKERS would otherwise send the profile's credentials to another cluster.
+            // Reject a profile combined with other brokers. An exported RINGLOG_BROKERS would otherwise send the
+            // profile's credentials to another cluster.
             anyhow::ensure!(
                 !has_file && self.brokers.is_empty(),
                 "profile {name} cannot be combined with --brokers, --command-config or their environment \
@@ -70,7 +71,7 @@ impl ConnectionArgs {
         Ok(security)
     }
 
-    /// The same options as arguments for a child process.
+    /// Returns these connection options as command-line arguments for a child process.
     pub(super) fn to_arguments(&self) -> Vec<OsString> {
         let brokers = self.brokers.iter().map(|broker| ("--brokers", broker.into()));
         let profile = self.profile.iter().map(|name| ("--profile", name.into()));

@@ -155,12 +155,12 @@ fn findings(args: &DoctorArgs, config: &server::Config) -> Vec<Finding> {
     }
     all.push(io_backend(config.ring));
     if config.ring != RingKind::Epoll {
-        // The broker raises its soft limits to the hard limits.
+        // Check the hard limit, because the broker raises its soft limits to the hard limits.
         all.extend(memlock(getrlimit(Resource::Memlock).maximum));
     }
     all.push(nofile(getrlimit(Resource::Nofile).maximum));
     for dir in directories(args, config) {
-        // The directories of a configuration file often belong to another user.
+        // Do not require write access to the directories from `--config`, because they often belong to another user.
         all.extend(disk(&dir, args.config.is_none() || args.data.contains(&dir)));
     }
     all.extend(stored_files(directories(args, config)));
@@ -187,7 +187,8 @@ fn findings(args: &DoctorArgs, config: &server::Config) -> Vec<Finding> {
     all
 }
 
-/// Runs the inventory check of a start, if a broker has used the directories.
+/// Checks for missing or stale data files, as broker startup does. Returns `None` if no broker has used the
+/// directories yet.
 fn stored_files(mut dirs: Vec<PathBuf>) -> Option<Finding> {
     dirs.retain(|dir| crate::log::is_data_dir(dir));
     if dirs.is_empty() {

@@ -9,8 +9,9 @@ use crate::printable::printable;
 /// The exit code of `cluster status` for an unhealthy cluster. It is the same as for other failed data checks.
 pub const UNWELL: u8 = perf::exit::DATA_CHECK;
 
-/// An error and its causes, escaped for the terminal. Local errors keep their line breaks, which lay out excerpts and
-/// suggestions. A broker's rejection does not, because it can quote a name that a client chose.
+/// Formats an error and its causes, escaped for the terminal. Local errors keep their line breaks, which lay out
+/// excerpts and suggestions. Line breaks in a broker's error are escaped, because it can quote a name that a client
+/// chose.
 #[must_use]
 pub fn sentence(error: &anyhow::Error) -> String {
     let text = perf::exit::sentence(error);

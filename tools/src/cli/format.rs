@@ -31,7 +31,7 @@ pub(super) enum ByteEncoding {
 }
 
 impl ByteEncoding {
-    /// The suffixes that select an encoding after a verb, as in rpk's `%v{hex}`.
+    /// The suffixes that select an encoding after a `%` placeholder, as in rpk's `%v{hex}`.
     const NAMED: [(&str, ByteEncoding); 2] =
         [("{hex}", ByteEncoding::Hex), ("{base64}", ByteEncoding::Base64)];
 
@@ -129,7 +129,7 @@ impl FromStr for Format {
     }
 }
 
-/// Parses an optional encoding suffix after a verb. Anything else is left as literal text.
+/// Parses an optional encoding suffix after a `%` placeholder. Anything else is left as literal text.
 fn coding(rest: &mut Chars<'_>) -> ByteEncoding {
     let found = ByteEncoding::NAMED.iter().find(|(name, _)| rest.as_str().starts_with(name));
     let Some((name, coding)) = found else { return ByteEncoding::Bytes };

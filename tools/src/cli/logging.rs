@@ -7,7 +7,7 @@ use tracing_subscriber::EnvFilter;
 use super::LogFormat;
 use super::exit::UsageError;
 
-/// Log targets of earlier releases, with the current targets of the same code.
+/// Each log target of an earlier release, paired with the current target of the same code.
 const MOVED_TARGETS: [(&str, &str); 14] = [
     ("engine::config", "metadata::config"),
     ("engine::controller", "cluster::controller"),
@@ -25,7 +25,8 @@ const MOVED_TARGETS: [(&str, &str); 14] = [
     ("store", "runtime"),
 ];
 
-/// The modules that log and have moved into a group: their former parent, the group and their names.
+/// Modules that moved into a new intermediate module, which changed their log targets. Each entry has the former
+/// parent, the intermediate module and the names of the moved modules.
 const GROUPED_MODULES: [(&str, &str, &[&str]); 11] = [
     ("engine::shard::", "context", &["clock", "health"]),
     ("engine::shard::", "disk", &["files", "recycler", "space"]),
@@ -61,8 +62,8 @@ pub(super) fn filter() -> Result<EnvFilter, UsageError> {
     }
 }
 
-/// Repeats each directive for the current targets of the code that it selected in earlier releases, unless the filter
-/// names those targets itself.
+/// Keeps log filters from earlier releases working. Each directive for a moved module is repeated for the module's
+/// current target, unless the filter already names that target.
 fn with_moved_targets(directives: &str) -> String {
     let parsed: Vec<(&str, &str)> = directives
         .split(',')
@@ -80,12 +81,13 @@ fn with_moved_targets(directives: &str) -> String {
         let regrouped = (grouped != target && grouped.starts_with("engine::node")).then(|| grouped.clone());
         added.extend(moved.chain(regrouped).map(|new| (target.len(), format!("{new}{level},"))));
     }
-    // The last directive for a target wins, so those from more specific targets come later.
+    // The last directive for a target wins, so put the directives derived from more specific targets last.
     added.sort_by_key(|(specificity, _)| *specificity);
     added.into_iter().map(|(_, directive)| directive).collect::<String>() + directives
 }
 
-/// Inserts the group into a target that names one of `GROUPED_MODULES`.
+/// Returns the current path of a log target that names one of `GROUPED_MODULES`. Other targets are returned
+/// unchanged.
 fn with_group(target: &str) -> String {
     let grouped = GROUPED_MODULES.iter().find_map(|(parent, group, modules)| {
         let path = target.strip_prefix(parent)?;
@@ -127,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_current_target_is_not_overridden_by_a_former_one() {
+    fn a_directive_for_a_current_log_target_overrides_one_for_its_former_name() {
         let filter = with_moved_targets("engine=warn,storage=debug");
         assert!(!filter.contains("storage::") && filter.contains("cluster::quorum=warn"), "{filter}");
     }

@@ -10,7 +10,8 @@ pub(super) type Topics = Names<false>;
 pub(super) type Groups = Names<true>;
 
 /// Topic or group names as positional arguments. For compatibility with Kafka's tools, `--topic` or `--group` works
-/// too. That flag conflicts with the positional argument, so clap then no longer requires the latter.
+/// too. The flag is declared to conflict with the positional arguments, so clap does not require them when the flag
+/// is given.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Names<const GROUPS: bool> {
     /// Names, or patterns that match existing names: NAME, NAME* or ^REGEX
@@ -61,8 +62,8 @@ impl<const GROUPS: bool> Names<GROUPS> {
     }
 }
 
-/// Returns a hint for a pattern that matched nothing. `orders.*` is a glob here, but a regular expression in Kafka's
-/// tools.
+/// Returns a hint for a pattern that matched nothing. Users of Kafka's tools may expect `orders.*` to be a regular
+/// expression, but Ringlog treats it as a glob.
 pub(super) fn hint(text: &str) -> &'static str {
     if text.starts_with('^') { "" } else { " (a regular expression begins with ^)" }
 }

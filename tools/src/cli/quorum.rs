@@ -24,7 +24,7 @@ pub(super) struct Quorum {
     /// If there is no active controller, the listed brokers that did not respond. The metadata still lists them,
     /// because it cannot change without a quorum.
     pub(super) silent: Vec<i32>,
-    /// The reasons that stopping another node is unsafe.
+    /// The quorum's problems, each of which makes it unsafe to stop another node.
     pub(super) problems: Vec<String>,
     /// The level of `ringlog.metadata.version`, if the broker reports it.
     pub(super) metadata_version: Option<i32>,
@@ -70,7 +70,8 @@ impl Cluster {
         for node in self.nodes() {
             match self.node(node).and_then(ask) {
                 Ok(QuorumResponse::Leader(mut quorum)) => {
-                    // The partitions are read from the bootstrap broker.
+                    // The status may be stale, because the partition states come from the bootstrap broker, which did
+                    // not find the active controller.
                     quorum.problems.push("the bootstrap broker cannot reach the active controller, so this status may be stale".to_owned());
                     return Ok(Some(quorum));
                 }

@@ -16,8 +16,8 @@ use super::time_lag::written_at;
 pub(super) struct ReplicaLag {
     /// The lag in offsets, based on the replica's latest update from its leader.
     pub(super) offsets: i64,
-    /// How much smaller the replica is than the leader's. This is 0 for an in-sync replica, because replicas delete
-    /// and compact independently.
+    /// The number of bytes by which this replica is smaller than the leader's replica. It is reported as 0 for an
+    /// in-sync replica, whose size can differ because replicas delete and compact independently.
     pub(super) bytes: Option<u64>,
     /// The age of the oldest record that the replica lacks.
     pub(super) seconds: Option<f64>,
@@ -51,8 +51,8 @@ impl ReplicaLags {
         lags
     }
 
-    /// Adds the lag in seconds for one broker's out-of-sync replicas. A user who may not read those topics still gets
-    /// the other figures.
+    /// Adds the lag in seconds for one broker's out-of-sync replicas. If the user may not read those topics, only the
+    /// lag in offsets and bytes is reported.
     fn learn_seconds(&mut self, cluster: &mut Cluster, topics: &[TopicInfo], node: i32) {
         let behind =
             self.0.iter().filter(|((_, at), lag)| *at == node && lag.seconds.is_none() && lag.offsets > 0);

@@ -42,14 +42,15 @@ type PartitionRef<'a> = (&'a TopicInfo, &'a PartitionInfo);
 impl ClusterStatus {
     /// Queries the brokers for the cluster's status.
     pub(super) fn learn(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
-        // This request makes the broker catch up with the active controller, so it must come first.
+        // Describe the quorum before fetching the topics, because this request makes the broker's metadata catch up
+        // with the active controller.
         let quorum = cluster.quorum()?;
         let topics = cluster.topics(None)?;
         let mut out_of_reach = cluster.out_of_reach(&topics)?;
         let (id, controller, mut members) = (cluster.id.clone(), cluster.controller, cluster.members.clone());
         let silent = quorum.iter().flat_map(|quorum| &quorum.silent);
         out_of_reach.extend(silent.map(|node| (*node, members.remove(node))));
-        // The status is still useful if this user may not list reassignments.
+        // Ignore errors, because the status is still useful if this user is not authorized to list reassignments.
         let moves = moves(cluster).unwrap_or_default();
         let (lags, leads_by_core) = (ReplicaLags::default(), cluster.leads_by_core()?);
         Ok(ClusterStatus {
@@ -68,7 +69,8 @@ impl ClusterStatus {
 
     /// Adds the replica lags, if any partition is under-replicated.
     pub(super) fn with_lags(self, cluster: &mut Cluster) -> ClusterStatus {
-        // Without an active controller, a hung broker is never fenced and stays listed, so querying it would block.
+        // Skip the lag queries if there is no active controller. A hung broker is then never fenced and stays listed,
+        // so querying it would block.
         if self.is_headless() || self.under_replicated().is_empty() {
             return self;
         }
@@ -355,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn dedicated_controllers_are_listed_and_a_fenced_one_is_unhealthy() {
+    fn dedicated_controllers_are_listed_and_a_fenced_one_makes_the_cluster_unhealthy() {
         let mut status = status(true, &[(1, &[1, 2, 3])]);
         status.quorum = Some(Quorum { leader: Some(7), voters: vec![7, 8, 9], ..Quorum::default() });
         let controller = |node| (node, DedicatedController { info: broker(9093), is_fenced: node == 9 });
@@ -371,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_problem_is_unhealthy_although_all_replicas_are_in_sync() {
+    fn a_quorum_problem_makes_the_cluster_unhealthy_although_all_replicas_are_in_sync() {
         let mut status = status(true, &[(1, &[1, 2, 3])]);
         status.quorum.as_mut().unwrap().problems.push("voter 3 lags".to_owned());
         assert!(!status.is_well() && status.text(None).contains("\nunhealthy: voter 3 lags\n"));
@@ -402,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn leaderless_quorum_is_unhealthy_but_an_unreported_one_is_not() {
+    fn cluster_is_unhealthy_with_a_leaderless_quorum_but_not_if_it_reports_no_quorum() {
         let mut status = status(true, &[(1, &[1, 2, 3])]);
         status.quorum = Some(Quorum::default());
         let text = status.text(None);

@@ -23,8 +23,8 @@ pub(super) fn terminal_columns() -> Option<usize> {
     terminal_size_of(out).map(|(Width(columns), _)| usize::from(columns)).filter(|columns| *columns > 0)
 }
 
-/// Lines up `rows` under `heads`; in a terminal that is too narrow, long cells go on below. Control characters
-/// in cells are escaped.
+/// Formats `rows` as aligned columns under the headings `heads`. If the terminal is too narrow, long cells wrap onto
+/// further lines. Control characters in cells are escaped.
 pub(super) fn table(heads: &[&str], rows: &[Vec<String>]) -> String {
     table_within(terminal_columns(), heads, rows)
 }
@@ -52,7 +52,8 @@ fn escaped(rows: &[Vec<String>]) -> Vec<Vec<String>> {
     rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect()
 }
 
-/// Like [`table_within`], but keeps the colors of cells. No cell may contain text that a client chose.
+/// Like [`table_within`], but does not escape the cells, so their colors are kept. Cells must therefore not contain
+/// untrusted text, such as names that clients chose.
 pub(super) fn painted_table(room: Option<usize>, heads: &[&str], rows: &[Vec<String>]) -> String {
     let mut widths = widths(heads, rows);
     if let Some(room) = room {

@@ -46,8 +46,8 @@ impl FromStr for TimestampArg {
 }
 
 impl TimestampArg {
-    /// Prints the interpreted time on standard error if it is before 2001. Such a time is valid for producers that
-    /// count from zero, but often means that the unit was wrong.
+    /// Prints the interpreted time on standard error if it is before 2001. Such a time is valid if a producer's
+    /// timestamps start at zero, but often means that the user gave the wrong unit.
     pub(super) fn tell_if_unlikely(self) {
         if (1..YEAR_2001_MS).contains(&self.0) {
             eprintln!("note: the time was interpreted as {}", utc(self.0.unsigned_abs()));
@@ -65,7 +65,7 @@ fn since_epoch(digits: &str) -> Result<i64, String> {
     const SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
     const MILLIS: std::ops::Range<i64> = 100_000_000_000..100_000_000_000_000;
     const MICROS: std::ops::Range<i64> = 100_000_000_000_000..100_000_000_000_000_000;
-    /// Numbers below this are taken as milliseconds, within minutes of the epoch.
+    /// Numbers below this limit are interpreted as milliseconds, which gives a time within minutes of the Unix epoch.
     const SMALL: i64 = 1_000_000;
     let number: i64 = digits.parse().map_err(|_| format!("timestamp {digits} is too large"))?;
     match number {

@@ -17,8 +17,8 @@ use super::output::{OutputArgs, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;
 
-/// The transaction timeout in the InitProducerId request that fences a producer. No transaction is ever started with
-/// it.
+/// The transaction timeout in the InitProducerId request that fences a producer. The value has no effect, because
+/// this command never starts a transaction.
 const TIMEOUT_MS: i32 = 60_000;
 
 /// The default maximum transaction timeout of a broker. A transaction that stays open for longer may be hanging.

@@ -1,4 +1,5 @@
-//! Reads segments whose deferred ranges are still in journal files.
+//! Reads segments that have deferred ranges: blocks that are still only in journal files, because the broker
+//! postponed copying them to the segment.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,10 +20,12 @@ use storage::shard::{JournalMap, RetainedFile};
 use super::checkpoints::{Checkpoints, journaled_states};
 use super::files::{core_dirs, files, read_small};
 
-/// The map cache is emptied at this size. A map of a 64 MiB journal file takes at most about 256 KiB.
+/// The cache of journal maps, which locate the batches in a journal file, is cleared when it has this many entries.
+/// The map of a 64 MiB journal file takes at most about 256 KiB.
 const CACHED_MAPS_MAX: usize = 1024;
 
-/// Opens segment files. It loads the backlog of the data directory that a segment belongs to, if any.
+/// Opens segment files. If a segment is inside a data directory, the opener also finds the segment's blocks that are
+/// still only in journal files.
 #[derive(Default)]
 pub(super) struct SegmentOpener {
     root: PathBuf,
@@ -33,7 +36,7 @@ pub(super) struct SegmentOpener {
     maps: BTreeMap<(u16, u64), JournalMap>,
 }
 
-/// The contents of a segment, as backfill would complete them.
+/// The full contents of a segment, including the blocks that have not been copied from the journal yet.
 pub(super) struct SegmentBytes {
     /// The length of the segment.
     pub(super) len: u64,
@@ -43,7 +46,7 @@ pub(super) struct SegmentBytes {
     open: Option<(PathBuf, File)>,
 }
 
-/// Consecutive bytes of one file. Without a file they read as zeros, which fail verification.
+/// A contiguous byte range of one file. If `file` is `None`, the range reads as zeros, which fail verification.
 struct Piece {
     file: Option<PathBuf>,
     at: u64,
@@ -95,7 +98,8 @@ impl SegmentOpener {
         Ok(opener)
     }
 
-    /// Identifies a core's journal files, including those set aside, by the checkpoint or else by their headers.
+    /// Finds a core's journal files, including those renamed as corrupt. Each file's incarnation comes from the
+    /// checkpoint, or else from the file's header.
     fn find_journals(&mut self, core: u16, dir: &Path, retained: &[RetainedFile]) -> anyhow::Result<()> {
         let listed: BTreeMap<_, _> =
             retained.iter().map(|file| (file_name(file.number), file.incarnation)).collect();
@@ -146,7 +150,8 @@ impl SegmentOpener {
     }
 }
 
-/// Reads the map of a journal file, or rebuilds it from the frames.
+/// Reads the map that locates the batches in a journal file. If the map is missing or invalid, rebuilds it from the
+/// file's frames.
 fn load_map(journal: &Path, incarnation: u64) -> anyhow::Result<JournalMap> {
     let saved = read_small(&journal.with_file_name(JournalMap::file_name(incarnation))).ok();
     if let Some(map) = saved.and_then(|bytes| JournalMap::decode(&bytes, incarnation)) {

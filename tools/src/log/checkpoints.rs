@@ -13,7 +13,8 @@ use super::files::read_small;
 use super::lines::LinePrinter;
 use super::verify::Report;
 
-/// The state entries after a core's checkpoint, which supersede it. Journal errors are left for `verify` to report.
+/// Returns the partition snapshots (state entries) that were journaled after a core's checkpoint, and that supersede
+/// the checkpoint's states. Journal errors are ignored, because `verify` reports them.
 pub(super) fn journaled_states(
     disk: &ReadOnlyDisk,
     core: u16,
@@ -61,9 +62,9 @@ impl Checkpoints {
             .unwrap_or_default()
     }
 
-    /// Reports the invalid checkpoints. One invalid checkpoint counts as a torn write, because recovery can use the
-    /// other one or replay the journal, which is verified separately. Two count as corruption, because nothing else
-    /// describes the segments.
+    /// Reports the invalid checkpoints. A single invalid checkpoint counts as a torn write, because recovery can use
+    /// the other checkpoint or replay the journal, which is verified separately. Two invalid checkpoints count as
+    /// corruption, because nothing else describes the segments.
     pub(super) fn tell<W: Write>(&self, report: &mut Report, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
         for (path, flaw) in &self.broken {
             let file = path.display().to_string();

@@ -284,7 +284,8 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter<W>
                     ("journaled", entry.payload.len().into()),
                 ],
             )?;
-            // Only batch entries contain records. An extent's records are in its segment.
+            // Only batch entries contain records. An extent entry refers to a batch that was written directly to its
+            // segment.
             if (args.records || args.data) && entry.kind == EntryKind::Batch {
                 dump_records(
                     &StoredBatch { position: place.position, bytes: entry.payload.to_vec() },
@@ -296,13 +297,13 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter<W>
         position += view.header.disk_bytes() as u64;
     }
     if journal.claims_frame(position) {
-        // Telling a torn frame from a corrupt one needs the core's other files, so leave that to `verify`.
+        // Distinguishing a torn frame from a corrupt one needs the core's other files, so leave that to `verify`.
         out.line("broken", "Torn or corrupt frame", &[("position", position.into())])?;
     }
     Ok(0)
 }
 
-/// Dumps a log ends entry, which lists the log end offsets of partitions in the previous frame.
+/// Dumps a journal entry that lists the log end offsets of the partitions in the previous frame.
 fn dump_ends<W: Write>(entry: &JournalEntry<'_>, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
     for end in entry.log_ends() {
         let (partition, generation) = (end.key().to_string().into(), end.generation().into());

@@ -32,12 +32,14 @@ pub(super) fn read_small(path: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(fs::read(path)?)
 }
 
-/// Whether a broker has stored partitions in a directory. Any one of these entries may have been lost.
+/// Returns whether a broker has stored partitions in `dir`. One of the expected subdirectories is enough, because the
+/// others may have been lost.
 pub(crate) fn is_data_dir(dir: &Path) -> bool {
     ["cores", "inventory", "topics"].iter().any(|name| dir.join(name).is_dir())
 }
 
-/// Identifies a broker's comma-separated data directories, and warns about those that the list omits.
+/// Identifies a broker's comma-separated data directories, and warns about any of the broker's directories that the
+/// list omits.
 pub(super) fn data_dirs(list: &Path) -> anyhow::Result<StoredDirs> {
     let dirs = StoredDirs::identify(list)?;
     for (dir, id) in &dirs.all {

@@ -1,5 +1,5 @@
-//! Reads a single journal file for `dump`. The engine's [`JournalReader`](storage::shard::JournalReader) determines which
-//! of its frames recovery replays.
+//! Reads a single journal file for `dump`. This module does not decide which of the file's frames recovery replays;
+//! the engine's [`JournalReader`](storage::shard::JournalReader) does.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ const JOURNAL_BYTES_MAX: u64 = 4 << 30;
 
 /// The result of reading a journal file.
 pub(super) enum JournalContents {
-    /// The file has a valid header, or a valid first frame that substitutes for it.
+    /// The file has a valid header, or a valid first frame from which the header was reconstructed.
     Journal(Journal),
     /// The file was preallocated but never used.
     Unused,

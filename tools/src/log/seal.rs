@@ -1,7 +1,8 @@
-//! `ringlog log seal`: completes the segments after a crash, or after a shutdown that left a backlog.
+//! `ringlog log seal`: copies all records from the journals to their segments. This is needed after a crash, or after
+//! a shutdown that left some records only in the journal.
 //!
-//! It starts a broker on a free loopback port and stops it. Recovery replays the journals, and the shutdown backfills
-//! the segments and truncates them to their exact lengths.
+//! The command starts a broker on a free loopback port and stops it. Recovery replays the journals, and the shutdown
+//! completes the segments and truncates them to their exact lengths.
 
 use std::path::{Path, PathBuf};
 
@@ -31,7 +32,8 @@ pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
     let flags = vec![
         flag("log.dirs", args.path.to_string_lossy().into_owned()),
         flag("listeners", "127.0.0.1:0".to_owned()),
-        // A read-only broker needs no quorum, and deletes nothing under the default retention settings.
+        // Run the broker in read-only mode, so that it needs no quorum and does not delete records under the default
+        // retention settings.
         flag("server.read_only", "true".to_owned()),
         flag("journal.backlog_bytes", "0".to_owned()),
         flag("node.id", node.0.to_string()),
@@ -52,7 +54,8 @@ pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
     Ok(cores)
 }
 
-/// The number of shards in a directory. Sealing uses as many, so that no partition has to move.
+/// Returns the number of shards in a directory. Sealing starts the same number of shards, so that no partition has to
+/// move.
 fn cores_of(data: &Path) -> anyhow::Result<usize> {
     let last = core_dirs(data)?.pop().map(|(core, _)| usize::from(core) + 1);
     last.with_context(|| format!("{} contains no core directories", data.join("cores").display()))

@@ -63,7 +63,8 @@ impl Bench {
         }
     }
 
-    /// Ends the run after a peak of a second or more, and checks that all outputs give this cause for such a peak.
+    /// Waits for a latency peak of at least one second and ends the run. Asserts that the JSON, text and HTML reports
+    /// attribute such a peak to `cause`.
     #[track_caller]
     fn assert_cause(&mut self, cause: &str, broker: Option<i64>, evidence: &str) {
         let is_long = |us: &Value| us.as_f64().is_some_and(|us| us >= 1e6);
@@ -108,7 +109,7 @@ fn a_paused_follower_is_attributed_to_replication() {
     let voters = format!("controller.quorum.voters=1@{},2@{},3@{}", peers[0], peers[1], peers[2]);
     let start = |id: usize| {
         let (node, listen) = (format!("node.id={id}"), format!("interbroker.listen={}", peers[id - 1]));
-        // The follower must stay in the ISR on a busy machine.
+        // Use long timeouts, so that the paused follower stays in the ISR even on a busy machine.
         let own =
             [&node, &listen, &voters, "broker.session.timeout.ms=30000", "replica.lag.time.max.ms=30000"];
         Process::start(&dir.path().join(id.to_string()), "0", &[&SMALL[..], &own].concat())
@@ -155,13 +156,13 @@ fn a_cpu_quota_is_reported_and_attributed_to_throttling() {
 }
 
 #[test]
-fn a_delay_outside_the_broker_is_unexplained() {
+fn a_delay_outside_the_broker_is_reported_as_unexplained() {
     let mut bench = Bench::start("--data data --min-free 100MB --broker-cores 0 --rtt 2s");
     bench.assert_cause("unexplained", None, "no request spent more than");
 }
 
 #[test]
-fn a_silent_admin_endpoint_does_not_hold_up_the_report() {
+fn an_unresponsive_admin_endpoint_does_not_block_the_report() {
     let (dir, silent) = (directory(), TcpListener::bind("127.0.0.1:0").unwrap());
     let broker = Process::start(dir.path(), "0", &SMALL);
     let port = silent.local_addr().unwrap().port();

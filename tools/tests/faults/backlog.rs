@@ -1,4 +1,5 @@
-//! Faults while durable records are only in journal files and a relaxed topic shares their core.
+//! Tests faults while the broker has a backlog: durable records that are only in journal files, and not yet in their
+//! segments. A relaxed topic runs on the same core.
 
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -25,9 +26,10 @@ const SETTINGS: [&str; 6] = [
     "log.scrub.io.max.bytes.per.second=0",
 ];
 
-/// Makes the disk the bottleneck, even for an unoptimized broker on a busy machine.
+/// The delay of each disk write. It makes the disk the bottleneck, even for an unoptimized broker on a busy machine.
 const WRITE_DELAY_MS: u32 = 20;
-/// More than `journal.files` can hold, so that recovery cannot restore the backlog by replaying it.
+/// The number of bytes that must be waiting to be copied from the journal to segments. It is more than
+/// `journal.files` can hold, so that replaying the journal is not enough to recover them.
 const BACKLOG_BYTES: u64 = 6 << 20;
 const PARTITIONS: i32 = 8;
 const FLUSH_MESSAGES: usize = 20;
@@ -36,7 +38,7 @@ fn start(data: &Path, settings: &[&str]) -> Process {
     Process::start(data, "0", &[&SETTINGS, settings].concat())
 }
 
-/// Runs a broker until it kills itself at a step, as `runtime::failpoint` names it.
+/// Runs a broker until it kills itself at the failpoint `step`, which is a name from `runtime::failpoint`.
 fn crash_at(data: &Path, step: &str) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     command.args(serve(data, "0", &SETTINGS)).env("FAILPOINT", step);
@@ -86,18 +88,20 @@ fn wait_for(broker: &Process, what: &str, holds: impl Fn() -> bool) {
     assert!(holds_within(limit, holds), "not within {limit:?}: {what}\n{}", storage_state(broker));
 }
 
-/// Fails the disk's writes until a journal write has failed while there is a backlog. The disk works again on return.
+/// Makes the disk's writes fail until a journal write has failed while records are waiting to be copied to their
+/// segments. The disk works again on return.
 ///
-/// The small journal is often full. If writes fail then, the checkpoint or the new journal file fails first, and the
-/// core goes offline without another journal write. Such an attempt is repeated once commits have resumed.
+/// The small journal is often full. If writes start failing at such a moment, the checkpoint or the new journal file
+/// fails first, and the core goes offline without another journal write. This function then tries again once commits
+/// have resumed.
 fn fail_journal(rig: &Rig, broker: &Process) {
     const ATTEMPTS: usize = 10;
-    // Well below the producers' read timeout, which would end the load.
+    // Keep the outage well below the producers' read timeout, because a timeout would stop the producers.
     const OUTAGE_MAX: Duration = Duration::from_secs(3);
     let failures = || broker.metric("ringlog_journals_failed");
     for _ in 0..ATTEMPTS {
         wait_for(broker, "there is a backlog", || backlog_bytes(broker) >= BACKLOG_BYTES);
-        // Just after a commit, the next frame is most likely in flight.
+        // Start failing writes just after a commit, when the next journal write is most likely to be in flight.
         let (commits, earlier_failures) = (durable_commits(broker), failures());
         wait_for(broker, "a durable frame is committed", || durable_commits(broker) > commits);
         rig.fail_writes(true);
@@ -113,7 +117,7 @@ fn fail_journal(rig: &Rig, broker: &Process) {
     panic!("the journal did not fail in {ATTEMPTS} disk outages");
 }
 
-/// One producer for each durable partition, and last the producer of the relaxed topic.
+/// Creates one producer for each durable partition, followed by one for the relaxed topic.
 fn open_producers(broker: &Process) -> Vec<Producer> {
     let mut client = broker.client();
     client.stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -135,13 +139,15 @@ fn open_producers(broker: &Process) -> Vec<Producer> {
     shapes.enumerate().map(|(number, shape)| Producer::open(&mut client, number, shape)).collect()
 }
 
-/// Produces until there is a backlog, then calls `end` under load.
+/// Produces until the broker has a backlog of records that are only in the journal, and then calls `end` while the
+/// producers are still running.
 fn build_backlog(broker: Process, end: impl FnOnce(Process)) -> Vec<Producer> {
     let mut producers = open_producers(&broker);
     let (address, counts) = (broker.addr, producers.iter().map(|_| AtomicU64::new(0)).collect::<Vec<_>>());
     std::thread::scope(|scope| {
         for (producer, count) in producers.iter_mut().zip(&counts) {
-            // A producer stops at a storage error, and without load the backlog would drain.
+            // Restart a producer that stops at a storage error, because without load the broker would copy its
+            // backlog to the segments.
             scope.spawn(move || {
                 while producer.run(address, count).is_err() && std::mem::take(&mut producer.had_storage_error)
                 {
@@ -192,10 +198,11 @@ fn segments_are_complete(data: &Path, producers: &[Producer]) -> bool {
 }
 
 #[test]
-fn power_loss_keeps_the_backlog_and_the_flushed_relaxed_records() {
+fn power_loss_keeps_journal_only_records_and_flushed_relaxed_records() {
     let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
     let mut producers = build_backlog(start(&rig.data(), &[]), |broker| {
-        // Relaxed records would still be acknowledged after the simulated power loss.
+        // Pause the broker first. Otherwise it would keep acknowledging relaxed records after the simulated power
+        // loss.
         broker.signal(Signal::STOP);
         rig.cut_power();
         broker.kill();
@@ -238,7 +245,7 @@ fn kills_during_backfill_and_a_later_power_loss_lose_nothing() {
 }
 
 #[test]
-fn the_backlog_outlives_a_failed_journal() {
+fn journal_only_records_survive_a_failed_journal_write() {
     let rig = Rig::slow(Fault::Errors, WRITE_DELAY_MS);
     let mut producers = build_backlog(start(&rig.data(), &[]), |broker| {
         fail_journal(&rig, &broker);
@@ -252,7 +259,7 @@ fn the_backlog_outlives_a_failed_journal() {
 }
 
 #[test]
-fn a_clean_stop_completes_the_segments() {
+fn a_clean_shutdown_copies_all_records_to_their_segments() {
     let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
     let producers = build_backlog(start(&rig.data(), &[]), Process::stop);
     rig.cut_power();
@@ -261,7 +268,7 @@ fn a_clean_stop_completes_the_segments() {
 }
 
 #[test]
-fn an_unlimited_backlog_stays_until_the_directory_is_sealed() {
+fn an_unlimited_journal_backlog_is_kept_until_the_directory_is_sealed() {
     let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
     let mut producers = build_backlog(start(&rig.data(), &["journal.backlog_bytes=-1"]), Process::stop);
     rig.cut_power();

@@ -204,15 +204,15 @@ fn nearly_full_disk_rejects_produces_but_serves_other_requests() {
 fn released_ballast_is_not_used_for_new_records() {
     let disk = SmallDisk::make();
     let broker = start(&disk);
-    // Set the produce threshold below the 16 MiB at which the ballast is released, so that free space can drop that
-    // far.
+    // Reject produces only below 13 MiB of free space, so that free space can drop under the 16 MiB at which the
+    // broker releases its reserved space (the ballast).
     config(&broker, &["set", "broker", &format!("ringlog.disk.floor.bytes={}", 13 * MIB)]);
     let mut client = broker.client();
     client.create_topic("t", 2, &[("segment.bytes", "4194304")]);
     until("the ballast", || broker.metric_of_cores("ringlog_disk_ballast_bytes")[0] == BALLAST);
     produce_to_the_floor(&broker, &mut client);
-    // Each core counts accepted but unwritten bytes when it rejects produces, so free space may stay above 16 MiB.
-    // Use up the difference with another file.
+    // Free space may stay above 16 MiB, because each core also counts accepted but unwritten bytes when it decides to
+    // reject produces. Use up the difference with another file.
     let other = File::create(disk.at.join("of-somebody-else")).expect("a file");
     let mut taken = 0;
     until("the ballast given up", || {
@@ -261,7 +261,7 @@ fn disk_filled_by_another_process_loses_no_acknowledged_records() {
     until("the ballast given up", || broker.metric_of_cores("ringlog_disk_ballast_bytes")[0] == 0);
     until("commits", || client.commit("g", "t", 6) == ErrorCode::None);
     ends_at(&mut client, 0, acked[0]);
-    // The broker crashes, and another process takes the space that the ballast released.
+    // The broker crashes, and another process uses up the space that the broker freed by releasing its ballast file.
     broker.kill();
     fs::remove_file(disk.at.join("of-somebody-else-too")).expect("removed");
     disk.fill(8 * MIB);

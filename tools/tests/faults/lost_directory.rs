@@ -16,7 +16,7 @@ const SETTINGS: [&str; 4] = [
     "group.initial.rebalance.delay.ms=0",
 ];
 
-/// Starts a broker on the files of an earlier run, and has it acknowledge records and an offset commit.
+/// Starts a broker on the files of an earlier run, then produces records and commits an offset.
 fn started(data: &Path) -> Process {
     let broker = Process::start(data, "0,1", &SETTINGS);
     assert_eq!(broker.client().create_topic("t", 2, &[]), ErrorCode::None);

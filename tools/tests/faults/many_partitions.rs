@@ -76,7 +76,7 @@ fn three_hundred_partitions_are_written_and_read_with_128_descriptors() {
     let read_back = |client: &mut Client| {
         for index in 0..PARTITIONS {
             for round in 0..ROUNDS {
-                // Fetch one batch at a time, so that each is read from its own location.
+                // Fetch one batch at a time, so that each fetch reads from a different position in the log.
                 let want = Want { partition_max_bytes: 1, ..Want::default() };
                 let (error, end, records) = client.fetch("many", index, i64::from(round), want);
                 assert_eq!((error, end), (ErrorCode::None, i64::from(ROUNDS)), "partition {index}");

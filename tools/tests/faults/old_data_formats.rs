@@ -57,7 +57,8 @@ fn check(process: &Process, case: &str) {
     assert_eq!(group["groups"][0]["lag"], (200 - 77) + (200 - 12), "{case}: {group}");
 }
 
-/// Calls `open` twice on each archive of a release, so that this version also reads what it wrote during the first call.
+/// Calls `open` twice on each archived data directory of a release. The second call checks that the current version
+/// can read what it wrote during the first call.
 fn open_archives(release: &str, open: impl Fn(&Path, &str)) {
     for end in ["killed", "stopped"] {
         let archive = format!("{}/tests/data/stored/{release}/{end}.tar.gz", env!("CARGO_MANIFEST_DIR"));

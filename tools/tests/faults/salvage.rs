@@ -12,7 +12,7 @@ use crate::process::Process;
 const SETTINGS: [&str; 3] =
     ["memory.pool_bytes=16777216", "ringlog.disk.ballast.bytes=0", "log.cleaner.backoff.ms=100"];
 
-/// Two such records fill a segment.
+/// The size of each record's value. Two records fill a segment.
 const VALUE_BYTES: usize = 400_000;
 
 fn ringlog(args: &[&str], input: &str) -> (Option<i32>, String) {
@@ -69,7 +69,8 @@ fn records_around_lost_segments_keep_their_offsets() {
     let broker = start_with_records(data.path(), "delete", "a b c d e f g");
     assert_eq!(log("salvage", data.path()).0, Some(3), "the directory is in use");
     broker.stop();
-    // Salvage would find some of the records in the journal, which a clean shutdown has made unnecessary.
+    // Remove the journal files, or salvage would recover some of the lost records from them. They are not needed
+    // after a clean shutdown.
     for file in std::fs::read_dir(data.path().join("cores/0")).expect("it exists").flatten() {
         if file.file_name().to_string_lossy().starts_with("journal-") {
             std::fs::remove_file(file.path()).expect("it exists");

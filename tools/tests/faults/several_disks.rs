@@ -92,7 +92,7 @@ fn a_stale_copy_of_a_directory_is_reported_and_stays_offline() {
 }
 
 #[test]
-fn a_running_broker_saves_the_records_of_a_deleted_journal() {
+fn records_survive_the_deletion_of_a_journal_file_under_a_running_broker() {
     let root = directory();
     let [a, b] = ["a", "b"].map(|name| root.path().join(name));
     let broker = start(&[&a, &b]);

@@ -21,7 +21,7 @@ fn assert_finished(output: &Output) {
 }
 
 #[test]
-fn an_existing_topic_stays_and_a_created_one_is_deleted() {
+fn an_existing_topic_is_kept_and_a_topic_created_by_bench_is_deleted() {
     let (dir, broker) = (directory(), Broker::start_on("0", &[]));
     let address = broker.addr().to_string();
     ringlog(&address, "produce -t orders", "first order\n");
@@ -34,7 +34,7 @@ fn an_existing_topic_stays_and_a_created_one_is_deleted() {
 }
 
 #[test]
-fn a_directory_that_is_only_named_like_a_leftover_stays() {
+fn cleanup_keeps_a_directory_whose_name_only_resembles_benchmark_data() {
     let dir = directory();
     let results = dir.path().join("data/bench/results-20260101");
     fs::create_dir_all(&results).unwrap();
@@ -43,7 +43,7 @@ fn a_directory_that_is_only_named_like_a_leftover_stays() {
 }
 
 #[test]
-fn a_report_overwrites_no_foreign_file() {
+fn a_report_does_not_overwrite_files_that_bench_did_not_create() {
     for name in ["index.html", "report.json", "latency.hlog", "broker.log"] {
         let dir = directory();
         fs::write(dir.path().join(name), "the user's").unwrap();
@@ -55,7 +55,7 @@ fn a_report_overwrites_no_foreign_file() {
 }
 
 #[test]
-fn an_explicit_folder_can_be_used_again() {
+fn an_explicit_output_directory_can_be_reused() {
     let dir = directory();
     assert_finished(&bench(dir.path(), "--null --out run"));
     assert_finished(&bench(dir.path(), "--null --out run"));

@@ -28,7 +28,7 @@ fn a_keyed_load_is_refused_only_on_a_compacted_topic() {
 }
 
 #[test]
-fn records_deleted_by_the_topics_own_retention_are_not_lost() {
+fn records_deleted_by_the_topics_retention_are_not_counted_as_lost() {
     let (dir, [port]) = (directory(), ports());
     let broker = Broker::start_with(dir.path(), 1, port, &["log.retention.check.interval.ms=20".to_owned()]);
     broker.until_said("ready BROKERS", 1);
@@ -45,7 +45,7 @@ fn records_deleted_by_the_topics_own_retention_are_not_lost() {
 }
 
 #[test]
-fn a_size_limit_that_the_topic_never_reaches_does_not_excuse_deleted_records() {
+fn deleted_records_count_as_lost_if_the_topic_never_reached_retention_bytes() {
     let (dir, [port]) = (directory(), ports());
     let broker = Broker::start_with(dir.path(), 1, port, &[]);
     broker.until_said("ready BROKERS", 1);

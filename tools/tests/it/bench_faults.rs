@@ -1,4 +1,4 @@
-//! `ringlog bench --at`.
+//! Tests `ringlog bench --at`, which runs shell commands at given times during a benchmark.
 
 use std::process::Command;
 
@@ -6,7 +6,7 @@ use crate::bench::{bench_with, is_clean};
 use crate::bench_dir::directory;
 
 #[test]
-fn commands_run_in_order_of_time_and_a_stall_follows_the_baseline() {
+fn scheduled_commands_run_in_time_order_and_their_stall_is_reported() {
     let dir = directory();
     // The benchmark's children are this shell and the broker.
     let pause =
@@ -34,7 +34,7 @@ fn commands_run_in_order_of_time_and_a_stall_follows_the_baseline() {
 }
 
 #[test]
-fn commands_are_refused_in_files_outside_the_measurement_and_for_several_runs() {
+fn the_at_option_is_rejected_in_workload_files_outside_the_measurement_and_for_multiple_runs() {
     let dir = directory();
     std::fs::write(dir.path().join("load.toml"), "at = ['1s=>ran']").unwrap();
     for (line, expected) in [

@@ -29,7 +29,7 @@ fn the_report_has_applied_properties_but_no_secrets_or_internal_references() {
     let flags =
         "--json --command-config /dev/stdin --apply-properties -X linger.ms=7 -X user=me -X pass=s3cret";
     let (_broker, mut command) = bench(dir.path(), flags);
-    // If the connection did not see this protocol, the user name would imply SASL.
+    // The connection must also use this piped `security.protocol`. Otherwise `-X user=me` would enable SASL.
     let (reader, mut writer) = std::io::pipe().unwrap();
     writer.write_all(b"security.protocol=PLAINTEXT\nacks=1\n").unwrap();
     drop(writer);
@@ -46,7 +46,7 @@ fn the_report_has_applied_properties_but_no_secrets_or_internal_references() {
 }
 
 #[test]
-fn all_hosts_are_tried_with_fewer_pending_logins_than_a_jump_host_allows() {
+fn all_ssh_hosts_are_tried_with_fewer_than_ten_logins_pending_at_once() {
     let dir = directory();
     let ssh = dir.path().join("ssh");
     fs::write(&ssh, "#!/bin/sh\necho 1 >>logins; sleep 0.5; echo -1 >>logins; exit 255\n").unwrap();

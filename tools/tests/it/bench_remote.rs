@@ -16,7 +16,7 @@ fn report(port: u16, flags: &str) -> Value {
 }
 
 #[test]
-fn a_remote_broker_is_described_and_a_closed_admin_port_is_only_a_note() {
+fn a_remote_broker_is_described_and_an_unreachable_admin_port_only_adds_a_note() {
     let (dir, [listen, admin, closed]) = (directory(), ports());
     let broker = Broker::start_with(dir.path(), 1, listen, &[format!("admin.listen={admin}")]);
     broker.until_said("ready BROKERS", 1);

@@ -9,7 +9,8 @@ use serde_json::Value;
 use crate::bench_dir::directory;
 use crate::brokers::{Broker, ports};
 
-/// A run, a curve and a search saved by an earlier build, without whitespace and details of the host.
+/// Reports of a single run, a curve and a search that an earlier build saved. Whitespace and details of the host were
+/// removed.
 const SAVED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/reports-6fe3e52");
 
 fn ringlog(dir: &Path, line: &str) -> Output {
@@ -20,7 +21,7 @@ fn json(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
 }
 
-/// Starts a broker, and returns it with the start of a command that loads it.
+/// Starts a broker, and returns it with the first part of a `ringlog bench` command line that targets it.
 fn start_broker(dir: &Path, settings: &[&str]) -> (Broker, String) {
     let [port, admin] = ports();
     let settings: Vec<_> =
@@ -36,7 +37,7 @@ fn start_broker(dir: &Path, settings: &[&str]) -> (Broker, String) {
 }
 
 #[test]
-fn records_deleted_by_the_brokers_default_retention_are_not_lost() {
+fn records_deleted_by_the_brokers_default_retention_are_not_counted_as_lost() {
     let dir = directory();
     let settings = ["log.retention.ms=1", "log.retention.check.interval.ms=20", "log.segment.bytes=1048576"];
     let (_broker, bench) = start_broker(dir.path(), &settings);
@@ -59,7 +60,7 @@ fn queue_throughput_does_not_exceed_the_workers_capacity() {
 }
 
 #[test]
-fn an_unchecked_run_is_not_green_and_names_its_builds() {
+fn a_run_without_a_data_check_is_not_shown_as_passing_and_its_report_names_the_builds() {
     let dir = directory();
     let load = "bench --unpinned --mode produce --depth 1 --warmup 0s --duration 300ms --data data --out run";
     let output = ringlog(dir.path(), &format!("{load} --no-read-back --slo check.lost<=0"));
@@ -91,7 +92,8 @@ fn reports_of_an_earlier_release_render_and_compare_with_a_new_run() {
         assert!(fs::read_to_string(dir.join(format!("old/{kind}/index.html"))).unwrap().contains("<svg"));
     }
 
-    // Move the saved run to this machine and broker, so that only the release differs.
+    // Rewrite the saved report to name this machine and broker, so that it differs from the new run only in the
+    // release.
     fs::rename(dir.join("old/run"), dir.join("runs/old")).unwrap();
     let path = dir.join("runs/old/report.json");
     let mut old: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();

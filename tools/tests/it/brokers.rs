@@ -118,7 +118,8 @@ fn run(arguments: &[String], log: &Path) -> Child {
     command.stdout(log.try_clone().expect("a log")).stderr(log).spawn().expect("the binary runs")
 }
 
-/// Free ports below the ephemeral range, so that no other socket takes one before a broker binds it or while a broker restarts.
+/// Returns free ports below the ephemeral range, so that no other socket takes one of them before a broker binds it
+/// or while a broker restarts.
 pub(crate) fn ports<const N: usize>() -> [u16; N] {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 20_000;

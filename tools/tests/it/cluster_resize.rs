@@ -283,7 +283,7 @@ fn a_rebalance_keeps_the_throttles_of_an_operator() {
     let expected = limits(&at);
     assert_eq!(expected.len(), 3);
 
-    // The entries that a killed run leaves behind.
+    // Add the throttle entries that a killed rebalance would leave behind.
     ringlog(&at, "config set topic/orders leader.replication.throttled.replicas=0:9,2147483647:0,1:1", "");
     ringlog(&at, "cluster rebalance", "");
     assert_eq!(limits(&at), expected);

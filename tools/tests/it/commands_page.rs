@@ -11,10 +11,12 @@ use tools::cli::Cli;
 
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p ringlog --test it commands_page";
 
-/// Smaller sets of shared options are repeated under each command, unless they are global.
+/// The minimum size of a set of shared options that is documented only once. Smaller sets are repeated under each
+/// command, unless they are global.
 const SHARED_OPTIONS_MIN: usize = 3;
 
-/// A link to more shared options than this shows their heading instead of each flag.
+/// The maximum number of flags that a link to shared options lists. For a larger set, the link shows the set's
+/// heading instead.
 const LISTED_FLAGS_MAX: usize = 20;
 
 /// A table row that documents one argument.
@@ -35,7 +37,7 @@ struct Section {
     notes: String,
 }
 
-/// Options with the same help heading that exactly the same commands accept.
+/// A set of options that have the same help heading and are accepted by exactly the same commands.
 struct OptionGroup {
     commands: Vec<String>,
     rows: Vec<Row>,
@@ -137,7 +139,8 @@ fn collect_sections(command: &mut Command, name: &str, sections: &mut Vec<Sectio
     }
 }
 
-/// Finds the groups of options that are printed once, in order of first appearance.
+/// Finds the groups of shared options, which the page documents only once. The groups are in order of first
+/// appearance.
 fn shared_groups(sections: &[Section]) -> Vec<OptionGroup> {
     let mut groups: Vec<OptionGroup> = Vec::new();
     for row in sections.iter().flat_map(|section| &section.rows) {

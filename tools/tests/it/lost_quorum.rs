@@ -1,4 +1,4 @@
-//! `server.read_only` and `ringlog cluster recover` on the last of three brokers.
+//! Tests `server.read_only` and `ringlog cluster recover` on the only surviving broker of three.
 
 use std::process::Command;
 

@@ -10,7 +10,8 @@ pub(crate) const ENOMEM: SeccompAction = SeccompAction::Errno(12);
 pub(crate) const EINVAL: SeccompAction = SeccompAction::Errno(22);
 pub(crate) const ENOSYS: SeccompAction = SeccompAction::Errno(38);
 
-/// Runs `start` on a thread whose child processes get `action` for `calls`. Without `rules`, any arguments match.
+/// Runs `start` on a thread with a seccomp filter, which its child processes inherit. The filter applies `action` to
+/// the system calls in `calls` whose arguments match `rules`. Empty `rules` match any arguments.
 pub(crate) fn filtered<T: Send>(
     calls: &[i64],
     rules: &[SeccompRule],

@@ -75,7 +75,7 @@ fn brokers_with_one_ca_replicate_and_audit_and_reject_other_certificates() {
     };
     let mut brokers = [1, 2, 3].map(|id| start(id, "127.0.0.1-interbroker.pem", "interbroker-ca.pem"));
     brokers.iter().for_each(|broker| broker.until_said("ready BROKERS=", 1));
-    // The intruding broker must trust its own CA, or it would not start.
+    // The unauthorized broker must also trust the CA that issued its own certificate, or it would not start.
     let both = ["ca.pem", "interbroker-ca.pem"].map(|name| std::fs::read(dir.path().join(name)).unwrap());
     std::fs::write(dir.path().join("both.pem"), both.concat()).unwrap();
     let stranger = start(4, "127.0.0.1.pem", "both.pem");
@@ -112,7 +112,7 @@ fn brokers_with_one_ca_replicate_and_audit_and_reject_other_certificates() {
 }
 
 #[test]
-fn stalled_handshakes_block_no_clients_and_admin_endpoint_needs_a_certificate() {
+fn stalled_tls_handshakes_block_no_clients_and_the_admin_endpoint_needs_a_certificate() {
     let (dir, [listen, pages]) = (directory(), ports::<2>());
     let keys = certs(dir.path());
     let admin = first_user(&keys);

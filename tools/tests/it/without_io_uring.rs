@@ -22,7 +22,7 @@ fn run_denying(calls: &[i64], dir: &std::path::Path, args: &str) -> (Output, Val
 }
 
 #[test]
-fn the_fallback_warns_once_and_keeps_acknowledged_records_after_a_kill() {
+fn the_epoll_fallback_warns_once_and_keeps_acknowledged_records_after_a_kill() {
     let dir = directory();
     let data = dir.path().join("data");
     let mut broker = filtered(&IO_URING, &[], EPERM, || start(&data, &["server.shards=2"]));
@@ -35,7 +35,7 @@ fn the_fallback_warns_once_and_keeps_acknowledged_records_after_a_kill() {
         log.lines().filter(|line| line.contains("io_uring_") || line.contains("locked memory")).collect();
     assert!(matches!(lines[..], [line] if line.contains("WARN") && line.contains(SECCOMP_FIX)), "{log}");
 
-    // With the explicit setting, the broker must not make a single io_uring call.
+    // With `server.ring=epoll`, the broker must not make a single io_uring call.
     let broker =
         filtered(&IO_URING, &[], SeccompAction::KillProcess, || start(&data, &["server.ring=epoll"]));
     for (partition, acked) in (0..).zip(&acked) {
@@ -46,7 +46,7 @@ fn the_fallback_warns_once_and_keeps_acknowledged_records_after_a_kill() {
 }
 
 #[test]
-fn requiring_io_uring_turns_the_fallback_into_an_error_with_the_fix() {
+fn requiring_io_uring_fails_startup_with_a_remedy_instead_of_falling_back() {
     for (errno, fix) in
         [(EPERM, SECCOMP_FIX), (ENOSYS, "5.8 or later, and in a container a seccomp"), (ENOMEM, "ulimit -l")]
     {

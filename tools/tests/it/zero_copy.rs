@@ -14,7 +14,8 @@ use crate::harness::{
 
 const FORCED: &str = "net.zero_copy=always";
 
-/// A response of this size fits into a send buffer, so a stalled reader pins it without blocking a send.
+/// The size of a record's value. Its fetch response fits into the socket's send buffer, so a stalled reader pins the
+/// response's memory without blocking the send.
 const VALUE_BYTES: usize = 200_000;
 
 fn local(port: u16) -> SocketAddr {
@@ -51,7 +52,7 @@ fn with_stalled_reader(send_stall: &str) -> (Broker, Client, Client) {
 }
 
 #[test]
-fn a_pinned_response_survives_a_half_close_and_the_reuse_of_the_pool() {
+fn a_zero_copy_response_stays_intact_after_a_half_close_and_buffer_pool_reuse() {
     let (broker, mut client, mut reader) = with_stalled_reader("net.send_stall_ms=600000");
     reader.stream.shutdown(Shutdown::Write).unwrap();
     (1..50).for_each(|offset| produce_and_fetch(&mut client, offset));
@@ -71,7 +72,7 @@ fn a_stalled_reader_is_reset_and_its_memory_is_released() {
     let (broker, _client, mut reader) = with_stalled_reader("net.send_stall_ms=1000");
     let admin = broker.admin().unwrap();
     let is_pinned = can_check_io_uring("pinned responses");
-    // Plain sends stall only when the socket buffer is full.
+    // Without zero-copy, a send stalls only when the socket buffer is full, so send enough fetches to fill it.
     let fetches = if is_pinned { 1 } else { 100 };
     (1..fetches).for_each(|_| {
         reader.send_fetch("t", 0, 0, Want::default());
@@ -87,7 +88,8 @@ fn a_stalled_reader_is_reset_and_its_memory_is_released() {
 fn fetches_are_copied_when_locked_memory_runs_out() {
     let (dir, [listen, admin]) = (directory(), ports());
     let settings = [FORCED.to_owned(), format!("admin.listen={}", local(admin))];
-    // CAP_IPC_LOCK bypasses the limit. Dropping it on a separate thread leaves other tests unaffected.
+    // Drop CAP_IPC_LOCK, which would bypass the locked memory limit. Doing so on a separate thread leaves other tests
+    // unaffected.
     let start = || {
         if geteuid().is_root() {
             remove_capability_from_bounding_set(CapabilitySet::IPC_LOCK).unwrap();
@@ -132,7 +134,7 @@ fn followers_receive_the_records_intact() {
     } else {
         "socket_copied_bytes_total"
     };
-    // No consumer has fetched yet, so only replication counts.
+    // No consumer has fetched yet, so the metric counts only replication traffic.
     let sent = |index: &usize| metric(local(admins[*index]), counter);
     until("the replicated bytes are counted", || [0, 1, 2].iter().map(sent).sum::<usize>() > lines.len());
     let leader = (0..3).max_by_key(sent).unwrap();

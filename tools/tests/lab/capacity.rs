@@ -1,4 +1,4 @@
-//! Sustainable rates and their comparison, through the binary.
+//! Tests how the `ringlog` binary finds sustainable rates and compares them.
 
 use std::path::Path;
 use std::process::Command;

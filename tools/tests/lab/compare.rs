@@ -1,4 +1,5 @@
-//! `ringlog report compare`, `trend` and `noise` on runs of known figures, through the real binary.
+//! Tests `ringlog report compare`, `trend` and `noise` by running the real binary on synthetic benchmark runs with
+//! known results.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -142,7 +143,7 @@ fn faster_side_is_not_a_regression_and_the_output_is_deterministic() {
 }
 
 #[test]
-fn equal_sides_report_the_detection_limit() {
+fn comparing_equal_runs_reports_the_smallest_detectable_change() {
     let root = root();
     two_sides(root.path(), &STEADY, &[1.01, 0.99, 1.0, 0.995, 1.005]);
     let said = compared(root.path(), &[]);
@@ -263,7 +264,7 @@ fn change_within_the_stored_noise_floor_is_not_reported() {
 }
 
 #[test]
-fn runs_with_steal_time_count_for_the_noise_floor_only_with_disturbed() {
+fn runs_with_steal_time_count_toward_the_noise_floor_only_with_the_disturbed_flag() {
     let root = root();
     let taken = |position| {
         let mut run = a_run(position, 1.0 + 0.01 * (position % 3) as f64);
@@ -290,7 +291,7 @@ fn noise_floor_needs_ten_identical_runs() {
 }
 
 #[test]
-fn histograms_of_a_side_are_merged_and_never_averaged() {
+fn histograms_of_repeated_runs_are_merged_and_never_averaged() {
     let root = root();
     let slow = [1.0, 1.0, 1.0, 1.0, 30.0];
     two_sides(root.path(), &slow, &STEADY);
@@ -495,7 +496,7 @@ fn a_trend_passes_only_if_its_latest_runs_were_assessed_and_did_not_regress() {
 }
 
 #[test]
-fn any_percentile_decides_a_comparison_but_a_partial_run_does_not() {
+fn any_percentile_can_be_compared_but_a_partial_run_prevents_a_verdict() {
     let root = root();
     let (_, b) = two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor / 2.0));
     let flags = ["--metric", "produce_p97.5,produce_p99.9", "--json"];

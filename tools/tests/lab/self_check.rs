@@ -20,8 +20,9 @@ fn number(value: &serde_json::Value, key: &str) -> f64 {
     value[key].as_f64().unwrap_or_else(|| panic!("{key} of {value}"))
 }
 
-/// A busy machine can only make records later, so the lower bounds hold on every run. The upper bound depends on the machine:
-/// the unit test of `self_check::arithmetic` checks it on a virtual clock, and `.ci/long` requires it of a release build.
+/// A busy machine can only increase latency, so this test checks the lower bounds, which hold on every run. The upper
+/// bound depends on the machine. The unit test of `self_check::arithmetic` checks that bound on a virtual clock, and
+/// `.ci/long` checks it with a release build.
 #[test]
 fn pause_is_never_understated_and_the_verdict_matches_the_figures() {
     let (proof, code) = proof(&["--rate", "3000", "--duration", "5s", "--stop", "500ms"]);

@@ -35,7 +35,7 @@ fn ten_identical_runs_store_a_noise_floor_and_clean_up_their_data() {
     assert_eq!(noise(&["--floors"]).status.code(), Some(2));
     let output = noise(&[]);
     let said = String::from_utf8_lossy(&output.stderr);
-    // If other tests invalidate too many runs, the command reports that and exits with 6.
+    // If load from other tests makes too many runs invalid, the command reports that and exits with 6.
     assert!(matches!(output.status.code(), Some(0 | 6)), "{said}");
     assert_eq!(std::fs::read_dir(dir.path().join("data")).expect("perf/data").count(), 0, "the data is gone");
     if !output.status.success() {
@@ -75,7 +75,7 @@ fn search_and_curve_write_one_document_and_a_directory_per_rate() {
         }
         (output, curve, points)
     };
-    // A machine that is busy with other tests may meet no limit at all, which gives exit code 99.
+    // On a machine that is busy with other tests, every rate may violate the latency limit, which gives exit code 99.
     let (output, curve, points) = run(&["search", "--limit", "p50=1s", "--tolerance", "30%", "--steps", "3"]);
     let code = if points.iter().any(|point| point["held"] == true) { 0 } else { 99 };
     assert_eq!(output.status.code(), Some(code), "{output:?}");

@@ -4,7 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// A suite with one tiny row, limits that end each run quickly, and a goal that identical brokers cannot reach.
+/// A comparison suite with one tiny workload, limits that end each run quickly, and a goal that identical brokers
+/// cannot reach.
 const LAB: &str = r#"
 [rule]
 window = "250ms"
@@ -81,7 +82,7 @@ fn document(dir: &Path) -> serde_json::Value {
 }
 
 #[test]
-fn identical_brokers_are_interleaved_and_a_finished_row_is_kept() {
+fn runs_of_identical_brokers_are_interleaved_and_a_finished_suite_row_is_kept() {
     let place = crate::harness::directory();
     let dir = place.path();
     lab(dir);
@@ -137,7 +138,7 @@ fn identical_brokers_are_interleaved_and_a_finished_row_is_kept() {
 }
 
 #[test]
-fn rows_with_the_same_load_share_its_runs() {
+fn suite_rows_with_the_same_load_share_their_runs() {
     let place = crate::harness::directory();
     let dir = place.path();
     lab(dir);

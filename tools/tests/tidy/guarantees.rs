@@ -6,7 +6,7 @@ use crate::source::Source;
 /// The path of the page.
 pub(crate) const PAGE: &str = "docs/internals/guarantees.md";
 
-/// A promise without a test starts its last cell with one of these.
+/// The prefixes with which the last table cell of an untested guarantee must start.
 const REASONS: &[&str] = &["not yet: ", "does not apply: "];
 
 /// Reports the violations on the page, if it is among `sources`.

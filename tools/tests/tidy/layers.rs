@@ -1,11 +1,12 @@
-//! The order of the modules inside a crate. Cargo enforces the order of the crates themselves.
+//! Checks which modules of a crate may import each other. Cargo already enforces the dependency order between crates.
 
 use crate::source::Source;
 
 /// A crate's top-level modules, each with the other modules that it may import.
 type ImportTable = &'static [(&'static str, &'static [&'static str])];
 
-/// Stands for all modules without a row of their own, and for the items that the crate root exports.
+/// The import table key that stands for all modules without a row of their own, and for the items that the crate root
+/// exports.
 const OTHERS: &str = "*";
 
 /// The import table of each source folder whose module order matters.
@@ -41,7 +42,8 @@ const IMPORT_TABLES: &[(&str, ImportTable)] = &[
     ),
 ];
 
-/// The network layer moves frames, and knows neither Kafka's messages nor the broker.
+/// The folder of the network layer. That layer only transfers frames, and must not depend on Kafka's message types or
+/// on the broker.
 const NETWORK_LAYER: &str = "server/src/net/";
 
 /// The crates that the network layer may use only in part or not at all, with the modules that it may import.

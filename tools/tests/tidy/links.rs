@@ -2,7 +2,8 @@
 
 use crate::source::Source;
 
-/// Reports each broken link. `exists` is asked about targets that are not in `sources`: directories and binary files.
+/// Reports each broken link. `exists` is called for link targets that are not in `sources`, such as directories and
+/// binary files.
 pub(crate) fn check(sources: &[Source], exists: impl Fn(&str) -> bool) -> Vec<String> {
     let mut violations = Vec::new();
     for page in sources.iter().filter(|source| source.path.ends_with(".md")) {
@@ -72,7 +73,8 @@ fn resolve(page: &str, relative: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// Anchors follow GitHub's convention: lowercase, hyphens for spaces, and no other punctuation.
+/// Returns whether `page` has a heading for `anchor`. Anchors follow GitHub's convention: lowercase, hyphens for
+/// spaces, and no other punctuation.
 fn has_heading(page: &Source, anchor: &str) -> bool {
     prose_lines(&page.text).filter(|(_, line)| line.starts_with('#')).any(|(_, line)| {
         let title = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");

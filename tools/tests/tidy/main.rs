@@ -22,7 +22,7 @@ fn check(sources: &[Source]) -> Vec<String> {
     violations
 }
 
-/// The violations of one file, in a folder that has a documented `mod.rs`.
+/// Returns the violations in one test file, which is checked as if its folder had a documented `mod.rs`.
 fn violations_in(path: &str, text: &str) -> Vec<String> {
     let mut sources = vec![Source::new(path, text)];
     if let Some((folder, name)) = path.rsplit_once('/')

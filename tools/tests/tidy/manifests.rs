@@ -6,9 +6,11 @@ use crate::source::Source;
 const FORBIDDEN_DEPENDENCIES: &[(&[&str], &[&str])] = &[
     // Storage builds and is tested without the broker. Its tests use `sim-machine`.
     (&["engine/storage", "engine/sim/machine"], &["engine", "coordinator", "cluster", "sim", "server"]),
-    // The load generator knows brokers only by their protocol, and builds without Ringlog's.
+    // The load generator talks to brokers only through the Kafka protocol, and must build without Ringlog's broker
+    // crates.
     (&["perf/client", "perf/load", "perf"], &["storage", "engine", "sim-machine", "sim", "server"]),
-    // The simulator could not replace I/O that bypasses the traits of `base::io`.
+    // These crates must perform all I/O through the traits of `base::io`, or the simulator could not replace that
+    // I/O.
     (
         &[
             "engine/wire",
@@ -26,7 +28,8 @@ const FORBIDDEN_DEPENDENCIES: &[(&[&str], &[&str])] = &[
 /// The only crate folders that may depend on glommio.
 const GLOMMIO_USERS: &[&str] = &["engine/runtime", "server"];
 
-/// The lines of the simulator's manifest that may mention planted bugs, apart from comments.
+/// The only lines of the simulator's manifest, apart from comments, that may mention the `planted` feature, which
+/// injects deliberate bugs.
 const SIMULATOR_PLANTED_LINES: &[&str] =
     &["planted = [\"base/planted\"]", "default = [\"buggify\", \"planted\"]", "name = \"planted\""];
 
@@ -62,7 +65,8 @@ fn check_dependencies(manifest: &Source, violations: &mut Vec<String>) {
     }
 }
 
-/// `base` defines the `planted` feature, and only the simulator may enable it.
+/// Reports any manifest other than the simulator's that enables the `planted` feature, which `base` defines to inject
+/// deliberate bugs.
 fn check_planted_bugs(manifest: &Source, violations: &mut Vec<String>) {
     if manifest.path == "engine/base/Cargo.toml" {
         return;

@@ -49,7 +49,7 @@ const ASYNC_FOLDERS: &[&str] = &[
     "engine/src/node/",
 ];
 
-/// The exceptions within [`ASYNC_FOLDERS`], which perform no I/O.
+/// The subfolders of [`ASYNC_FOLDERS`] that must not use `async`, because they perform no I/O.
 const SYNCHRONOUS_FOLDERS: &[&str] = &["engine/metadata/src/config/", "engine/metadata/src/security/"];
 
 /// The only folders that may use `unsafe`. The benchmarks need it for a counting allocator.
@@ -58,8 +58,8 @@ const UNSAFE_FOLDERS: &[&str] = &["engine/runtime/src/", "server/src/net/socket/
 /// Names that access a socket.
 const SOCKET_NAMES: &[&str] = &["TcpStream", "TcpListener", "socket2", "glommio::net", "rustix::net"];
 
-/// The folders of `server` that may use sockets. The admin endpoints have their own, so that they respond even when
-/// a core is stalled.
+/// The folders of `server` that may use sockets. The admin endpoints have their own sockets, so that they respond
+/// even when a core is stalled.
 const SOCKET_FOLDERS: &[&str] = &["server/src/net/socket/", "server/src/admin/"];
 
 /// Markers of unfinished work.
@@ -146,9 +146,9 @@ fn check_unfinished_work(source: &Source, violations: &mut Vec<String>) {
     }
 }
 
-/// Forbids the paths of one machine and the addresses of package registries, so that a clone works anywhere.
+/// Forbids machine-specific paths and the addresses of package registries, so that a clone works anywhere.
 fn check_locations(source: &Source, violations: &mut Vec<String>) {
-    // Cargo writes its registry into the lock file itself.
+    // Skip lock files, because the package manager writes its registry's address into them.
     if source.path == "Cargo.lock" || source.path.ends_with("/Cargo.lock") || source.path.ends_with("uv.lock")
     {
         return;

@@ -113,7 +113,8 @@ fn word_positions<'a>(code: &'a str, needle: &'a str) -> impl Iterator<Item = us
         let end = at + needle.len();
         let before_ok = !open || at == 0 || !is_word(bytes[at - 1]);
         let after_ok = !close || end == bytes.len() || !is_word(bytes[end]);
-        // The end of a longer chain of `super` refers to a different module.
+        // Ignore a match that is only the tail of a longer `super::` chain, because that chain refers to a different
+        // module.
         let longer = needle.starts_with("super") && code[..at].ends_with("super::");
         before_ok && after_ok && !longer
     })
@@ -127,7 +128,7 @@ fn identifier(text: &str) -> String {
     text.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
 }
 
-/// The first name of each element of a use group whose `{` has been read.
+/// Returns the first path segment of each element in a `use` group. `group` starts just after the opening `{`.
 fn heads_of_group(group: &str) -> Vec<String> {
     let mut heads = Vec::new();
     let mut depth = 0usize;

@@ -307,8 +307,8 @@ fn x509_v1_certificate_is_accepted_only_if_signed_by_a_trusted_ca() {
         meet(&server("rsa"), &client("curve"), "broker").unwrap();
         meet(&server("curve"), &client("rsa"), "BROKER").unwrap();
         assert!(meet(&server("rsa"), &client("curve"), "elsewhere").is_err(), "another name");
-        // "forged" names the trusted CA but is signed by another key. "constrained" is from a CA whose name
-        // constraints exclude it.
+        // The "forged" certificate names the trusted CA as its issuer, but is signed by another key. The
+        // "constrained" certificate violates the name constraints of its CA.
         for wrong in ["expired", "forged", "constrained"] {
             assert!(meet(&server("rsa"), &client(wrong), "broker").is_err(), "a client's: {wrong}");
             assert!(meet(&server(wrong), &client("rsa"), "broker").is_err(), "a broker's: {wrong}");
@@ -361,7 +361,8 @@ fn tls_versions_and_cipher_suites_are_selected_by_name() {
     let _: Arc<ServerConfig> = server(Ciphers::default()).build().unwrap();
 }
 
-/// With `trusted` as the whole trust store: whether `shown` is accepted from a client, and from a broker.
+/// Returns whether the certificate `shown` is accepted as a client certificate, and as a broker certificate. The
+/// trust store contains only `trusted`.
 fn is_accepted(shown: &Identity, trusted: &Identity) -> [bool; 2] {
     let world = World::new();
     let checking = ServerTlsOptions {
@@ -380,7 +381,7 @@ fn is_accepted(shown: &Identity, trusted: &Identity) -> [bool; 2] {
 }
 
 #[test]
-fn a_trusted_certificate_vouches_for_others_only_if_it_is_a_ca() {
+fn a_trusted_certificate_is_a_valid_issuer_only_if_it_is_a_ca() {
     let ca = || IsCa::Ca(BasicConstraints::Unconstrained);
     for (is_ca, key_usages, vouches) in [
         (IsCa::ExplicitNoCa, vec![], false),
@@ -400,7 +401,7 @@ fn a_trusted_certificate_vouches_for_others_only_if_it_is_a_ca() {
 }
 
 #[test]
-fn a_trusted_version_one_certificate_vouches_for_others_only_if_it_is_a_root() {
+fn a_trusted_x509_v1_certificate_is_a_valid_issuer_only_if_it_is_a_root() {
     let [root, leaf, forged] = ["root", "signed-by-root", "signed-by-leaf"]
         .map(|name| identities(&of_version_one(name), None, None).unwrap().remove(0));
     assert_eq!(is_accepted(&leaf, &root), [true; 2]);
@@ -409,7 +410,7 @@ fn a_trusted_version_one_certificate_vouches_for_others_only_if_it_is_a_root() {
 }
 
 #[test]
-fn an_interbroker_certificate_must_allow_both_tls_roles() {
+fn an_interbroker_certificate_must_allow_client_and_server_authentication() {
     use rcgen::ExtendedKeyUsagePurpose as Usage;
     let world = World::new();
     let side = ServerTlsOptions { trusted: world.trusted(), ..ServerTlsOptions::default() };
@@ -427,7 +428,7 @@ fn an_interbroker_certificate_must_allow_both_tls_roles() {
 }
 
 #[test]
-fn the_common_name_is_the_host_name_only_without_dns_alternatives() {
+fn the_common_name_is_used_as_host_name_only_if_subject_alt_name_has_no_dns_name() {
     let connects = |world: &World, name: &str, alternatives: &[&str], host: &str| {
         let identity = world.signs(name, |params| {
             params.is_ca = IsCa::ExplicitNoCa;
@@ -480,7 +481,7 @@ fn a_peer_certificate_may_have_the_ca_flag() {
 }
 
 #[test]
-fn a_missing_client_certificate_gets_an_alert_of_the_negotiated_version() {
+fn the_alert_for_a_missing_client_certificate_matches_the_tls_version() {
     use crate::handshake::Handshake;
     use rustls::AlertDescription::{BadCertificate, CertificateRequired};
     let world = World::new();

@@ -46,7 +46,7 @@ fn scram_accepts_only_the_right_password_with_both_hashes() {
 }
 
 #[test]
-fn scram_client_rejects_a_broker_without_the_credential() {
+fn scram_client_rejects_a_broker_that_lacks_the_users_credential() {
     let (mut client, first) = Client::begin(Hash::Sha256, "alice", "secret", false, "nonce".to_owned());
     let first = ClientFirst::parse(&first).unwrap();
     let (_, challenge) = Exchange::begin(Hash::Sha256, &first, salted(Hash::Sha256, "?"), "other");

@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn mutated_oauthbearer_message_yields_only_a_token_it_contains(edits in edits()) {
+    fn a_token_extracted_from_a_mutated_oauthbearer_message_is_part_of_that_message(edits in edits()) {
         let spoilt = spoil(b"n,a=alice,\x01auth=Bearer to.k.en\x01more=1\x01\x01", &edits);
         if let Ok((token, _)) = of_message(&spoilt) {
             prop_assert!(!token.contains('\x01') && String::from_utf8_lossy(&spoilt).contains(token));

@@ -22,8 +22,8 @@ const SUITES: [(&str, &str); 6] = [
     ("TLSv1.2", "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"),
 ];
 
-/// Creates the endpoints for one cipher suite: Ringlog's handshake, a Ringlog peer and a rustls peer. `ours_serves`
-/// makes the first the server.
+/// Creates three TLS endpoints for one cipher suite: the Ringlog endpoint under test, a Ringlog peer and a rustls
+/// peer. If `ours_serves` is set, the endpoint under test is the server.
 fn ends(suite: usize, ours_serves: bool) -> (Handshake, Handshake, Connection) {
     let (world, (version, suite)) = (World::new(), SUITES[suite]);
     let ciphers = Ciphers { versions: vec![version.to_owned()], suites: vec![suite.to_owned()] };
@@ -89,7 +89,8 @@ fn open_all(ours: &mut Records, wire: &[u8], step: usize, room: usize) -> (Vec<u
 }
 
 impl Pair {
-    /// Completes a handshake. rustls sends the `early` data as soon as it can, and its bytes arrive `step` at a time.
+    /// Completes a handshake between Ringlog and rustls. rustls sends the `early` application data as soon as it can,
+    /// and Ringlog receives `step` bytes at a time.
     fn meet(suite: usize, ours_serves: bool, early: &[u8], step: usize) -> Pair {
         let (mut ours, _, mut theirs) = ends(suite, ours_serves);
         theirs.set_buffer_limit(None);
@@ -206,7 +207,8 @@ proptest! {
         let (mut server, _, mut theirs) = ends(suite, true);
         let hello = said(&mut theirs);
         let spoilt = spoil(&hello, &edits);
-        // The version in the record header is not part of the signed transcript.
+        // Skip mutations that change only the 5-byte record header. Its version field is not part of the signed
+        // transcript, so the handshake could still succeed.
         prop_assume!(!spoilt.get(5..).is_some_and(|behind| behind.starts_with(&hello[5..])));
         server.hear(&spoilt);
         for _ in 0..3 {
@@ -224,7 +226,8 @@ fn tls12_key_stops_sending_at_its_record_limit() {
     let mut pair = Pair::meet(3, true, &[], 999);
     pair.ours.sent_max = 4;
     let sent: Vec<bool> = (0..4).map(|_| pair.send(&[b"record"], 1).is_ok()).collect();
-    // The handshake used one record, and one is reserved for the closing alert.
+    // The handshake used one record of the key's limit and another is reserved for the closing alert, so only two
+    // sends succeed.
     assert_eq!(sent, [true, true, false, false]);
 }
 

@@ -23,7 +23,7 @@ pub struct Credits {
     size: usize,
     free: Cell<usize>,
     readers: Cell<usize>,
-    /// Bytes that large reads hold outside the pool.
+    /// The bytes that reads too large for the buffer pool have allocated outside it.
     beside: Cell<usize>,
     freed: Signal,
     /// Waiting reads, in FIFO order so that a large read cannot starve. Queue 0 is for pool memory, and queue 1 for
@@ -43,7 +43,7 @@ enum Account {
     ReaderBeside,
 }
 
-/// A reservation of I/O memory. The owner of a buffer holds its credit, and must drop the buffer first.
+/// A reservation of I/O memory for one buffer. The credit is stored with the buffer, and must be dropped after it.
 #[derive(Debug)]
 pub struct Credit {
     credits: Rc<Credits>,
@@ -107,8 +107,8 @@ impl Credits {
         self.credit(bytes, Account::Beside)
     }
 
-    /// Waits until `bytes` can be reserved for a read. Reads are served in FIFO order, and never use the segment
-    /// writer's reserve.
+    /// Waits until `bytes` can be reserved for a read. Reads are served in FIFO order, and never use the part of the
+    /// pool that is reserved for writing segments.
     pub async fn lease(self: &Rc<Self>, bytes: usize) -> Credit {
         let place = self.join(0);
         loop {
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn try_lease_respects_the_readers_share_and_waiting_reads() {
+    fn try_lease_fails_beyond_the_read_memory_limit_or_while_other_reads_wait() {
         let credits = Credits::new(READERS_SHARE * IO_BYTES_MAX);
         let held = credits.try_lease(IO_BYTES_MAX).unwrap();
         assert!(credits.try_lease(BLOCK).is_none());

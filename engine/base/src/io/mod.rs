@@ -35,8 +35,8 @@ pub const IO_BYTES_MAX: usize = 256 * 1024;
 /// Reads may hold at most `1 / READERS_SHARE` of the buffer pool, so that stalled consumers cannot block producers.
 pub const READERS_SHARE: usize = 2;
 
-/// Appends and reads leave `1 / WRITER_SHARE` of the buffer pool free, so that the segment writer always has the
-/// memory that it needs to drain the pool.
+/// Appends and reads leave `1 / WRITER_SHARE` of the buffer pool free for the segment writer. It needs that memory to
+/// write buffered batches to their segments, which frees the rest of the pool.
 pub const WRITER_SHARE: usize = 8;
 
 /// A relative, `/`-separated path inside the data directory. Only the engine builds these paths, and they never
@@ -234,7 +234,8 @@ pub trait Disk: Clone + 'static {
         self.take(len).expect("without memory outside the pool, every batch must fit in the pool")
     }
 
-    /// Waits for a buffer that counts against the readers' share of the pool, like the result of [`Disk::read`].
+    /// Waits for a buffer of at least `len` bytes. Like the result of [`Disk::read`], the buffer counts against the
+    /// share of the pool that reads may use.
     async fn lease(&self, len: usize) -> Self::Buf {
         self.take_outside_pool(len)
     }
@@ -258,52 +259,55 @@ pub trait Disk: Clone + 'static {
     /// share of the process's file descriptor limit.
     fn files_max(&self) -> usize;
 
-    /// Returns the time at which the last I/O completion was seen, on the same monotonic clock as
-    /// [`crate::Now`]. The engine uses it to measure I/O latency and to choose between I/O paths. No
-    /// correctness guarantee depends on it.
+    /// Returns the time at which the last I/O completion was seen, on the same monotonic clock as [`crate::Now`]. The
+    /// engine uses this time only to measure I/O latency and to choose between I/O paths, so correctness does not
+    /// depend on it.
     fn now(&self) -> Instant;
 
     /// Yields to all other tasks on this core, including those that wait for I/O completions, and also sleeps if the
     /// core is busy. Background jobs call this between steps.
     async fn pause(&self);
 
-    /// Yields to other tasks if this core is writing and has used up its time slice. Long foreground jobs call this
-    /// before each step. Unlike `pause`, it never sleeps.
+    /// Yields to other tasks if this core is writing to disk and has used up its time slice. Long foreground jobs
+    /// call this before each step. Unlike `pause`, this method never sleeps.
     async fn yield_to_writes(&self);
 
     /// Opens a file for direct reads and writes.
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<Self::File>;
     /// Returns the file's length in bytes.
     async fn len(&self, file: &Self::File) -> DiskResult<u64>;
-    /// Whether `name` no longer exists, is shorter than `len`, or is another file than `open`. False if that is unknown.
+    /// Returns whether the file at `name` is missing, is shorter than `len` bytes, or is no longer the same file as
+    /// the handle `open`. Returns false if that cannot be determined.
     async fn is_lost(&self, _name: &FileName, _open: Option<&Self::File>, _len: u64) -> bool {
         false
     }
     /// Allocates blocks for the first `len` bytes of the file, extending it if necessary. The new bytes read as zero.
     async fn allocate(&self, file: &Self::File, len: u64) -> DiskResult<()>;
-    /// Like `allocate`, but need not fill the holes before the block position `from`, which is below `len`.
+    /// Like `allocate`, but may leave holes before `from`, which must be a block-aligned position below `len`.
     async fn allocate_from(&self, file: &Self::File, from: u64, len: u64) -> DiskResult<()> {
         let _ = from;
         self.allocate(file, len).await
     }
     /// Writes a whole chunk at a block-aligned position.
     async fn write(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()>;
-    /// As `write`, but through the page cache: the bytes survive the process, and a later `flush` makes them durable.
+    /// Like `write`, but goes through the page cache. The bytes survive a crash of the process, and a later `flush`
+    /// makes them durable.
     ///
     /// A file must never get both direct and cached writes. If they touch the same page, Linux fails the next flush.
     async fn write_cached(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()> {
         self.write(file, at, chunk).await
     }
-    /// As `write_cached`, and these bytes are durable on return. The file's other cached writes may stay unflushed.
+    /// Like `write_cached`, but the written bytes are durable when the call returns. The file's other cached writes
+    /// may stay unflushed.
     async fn write_durably(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()> {
         self.write_cached(file, at, chunk).await?;
         self.flush(file).await
     }
     /// Reads `len` bytes at a block-aligned position, or fewer at the end of the file. Waits for memory rather than
-    /// using the segment writer's reserve ([`WRITER_SHARE`]).
+    /// using the part of the pool that is reserved for writing segments ([`WRITER_SHARE`]).
     async fn read(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk>;
-    /// Like [`Disk::read`], but uses a leased buffer of at least `len` bytes. A disk that implements
-    /// [`Disk::try_lease`] must override this so that it never waits for memory.
+    /// Like [`Disk::read`], but reads into a buffer of at least `len` bytes that the caller has leased. A disk that
+    /// implements [`Disk::try_lease`] must override this method so that it never waits for memory.
     async fn read_into(
         &self,
         file: &Self::File,
@@ -322,8 +326,8 @@ pub trait Disk: Clone + 'static {
     /// Reads each `(position, length)` in `parts` into memory outside the pool, for a batch that exceeds the pool's
     /// read budget.
     ///
-    /// All memory is reserved before the first read starts. If these large reads would hold too much memory together,
-    /// they wait until earlier ones release theirs. They never block other operations.
+    /// All memory is reserved before the first read starts. If concurrent calls would use too much memory together, a
+    /// call waits until earlier calls have released their memory. The wait never blocks other disk operations.
     async fn read_outside_pool(
         &self,
         file: &Self::File,
@@ -344,8 +348,9 @@ pub trait Disk: Clone + 'static {
         let _ = file;
         Ok(0)
     }
-    /// Like `flush`, but also makes the in-place overwrites in `others` durable. Flushing any file on the device is
-    /// enough for such writes.
+    /// Like `flush`, but also makes writes to the files in `others` durable, if they overwrote blocks in place (see
+    /// [`Disk::bytes_in_place`]). Such writes change no file system metadata, so flushing any file on the same device
+    /// covers them.
     async fn flush_with(&self, file: &Self::File, others: &[Self::File]) -> DiskResult<()> {
         let _ = others;
         self.flush(file).await
@@ -370,8 +375,8 @@ pub trait Disk: Clone + 'static {
     async fn remove(&self, name: &FileName) -> DiskResult<()>;
     /// Creates a directory and its missing parents, and makes their directory entries durable.
     async fn make_dir(&self, dir: &FileName) -> DiskResult<()>;
-    /// Creates a directory and its missing parents. They are durable only after `sync_all`, or after `sync_dir` on
-    /// every parent.
+    /// Like `make_dir`, but does not sync. The new directories are durable only after `sync_all`, or after `sync_dir`
+    /// on every parent.
     async fn add_dir(&self, dir: &FileName) -> DiskResult<()>;
     /// Like `flush_all`, but also makes all earlier file creations, renames and removals durable. Costs one file
     /// system sync, regardless of the number of files.
@@ -402,7 +407,8 @@ pub trait Disk: Clone + 'static {
     async fn space(&self) -> DiskResult<DiskSpace>;
 }
 
-/// A reference-counted byte range of a chunk. In-memory log tails and fetch responses hold record data in this form.
+/// A reference-counted byte range of an I/O buffer. Fetch responses and the in-memory end of each log hold their
+/// record data in this form.
 pub struct Slice<C> {
     chunk: C,
     start: u32,

@@ -51,8 +51,8 @@ pub trait Link: 'static {
     /// Returns a description of the remote peer, for logging.
     fn peer(&self) -> String;
 
-    /// Sends the concatenation of the slices in `frame` as one frame, without joining them first. Returns once the
-    /// frame is in flight and the slices are no longer needed.
+    /// Sends the slices in `frame` as one frame, without first copying them into one buffer. Returns once the frame
+    /// is in flight and the slices are no longer needed.
     ///
     /// Waits indefinitely if the peer stops reading. Cancelling a partly sent frame closes the connection.
     ///

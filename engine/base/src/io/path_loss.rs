@@ -1,7 +1,7 @@
 //! Detects that an open file or directory is no longer at its original path.
 //!
-//! An open file accepts writes and flushes even after it is unlinked. Without checking its paths, a broker would
-//! acknowledge records that are gone after a restart.
+//! An open file accepts writes and flushes even after it is unlinked. A broker that did not check the paths of its
+//! open files would acknowledge records that are gone after a restart.
 //!
 //! | The path now refers to | Result |
 //! |---|---|

@@ -87,12 +87,14 @@ pub trait Runtime: Clone + 'static {
 /// The immutable buffer type that holds records in runtime `R`.
 pub type Chunk<R> = <<R as Runtime>::Disk as Disk>::Chunk;
 
-/// Slices borrowed from another core, which keeps them alive until the loan is dropped.
+/// Byte slices that are borrowed from another core without copying. The lending core keeps their memory alive until
+/// this value is dropped.
 pub trait Loan<C>: Sized + 'static {
     /// The location of one slice's bytes, in a form that can be sent to another core.
     type Lent: Send + 'static;
 
-    /// Lends the bytes of a slice. The owner must keep the slice alive until the loan is released.
+    /// Returns a handle through which another core can read `slice`. The caller must keep the slice alive until the
+    /// loan is released.
     fn lend(slice: &Slice<C>) -> Self::Lent;
 
     /// Creates a loan of `slices`. `release` runs once, when the loan is dropped.

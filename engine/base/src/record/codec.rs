@@ -28,8 +28,8 @@ pub enum InflateError {
     UnknownCodec,
 }
 
-/// The base-2 logarithm of the largest accepted zstd window. This is zstd's default limit, which Kafka also uses.
-/// Only the pages that the output reaches become resident.
+/// The base-2 logarithm of the largest accepted zstd window. This is zstd's default limit, which Kafka also uses. A
+/// large window is cheap, because its memory pages become resident only when output is written to them.
 pub(super) const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 /// The level that Kafka's producers use by default.
@@ -83,7 +83,8 @@ const LZ4_CONTENT_SIZE: u8 = 1 << 3;
 const LZ4_CONTENT_CHECKSUM: u8 = 1 << 2;
 
 /// Returns whether Kafka's Java decoder accepts this LZ4 data: a single frame of independent blocks, with an end mark
-/// and no dictionary. Ringlog's decoder is more lenient, but storing any other batch would stall every Java consumer.
+/// and no dictionary. Ringlog can decode other LZ4 data too, but must not store it, because it would stall every Java
+/// consumer.
 pub(super) fn is_java_compatible_lz4(bytes: &[u8]) -> bool {
     let flags = bytes.strip_prefix(&LZ4_MAGIC).and_then(|rest| rest.first());
     flags.is_some_and(|&flags| flags & LZ4_FLAGS_CHECKED == LZ4_FLAGS_WANTED && lz4_frame_ends(bytes, flags))
@@ -141,9 +142,9 @@ pub fn compress(codec: Codec, bytes: &[u8], out: &mut Vec<u8>) {
 pub struct Compression {
     /// The compression codec.
     pub codec: Codec,
-    /// The level: 0 to 9 for gzip, 1 to 17 for lz4, and up to 22 for zstd. Snappy has no levels. Higher levels are
-    /// slower and compress better, except that lz4's default is its fastest. An out-of-range level selects the
-    /// default.
+    /// The compression level: 0 to 9 for gzip, 1 to 17 for lz4, and up to 22 for zstd. Snappy has no levels. Higher
+    /// levels are slower and compress better, except that lz4's default level, 9, is the fastest. An out-of-range
+    /// level selects the default.
     pub level: i32,
 }
 
@@ -164,10 +165,11 @@ const LZ4_LEVEL_MAX: i32 = 17;
 /// hundreds of MiB of tables.
 const ZSTD_ENCODER_WINDOW_LOG_MAX: u32 = 22;
 
-/// The lowest zstd level whose default window exceeds that limit.
+/// The lowest zstd level whose default window exceeds `ZSTD_ENCODER_WINDOW_LOG_MAX`.
 const ZSTD_LEVEL_WITH_LARGER_WINDOW: i32 = 17;
 
-/// Compresses the `plain_bytes` bytes that `feed` writes, into `out`.
+/// Compresses the data that the `feed` callback writes, and writes the result to `out`. `plain_bytes` is the
+/// uncompressed size.
 ///
 /// # Errors
 /// If `feed` or `out` fails. With zstd, also if `feed` does not write exactly `plain_bytes` bytes.
@@ -225,7 +227,7 @@ pub(super) fn encode<W: Write>(
     }
 }
 
-/// Writes snappy-java's blocks.
+/// Compresses data into the length-prefixed blocks of snappy-java's stream format.
 struct XerialWriter<W: Write> {
     out: W,
     block: Vec<u8>,
@@ -286,10 +288,11 @@ fn inflate_snappy(bytes: &[u8], max_out: usize) -> Result<Vec<u8>, InflateError>
 
 /// Iterates over the blocks of a snappy stream.
 pub(super) struct SnappyBlocks<'a> {
-    /// The whole input if it has no header. librdkafka writes such a single block without a length prefix.
+    /// The whole input, if it is one raw snappy block without a stream header or length prefix. librdkafka writes
+    /// this form.
     raw: Option<&'a [u8]>,
     rest: &'a [u8],
-    /// The remaining allowance of decompressed bytes, out of `max`.
+    /// How many more bytes may be decompressed before the total exceeds `max`.
     left: usize,
     max: usize,
     decoder: snap::raw::Decoder,

@@ -24,7 +24,7 @@ use crate::{LeaderEpoch, Offset};
 /// Length of the header, in bytes.
 pub const HEADER_BYTES: usize = 61;
 
-/// Bytes before and including the batch length field: total = length + this.
+/// The size of the base offset and batch length fields. A batch's total size is its length field plus this number.
 pub const LOG_OVERHEAD: usize = 12;
 
 /// The only batch format version (magic) that Ringlog reads or writes.
@@ -174,7 +174,7 @@ impl BatchHeader {
         Offset(self.last_offset().0.wrapping_add(1))
     }
 
-    /// Whether the batch spans more offsets than it has records, as only compaction leaves it.
+    /// Returns whether the batch spans more offsets than it has records, which happens only after compaction.
     #[must_use]
     pub fn is_compacted(&self) -> bool {
         self.record_count() <= self.last_offset_delta()
@@ -268,7 +268,8 @@ impl BatchHeader {
     }
 }
 
-/// The header fields that a builder supplies. The others are derived.
+/// The header fields that the caller of `BatchHeader::compose` supplies. The remaining fields are derived or set
+/// later.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fields {
     pub(super) total_bytes: usize,
@@ -313,8 +314,8 @@ impl BatchHeader {
         }
     }
 
-    /// Returns a header for new records that keeps this batch's offsets, epoch and producer fields. The caller must
-    /// recompute the checksum.
+    /// Returns a header for this batch after its records were rewritten as `body`. The offsets, leader epoch and
+    /// producer fields are kept. The caller must recompute the checksum.
     pub(super) fn around(&self, body: &Body) -> BatchHeader {
         let length =
             i32::try_from(HEADER_BYTES - LOG_OVERHEAD + body.bytes).expect("a batch is far below 2 GiB");
@@ -328,7 +329,7 @@ impl BatchHeader {
         }
     }
 
-    /// Shifts all timestamps so that the first record's becomes `base`.
+    /// Shifts the batch's timestamps so that the first record has the timestamp `base`.
     pub(super) fn shift_timestamps(&mut self, base: i64) {
         let span = self.max_timestamp.get().wrapping_sub(self.base_timestamp.get());
         self.base_timestamp.set(base);

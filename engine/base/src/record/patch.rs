@@ -3,7 +3,8 @@
 use super::header::{Attributes, BatchHeader, seal_crc};
 use crate::{ProducerEpoch, ProducerId, WallMs};
 
-/// A change that a batch needs before it is appended. This is rare, and forces a copy of the batch.
+/// A header change that the broker must make before it appends a batch. Such changes are rare, and require copying
+/// the batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Patch {
     /// Sets the broker's time as the timestamp of every record (`message.timestamp.type=LogAppendTime`).

@@ -1,7 +1,7 @@
 //! Converts a batch to the codec that the topic's `compression.type` requires.
 //!
-//! Record offsets and timestamps are relative to the batch, so the uncompressed bytes do not change. They are
-//! streamed from one codec to the other through a fixed window, and are never fully in memory.
+//! Record offsets and timestamps are relative to the batch, so the uncompressed records do not change. They are
+//! streamed from one codec to the other through a fixed-size buffer, and are never fully in memory.
 
 use std::io::{self, Write};
 
@@ -20,8 +20,8 @@ struct BoundedWriter<'a> {
 }
 
 impl BatchValidator {
-    /// Recompresses a batch that [`BatchValidator::validate`] accepted with `summary`, and applies the summary's
-    /// patch.
+    /// Recompresses a batch, and applies the header change in `summary.patch`. `summary` must be the result of
+    /// [`BatchValidator::validate`] for this batch.
     ///
     /// # Errors
     /// If the result is larger than `max_bytes`.
@@ -62,7 +62,8 @@ impl BatchValidator {
         });
         self.scratch.let_go(summary.plain_bytes);
         if let Err(error) = encoded {
-            // The batch already decompressed during validation, so only the size limit can fail here.
+            // Validation has already decompressed this batch, so the only possible error is that the output exceeds
+            // the size limit.
             debug_assert!(bounded.full, "{error}");
             return Err(too_large);
         }

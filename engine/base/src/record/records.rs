@@ -192,7 +192,8 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Returns the number of unparsed bytes. The difference across a call to `next` is that record's size.
+    /// Returns the number of unparsed bytes. Each call to `next` lowers this number by the size of the returned
+    /// record.
     #[must_use]
     pub fn bytes_left(&self) -> usize {
         self.bytes.len()
@@ -207,11 +208,11 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// The fast path for a typical record, with short varints and no headers. For other records, returns `None` and
+    /// Parses a typical record, which has short varints and no headers. For other records, returns `None` and
     /// consumes nothing.
     ///
-    /// Parsing is half of the broker's work for small records, so this uses byte positions and builds no slices for
-    /// the key and value.
+    /// Parsing is half of the broker's work for small records, so this fast path tracks byte positions and builds no
+    /// slices for the key and value.
     #[inline(always)]
     fn next_summary_fast(&mut self) -> Option<RecordSummary> {
         let mut at = 0;

@@ -33,7 +33,7 @@ pub struct Retained<'a> {
     pub payload: &'a [u8],
     /// The records to keep, in order. Must not be empty.
     pub records: &'a [RetainedRecord],
-    /// The new delete horizon in milliseconds, or `None` to keep the header's.
+    /// The new delete horizon in milliseconds, or `None` to keep the one in the original header.
     pub delete_horizon: Option<i64>,
 }
 
@@ -48,7 +48,7 @@ impl Retained<'_> {
         let header = self.header;
         let append_time = header.attributes().timestamp_type() == TimestampType::LogAppendTime;
         let horizon = self.delete_horizon.or(header.delete_horizon());
-        // With `LogAppendTime`, the records' timestamp deltas are ignored, so the base need not change.
+        // With `LogAppendTime`, the records' timestamp deltas are ignored, so the base timestamp need not change.
         let base = horizon.unwrap_or(if append_time { header.base_timestamp() } else { first.timestamp });
         let shift = header.base_timestamp().wrapping_sub(base);
         let codec = header.attributes().codec().unwrap_or(Codec::None);
@@ -105,7 +105,8 @@ pub fn empty_batch(header: &BatchHeader, out: &mut Vec<u8>) {
     seal_crc(&mut out[at..]);
 }
 
-/// Builds an empty batch that covers the compacted offsets `first..end`. The range may have at most 2^31 − 1 offsets.
+/// Builds an empty batch that stands in for the offsets `first..end`, whose records compaction has removed. The range
+/// may have at most 2^31 − 1 offsets.
 #[must_use]
 pub fn gap_batch(first: Offset, end: Offset, epoch: LeaderEpoch) -> Vec<u8> {
     let count = i32::try_from(end.0 - first.0).expect("the gap fits in one batch");

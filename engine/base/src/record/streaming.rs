@@ -1,7 +1,7 @@
-//! Streams the records of a compressed batch through a fixed window, so that memory use does not depend on the
-//! decompressed size.
+//! Streams the records of a compressed batch through a fixed-size buffer, the *window*, so that memory use does not
+//! depend on the decompressed size.
 //!
-//! A record that fits in the window is borrowed from it. A longer one is parsed field by field, skipping its key,
+//! A record that fits in the window is borrowed from it. A longer record is parsed field by field, skipping its key,
 //! value and headers ([`DecompressedStream::long_record`]).
 
 use std::io::{self, Read};
@@ -14,8 +14,8 @@ use super::records::{HEADER_BYTES_MIN, RecordFault, RecordSummary};
 use super::reusable_codecs::new_zstd_decoder;
 use super::varint;
 
-/// The size of the decompression window. A typical batch fits in it whole, and the data is still in the CPU cache
-/// when it is parsed.
+/// The size of the buffer that records are decompressed into. It is large enough for a typical batch, and small
+/// enough that the data is still in the CPU cache when it is parsed.
 pub(super) const WINDOW_BYTES: usize = 256 * 1024;
 
 /// Decompression buffers that are reused across batches.
@@ -30,8 +30,8 @@ pub(super) struct Scratch {
 /// The maximum capacity of the snappy block buffer that is kept between batches.
 const BLOCK_BYTES_KEPT_MAX: usize = 1024 * 1024;
 
-/// A zstd decoder is dropped after a batch that decompresses to more than this, because it retains as large a window
-/// as the frame requested.
+/// The zstd decoder is not reused after a batch that decompresses to more than this many bytes. The decoder would
+/// keep all the window memory that the batch's frame requested.
 const ZSTD_BYTES_KEPT_MAX: usize = 8 * 1024 * 1024;
 
 impl Scratch {

@@ -1,8 +1,8 @@
 //! Validates produced records, which must be exactly one complete and self-consistent batch per partition.
 //!
-//! Checks run from cheapest to most expensive, and in Kafka's order wherever a client could notice: framing, size,
-//! checksum, header, and then every record. Compressed records are checked too, because the broker must not
-//! acknowledge data that consumers cannot read.
+//! The checks run from cheapest to most expensive: framing, size, checksum, header, and then every record. Where the
+//! order decides which error a client gets, it matches Kafka's. Compressed records are checked too, because the
+//! broker must not acknowledge data that consumers cannot read.
 
 use super::codec::{InflateError, is_java_compatible_lz4, is_java_compatible_snappy};
 use super::header::{BatchHeader, Codec, HEADER_BYTES, MAGIC, TimestampType, crc_matches};
@@ -171,7 +171,7 @@ impl BatchError {
             BatchError::Truncated { .. } | BatchError::Length { .. } | BatchError::Checksum => {
                 BatchErrorKind::Corrupt
             }
-            // Report this as too large, so that the client splits the batch.
+            // Report a batch that decompresses beyond the limit as too large, so that the client splits it.
             BatchError::Inflate(InflateError::TooLarge { .. }) => BatchErrorKind::TooLarge,
             BatchError::Inflate(_) | BatchError::Lz4Frame => BatchErrorKind::Corrupt,
             BatchError::Magic { magic } if !(0..=2).contains(magic) => BatchErrorKind::Corrupt,
@@ -315,7 +315,7 @@ fn check_header(
     if attributes.is_control() {
         return Err(BatchError::Control);
     }
-    // Otherwise the producer could choose when compaction removes its tombstones.
+    // Reject a delete horizon from a producer, which could otherwise choose when compaction removes its tombstones.
     if header.delete_horizon().is_some() {
         return Err(BatchError::DeleteHorizon);
     }
@@ -415,8 +415,8 @@ impl RecordValidator {
     }
 }
 
-/// Validates every record and returns the largest timestamp. It does the same checks as [`RecordValidator`], but
-/// keeps its state in registers.
+/// Validates every uncompressed record and returns the largest timestamp. This does the same checks as
+/// [`RecordValidator`], but is faster because its state stays in CPU registers.
 fn walk(header: &BatchHeader, records: &[u8], limits: &Limits) -> Result<i64, BatchError> {
     let window = TimestampWindow::of(limits);
     let mut max = i64::MIN;
@@ -443,7 +443,7 @@ fn walk(header: &BatchHeader, records: &[u8], limits: &Limits) -> Result<i64, Ba
     verdict(max, bad, keyless)
 }
 
-/// Returns `max`, unless any record lacked a key or had an invalid timestamp.
+/// Returns the maximum timestamp `max`, or an error if any record lacked a required key or had an invalid timestamp.
 fn verdict(max: i64, bad: Vec<BadTimestamp>, keyless: Vec<i32>) -> Result<i64, BatchError> {
     if !keyless.is_empty() {
         return Err(BatchError::Keyless { records: keyless });

@@ -69,7 +69,7 @@ fn take(bytes: &mut &[u8], max: usize) -> Result<u64, VarintError> {
     let mut raw = 0u64;
     for (i, &b) in bytes.iter().enumerate().take(max) {
         let bits = u64::from(b & 0x7f);
-        // The tenth byte holds only the 64th bit.
+        // The tenth byte may hold only the 64th bit, so a larger value would overflow.
         if i == 9 && bits > 1 {
             return Err(VarintError::TooLong);
         }

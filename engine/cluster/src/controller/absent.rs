@@ -1,9 +1,10 @@
-//! The replicas of a broker that starts on another directory than before, or on an older copy of it.
+//! Handles the replicas of a broker that starts with a different data directory than before, or with an older copy of
+//! its directory.
 //!
-//! The right to lead belongs to the directory that holds the log. An empty directory may be a replacement, or the mount
-//! point of a disk that will return, and the two look the same. Its replicas therefore stop being candidates for
-//! leader, even where no other candidate is left. Such a partition records an [`AbsentReplica`], and stays offline until
-//! that directory returns or an unclean election accepts the loss.
+//! A replica may lead only from the directory that holds its log. An empty directory may be a replacement, or the
+//! mount point of a disk that will return, and the two look the same. The broker's replicas therefore stop being
+//! candidates for leader, even if a partition has no other candidate. Such a partition records an [`AbsentReplica`],
+//! and stays offline until the original directory returns or an unclean election accepts the loss.
 
 use base::{Bug, NodeId, PartitionKey, planted};
 use metadata::{
@@ -16,7 +17,8 @@ use super::membership::{PARTITIONS_AT_ONCE, next_state, state_after_restart};
 use super::successors::Successors;
 use super::version::{has_elr, metadata_version};
 
-/// An absent replica more than doubles the bytes that a replica takes in a partition change.
+/// The maximum number of partition changes per batch. It is lower than usual, because recording an [`AbsentReplica`]
+/// more than doubles the bytes that the replica takes in a change.
 const BATCH_PARTITIONS_MAX: usize = PARTITIONS_AT_ONCE / 4;
 
 /// The metadata directory of a starting broker, compared with that broker's previous registration.
@@ -24,14 +26,15 @@ const BATCH_PARTITIONS_MAX: usize = PARTITIONS_AT_ONCE / 4;
 pub struct StartingDirectory {
     /// The broker and the directory ID.
     pub own: ReplicaKey,
-    /// Whether it is an older copy of the registered directory.
+    /// Whether the directory is an older copy of the registered one, such as a restored backup.
     pub is_rolled_back: bool,
-    /// The metadata index that the registered incarnation is known to have stored, or 0.
+    /// The highest metadata index that the broker is known to have stored during its registered run, or 0.
     pub reported_index: u64,
 }
 
-/// The next batch of records that withdraw the replicas that `start` lacks. All must be committed before the broker
-/// registers its directories or its session.
+/// Returns the next batch of records for a broker that starts with a replaced or rolled-back directory. The records
+/// remove the affected replicas from the ISR, the ELR and the last known ELR. All batches must be committed before
+/// the broker registers its directories or its session.
 #[must_use]
 pub fn absent_replica_records(
     image: &Image,
@@ -41,17 +44,20 @@ pub fn absent_replica_records(
     let node = start.own.node;
     let Some(before) = image.session(node) else { return Vec::new() };
     let is_replaced = before.directory != start.own.directory && !planted(Bug::IgnoreReplacedDisk);
-    // Releases without an ELR do not record their starts, so a directory that they used looks rolled back.
+    // Older releases without ELR support do not record their starts, so a directory that they used looks rolled back.
+    // Ignore rollbacks until the metadata version has the ELR.
     let is_rolled_back = start.is_rolled_back && has_elr(image);
     if !is_replaced && !is_rolled_back {
         return Vec::new();
     }
     let is_absent = |old: &PartitionState| {
         if is_replaced {
-            // The metadata names other directories by ID, so their replicas are offline if they are missing.
+            // Replicas that are committed to other log directories are not affected. The metadata records those
+            // directories by ID, so a missing directory already takes its replicas offline.
             old.directory_on(node, &[]) == METADATA_DIRECTORY || old.has_uncommitted_directory(node)
         } else {
-            // Where there are other replicas, the election compares the older log with theirs.
+            // Only partitions with a single replica are affected. For the others, the election compares the
+            // rolled-back log with the logs of the other replicas.
             old.replication_factor() == 1
         }
     };
@@ -75,8 +81,9 @@ pub fn absent_replica_records(
     changes.take(BATCH_PARTITIONS_MAX).collect()
 }
 
-/// The next batch of records that make a registered broker's absent replicas candidates again, if `has_returned`.
-/// `may_lack` has the same meaning as in [`register_records`](super::register_records).
+/// Returns the next batch of records that make replicas candidates for leader again, after their broker has returned
+/// with its original directory. `has_returned` selects those replicas. `may_lack` has the same meaning as in
+/// [`register_records`](super::register_records).
 #[must_use]
 pub fn returned_replica_records(
     image: &Image,
@@ -87,7 +94,7 @@ pub fn returned_replica_records(
         let returned = old.absent.iter().find(|replica| has_returned(key, replica))?;
         let node = returned.last_run.node;
         let isr = old.isr.iter().copied().filter(|other| *other != node).chain([node]).collect();
-        // An election follows, which checks that the replica can report its log.
+        // Leave the partition without a leader. The election that follows checks that the replica can report its log.
         let mut state = next_state(old, isr, None);
         state.forget_absent(node);
         if !returned.was_eligible || may_lack(key) {

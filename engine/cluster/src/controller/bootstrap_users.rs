@@ -1,17 +1,19 @@
-//! SCRAM users that a broker creates at startup, because the first administrator cannot log in to create itself.
+//! SCRAM users that a broker creates at startup. They are needed because creating the first administrator would
+//! otherwise require an existing login.
 
 use metadata::{Credentials, Image, MetadataRecord};
 
-/// Set once a cluster has been offered initial users. Every metadata version stores a feature of any name, so the marker
-/// survives a rollback.
+/// The metadata feature that is set once a broker has processed the initial users, so that they are never created
+/// again. Every metadata version can store a feature of any name, so this marker survives a rollback.
 const INITIAL_USERS: &str = "ringlog.initial.users";
 
-/// The users that are queued for a broker's start.
+/// The SCRAM users that are waiting to be created when the broker starts.
 #[derive(Clone, Default, Debug)]
 pub struct BootstrapUsers {
-    /// Created only in a new cluster. A deployment offers them repeatedly, including after they were revoked.
+    /// Users that are created only in a new cluster. A deployment supplies them repeatedly, even after an
+    /// administrator has deleted them.
     pub initial: Credentials,
-    /// Created unless they exist, because an operator asked for them.
+    /// Users that an operator explicitly asked for. They are created in any cluster, unless they already exist.
     pub added: Credentials,
 }
 
@@ -40,7 +42,8 @@ impl BootstrapUsers {
     }
 }
 
-/// Earlier releases wrote no marker, so any cluster that clients have used may have revoked its initial users.
+/// Returns whether the cluster has any credentials, ACLs or user topics. Earlier releases did not set
+/// `INITIAL_USERS`, so such a cluster may have deleted its initial users and must not get them again.
 fn is_in_use(image: &Image) -> bool {
     !image.credentials().is_empty()
         || !image.acls().is_empty()
@@ -85,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_used_cluster_of_an_earlier_release_gets_no_initial_users() {
+    fn a_cluster_already_in_use_under_an_earlier_release_gets_no_initial_users() {
         for record in [
             MetadataRecord::CredentialSet { key: key(Hash::Sha512), credential: credential() },
             MetadataRecord::TopicCreated { id: TopicId(uuid::Uuid::from_u128(7)), name: "orders".to_owned() },

@@ -48,7 +48,8 @@ pub enum Alteration {
 }
 
 impl Alteration {
-    /// Whether only the maintenance mode changes. Any broker accepts such a change, because its target may be down.
+    /// Returns whether the change affects only the maintenance mode. Any broker accepts such a change for another
+    /// broker, because the affected broker may be down.
     #[must_use]
     pub fn is_maintenance_only(&self) -> bool {
         matches!(self, Alteration::Incremental(_)) && self.names() == [MAINTENANCE]
@@ -98,7 +99,8 @@ pub struct AlterConfigs {
     pub alteration: Alteration,
 }
 
-/// How many limited resources have a configuration, including those that the current request has added so far.
+/// The number of groups and client metrics subscriptions that have a configuration, for enforcing their limits.
+/// Includes those that the current request has added so far.
 struct ResourceCounts {
     groups: usize,
     subscriptions: usize,
@@ -141,7 +143,8 @@ pub fn alter_configs(
     Decision { records, replies }
 }
 
-/// Returns leadership to the brokers whose maintenance mode `changes` end, without waiting for the periodic election.
+/// Returns the records that move leadership back to brokers that `changes` take out of maintenance mode. This avoids
+/// waiting for the periodic preferred leader election.
 fn leaders_after_maintenance(before: &Image, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
     if !before.brokers().any(|(node, _)| is_in_maintenance(before, node)) {
         return Vec::new();
@@ -289,7 +292,8 @@ fn check_dynamic(ops: &[(String, AlterOp)]) -> Result<(), ControllerError> {
     Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message))
 }
 
-/// Kafka reports an invalid value as INVALID_REQUEST for a broker, but as INVALID_CONFIG for a topic.
+/// Converts an error in a broker setting. Kafka reports an invalid value as INVALID_REQUEST for a broker, unlike the
+/// INVALID_CONFIG for a topic.
 fn broker_config_error(error: ConfigError) -> ControllerError {
     let kind = if broker::def(&error.name).is_some() {
         ControllerErrorKind::InvalidRequest

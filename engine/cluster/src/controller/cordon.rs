@@ -1,7 +1,8 @@
 //! Cordoned log directories, which keep their replicas but get no new ones (KIP-1066).
 //!
-//! Any broker can place replicas, so the decision uses only the metadata. Dynamic values of `cordoned.log.dirs` are
-//! already there. Each broker publishes the rest: its static value, and the path of its log directory if it has only one.
+//! Any broker can place replicas, so the metadata alone must show which directories are cordoned. Dynamic values of
+//! `cordoned.log.dirs` are already stored there. Each broker also publishes its static value of that setting to the
+//! metadata, and the path of its log directory if it has only one.
 
 use base::NodeId;
 use metadata::config::BrokerSettings;
@@ -10,13 +11,14 @@ use metadata::{BrokerDirectory, ConfigResource, DirectoryHealth, Image, Metadata
 /// The setting that keeps new replicas out of log directories.
 pub(super) const CORDONED: &str = "cordoned.log.dirs";
 
-/// The published names of a broker's only log directory.
+/// The setting name under which a broker with a single log directory publishes that directory's paths in the
+/// metadata.
 const SOLE_DIRECTORY: &str = "log.dir";
 
 const ALL_DIRECTORIES: &str = "*";
 
-/// Holds the published values. Every metadata version can store them, and AlterConfigs cannot change them, because no
-/// broker has this ID.
+/// The config resource under which brokers publish their static cordon settings and directory paths. Every metadata
+/// version can store it, and AlterConfigs cannot change it, because no broker has the ID -1.
 const PUBLISHED: ConfigResource = ConfigResource::Broker(NodeId(-1));
 
 /// Whether a broker has no log directory that accepts new replicas.
@@ -42,7 +44,8 @@ pub fn is_directory_cordoned(image: &Image, node: NodeId, path: &str) -> bool {
     }
 }
 
-/// Until the broker publishes its path, any entry counts, because entries are validated when they are set.
+/// Returns whether a broker's only log directory is cordoned. Until the broker has published the directory's path,
+/// any entry in `cordoned.log.dirs` counts as a match, because entries are validated when they are set.
 fn is_sole_directory_cordoned(image: &Image, node: NodeId) -> bool {
     cordoned_entries(image, node).any(|entry| {
         published(image, node, SOLE_DIRECTORY)
@@ -58,7 +61,8 @@ pub(super) fn cordoned_message(node: NodeId) -> String {
     )
 }
 
-/// The records that remove what an unregistered broker has published.
+/// Returns the records that remove an unregistered broker's published cordon setting and directory path from the
+/// metadata.
 pub(super) fn unpublish_records(image: &Image, node: NodeId) -> impl Iterator<Item = MetadataRecord> {
     [CORDONED, SOLE_DIRECTORY].into_iter().filter_map(move |setting| publish(image, node, setting, ""))
 }
@@ -73,12 +77,14 @@ pub struct LocalCordon {
 }
 
 impl LocalCordon {
-    /// Takes the settings without dynamic overrides, and the resolved path of each log directory.
+    /// Creates the cordon state from the broker's settings without dynamic overrides, and the resolved path of each
+    /// log directory.
     #[must_use]
     pub fn new(settings: &BrokerSettings, mut paths: Vec<String>) -> LocalCordon {
         let has_one_directory = paths.len() == 1;
         if has_one_directory {
-            // The configured path can be relative or a symbolic link.
+            // Also accept the path as configured, which differs from the resolved path if it is relative or a
+            // symbolic link.
             paths.extend(settings.log_dirs.iter().cloned());
             paths.dedup();
         }
@@ -87,7 +93,8 @@ impl LocalCordon {
         LocalCordon { node: settings.node_id, static_value, paths, has_one_directory }
     }
 
-    /// The records that bring this broker's published values up to date.
+    /// Returns the records that update this broker's static `cordoned.log.dirs` and its directory path in the
+    /// metadata.
     #[must_use]
     pub fn records(&self, image: &Image) -> Vec<MetadataRecord> {
         let names_paths = entries(self.effective_value(image)).any(|entry| entry != ALL_DIRECTORIES);
@@ -114,7 +121,8 @@ impl LocalCordon {
         }
     }
 
-    /// Logs an entry that has no effect. It does not stop the broker, because removing a cordoned disk leaves one behind.
+    /// Logs a warning if `cordoned.log.dirs` names an unknown path. This is not fatal, because such an entry is left
+    /// over whenever a cordoned disk is removed.
     pub fn warn_about_unknown_paths(&self, image: &Image) {
         if let Err(problem) = self.check(self.effective_value(image), &[]) {
             tracing::warn!("ignoring a cordon: {problem}");
@@ -151,7 +159,8 @@ fn published<'a>(image: &'a Image, node: NodeId, setting: &str) -> Option<&'a st
     image.configs(PUBLISHED)?.get(&published_name(node, setting)).map(String::as_str)
 }
 
-/// The record that publishes `value`, if it has changed. An empty value is not stored.
+/// Returns the record that stores `value` in the metadata as the broker's `setting`, or `None` if the value is
+/// unchanged. An empty value removes the entry.
 fn publish(image: &Image, node: NodeId, setting: &str, value: &str) -> Option<MetadataRecord> {
     let (resource, name) = (PUBLISHED, published_name(node, setting));
     (published(image, node, setting).unwrap_or_default() != value).then(|| match value {

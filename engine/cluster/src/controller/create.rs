@@ -103,7 +103,8 @@ struct TopicSize {
 
 struct CreateBatch<'a> {
     cx: ControllerContext<'a>,
-    /// The names accepted earlier in this request, keyed by the form in which `.` and `_` are equal.
+    /// The topic names accepted earlier in this request. Each key is normalized so that `.` and `_` are equal, to
+    /// detect colliding names.
     accepted_names: BTreeMap<String, String>,
     placer: ReplicaPlacer,
     records: Vec<MetadataRecord>,

@@ -19,8 +19,8 @@ pub struct NewPartitions {
     pub assignments: Option<Vec<Vec<NodeId>>>,
 }
 
-/// Adds partitions to topics. Each topic succeeds or fails independently. Topics in `fixed` are rejected, because their
-/// keys are located by a hash modulo the partition count.
+/// Adds partitions to topics. Each topic succeeds or fails independently. The topics in `fixed` cannot grow, because
+/// the partition for each of their keys is a hash modulo the partition count.
 #[must_use]
 pub fn add_partitions(
     cx: ControllerContext<'_>,
@@ -81,7 +81,8 @@ fn add_to_topic(
         };
         return Err(ControllerError::new(ControllerErrorKind::InvalidPartitions, message));
     };
-    // New partitions use the replication factor of partition 0, or its target if it is being reassigned.
+    // New partitions get the replication factor of partition 0. If partition 0 is being reassigned, they get its
+    // target replication factor.
     let wanted = |partition: &PartitionState| {
         partition.reassignment.as_ref().map_or(partition.replicas.len(), |moves| moves.to.len())
     };

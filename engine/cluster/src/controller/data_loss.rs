@@ -1,4 +1,4 @@
-//! Partition changes for replicas that turn out, while their broker runs, to lack committed state.
+//! Partition changes for when a running broker's replica turns out to lack committed records or deletions.
 
 use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use metadata::{Image, MetadataRecord};
@@ -7,8 +7,8 @@ use super::eligible::exclude;
 use super::membership::next_state;
 use super::version::{has_elr, has_recovery_records};
 
-/// The leader of `epoch` resigns because `follower` has committed records that the leader lacks. The next election
-/// includes that follower.
+/// Returns the record with which the leader of `epoch` resigns, because `follower` has committed records that the
+/// leader lacks. That follower becomes a candidate in the next election.
 #[must_use]
 pub fn resign_record(
     image: &Image,
@@ -19,7 +19,8 @@ pub fn resign_record(
     let old =
         image.partition(key).filter(|old| old.leader_epoch == epoch && old.replicas.contains(&follower))?;
     let mut state = next_state(old, old.isr.clone(), None);
-    // Not merely demoted: uncommitted records of its own epoch would win the comparison of logs.
+    // Exclude the old leader from the election entirely. As a member of the last known ELR, it would win the log
+    // comparison with the uncommitted records of its own epoch.
     exclude(&mut state, old.leader?);
     if !has_elr(image) && state.isr.is_empty() {
         state.isr.push(follower);
@@ -39,8 +40,9 @@ pub fn accept_loss_record(image: &Image, key: PartitionKey, epoch: LeaderEpoch) 
     Some(MetadataRecord::PartitionChanged { key, state })
 }
 
-/// The record, if any, that must precede the confirmation of a DeleteRecords. It stores `log_start` for later leaders, and
-/// moves the ELR, which has missed the deletion, to the last known ELR.
+/// Returns the record, if any, that must be committed before a DeleteRecords request is acknowledged. The record
+/// stores `log_start` for later leaders. It also moves the ELR members to the last known ELR, because they have
+/// missed the deletion.
 #[must_use]
 pub fn deletion_record(image: &Image, key: PartitionKey, log_start: Offset) -> Option<MetadataRecord> {
     let old = image.partition(key).filter(|old| old.replicas.len() > 1)?;

@@ -22,9 +22,9 @@ use super::{ControllerError, ControllerErrorKind};
 pub struct DirectoryReport<'a> {
     /// The broker.
     pub node: NodeId,
-    /// Its directories, or none if it has only one.
+    /// The broker's log directories. Empty if the broker has only one.
     pub directories: &'a [BrokerDirectory],
-    /// The moves that earlier incarnations did not complete.
+    /// The moves between log directories that earlier runs of the broker did not complete.
     pub abandoned_moves: &'a [MoveIntent],
     /// Whether this incarnation has registered, or runs standalone.
     pub is_registered: bool,
@@ -34,11 +34,13 @@ pub struct DirectoryReport<'a> {
     pub is_degraded: &'a dyn Fn(NodeId) -> bool,
 }
 
-/// The next batch of records that bring the metadata in line with `report`, or none once it is.
+/// Returns the next batch of records that update the metadata to match the broker's `report`. Returns no records once
+/// the metadata matches.
 #[must_use]
 pub fn directory_records(image: &Image, report: DirectoryReport<'_>) -> Vec<MetadataRecord> {
     let node = report.node;
-    // These come first, because a broker that has registered a single directory no longer reads its move intents.
+    // Revert abandoned moves before registering the directories. Once a broker has registered a single directory, it
+    // no longer reads the files that record its unfinished moves.
     let reverted = revert_moves(image, node, report.abandoned_moves);
     if !reverted.is_empty() {
         return reverted;
@@ -53,7 +55,8 @@ pub fn directory_records(image: &Image, report: DirectoryReport<'_>) -> Vec<Meta
         }
         _ if !report.is_registered || !image.is_live(node) => None,
         DirectoryHealth::Offline => recreate(image, key, old, report, &mut placer),
-        // Replicated partitions get their leader from an election, which compares the logs.
+        // A partition's only replica leads again immediately. Replicated partitions instead get their leader from an
+        // election that compares the logs.
         _ if old.leader.is_none() && old.replicas == [node] && old.isr == [node] => {
             Some(change_record(key, old, vec![node], Some(node)))
         }
@@ -83,7 +86,8 @@ pub fn directory_records(image: &Image, report: DirectoryReport<'_>) -> Vec<Meta
     hosted.filter_map(change).take(PARTITIONS_AT_ONCE).collect()
 }
 
-/// Assigns replicas back to the directories that have their files.
+/// Undoes unfinished moves between log directories, by assigning each replica back to the directory that has its
+/// files.
 fn revert_moves(image: &Image, node: NodeId, abandoned: &[MoveIntent]) -> Vec<MetadataRecord> {
     if abandoned.is_empty() && image.share(node).is_none_or(|share| share.uncommitted_directories == 0) {
         return Vec::new();
@@ -96,7 +100,8 @@ fn revert_moves(image: &Image, node: NodeId, abandoned: &[MoveIntent]) -> Vec<Me
     reverted.take(PARTITIONS_AT_ONCE).collect()
 }
 
-/// Whether another broker could lead without a comparison of logs.
+/// Returns whether broker `other` can take over as leader immediately, without an election that compares the
+/// replicas' logs.
 fn can_take_over(image: &Image, old: &PartitionState, report: DirectoryReport<'_>, other: NodeId) -> bool {
     let is_in_sync = old.leader.is_some() && other != report.node && old.isr.contains(&other);
     is_in_sync && image.is_replica_online(other, old) && (report.is_available)(other)
@@ -110,7 +115,8 @@ fn take_offline(
     successors: &mut Successors,
 ) -> Option<MetadataRecord> {
     let may_lead = |other| can_take_over(image, old, report, other);
-    // Without a successor, this replica may be the only one that returns with every committed record.
+    // Keep this replica in the ISR if no other member can take over. It may be the only replica that returns with
+    // every committed record.
     let stays = !old.isr.iter().copied().any(may_lead);
     let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != report.node).collect();
     let leader = if old.leader == Some(report.node) {
@@ -137,8 +143,8 @@ fn recreate(
     })
 }
 
-/// The state with the replica on `node` in `directory`. The new leader epoch makes the leader forget that replica's
-/// progress, and fences the messages of its previous core.
+/// Returns the partition state after the replica on `node` has moved to `directory`. The leader epoch is bumped, so
+/// that the leader forgets the replica's progress and messages from the replica's previous core are fenced.
 fn relocated(old: &PartitionState, node: NodeId, directory: Uuid, move_id: u64) -> PartitionState {
     let mut state = next_state(old, old.isr.clone(), old.leader);
     state.leader_epoch = LeaderEpoch(old.leader_epoch.0 + 1);

@@ -11,8 +11,8 @@ use uuid::Uuid;
 
 use super::is_directory_cordoned;
 
-/// Gives each added replica a directory, and forgets those of removed replicas. Call it on all records before proposing
-/// them. A second call changes nothing.
+/// Assigns a log directory to each replica that `records` add, and drops the directory entries of removed replicas.
+/// Call this on all records before proposing them. A second call changes nothing.
 pub fn assign_directories(image: &Image, records: &mut [MetadataRecord]) {
     let mut placer = DirectoryPlacer::new(image);
     for record in records {
@@ -34,12 +34,12 @@ pub fn assign_directories(image: &Image, records: &mut [MetadataRecord]) {
     }
 }
 
-/// Places the replicas of one metadata change.
+/// Chooses log directories for the new replicas of one metadata change.
 pub(super) struct DirectoryPlacer<'a> {
     image: &'a Image,
     /// The topics and brokers whose existing replicas are included in `by_topic`.
     counted: BTreeSet<(TopicId, NodeId)>,
-    /// A topic's replicas on each core of a directory.
+    /// For each topic, broker and directory, the number of the topic's replicas on each of the directory's cores.
     by_topic: BTreeMap<(TopicId, NodeId, Uuid), Vec<usize>>,
     added: BTreeMap<(NodeId, Uuid), usize>,
 }
@@ -49,7 +49,8 @@ impl<'a> DirectoryPlacer<'a> {
         DirectoryPlacer { image, counted: BTreeSet::new(), by_topic: BTreeMap::new(), added: BTreeMap::new() }
     }
 
-    /// Chooses the directory on `node` for a replica of `topic` with the partition core number `core`.
+    /// Chooses a log directory on broker `node` for a new replica of `topic`. `core` is the core number in the
+    /// partition's metadata.
     pub(super) fn place(&mut self, node: NodeId, topic: TopicId, core: CoreId) -> Uuid {
         let image = self.image;
         if self.counted.insert((topic, node)) {

@@ -1,24 +1,25 @@
 //! Eligible leader replicas (ELR, KIP-966).
 //!
-//! The high watermark does not advance while the ISR is below `min.insync.replicas`, so a replica that leaves the ISR
-//! then still has every committed record. Decisions move each replica that leaves the ISR to the ELR, and [`prune_elr`]
-//! empties the ELR wherever the high watermark may advance.
+//! The high watermark does not advance while the ISR is below `min.insync.replicas`. A replica that leaves such an
+//! ISR therefore still has every committed record. The controller moves every replica that leaves the ISR to the ELR,
+//! and [`prune_elr`] then empties the ELR of each partition whose high watermark may advance.
 //!
-//! Brokers can disagree about `min.insync.replicas`, and it can be lowered. Safety does not depend on it: a leader
-//! holds the high watermark for as long as the metadata lists any ELR or last known ELR.
+//! Brokers can disagree about `min.insync.replicas`, and it can be lowered. Safety does not depend on that setting,
+//! because a leader does not advance the high watermark while the metadata lists any ELR or last known ELR.
 
 use base::{NodeId, TopicId};
 use metadata::{Image, MetadataRecord, PartitionState};
 
 use super::version::has_elr;
 
-/// Finalizes the ELR, last known ELR and absent replicas of each changed partition.
-/// Call it on all records before proposing them.
+/// Removes the entries that no longer apply from the ELR, the last known ELR and the absent replicas of each changed
+/// partition. Call this on all records before proposing them.
 pub fn prune_elr(image: &Image, records: &mut [MetadataRecord], min_isr: impl Fn(TopicId) -> usize) {
     let is_enabled = has_elr(image);
     for record in records {
         let MetadataRecord::PartitionChanged { key, state } = record else { continue };
-        // A leader may commit records that the absent replicas lack.
+        // Forget the absent replicas once the partition has a leader, because that leader may commit records that
+        // they lack.
         state
             .absent
             .retain(|replica| state.leader.is_none() && state.replicas.contains(&replica.last_run.node));
@@ -34,7 +35,8 @@ pub fn prune_elr(image: &Image, records: &mut [MetadataRecord], min_isr: impl Fn
 
 /// Moves a replica that may have lost records from the ISR or ELR to the last known ELR.
 pub(super) fn demote(image: &Image, state: &mut PartitionState, node: NodeId) {
-    // Older metadata versions have only the ISR in which to remember the last candidate.
+    // A sole replica stays in the ISR. So does the last ISR member under older metadata versions, which have no ELR
+    // in which to remember it.
     let must_stay = state.replicas.len() == 1 || !has_elr(image) && state.isr == [node];
     if state.is_eligible(node) && !must_stay {
         exclude(state, node);

@@ -17,7 +17,7 @@ pub struct IsrChange {
     /// Followers whose log ends below the high watermark. They must not enter the ELR.
     pub incomplete: Vec<NodeId>,
     partition_epoch: Option<i32>,
-    /// Each member with its incarnation, which serves as Kafka's broker epoch.
+    /// Each proposed ISR member with the incarnation of its broker, which serves as Kafka's broker epoch.
     isr: Vec<(NodeId, Option<Uuid>)>,
 }
 
@@ -41,8 +41,8 @@ impl IsrChange {
     }
 }
 
-/// Grants the requests of `leader` that are still current. Followers that are fenced, or have restarted since, are left
-/// out.
+/// Returns the records for those ISR changes from `leader` that are still current. Followers that are fenced, or have
+/// restarted since the request, are left out of the new ISR.
 #[must_use]
 pub fn isr_records(image: &Image, leader: NodeId, changes: &[IsrChange]) -> Vec<MetadataRecord> {
     let granted = changes.iter().filter_map(|change| {
@@ -54,7 +54,8 @@ pub fn isr_records(image: &Image, leader: NodeId, changes: &[IsrChange]) -> Vec<
                 || image.is_replica_online(node, old) && change.isr.contains(&(node, image.incarnation(node)))
         };
         let isr: Vec<NodeId> = old.replicas.iter().copied().filter(is_member).collect();
-        // A leader requests the ISR that it already has in order to have the ELR pruned.
+        // A request for the unchanged ISR is still granted if the partition has an ELR. The leader sends such a
+        // request to get the ELR cleared.
         let prunes = old.holds_high_watermark() && isr.len() == change.isr.len();
         if !is_current || isr == old.isr && !prunes {
             return None;

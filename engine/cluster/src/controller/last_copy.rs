@@ -1,7 +1,8 @@
 //! Decides whether a log may be the last copy of acknowledged records.
 //!
-//! An ordinary failover elects a running ISR member, which has them all. An unclean election gives some up. An election
-//! is *doubtful* if no majority of the replicas vouches for the winner, which may have lost records without noticing.
+//! An ordinary failover elects a running ISR member, which has every acknowledged record. An unclean election may
+//! lose some. An election is *doubtful* if the ISR and ELR members that took part are not a majority of the replicas.
+//! Its winner may have lost records without noticing.
 
 use base::LeaderEpoch;
 use metadata::{Image, PartitionState};
@@ -9,14 +10,16 @@ use metadata::{Image, PartitionState};
 use super::lost_quorum::spans_quorum_recovery;
 use super::version::has_recovery_records;
 
-/// Records that the current leader epoch begins with a doubtful election.
+/// Records that the current leader won a doubtful election: too few replicas took part to prove that it has every
+/// acknowledged record.
 pub(super) fn mark_doubtful(image: &Image, state: &mut PartitionState) {
     if has_recovery_records(image) {
         state.doubtful_epoch = Some(state.leader_epoch);
     }
 }
 
-/// Whether the leader may lack acknowledged records of a log whose last record has `last_epoch`.
+/// Returns whether the leader may lack acknowledged records that another replica has. `last_epoch` is the leader
+/// epoch of that replica's last record.
 #[must_use]
 pub fn leader_may_lack(state: &PartitionState, last_epoch: LeaderEpoch) -> bool {
     state.last_risky_election() > Some(last_epoch)
@@ -27,7 +30,8 @@ pub fn leader_may_lack(state: &PartitionState, last_epoch: LeaderEpoch) -> bool 
 /// Returns whether the records that a follower must truncate may have been acknowledged.
 #[must_use]
 pub fn may_truncate_acknowledged(image: &Image, state: &PartitionState, last_epoch: LeaderEpoch) -> bool {
-    // Older metadata versions do not record doubtful elections, but each one follows an epoch without a leader.
+    // Older metadata versions do not record doubtful elections. Every such election follows an epoch without a
+    // leader, so treat any skipped epoch as a possible doubtful election.
     let skips_epoch = state.leader_epoch.0.saturating_sub(last_epoch.0) > 1;
     leader_may_lack(state, last_epoch) || !has_recovery_records(image) && skips_epoch
 }

@@ -1,9 +1,10 @@
 //! Elections for leaderless partitions, which compare the logs of the replicas.
 //!
 //! After an outage, membership in the ISR proves little: a broker can return with a truncated journal or a restored
-//! directory without knowing it. The candidates are the ISR, the ELR and the last known ELR. Each of them once had
-//! every committed record, so the greatest (last epoch, log end) among them has those records if any of them does. That
-//! does not hold for other replicas, whose logs may end with uncommitted records of a later epoch.
+//! directory without knowing it. The candidates are the members of the ISR, the ELR and the last known ELR, each of
+//! which once had every committed record. If any candidate still has those records, then so does the candidate with
+//! the greatest (last epoch, log end offset). That does not hold for other replicas, whose logs may end with
+//! uncommitted records of a later epoch.
 
 use std::cmp::Reverse;
 
@@ -20,7 +21,7 @@ use super::membership::{PARTITIONS_AT_ONCE, next_state};
 pub struct LogReport {
     /// The latest leader epoch that the replica knows.
     pub leader_epoch: LeaderEpoch,
-    /// The epoch of its last record, or −1 if it holds none.
+    /// The leader epoch of the log's last record, or −1 if the log is empty.
     pub last_epoch: LeaderEpoch,
     /// The log end offset.
     pub log_end: Offset,
@@ -31,7 +32,8 @@ pub struct LogReport {
 }
 
 impl LogReport {
-    /// The report of a replica that lacks files. It ends below its own high watermark, so no release elects it.
+    /// Creates the report of a replica whose files are missing. The reported log ends below its own high watermark,
+    /// so that a controller of any release refuses to elect the replica.
     #[must_use]
     pub fn incomplete(leader_epoch: LeaderEpoch, high_watermark: Offset) -> LogReport {
         let (last_epoch, high_watermark) = (LeaderEpoch(-1), high_watermark.max(Offset(1)));
@@ -52,7 +54,8 @@ impl LogReport {
         self.log_end < other.high_watermark && (other.last_epoch.0 < 0 || self.last_epoch <= other.last_epoch)
     }
 
-    /// Whether `other` has deleted every offset at which this log has a record.
+    /// Returns whether the log `other` is empty because it has deleted every offset at which this log still has a
+    /// record.
     fn is_deleted_by(&self, other: &LogReport) -> bool {
         other.last_epoch.0 < 0 && self.last_epoch.0 >= 0 && self.log_end <= other.log_end
     }
@@ -71,7 +74,7 @@ pub struct ElectionInput<'a> {
     pub is_connected: &'a dyn Fn(NodeId) -> bool,
     /// Whether a broker is registered, reachable and able to write.
     pub may_lead: &'a dyn Fn(NodeId) -> bool,
-    /// Whether the wait for absent replicas is over.
+    /// Whether the election has already waited as long as it may for unavailable replicas.
     pub is_overdue: bool,
 }
 
@@ -90,8 +93,9 @@ pub(super) fn is_leaderless(image: &Image, state: &PartitionState) -> bool {
     state.leader.is_none_or(|leader| !image.is_live(leader))
 }
 
-/// An election needs one member of the ISR or ELR. If both are empty it needs the whole last known ELR, because any one
-/// of those replicas may be the only one that lost nothing. Replicas in removed log directories do not count.
+/// Returns whether enough candidates are available for an election. One member of the ISR or ELR is enough. If both
+/// sets are empty, the whole last known ELR is needed, because any of its members may be the only replica that lost
+/// nothing. Replicas in removed log directories do not count.
 pub(super) fn has_candidates(
     image: &Image,
     state: &PartitionState,
@@ -114,12 +118,14 @@ pub fn elect_longest_log(
     input: ElectionInput<'_>,
 ) -> Option<MetadataRecord> {
     let old = image.partition(key).filter(|old| is_leaderless(image, old))?;
-    // A replica with older metadata may still follow the previous leader, or be unaware of an unclean election.
+    // Ignore reports from an older leader epoch. Such a replica may still follow the previous leader, or be unaware
+    // of an unclean election.
     let report = |node| (input.report)(node).filter(|report| report.leader_epoch >= old.leader_epoch);
     let has_directory = |node| !image.is_directory_offline(node, old);
     let is_available = |node| (input.may_lead)(node) && has_directory(node) && report(node).is_some();
     let mut reports: Vec<_> = old.replicas.iter().filter_map(|&node| Some((node, report(node)?))).collect();
-    // An out-of-sync log may still hold a history that an unclean election abandoned.
+    // Ignore out-of-sync replicas whose logs predate the last unclean election, because they may still hold records
+    // that the election abandoned.
     reports.retain(|(node, log)| is_candidate(old, *node) || Some(log.last_epoch) >= old.unclean_epoch);
     let (short, mut complete): (Vec<_>, Vec<_>) = reports
         .iter()
@@ -134,10 +140,12 @@ pub fn elect_longest_log(
     }
 
     let trusted = complete.iter().filter(|(node, _)| known.is_eligible(*node)).count();
-    // A majority includes an intact log unless most replicas are corrupt. A partition that still names its fenced
-    // leader has no restarted replica in its ISR.
+    // The winner can be trusted in two cases. If the complete ISR and ELR members form a majority, one of them is
+    // intact unless most replicas are corrupt. If the partition still names its fenced leader, no ISR member has
+    // restarted.
     let is_certain = 2 * trusted > old.replicas.len() || old.leader.is_some();
-    // If the candidates may be incomplete, an out-of-sync replica may be the only one with some committed records.
+    // Also wait for out-of-sync replicas if the candidates may be incomplete. One of them may have the only copy of
+    // some committed records.
     let awaits_all = trusted == 0 || !short.is_empty();
     let is_awaited = |node| {
         (input.is_connected)(node) && has_directory(node)
@@ -157,18 +165,21 @@ pub fn elect_longest_log(
         trusted == 0 || is_candidate(&known, leader),
         "{key}: preferred an out-of-sync replica to a complete one"
     );
-    // Missing files may return, so they are no reason to fall back to an out-of-sync replica.
+    // Do not elect an out-of-sync replica because a candidate's files are missing. Those files may return, so wait
+    // instead.
     let lacks_files = |log: &LogReport| *log == LogReport::incomplete(log.leader_epoch, log.high_watermark);
     if short.iter().any(|(_, log)| lacks_files(log))
         && !complete.iter().any(|(node, _)| is_candidate(&known, *node))
     {
         return None;
     }
-    // Quarantined followers accept their leader's log as complete, so a quarantined leader would hide the loss.
+    // Elect no leader if every candidate is quarantined. Quarantined followers accept their leader's log as complete,
+    // so a quarantined leader would hide the data loss.
     if trusted == 0 && reports.iter().all(|(node, log)| !log.is_writable || !is_candidate(&known, *node)) {
         return None;
     }
-    // The others rejoin the ISR once the leader has checked their logs.
+    // The new ISR keeps only the members whose logs end where the leader's does. Other replicas rejoin once the
+    // leader has checked their logs.
     let in_sync = complete.iter().filter(|(node, other)| {
         *node == leader || known.isr.contains(node) && other.is_writable && other.position() == log.position()
     });
@@ -183,16 +194,17 @@ fn is_candidate(state: &PartitionState, node: NodeId) -> bool {
     state.is_eligible(node) || state.last_known_elr.contains(&node)
 }
 
-/// The best of `logs`, or the first of equal ones. Another replica replaces the best candidate only if every
-/// candidate may have lost records and that replica's log contains the candidate's. `has_trusted` says whether some
-/// candidate is known to have every committed record.
+/// Chooses the leader from `logs`, taking the first if several logs are equal. The best ISR, ELR or last known ELR
+/// member normally wins. An out-of-sync replica wins only if every such candidate may have lost records, and its log
+/// extends the best candidate's log. `has_trusted` is whether some candidate is known to have every committed record.
 fn choose(
     state: &PartitionState,
     logs: &[(NodeId, LogReport)],
     has_trusted: bool,
 ) -> Option<(NodeId, LogReport)> {
     let rank = |&(node, log): &(NodeId, LogReport)| {
-        // An emptied log has no last epoch, and would otherwise lose to a replica that missed the deletion.
+        // Rank a replica last if it has only records that an ISR or ELR member has deleted. That member's emptied log
+        // has no last epoch, and would otherwise lose the comparison.
         let mut eligible = logs.iter().filter(|(other, _)| state.is_eligible(*other));
         let is_obsolete = !state.is_eligible(node) && eligible.any(|(_, other)| log.is_deleted_by(other));
         let in_isr = state.isr.contains(&node);

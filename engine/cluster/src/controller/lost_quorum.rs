@@ -1,23 +1,25 @@
-//! Metadata for a broker whose quorum is permanently lost, either to recover the cluster or to serve reads only.
+//! Builds the metadata for a broker whose quorum is permanently lost, either to recover the cluster or to run in
+//! read-only mode.
 //!
-//! The lost quorum may have committed changes that the survivor never saw, and its voters may return. Recovery
-//! therefore skips far ahead in every counter. The ordinary rules then fence the old history: its Raft messages have
-//! stale terms, its partition leaders have stale epochs, and each broker that still holds it is so far behind that it
-//! installs the survivor's snapshot.
+//! The lost quorum may have committed changes that the surviving broker never saw, and its voters may return.
+//! Recovery therefore skips far ahead in every counter, so that the ordinary rules fence the old quorum. Its Raft
+//! messages have stale terms and its partition leaders have stale epochs. A broker that still has the old metadata is
+//! so far behind that it installs the survivor's snapshot.
 
 use std::collections::BTreeSet;
 
 use base::{LeaderEpoch, NodeId, ProducerId};
 use metadata::{Ballot, Image, MetadataRecord, PartitionState, Position, ReplicaKey, VoterSet};
 
-/// Skipped Raft terms and leader epochs. Clients see both as 32-bit numbers.
+/// The number of Raft terms and leader epochs that a quorum recovery skips. It is small because clients see both as
+/// 32-bit numbers.
 const EPOCH_GAP: u64 = 100_000;
 
-/// Skipped log indexes and producer ids.
+/// The number of metadata log indexes and producer IDs that a quorum recovery skips.
 const ID_GAP: u64 = 1_000_000_000;
 
-/// Whether a quorum recovery lies between two metadata indexes. The survivor may have lagged, so half of the gap
-/// suffices.
+/// Returns whether a quorum recovery happened between two metadata indexes. A jump of half of `ID_GAP` counts,
+/// because the surviving broker may have lagged behind the lost quorum.
 #[must_use]
 pub fn is_quorum_recovery(from: u64, to: u64) -> bool {
     to.saturating_sub(from) > ID_GAP / 2
@@ -32,18 +34,20 @@ pub fn spans_quorum_recovery(from: LeaderEpoch, to: LeaderEpoch) -> bool {
 /// Why a data directory cannot recover its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoveryRefused {
-    /// A standalone broker, or a replacement that has no data.
+    /// The directory was never registered in a cluster. It belongs to a standalone broker, or to a replacement that
+    /// has no data.
     #[error(
         "this data directory was never registered in a cluster: run the command on a surviving broker's directory"
     )]
     NotRegistered,
-    /// A mistake in the list of lost brokers.
+    /// The list of lost brokers names this broker itself, or an unknown broker.
     #[error("--lost names broker {}, which is not one of the other brokers of this cluster", .0.0)]
     NotAnotherBroker(NodeId),
-    /// An observer does not store the bootstrap voters.
+    /// No lost brokers were named, and the directory lists no other voters. This can happen on an observer, which
+    /// does not store the bootstrap voters.
     #[error("this data directory lists no other voters: name the lost brokers with --lost")]
     NoOtherVoters,
-    /// The gap does not fit into 32 bits.
+    /// Skipping ahead would overflow a partition's 32-bit leader epoch.
     #[error(
         "a partition's leader epoch is too close to its limit: copy the records out with server.read_only=true"
     )]
@@ -53,7 +57,7 @@ pub enum RecoveryRefused {
 /// The outcome of a recovery, for the operator to confirm.
 #[derive(Clone, Debug)]
 pub struct QuorumRecovery {
-    /// The broker that becomes the only voter. Other brokers get votes as they register.
+    /// The broker that becomes the only voter. Other brokers are promoted to voters as they register.
     pub survivor: NodeId,
     /// The survivor's last metadata entry. Later changes are lost.
     pub last: Position,
@@ -69,7 +73,8 @@ pub struct QuorumRecovery {
     pub image: Image,
 }
 
-/// Plans a recovery from the metadata and the ballot stored on `own`. An empty `lost` means all other voters.
+/// Plans a quorum recovery from the metadata and the Raft ballot that are stored on the surviving broker `own`. If
+/// `lost` is empty, all other voters count as lost.
 ///
 /// # Errors
 /// See [`RecoveryRefused`].
@@ -81,7 +86,8 @@ pub fn plan_quorum_recovery(
 ) -> Result<QuorumRecovery, RecoveryRefused> {
     let rank =
         image.sessions().position(|(node, session)| (node, session.directory) == (own.node, own.directory));
-    // If two survivors are recovered by mistake, one history is far ahead and replaces the other.
+    // Each broker skips ahead by a different amount. If an operator recovers two survivors by mistake, one broker's
+    // metadata is then far ahead and replaces the other's.
     let gaps = rank.ok_or(RecoveryRefused::NotRegistered)? as u64 + 1;
     if let Some(node) = lost.iter().find(|node| **node == own.node || image.broker(**node).is_none()) {
         return Err(RecoveryRefused::NotAnotherBroker(*node));
@@ -123,7 +129,7 @@ pub fn plan_quorum_recovery(
     Ok(QuorumRecovery { survivor: own.node, last, lost, in_sync, out_of_sync, without_replica, image })
 }
 
-/// The best replica that a partition has left.
+/// Classifies a partition by the best replica that survived the loss of the quorum.
 #[derive(PartialEq, Eq, Debug)]
 enum Surviving {
     InSync,
@@ -131,7 +137,7 @@ enum Surviving {
     NoReplica,
 }
 
-/// Leaves the partition without a leader, and with its best surviving replicas as the candidates.
+/// Removes the partition's leader, and makes its best surviving replicas the candidates for the next election.
 fn recover_partition(
     state: &mut PartitionState,
     lost: &BTreeSet<NodeId>,
@@ -144,13 +150,15 @@ fn recover_partition(
         nodes.iter().copied().filter(|node| !lost.contains(node)).collect()
     };
     let (replicas, in_sync) = (surviving(&state.replicas), surviving(&Vec::from_iter(state.eligible())));
-    // An empty directory is no survivor while the disk that it stands in for may return.
+    // A replica whose directory was replaced by an empty one does not count as surviving, because its original disk
+    // may still return.
     let is_awaited = state.absent.iter().any(|replica| replicas.contains(&replica.last_run.node));
     if replicas.is_empty() || in_sync.is_empty() && is_awaited {
         return Ok(Surviving::NoReplica);
     }
     if replicas != state.replicas {
-        // The ISR may have shrunk after the survivor's last entry, so the next election counts as unclean.
+        // The lost quorum may have shrunk the ISR after the last metadata entry that this broker has, so record the
+        // next election as unclean.
         state.unclean_epoch = Some(LeaderEpoch(next_epoch));
     }
     state.absent.retain(|replica| !lost.contains(&replica.last_run.node));
@@ -161,7 +169,8 @@ fn recover_partition(
     Ok(best)
 }
 
-/// The cluster as a read-only broker presents it: that broker alone, leading every partition that it has a replica of.
+/// Returns the metadata that a broker in read-only mode serves. It lists only that broker, as the leader of every
+/// partition for which it has a replica.
 #[must_use]
 pub fn read_only_image(image: &Image, own: NodeId) -> Image {
     let mut records = image.to_records();
@@ -195,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_survivors_remain_candidates_and_eligible_ones_come_first() {
+    fn only_surviving_replicas_remain_candidates_and_isr_or_elr_members_are_preferred() {
         let nodes = |ids: &[i32]| -> Vec<NodeId> { ids.iter().copied().map(NodeId).collect() };
         for (elr, candidates, best) in
             [(&[2, 3][..], &[3][..], Surviving::InSync), (&[2], &[3, 4], Surviving::OutOfSync)]

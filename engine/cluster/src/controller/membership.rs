@@ -25,8 +25,8 @@ use super::has_replicas;
 use super::maintenance::is_in_maintenance;
 use super::successors::Successors;
 
-/// The maximum number of partition changes per batch. Each takes up to 72 bytes plus 36 per replica, and a metadata
-/// append holds 4 MiB.
+/// The maximum number of partition changes per batch. A batch must fit in one metadata append of 4 MiB, and each
+/// change takes up to 72 bytes plus 36 per replica.
 pub(super) const PARTITIONS_AT_ONCE: usize = 10_000;
 
 /// The registration of one incarnation of a broker, that is, one run of its process.
@@ -90,7 +90,8 @@ pub fn register_records(
     };
     let led = partitions(image).filter(|(_, old)| waits(old)).take(PARTITIONS_AT_ONCE);
     records.extend(led.map(|(key, old)| change_record(key, old, old.isr.clone(), Some(*node))));
-    // Every batch names the new incarnation. Otherwise the next one would take these leaderships for the previous one's.
+    // End every batch with the session of the new incarnation. Otherwise the next call would assume that the previous
+    // incarnation leads these partitions.
     let is_fenced = session.is_fenced || records.len() >= PARTITIONS_AT_ONCE;
     records.push(MetadataRecord::BrokerSession {
         node: *node,
@@ -99,8 +100,8 @@ pub fn register_records(
     records
 }
 
-/// The next batch of records that fence a restarted broker's previous incarnation. Its replicas for which `may_lack`
-/// returns true are also demoted from the ISR or ELR.
+/// Returns the next batch of records that fence a restarted broker's previous incarnation. The broker also moves from
+/// the ISR or ELR to the last known ELR of each partition for which `may_lack` reports possible data loss.
 fn fence_previous_incarnation(
     image: &Image,
     node: NodeId,
@@ -137,14 +138,16 @@ pub(super) fn state_after_restart(
         return next_state(old, old.isr.clone(), old.leader);
     }
     let Some(next) = successor(image, (topic, old), node, is_reachable, successors) else {
-        // Leaving the ISR would make the partition depend on brokers that may never return.
+        // No other ISR member can take over, so keep the restarted broker in the ISR. Removing it would make the
+        // partition depend on brokers that may never return.
         return next_state(old, old.isr.clone(), None);
     };
     let isr = old.isr.iter().copied().filter(|&other| other != node).collect();
     next_state(old, isr, old.leader.filter(|&leader| leader != node).or(Some(next)))
 }
 
-/// An ISR member other than `node` that could take over without a comparison of logs.
+/// Returns an ISR member other than `node` that can lead immediately, without an election that compares the replicas'
+/// logs.
 fn successor(
     image: &Image,
     (topic, old): (TopicId, &PartitionState),
@@ -200,8 +203,8 @@ pub fn completes_fencing(records: &[MetadataRecord]) -> bool {
     matches!(records.last(), None | Some(MetadataRecord::BrokerSession { .. }))
 }
 
-/// The records that hand partitions that `leader` cannot write to a reachable ISR member, and remove `leader` from
-/// their ISRs. Partitions without such a member are unchanged.
+/// Returns the records for the partitions that broker `leader` cannot write to. Each record makes a reachable ISR
+/// member the leader, and removes `leader` from the ISR. Partitions without such a member are unchanged.
 #[must_use]
 pub fn unwritable_leader_records(
     image: &Image,
@@ -221,7 +224,7 @@ pub fn unwritable_leader_records(
     changes.take(PARTITIONS_AT_ONCE).collect()
 }
 
-/// Takes one batch from `moved`, the partition changes that fencing `node` requires. If it is the last batch, appends
+/// Takes the next batch from `moved`, which yields the partition changes for fencing `node`. The last batch ends with
 /// the record that fences the broker.
 fn fencing_batch(
     moved: impl Iterator<Item = MetadataRecord>,
@@ -236,14 +239,16 @@ fn fencing_batch(
     records
 }
 
-/// The next batch of records that move leadership from `node`, which stays in the ISR, to ISR members that `may_lead`.
+/// Returns the next batch of records that move leadership from `node` to ISR members for which `may_lead` is true.
+/// `node` stays in the ISR.
 #[must_use]
 pub fn handover_records(
     image: &Image,
     node: NodeId,
     may_lead: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
-    // Stop scanning early, because the active controller calls this several times per second.
+    // Stop scanning once all partitions that `node` leads are found, because the active controller calls this several
+    // times per second.
     let led = partitions(image).filter(|(_, old)| old.leader == Some(node)).take(image.led_by(node));
     let mut successors = Successors::default();
     let moved = led.filter_map(|(key, old)| {
@@ -267,7 +272,8 @@ pub fn preferred_leader_records(image: &Image, is_stable: impl Fn(NodeId) -> boo
     preferred_leader_changes(image, is_stable).take(PARTITIONS_AT_ONCE).collect()
 }
 
-/// The changes that return leadership to the `selected` brokers, where they are preferred and able to lead.
+/// Returns the changes that make each `selected` broker the leader of the partitions where it is the preferred leader
+/// and is able to lead.
 pub(super) fn preferred_leader_changes(
     image: &Image,
     selected: impl Fn(NodeId) -> bool,
@@ -297,8 +303,8 @@ pub(super) fn change_record(
     MetadataRecord::PartitionChanged { key, state: next_state(old, isr, leader) }
 }
 
-/// The partition state with the given ISR and leader, and with updated epochs. Replicas that leave the ISR enter the
-/// ELR, subject to [`prune_elr`](super::prune_elr).
+/// Returns the partition state with the given ISR and leader, and with updated epochs. Replicas that leave the ISR
+/// enter the ELR, from which [`prune_elr`](super::prune_elr) may remove them again.
 pub(super) fn next_state(old: &PartitionState, isr: Vec<NodeId>, leader: Option<NodeId>) -> PartitionState {
     if let Some(elected) = leader.filter(|_| leader != old.leader) {
         assert!(

@@ -6,8 +6,8 @@ use metadata::{MetadataRecord, PartitionState, locate};
 use super::placement::CorePlacement;
 use super::{ControllerContext, ControllerError, ControllerErrorKind, PARTITIONS_PER_CORE_MAX};
 
-/// The record that assigns a partition to `core` on this broker, or `None` if that core already owns it.
-/// `bump_leader_epoch` fences requests that the old core has sent in its role as the leader.
+/// Returns the record that assigns a partition to `core` on this broker, or `None` if the partition is already on
+/// that core. `bump_leader_epoch` fences requests that the old core has sent in its role as the leader.
 ///
 /// # Errors
 /// The partition or core does not exist, the core is full, or the partition has replicas on other brokers.
@@ -50,7 +50,8 @@ pub fn move_to_core(
     Ok(Some(MetadataRecord::PartitionChanged { key, state }))
 }
 
-/// The partition core number that selects `core`, or `None` if that core serves another log directory.
+/// Returns the core number to store in the partition's metadata so that its replica runs on `core`. Returns `None` if
+/// `core` serves a different log directory than the replica's.
 fn number_in_directory(cx: ControllerContext<'_>, old: &PartitionState, core: CoreId) -> Option<CoreId> {
     let directories = cx.image.directories(cx.node());
     if directories.is_empty() {

@@ -1,8 +1,8 @@
-//! Takes a partition offline if recovery has quarantined its only complete copy.
+//! Takes a partition offline if recovery has quarantined its only complete replica.
 //!
-//! As the leader, that replica would serve a short log. As the follower of an out-of-sync replica, it would delete
-//! segments whose records exist nowhere else. With no candidate left, neither happens until an unclean election accepts
-//! the loss.
+//! As the leader, the quarantined replica would serve an incomplete log. As the follower of an out-of-sync replica,
+//! it would delete segments whose records exist nowhere else. The partition is therefore left without any candidate
+//! for leader, until an unclean election accepts the loss.
 
 use base::{NodeId, PartitionKey};
 use metadata::{Image, MetadataRecord};
@@ -10,8 +10,9 @@ use metadata::{Image, MetadataRecord};
 use super::eligible::{demote, exclude};
 use super::membership::{BrokerRegistration, PARTITIONS_AT_ONCE, next_state};
 
-/// Removes from a registration's `records` the elections of the broker's replicas that lack files. A sole replica stays
-/// in the ISR, so it leads again without the operator's consent once it can report a complete log.
+/// Removes the changes from a registration's `records` that would make the broker the leader of a partition whose
+/// files are missing. A partition's only replica stays in the ISR, so it leads again without operator action once it
+/// can report a complete log.
 pub fn withhold_leadership(
     records: &mut Vec<MetadataRecord>,
     registration: &BrokerRegistration,
@@ -22,7 +23,8 @@ pub fn withhold_leadership(
         !matches!(record, MetadataRecord::PartitionChanged { key, state }
             if state.leader == Some(node) && is_incomplete(*key))
     });
-    // A whole batch was withheld. Ordinary elections give the remaining partitions their leader.
+    // Every leader change of a full batch was removed, so complete the registration now. Ordinary elections choose
+    // the leaders of the remaining partitions.
     if count > PARTITIONS_AT_ONCE
         && let [MetadataRecord::BrokerSession { session, .. }] = &mut records[..]
     {
@@ -30,7 +32,8 @@ pub fn withhold_leadership(
     }
 }
 
-/// Makes partitions leaderless again after a forced election chose the replica on `node`, which lacks files.
+/// Returns the records that make partitions leaderless again, after a forced election chose `node` although its files
+/// for them are missing.
 #[must_use]
 pub fn decline_leadership(image: &Image, node: NodeId, incomplete: &[PartitionKey]) -> Vec<MetadataRecord> {
     let declined = incomplete.iter().filter_map(|&key| {
@@ -42,7 +45,8 @@ pub fn decline_leadership(image: &Image, node: NodeId, incomplete: &[PartitionKe
     declined.take(PARTITIONS_AT_ONCE).collect()
 }
 
-/// The next changes that `node` must make before it registers; none once all are made.
+/// Returns the next batch of records that take partitions offline whose only candidate for leader is the quarantined
+/// replica on `node`. The broker must commit all batches before it registers.
 #[must_use]
 pub fn quarantine_records(image: &Image, node: NodeId, quarantined: &[PartitionKey]) -> Vec<MetadataRecord> {
     let offline = quarantined.iter().filter_map(|&key| {

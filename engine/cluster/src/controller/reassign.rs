@@ -102,7 +102,8 @@ pub fn complete_reassignments(cx: ControllerContext<'_>) -> Vec<MetadataRecord> 
 }
 
 /// Starts a reassignment that raises one partition of an internal topic to `wanted` replicas, capped at the number of
-/// available brokers. Returns `None` if no partition needs it, or while another one of the topic is being reassigned.
+/// available brokers. Returns `None` if no partition needs more replicas, or while another partition of the topic is
+/// being reassigned.
 #[must_use]
 pub fn raise_replication(cx: ControllerContext<'_>, topic: &str, wanted: i16) -> Option<MetadataRecord> {
     let topic = cx.image.topic(topic)?;
@@ -173,7 +174,8 @@ fn check(
         if !old.replicas.contains(node) && is_cordoned(image, *node) {
             return refuse(cordoned_message(*node));
         }
-        // This quadratic scan is bounded by the cluster size, because all earlier items are distinct, known brokers.
+        // This quadratic search for duplicates is bounded by the cluster size, because all earlier entries are
+        // distinct, known brokers.
         if wanted[..at].contains(node) {
             return refuse(format!("duplicate broker {} in the replica list", node.0));
         }
@@ -260,12 +262,14 @@ fn with_replicas(
         let message = "the change would leave no replica in the ISR; wait for a remaining one to catch up";
         return Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message));
     }
-    // A leaderless partition needs an election that compares logs.
+    // Choose no leader here for a leaderless partition, because it needs an election that compares the replicas'
+    // logs.
     let may_lead = |node: &NodeId| old.leader.is_some() && image.is_replica_online(*node, old);
     let leader = old.leader.filter(|leader| isr.contains(leader) || planted(Bug::LeadRemoved));
     let leader = leader
         .or_else(|| isr.iter().copied().filter(may_lead).min_by_key(|node| is_in_maintenance(image, *node)));
-    // An added broker may have been in the ISR before. A new leader epoch invalidates ISR changes from that time.
+    // Bump the leader epoch if a replica is added, even if the leader stays. The added broker may have been in the
+    // ISR before, and ISR change requests from that time must be rejected.
     let is_new = leader != old.leader || !replicas.iter().all(|node| old.replicas.contains(node));
     let leader_epoch = LeaderEpoch(old.leader_epoch.0 + i32::from(is_new));
     Ok(PartitionState { replicas, isr, leader, leader_epoch, reassignment, ..old.clone() })

@@ -11,7 +11,7 @@ use super::membership::next_state;
 pub struct ReplicaRebuild {
     /// The partition.
     pub key: PartitionKey,
-    /// The leader epoch in which the source was verified.
+    /// The leader epoch in which the source replica's log was verified as intact.
     pub epoch: LeaderEpoch,
     /// The broker that will discard its log.
     pub corrupt: NodeId,
@@ -20,20 +20,21 @@ pub struct ReplicaRebuild {
 }
 
 impl ReplicaRebuild {
-    /// The leader epoch after the change. It rises even if the leader stays, so that the leader forgets the corrupt
-    /// replica's log end, and ISR changes in flight are rejected.
+    /// Returns the leader epoch after the rebuild starts. The epoch is bumped even if the leader stays the same, so
+    /// that the leader forgets the corrupt replica's log end offset and in-flight ISR changes are rejected.
     #[must_use]
     pub fn next_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch.0 + 1)
     }
 
-    /// The change after which the source leads and the corrupt replica cannot be elected. `None` if the rebuild must
-    /// wait.
+    /// Returns the record that makes the source replica the leader and prevents the corrupt replica from being
+    /// elected. Returns `None` if the rebuild must wait.
     #[must_use]
     pub fn record(&self, image: &Image, min_insync_replicas: usize) -> Option<MetadataRecord> {
         let old = image.partition(self.key).filter(|old| old.leader_epoch == self.epoch)?;
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&node| node != self.corrupt).collect();
-        // A corrupt follower blocks no consumer, so it waits for absent replicas rather than stop the producers.
+        // A corrupt follower blocks no consumer, so it stays in the ISR until enough other replicas are in sync.
+        // Leaving earlier would stop the producers.
         let required = min_insync_replicas.min(old.replication_factor() - 1).min(old.isr.len());
         let follower_may_leave = old.leader == Some(self.source) && isr.len() >= required;
         let may_leave = old.leader == Some(self.corrupt) || follower_may_leave;

@@ -20,8 +20,9 @@ use super::{
     PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, is_cordoned,
 };
 
-/// A broker is passed over once it has more than this many follower replicas above the least loaded candidate. Smaller
-/// differences occur within one rotation, and reacting to them would pair the same brokers repeatedly.
+/// A broker gets no new follower replica if it already has more than this many above the least loaded candidate.
+/// Smaller differences are normal while a leader cycles through the other brokers, and correcting them would pair the
+/// same brokers repeatedly.
 const FOLLOWER_SKEW_MAX: usize = 2;
 
 /// The load and placement constraints of a broker.
@@ -46,7 +47,8 @@ impl BrokerLoad {
 #[derive(Default)]
 pub(super) struct TopicSpread {
     by_position: BTreeMap<(usize, NodeId), usize>,
-    /// The same counts for each preferred leader.
+    /// How often each broker appears at each position in the topic's replica lists, counted separately for each
+    /// preferred leader.
     by_leader: BTreeMap<(NodeId, usize, NodeId), usize>,
 }
 
@@ -175,7 +177,7 @@ impl ReplicaPlacer {
         Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message))
     }
 
-    /// Places a new partition with `replicas` replicas, and adds it to the spread of its `topic`.
+    /// Places a new partition with `replicas` replicas, and adds them to the per-broker counts in `topic`.
     pub(super) fn place(&mut self, topic: &mut TopicSpread, replicas: usize) -> PartitionState {
         let open = self.brokers.iter().filter(|(_, load)| !load.is_cordoned && !load.is_fenced);
         let leader = open.min_by_key(|(node, load)| (topic.count(0, **node), load.preferred_leaders));
@@ -197,7 +199,8 @@ impl ReplicaPlacer {
             open.map(|(node, load)| (*node, (load.is_fenced, in_rack(load)))).collect();
         let best = candidates.iter().map(|(_, rank)| *rank).min()?;
         candidates.retain(|(_, rank)| *rank == best);
-        // The rotation continues across topics, which spreads the followers of small topics too.
+        // Rotate the candidates by the leader's partition count across all topics, so that the followers of small
+        // topics are spread too.
         let rotation = self.brokers[&leader].preferred_leaders % candidates.len();
         candidates.rotate_left(rotation);
         let nodes = candidates.into_iter().map(|(node, _)| node);

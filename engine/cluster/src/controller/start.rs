@@ -21,7 +21,8 @@ pub struct BrokerStart {
     /// Whether the previous shutdown was unclean. Relaxed topics may have lost unflushed records, so their leader
     /// epochs are bumped to let consumers detect the truncation (KIP-320).
     pub unclean: bool,
-    /// The topics that may have had unflushed records in the previous run, even if they are durable now.
+    /// The topics that may have had unflushed records in the previous run, even if their settings now make them
+    /// durable.
     pub unflushed: BTreeSet<TopicId>,
 }
 
@@ -79,7 +80,8 @@ fn partitions(cx: ControllerContext<'_>) -> impl Iterator<Item = (PartitionKey, 
     cx.image.topics().flat_map(|t| t.keyed())
 }
 
-/// A topic whose settings no longer parse counts as relaxed, because an unnecessary epoch bump is harmless.
+/// Returns whether a topic acknowledges records before they are flushed. A topic whose settings no longer parse
+/// counts as relaxed too, because the only effect is a harmless bump of its leader epochs.
 fn is_relaxed(cx: ControllerContext<'_>, topic: &Topic) -> bool {
     topic::parse(&topic.configs, cx.settings).map_or(true, |settings| settings.is_relaxed())
 }

@@ -1,4 +1,4 @@
-//! Spreads the leaderships that one broker gives up over the other replicas.
+//! Spreads the partitions that one broker stops leading evenly over their other replicas.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,9 @@ pub(super) struct Successors {
 }
 
 impl Successors {
-    /// Chooses the next leader among the replicas that `may_lead`: the preferred leader, or else the broker that has
-    /// taken over the fewest partitions of the topic, then of all topics. A broker in maintenance mode comes last.
+    /// Chooses the next leader among the replicas for which `may_lead` is true. The preferred leader comes first.
+    /// Otherwise the broker that has taken over the fewest partitions of this topic wins, and its count across all
+    /// topics breaks ties. A broker in maintenance mode comes last.
     pub(super) fn choose(
         &mut self,
         image: &Image,

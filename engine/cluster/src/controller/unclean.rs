@@ -51,11 +51,12 @@ pub struct UncleanElectionResult {
 /// A leaderless partition and the replicas that an unclean election could choose from.
 pub type UncleanCandidates = (PartitionKey, Vec<NodeId>);
 
-/// The partitions that are due for an automatic unclean election, among the topics that `allow` one. The caller
-/// collects the candidates' log ends and then calls [`unclean_records`].
+/// Returns the partitions that are due for an automatic unclean election, among the topics for which `allow` is true.
+/// The caller collects the candidates' log end offsets and then calls [`unclean_records`].
 ///
-/// Every ISR member must count as lost. So must every other unavailable replica, because it might otherwise return with
-/// more records than the available ones. A replica in an offline log directory counts as lost.
+/// A partition is due once `is_lost` is true for every ISR member. It must also be true for every other unavailable
+/// replica, which might otherwise return with more records than the available replicas have. A replica in an offline
+/// log directory counts as lost.
 #[must_use]
 pub fn automatic_unclean_candidates(
     image: &Image,
@@ -77,7 +78,7 @@ pub fn automatic_unclean_candidates(
         .collect()
 }
 
-/// The leaderless partitions among those that an administrator names, each with its reachable replicas.
+/// Returns the requested partitions that have no leader, each with its reachable replicas.
 #[must_use]
 pub fn requested_unclean_candidates(
     image: &Image,

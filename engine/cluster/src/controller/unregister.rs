@@ -44,7 +44,8 @@ pub fn unregister(
         let message = format!("cannot unregister broker {id}: it is the only metadata voter");
         return refuse(ControllerErrorKind::InvalidRequest, message);
     }
-    // A future broker with this ID must receive replicas and leaderships.
+    // Remove the broker's cordon and maintenance mode, so that a future broker with this ID receives replicas and can
+    // lead.
     let resource = ConfigResource::Broker(node);
     let is_set = |name: &&str| image.configs(resource).is_some_and(|set| set.contains_key(*name));
     let remove = |name: &str| MetadataRecord::ConfigRemoved { resource, name: name.to_owned() };

@@ -16,8 +16,8 @@ pub fn metadata_version(image: &Image) -> u16 {
     image.feature(METADATA_VERSION).unwrap_or(1)
 }
 
-/// Whether every broker supports share groups, streams groups and client telemetry. A single broker always does,
-/// although it raises its metadata version only when a record requires that.
+/// Returns whether every broker supports share groups, streams groups and client telemetry. This is always true for a
+/// single broker, whose metadata version stays low until a record requires a higher one.
 #[must_use]
 pub fn has_share_groups(image: &Image) -> bool {
     metadata_version(image) >= SHARE_GROUPS_LEVEL.into() || image.brokers().len() <= 1

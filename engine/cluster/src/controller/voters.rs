@@ -1,4 +1,5 @@
-//! Chooses the metadata voters. A cluster of three or more brokers gets three, so that it survives the loss of any one.
+//! Chooses the metadata voters. A cluster of three or more brokers gets three voters, so that the quorum survives the
+//! loss of any broker.
 //!
 //! - An unregistered voter is replaced immediately, or removed if too few brokers remain.
 //! - A voter whose data directory has changed is replaced once a broker is ready, preferably the same broker.
@@ -9,7 +10,8 @@
 use base::{Bug, NodeId, planted};
 use metadata::{Image, ReplicaKey};
 
-/// The target number of voters, given enough brokers. A cluster that was bootstrapped with more keeps that number.
+/// The target number of voters, if there are enough brokers. A cluster that was bootstrapped with more voters keeps
+/// that larger number.
 const VOTERS_WANTED: usize = 3;
 
 /// Whether a broker can be promoted to a voter.
@@ -40,7 +42,7 @@ pub fn next_voters(
         let is_same = key(voter.node).is_none_or(|current| current == *voter);
         match is_lost(voter.node) {
             _ if voter.node == leader => next.push(*voter),
-            // A bootstrap voter may not have registered yet.
+            // Keep a bootstrap voter even without a registration, because it may simply not have registered yet.
             false if is_same => next.push(*voter),
             true if !is_registered(voter.node) => has_left = true,
             _ => replaceable.push(*voter),

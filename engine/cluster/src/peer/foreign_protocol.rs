@@ -1,4 +1,5 @@
-//! Identifies other protocols on the inter-broker port, so that the log can point to the correct port.
+//! Identifies clients of other protocols that connect to the inter-broker port, so that the log message can name the
+//! correct port.
 
 /// The protocol of a peer that did not send an inter-broker handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -1,4 +1,5 @@
-//! The state machines for the two sides of the inter-broker handshake. Call their methods in declaration order.
+//! The state machines for the two sides of the inter-broker handshake. Call each state machine's methods in the order
+//! in which they are declared.
 
 use base::{CoreId, NodeId};
 use uuid::Uuid;
@@ -67,8 +68,8 @@ pub struct OutboundHandshake {
 }
 
 impl OutboundHandshake {
-    /// Starts a handshake from `core`. `connection` counts the connections of this broker incarnation. `nonce` must be
-    /// random and must not be reused.
+    /// Starts a handshake from `core`. `connection` is a number that increases with each connection that this broker
+    /// process opens. `nonce` must be random and must not be reused.
     #[must_use]
     pub fn new(
         identity: &LocalBroker,
@@ -94,7 +95,8 @@ impl OutboundHandshake {
         OutboundHandshake { secret, initiator, nonce, proof: [0; PROOF_BYTES] }
     }
 
-    /// States that the target broker is registered in this broker's cluster, at the address being dialled.
+    /// Makes the Hello frame state that the target broker is registered in this broker's cluster, at the address
+    /// being dialled.
     pub fn expect_member(&mut self) {
         self.initiator.target_is_member = true;
     }
@@ -195,7 +197,7 @@ impl InboundHandshake {
         let Some(protocol) = ProtocolVersions::SUPPORTED.negotiate(initiator.protocols) else {
             return refuse(HandshakeRefusal::UnsupportedVersion(ProtocolVersions::SUPPORTED));
         };
-        // Authenticate before the remaining checks, whose refusals reveal details about this broker.
+        // Authenticate the peer first, because a refusal by any later check reveals details about this broker.
         if !secret.verify(proof, HandshakeRole::Connecting, self.nonce.as_bytes(), hello) {
             return refuse(HandshakeRefusal::SecretMismatch);
         }
@@ -205,8 +207,8 @@ impl InboundHandshake {
         {
             return refuse(HandshakeRefusal::ClusterMismatch(ours));
         }
-        // Report a duplicate node id before a wrong target, because it is the likelier cause. The exception is a
-        // broker that connected to itself.
+        // Check for a duplicate node id before checking the target, because a duplicate id is the likelier mistake. A
+        // broker that connected to itself is reported as having reached the wrong node.
         let is_same = initiator.node == identity.node;
         if is_same && initiator.incarnation != identity.incarnation {
             return refuse(HandshakeRefusal::SameNodeId(identity.node));
@@ -242,7 +244,7 @@ mod tests {
         }
     }
 
-    /// Runs a handshake between two brokers and collects both results.
+    /// A test setup that runs a handshake between two brokers and collects the result on each side.
     struct Scenario {
         connecting: LocalBroker,
         accepting: LocalBroker,

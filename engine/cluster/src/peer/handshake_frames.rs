@@ -22,8 +22,8 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 use super::MalformedFrame;
 use super::secret::PROOF_BYTES;
 
-/// Maximum size of a frame from an unauthenticated peer, in bytes. Current frames need at most 129, and the rest is
-/// reserved for future versions.
+/// Maximum size of a frame from an unauthenticated peer, in bytes. Current frames need at most 129 bytes, and the
+/// rest is reserved for future versions.
 pub const HANDSHAKE_BYTES_MAX: usize = 512;
 
 pub(super) const CHALLENGE: u8 = 1;
@@ -114,7 +114,8 @@ impl ConnectingBroker {
         if self.epoch != other.epoch {
             return self.epoch > other.epoch;
         }
-        // Incarnations of an unregistered broker have no order. The one that is connecting now is alive, so it wins.
+        // Without a registration, there is no way to order two incarnations of a broker. Prefer the incarnation that
+        // is connecting now, because it is certainly alive.
         self.incarnation != other.incarnation || self.connection > other.connection
     }
 }
@@ -175,12 +176,12 @@ pub(super) fn fields(frame: &[u8], kind: u8) -> Option<&[u8]> {
     }
 }
 
-/// Splits a frame's fields into the proof and the bytes that it covers.
+/// Splits a frame's fields into the HMAC that proves the shared secret, and the bytes that the HMAC covers.
 pub(super) fn split_proof(fields: &[u8]) -> Result<(&[u8; PROOF_BYTES], &[u8]), MalformedFrame> {
     fields.split_first_chunk().ok_or(MalformedFrame)
 }
 
-/// Encodes a frame whose first field is a proof.
+/// Encodes a handshake frame whose first field is the HMAC that proves the shared secret.
 pub(super) fn with_proof(kind: u8, proof: &[u8; PROOF_BYTES], rest: &[u8]) -> Vec<u8> {
     [&[kind, VERSION], proof.as_slice(), rest].concat()
 }

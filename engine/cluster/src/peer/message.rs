@@ -15,7 +15,7 @@ pub struct OutboundMessage(Payload);
 #[derive(Clone)]
 enum Payload {
     Owned(Bytes),
-    /// A byte range of the concatenated pieces.
+    /// A byte range within a list of shared buffers, which are treated as one concatenated message.
     Shared(Rc<dyn Pieces>, Range<usize>),
 }
 
@@ -26,7 +26,8 @@ impl<B: Into<Bytes>> From<B> for OutboundMessage {
 }
 
 impl OutboundMessage {
-    /// Creates a message from `pieces` without copying. They are released when the message's last part is dropped.
+    /// Creates a message that refers to the buffers in `pieces` without copying them. The buffers are released when
+    /// the message's last part is dropped.
     #[must_use]
     pub fn from_pieces(pieces: Rc<dyn Pieces>) -> OutboundMessage {
         let bytes = pieces.pieces().iter().map(|piece| piece.len()).sum();

@@ -1,4 +1,5 @@
-//! The reasons for refusing an inter-broker connection. Both brokers log the same text, so it must suit either side.
+//! The reasons for refusing an inter-broker connection. Both brokers log the same message for a refusal, so its
+//! wording must make sense on either side.
 //!
 //! | Code (u8) | Reason | Fields |
 //! |---|---|---|
@@ -39,7 +40,8 @@ pub enum HandshakeRefusal {
     NoSuchCore(u16),
     /// A live broker with a different data directory already uses this node id.
     NodeIdInUse(NodeId),
-    /// Another process with this id and the same directory id is connected, so one of the two runs on a copy.
+    /// Another process with this node id and the same directory id is connected, so one of the two processes runs on
+    /// a copy of the other's data directory.
     Duplicate(NodeId),
     /// The accepting broker has an empty data directory and has not yet created or joined a cluster.
     Starting,

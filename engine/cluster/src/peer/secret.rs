@@ -8,10 +8,11 @@ use std::fmt;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-/// The size of a proof in bytes.
+/// The size in bytes of the HMAC with which a broker proves that it knows the shared secret.
 pub(super) const PROOF_BYTES: usize = 32;
 
-/// The side that produces a proof. Each side has its own label in the HMAC, which prevents reflection attacks.
+/// The side of the handshake that computes an HMAC. Each side includes its own label in the HMAC, which prevents
+/// reflection attacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum HandshakeRole {
     Connecting,

@@ -14,26 +14,28 @@ use super::MalformedFrame;
 use super::frame::PartHeader;
 use super::message::OutboundMessage;
 
-/// The limit on unacknowledged bytes per connection, and separately on bytes queued for sending. A larger message is
-/// accepted only when the send queue is empty.
+/// The maximum number of unacknowledged bytes per connection. The same limit applies separately to the bytes that are
+/// queued for sending. A larger message is accepted only when the send queue is empty.
 pub const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 
 /// Maximum message size in bytes. It lets a quorum voter send a full metadata snapshot in one message.
 pub const MESSAGE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX + 1024 * 1024;
 
-/// Maximum part size in bytes. A connection appears idle while a part is in transit, which takes one second at 2
-/// Mbit/s.
+/// The maximum size of one part of a message, in bytes. Parts must be small because the connection appears idle while
+/// one is in transit. At 2 Mbit/s, a part of this size takes one second.
 pub const PART_BYTES_MAX: usize = 256 * 1024;
 
-/// The limit on the number of queued messages, and separately on unacknowledged parts, regardless of their size.
+/// The maximum number of queued messages, regardless of their size. The same limit applies separately to
+/// unacknowledged parts.
 const COUNT_MAX: usize = 4096;
 
-/// Consumed parts are acknowledged once they reach the byte or count limit divided by this number.
-/// Acknowledgements only reopen the window, and one per message would double the sends per replicated record.
+/// The receiver sends an acknowledgement once the consumed parts reach the window's byte or count limit divided by
+/// this number. Acknowledgements only free window space, and acknowledging every message would double the sends per
+/// replicated record.
 const ACK_THRESHOLD_DIVISOR: usize = 16;
 
-/// Consumed parts are also acknowledged after this interval. A busy sender does not probe, and it treats a silent
-/// connection as dead.
+/// The receiver also acknowledges consumed parts after this interval. A busy sender sends no probes, so without
+/// acknowledgements it would consider the connection dead.
 const ACK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The reason why a message could not be queued for another broker.
@@ -64,7 +66,7 @@ pub struct SendWindow {
     in_flight_bytes: usize,
     /// The number of the last part sent.
     last_sent: u64,
-    /// A connection closed, and `push` has not reported that yet.
+    /// Whether a connection has closed and `push` has not yet reported that to its caller.
     unreported_disconnect: bool,
 }
 
@@ -158,10 +160,12 @@ pub struct ReceiveWindow {
     last_received: u64,
     /// The number of the last part consumed, which may be acknowledged.
     consumed: u64,
-    /// For each complete but unconsumed message: its last part number, and its bytes that count against the window.
+    /// For each message that is complete but not yet consumed: the number of its last part, and how many of its bytes
+    /// count against the window.
     pending: VecDeque<(u64, usize)>,
     pending_bytes: usize,
-    /// The message being reassembled. The next two fields count its parts and bytes after `consumed`.
+    /// The message being reassembled. `partial_parts` and `partial_bytes` count only its parts that are not yet
+    /// marked as consumed.
     partial: Vec<u8>,
     partial_parts: usize,
     partial_bytes: usize,
@@ -321,7 +325,7 @@ mod tests {
                 received.extend(receiver.receive(header, part.pieces().concat().into()).unwrap());
             }
             assert!(in_flight <= WINDOW);
-            // Consume one message per round, so that several are pending.
+            // Consume only one message per round, so that several received messages are pending at once.
             if let Some(message) = received.pop_front() {
                 assert!(message == bytes(sizes[consumed]), "message {consumed}");
                 receiver.consume();

@@ -14,8 +14,8 @@ use super::store::RaftStore;
 /// The message context with which the `raft` crate marks a vote request as part of a leadership transfer.
 const TRANSFER: &[u8] = raft::CAMPAIGN_TRANSFER;
 
-/// Converts an entry for the `raft` crate. The crate ignores the data but needs the entry type, because a voter with an
-/// unapplied voter set change must not start an election.
+/// Converts a log entry for the `raft` crate. The crate ignores the entry's data but needs its type, because a voter
+/// with an unapplied voter set change must not start an election.
 pub(super) fn to_raft_entry(entry: &EncodedEntry) -> eraftpb::Entry {
     let Position { index, term } = entry.position;
     let entry_type =

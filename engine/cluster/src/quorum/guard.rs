@@ -90,11 +90,13 @@ pub(super) fn check(raft: &Raft<RaftStore>, message: &RaftMessage) -> Result<(),
         {
             Err(RaftMessageError::FollowerAhead { from, through, end })
         }
-        // A heartbeat's commit index never exceeds what this voter has acknowledged, so the voter has lost entries.
+        // A heartbeat's commit index never exceeds the index that this voter has acknowledged. If it is beyond the
+        // log end, this voter has lost entries.
         RaftMessageBody::Heartbeat { committed } if term >= raft.term && committed > end => {
             Err(RaftMessageError::EntriesLost { committed, end })
         }
-        // The crate acknowledges anything below its commit index without comparing it.
+        // The `raft` crate acknowledges entries below its commit index without comparing them, so check here that
+        // they match the local log.
         RaftMessageBody::Append { before, ref entries, .. } if term >= raft.term => {
             let log = &raft.raft_log;
             let committed = log.first_index() - 1..=log.committed;

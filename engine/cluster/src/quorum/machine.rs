@@ -34,7 +34,7 @@ const APPEND_BYTES_MAX: u64 = 1024 * 1024;
 /// The maximum number of append messages in flight to one follower.
 const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
-/// After this many heartbeat responses, a snapshot sent to the follower has either arrived or been lost. This is two
+/// A snapshot counts as lost if the follower has not acknowledged it after this many heartbeat responses. That is two
 /// seconds of heartbeats, more than could have been in flight ahead of the snapshot.
 const SNAPSHOT_TIMEOUT_HEARTBEATS: u32 = 20;
 
@@ -55,8 +55,8 @@ pub struct RaftInitialState {
     pub applied: Image,
 }
 
-/// The I/O that the Raft state machine needs. Perform it in field order, then call [`RaftMachine::finish_work`] before
-/// using the state machine again.
+/// The I/O that the Raft state machine needs. The caller must handle the fields in the order in which they are
+/// declared, and then call [`RaftMachine::finish_work`] before using the state machine again.
 #[derive(Default, Debug)]
 pub struct RaftWork {
     /// Messages that can be sent immediately.
@@ -276,7 +276,8 @@ impl RaftMachine {
             return;
         };
         let ticks = now.since(since).as_nanos() / TICK.as_nanos();
-        // After a stall, heartbeats may be waiting unread. Replaying every missed tick would start a needless election.
+        // Do not replay every missed tick after a stall. The leader's heartbeats may be waiting unread, and the
+        // election timer would fire needlessly.
         let late = ticks > HEARTBEAT_TICKS as u128;
         self.last_tick = Some(if late { now } else { since.after(TICK * ticks as u32) });
         for _ in 0..ticks.min(HEARTBEAT_TICKS as u128) {
@@ -309,12 +310,14 @@ impl RaftMachine {
         }
         checked?;
         if self.is_sole_voter() {
-            // The sender may not know yet that it was removed from the voter set. It can neither lead nor vote.
+            // A sole voter ignores all messages. The sender may not know yet that it was removed from the voter set,
+            // but it can neither lead nor vote.
             return Ok(());
         }
         match &mut message.body {
             RaftMessageBody::HeartbeatResponse => self.check_snapshot_timeout(from),
-            // After a rollback this index may hold an entry that the leader has replaced since.
+            // Ignore the heartbeat's commit index unless the local entry there is from the leader's term. After a
+            // rollback, that entry may be one that the leader has since replaced.
             RaftMessageBody::Heartbeat { committed }
                 if !self.raw.raft.raft_log.match_term(*committed, term) =>
             {
@@ -331,8 +334,8 @@ impl RaftMachine {
         self.raw.step(message).map_err(|_| RaftMessageError::UnknownVoter { from })
     }
 
-    /// Resends entries to a follower that has lost some it had acknowledged. The `raft` crate would ignore the
-    /// follower's rejections as stale.
+    /// Resends entries to a follower that has lost entries after acknowledging them. The `raft` crate would ignore
+    /// the follower's rejections as stale.
     fn rewind_follower(&mut self, follower: VoterId, end: u64) {
         let raft = &mut self.raw.raft;
         if let Some(progress) = raft.mut_prs().get_mut(follower.0).filter(|progress| progress.matched > end) {
@@ -405,7 +408,8 @@ impl RaftMachine {
         assert!(self.ready.is_none(), "the previous Raft work was not finished");
         let mut work =
             RaftWork { messages: std::mem::take(&mut self.queued_messages), ..RaftWork::default() };
-        // A former sole voter has not persisted its term yet, so a ballot can be due even if Raft has nothing ready.
+        // A voter that used to be the only voter has not persisted its term yet. It may therefore need to write its
+        // ballot even if Raft has nothing ready.
         work.ballot = self.new_ballot();
         if let Some(new) = work.ballot {
             let old = self.durable_ballot;
@@ -418,7 +422,8 @@ impl RaftMachine {
         }
         let mut ready = self.raw.ready();
         let immediate = ready.take_messages().into_iter().map(from_raft_message);
-        // A leader may send entries before they are durable locally, but not before its own vote is.
+        // A leader may send entries before they are durable locally, but not before its own term and vote are
+        // durable.
         if work.ballot.is_some() {
             work.messages_after_write.extend(immediate)
         } else {
@@ -445,13 +450,14 @@ impl RaftMachine {
         self.durable_ballot
     }
 
-    /// The current term and vote, if they need to be persisted. A sole voter skips this write, because it sends no
-    /// messages and its entries record the term.
+    /// Returns the current term and vote if they need to be persisted. A sole voter never needs that write, because
+    /// it sends no messages and its entries record the term.
     fn new_ballot(&self) -> Option<Ballot> {
         let raft = &self.raw.raft;
         let vote = Some(VoterId(raft.vote)).filter(|vote| vote.0 != 0);
         let is_new = (raft.term, vote) != (self.durable_ballot.term, self.durable_ballot.vote);
-        // Until a committed entry is written, the on-disk log may hold a different entry at the same index.
+        // Store no commit index beyond the persisted entries. Until a committed entry is written, the on-disk log may
+        // hold a different entry at the same index.
         let committed = raft.raft_log.committed.min(raft.raft_log.persisted);
         (is_new && !self.is_sole_voter()).then_some(Ballot { term: raft.term, vote, committed })
     }

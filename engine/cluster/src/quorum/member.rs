@@ -27,7 +27,7 @@ impl<D: Disk> QuorumMember<D> {
             [] => QuorumMember::Observer(Observer::open(disk).await?),
             voters => QuorumMember::Voter(Voter::open(disk, own, voters).await?),
         };
-        // A failed role change is retried while the broker runs.
+        // Ignore a failed role change here, because it is retried while the broker runs.
         Ok(member.update_role(own).await.0)
     }
 
@@ -53,8 +53,8 @@ impl<D: Disk> QuorumMember<D> {
         }
     }
 
-    /// Converts the member into an observer that serves `image`, for a broker without peers. Nothing is written to
-    /// disk.
+    /// Converts the member into an observer that serves `image`, for a broker that runs in read-only mode without
+    /// peers. Nothing is written to disk.
     #[must_use]
     pub fn into_read_only(self, image: Image) -> QuorumMember<D> {
         let log = match self {
@@ -82,7 +82,8 @@ impl<D: Disk> QuorumMember<D> {
         }
     }
 
-    /// Whether an entry that another broker has committed cannot belong to the history that is committed here.
+    /// Returns whether the committed metadata of this broker has diverged from another broker's. `other` is the
+    /// position of an entry that the other broker has committed.
     #[must_use]
     pub fn contradicts(&self, other: Position) -> bool {
         let own = self.durable_image().position();

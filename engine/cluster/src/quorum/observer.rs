@@ -101,7 +101,7 @@ impl<D: Disk> Observer<D> {
         Ok(Observer::from_parts(log, ballot, image, deleted))
     }
 
-    /// Creates an observer from a log that ends exactly at `image`.
+    /// Creates an observer from a metadata log whose last entry is the last one applied to `image`.
     pub(super) fn from_parts(
         log: MetadataLog<D>,
         ballot: Ballot,
@@ -145,8 +145,8 @@ impl<D: Disk> Observer<D> {
             CommittedMetadata::Entries(entries) => self.append_entries(entries).await?,
             CommittedMetadata::Snapshot(bytes) => self.install_snapshot(decode_snapshot(&bytes)?).await?,
         }
-        // The stored commit index lets recovery distinguish a corrupt last frame from a torn write. If this write
-        // fails, it is retried with the next response.
+        // Store the commit index, which lets recovery distinguish a corrupt last frame from a torn write. If this
+        // write fails, it is retried when the next metadata is fetched.
         let ballot = Ballot { committed: self.image.position().index, ..self.ballot };
         if ballot != self.ballot && self.log.write_ballot(&ballot, &[]).await.is_ok() {
             self.ballot = ballot;

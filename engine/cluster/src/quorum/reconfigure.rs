@@ -1,15 +1,16 @@
 //! Voter set changes in the state machine (Raft's joint consensus), and catching up without a leader.
 //!
-//! A change consists of two entries. Each takes effect on a voter once that voter knows it is committed.
+//! A change consists of two entries. Each entry takes effect on a voter once that voter knows that the entry is
+//! committed.
 //!
 //! | Entry | Required for elections and commits afterwards |
 //! |---|---|
 //! | enter joint consensus | a majority of the old voters and a majority of the new voters |
 //! | leave joint consensus | a majority of the new voters |
 //!
-//! The leader proposes such an entry only after the previous one is committed, and sends its commit index with it. A
-//! voter that has one therefore knows that all earlier ones are in effect, so any two majorities in use at the same
-//! time overlap. [`Voter::open`](super::Voter::open) preserves this across restarts.
+//! The leader proposes a voter set entry only after the previous one is committed, and sends its commit index along.
+//! A voter that has such an entry therefore knows that all earlier voter set entries are in effect, so any two
+//! majorities in use at the same time overlap. [`Voter::open`](super::Voter::open) preserves this across restarts.
 
 use base::{Bug, planted};
 use metadata::{EncodedEntry, MetadataRecord, Position, encode_records};
@@ -22,8 +23,8 @@ use super::convert::to_raft_entry;
 use super::machine::RaftMachine;
 
 impl RaftMachine {
-    /// Proposes a voter set record as an entry of its own. No other such entry may be in flight. Returns `None` if this
-    /// voter is not the leader or is transferring leadership.
+    /// Proposes a voter set record as a separate log entry. No other voter set entry may be in flight. Returns `None`
+    /// if this voter is not the leader or is transferring leadership.
     #[must_use]
     pub fn propose_voters(&mut self, record: &MetadataRecord) -> Option<Position> {
         let raft = &mut self.raw.raft;
@@ -77,7 +78,8 @@ impl RaftMachine {
             }
         }
         if raft.state == StateRole::Leader && !raft.promotable() {
-            // This leader has committed its own removal, which an earlier leader started.
+            // Step down, because this leader has committed its own removal from the voter set. An earlier leader
+            // started that change.
             raft.become_follower(raft.term, 0);
         }
         if self.is_sole_voter() && !self.is_leader() {

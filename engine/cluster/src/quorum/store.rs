@@ -9,8 +9,9 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 /// Applied entries stay cached for lagging followers until the cache exceeds this many entries.
 const CACHED_ENTRIES_MAX: usize = 4096;
 
-/// The size limit of the entry cache. A broker that needs evicted entries receives a snapshot. Eviction keeps half of
-/// this size, which must hold the largest entry, because observers can fetch an entry only after it is applied.
+/// The size limit of the entry cache. A broker that needs evicted entries receives a snapshot. Eviction shrinks the
+/// cache to half of this size. That half must fit the largest entry, or the entry could be evicted when it is
+/// applied, before observers can fetch it.
 pub(super) const CACHED_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 
 /// A voter's term, vote and durable entries after `base`.
@@ -108,7 +109,8 @@ impl RaftStore {
         if self.entries.len() <= CACHED_ENTRIES_MAX && self.bytes <= CACHED_BYTES_MAX && !evicts_all {
             return;
         }
-        // Evict down to half of the limits, so that the remaining entries are rarely shifted.
+        // Evict down to half of the limits, so that eviction, which moves all remaining entries in memory, happens
+        // rarely.
         let (mut evicted, mut bytes) = (0, 0);
         let exceeds_half = |entries, bytes| entries > CACHED_ENTRIES_MAX / 2 || bytes > CACHED_BYTES_MAX / 2;
         while evicted < applied.min(self.entries.len())

@@ -50,7 +50,7 @@ fn tick_until_messages(machine: &mut RaftMachine) -> Vec<RaftMessage> {
 }
 
 #[test]
-fn a_sole_voter_leads_immediately_without_writing_a_ballot() {
+fn a_sole_voter_leads_immediately_without_persisting_its_term_and_vote() {
     let mut alone = machine(1, &THREE[..1]);
     assert!(alone.is_leader() && alone.next_tick().is_none());
     let change = change("a");
@@ -107,7 +107,8 @@ fn the_stored_commit_index_excludes_an_entry_that_is_being_replaced() {
         written
     };
     assert_eq!(deliver(1, 1, 0), (0, 1));
-    // The ballot is written first, and the process may crash before the entry is written.
+    // The stored commit index must stay 0. It is written before the replacement entry, and the process may crash
+    // between the two writes.
     assert_eq!(deliver(3, 2, 1), (0, 1));
 }
 
@@ -155,7 +156,7 @@ fn replication_resumes_after_a_lost_snapshot_response() {
             applied,
         })
     };
-    // Voter 3 is empty and the others have no cached entries, so it needs a snapshot.
+    // Voter 3 has an empty log and the other voters have no cached entries, so voter 3 needs a snapshot.
     let mut voters = [caught_up(1), caught_up(2), machine(3, &THREE)];
     let mut lost = 0;
     for tick in 0..200 {
@@ -288,7 +289,6 @@ fn events() -> impl Strategy<Value = Event> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(3_000) })]
 
-    /// No sequence of messages makes the state machine panic.
     #[test]
     fn no_message_causes_a_panic(events in vec(events(), 1..60), alone in 0..20u8) {
         let voters = if alone == 0 { &THREE[1..2] } else { &THREE[..] };
@@ -327,7 +327,7 @@ proptest! {
     }
 }
 
-/// Delivers messages between two of three voters until both are silent.
+/// Delivers messages between voters 1 and 2 of a three-voter quorum, until neither sends any more.
 fn exchange(voters: &mut [RaftMachine; 2], mut messages: Vec<RaftMessage>) {
     while !messages.is_empty() {
         for message in std::mem::take(&mut messages) {
@@ -351,7 +351,8 @@ fn a_leader_resends_entries_that_a_rolled_back_follower_had_acknowledged() {
     assert_eq!(voters[1].last(), position(1, 1));
 }
 
-/// Leader `term` sends its first entry to voter 2.
+/// Builds the message in which the leader of `term` sends its first entry to voter 2. The leader's voter ID equals
+/// its term.
 fn first_entry(term: u64, committed: u64) -> RaftMessage {
     let entries = vec![EncodedEntry { position: position(1, term), records: encode_records(&[]) }];
     let body = RaftMessageBody::Append { before: position(0, 0), committed, entries };
@@ -359,7 +360,7 @@ fn first_entry(term: u64, committed: u64) -> RaftMessage {
 }
 
 #[test]
-fn a_heartbeat_does_not_commit_an_entry_that_a_rolled_back_follower_got_from_another_leader() {
+fn a_heartbeat_does_not_commit_a_rolled_back_followers_entry_from_another_leader() {
     let mut voter = machine(2, &THREE);
     voter.step(first_entry(1, 0)).unwrap();
     process_ready(&mut voter);
@@ -370,7 +371,7 @@ fn a_heartbeat_does_not_commit_an_entry_that_a_rolled_back_follower_got_from_ano
 }
 
 #[test]
-fn a_rolled_back_leader_gets_no_acknowledgement_for_an_entry_that_contradicts_a_committed_one() {
+fn a_follower_rejects_a_rolled_back_leaders_entry_that_contradicts_a_committed_entry() {
     let mut voter = machine(2, &THREE);
     voter.step(first_entry(1, 1)).unwrap();
     process_ready(&mut voter);

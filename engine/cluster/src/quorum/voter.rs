@@ -17,7 +17,8 @@ use super::message::RaftMessage;
 /// Bytes reserved in a log frame for its header, the proposed entry's position and a new leader's empty first entry.
 const FRAME_OVERHEAD_BYTES: usize = 256;
 
-/// An uncommitted entry that this voter proposed, with the image that results from applying the log through it.
+/// An uncommitted entry that this voter proposed, with the metadata image that results from applying the log up to
+/// and including that entry.
 struct PendingEntry {
     position: Position,
     image: Image,
@@ -62,12 +63,12 @@ pub struct Voter<D: Disk> {
     pub(super) bootstrap_voters: Vec<ReplicaKey>,
     /// The current voters, including outgoing ones.
     voters: Vec<ReplicaKey>,
-    /// Whether the ballot file makes this broker the sole voter after a restart.
+    /// Whether the ballot file lists only this broker, so that it would be the sole voter after a restart.
     pub(super) is_sole_voter_on_disk: bool,
     pub(super) image: Image,
     /// The latest image that would still be known as committed after a restart.
     pub(super) durable_image: Image,
-    /// This voter's proposals that follow `image`, in log order.
+    /// This voter's uncommitted proposals, in log order.
     proposals: VecDeque<PendingEntry>,
     /// Outcomes of finished proposals that the caller has not taken yet.
     outcomes: Vec<(Position, ProposalOutcome)>,
@@ -87,12 +88,13 @@ pub(super) fn start_machine(
 }
 
 impl<D: Disk> Voter<D> {
-    /// Opens the metadata log. `voters` comes from the ballot file or from bootstrap, and includes `own`. The image
-    /// covers the entries known to be committed, which for a sole voter is the whole log.
+    /// Opens the metadata log. `voters` comes from the ballot file or from bootstrap, and includes `own`. The voter's
+    /// metadata image covers the entries that are known to be committed. For a sole voter, that is the whole log.
     ///
-    /// A restarted voter must not fall back to a voter set so old that its majorities no longer overlap with current
-    /// ones. It therefore applies every voter set change in the log except the last, even beyond the stored commit
-    /// index. This is safe because a leader proposes a change only after the previous one is committed.
+    /// A restarted voter must not fall back to a voter set so old that its majorities no longer overlap with those of
+    /// the current set. The voter therefore applies every voter set change in the log except the last, even beyond
+    /// the stored commit index. This is safe because a leader proposes a change only after the previous change is
+    /// committed.
     ///
     /// # Errors
     /// An I/O error occurred, the log is corrupt, or the directory belongs to a different quorum.
@@ -105,7 +107,8 @@ impl<D: Disk> Voter<D> {
         let is_alone = voters == [own];
         let ballot = match recovered.ballot {
             Some((_, stored_voters)) if stored_voters.is_empty() => return Err(OpenError::HasOthers),
-            // Entries written under a different voter set may never have been committed.
+            // Refuse a log that was written under a different voter set, because its entries may never have been
+            // committed.
             Some((_, stored_voters)) if stored_voters != voters => {
                 let nodes = stored_voters.iter().map(|voter| voter.node.0).collect();
                 return Err(OpenError::OtherVoters { file: ballot_name(), nodes });
@@ -113,7 +116,8 @@ impl<D: Disk> Voter<D> {
             Some((ballot, _)) if ballot.committed > last.index => {
                 return Err(OpenError::Lost { end: last.index, committed: ballot.committed });
             }
-            // A sole voter does not persist each new term, so its ballot may be older than its log.
+            // A sole voter does not persist each new term, so the term in its ballot may be lower than that of its
+            // last entry.
             Some((ballot, _)) if ballot.term >= last.term || is_alone => ballot.in_term(last.term),
             None if is_alone || last.index == 0 => Ballot::default().in_term(last.term),
             _ => return Err(OpenError::NoBallot { file: ballot_name() }),
@@ -170,8 +174,8 @@ impl<D: Disk> Voter<D> {
         &self.image
     }
 
-    /// The metadata that would still be known as committed after a restart. Acting on a newer image risks data loss,
-    /// because startup discards state that no committed entry refers to.
+    /// Returns the metadata that would still be known as committed after a restart. The broker must not act on newer
+    /// metadata. That would risk data loss, because startup discards state that no committed entry refers to.
     #[must_use]
     pub fn durable_image(&self) -> &Image {
         &self.durable_image
@@ -282,7 +286,8 @@ impl<D: Disk> Voter<D> {
             let changed = self.change_voters(&set.voters);
             return changed.map_err(|error| match error {
                 VoterChangeError::InvalidVoterSet => ApplyError::Voters.into(),
-                // `NotLeader` makes the caller retry, by which time the change has finished or the leader has moved.
+                // Report these errors as `NotLeader`, so that the caller retries. By then the voter change has
+                // finished or the leadership has moved.
                 VoterChangeError::NotLeader
                 | VoterChangeError::InProgress
                 | VoterChangeError::RemovesLeader => AppendError::NotLeader,
@@ -362,7 +367,8 @@ impl<D: Disk> Voter<D> {
         self.persist_commit_index().await
     }
 
-    /// Persists the commit index so that it survives a restart. For a sole voter, the log end already implies it.
+    /// Persists the commit index so that it survives a restart. A sole voter need not store it, because its whole log
+    /// is committed.
     async fn persist_commit_index(&mut self) -> Result<(), VoterError> {
         let index = self.image.position().index;
         if index == self.durable_image.position().index {
@@ -372,7 +378,8 @@ impl<D: Disk> Voter<D> {
         if !self.machine.is_sole_voter() || !self.is_sole_voter_on_disk {
             self.write_ballot(&ballot).await?;
         } else if self.image.sessions().len() > 1 {
-            // Lets recovery detect the loss of entries that observers have. The change is committed even if this fails.
+            // A sole voter with observers also stores its commit index, so that recovery can detect the loss of
+            // entries that the observers have. The metadata change is committed even if this write fails.
             let _ = self.write_ballot(&ballot).await;
         }
         self.durable_image = self.image.clone();

@@ -16,8 +16,8 @@ impl<D: Disk> Voter<D> {
         self.image.voters().cloned().unwrap_or_else(founders)
     }
 
-    /// Proposes `voters` as the new voter set. They should be caught up, because commits stall until a majority of them
-    /// is. The change is complete when [`Voter::voter_set`] lists only these voters.
+    /// Proposes `voters` as the new voter set. The new voters should have caught up with the log, because commits
+    /// stall until a majority of them has. The change is complete when [`Voter::voter_set`] lists only these voters.
     ///
     /// # Errors
     /// See [`VoterChangeError`].
@@ -56,7 +56,8 @@ impl<D: Disk> Voter<D> {
         }
     }
 
-    /// Whether the previous voter set change is known to be committed. Voters that receive the next one rely on this.
+    /// Returns whether the previous voter set change is known to be committed. The next change must wait for that,
+    /// because voters that receive a change assume that all earlier changes are committed.
     fn may_change_voters(&self) -> bool {
         self.image.position().term == self.machine.status().term
             && !self.machine.unapplied().iter().any(|entry| entry.changes_voters())
@@ -73,8 +74,8 @@ impl<D: Disk> Voter<D> {
 
     /// Accepts committed metadata from a broker other than the leader. Call [`Voter::process_ready`] afterwards.
     ///
-    /// A leaderless voter needs this because it may have missed a change that removed it, or that removed the voters it
-    /// is waiting for.
+    /// A voter without a leader needs this because it may have missed a voter set change. That change may have
+    /// removed this voter, or the voters that it is waiting for.
     ///
     /// # Errors
     /// See [`MetadataCatchUpError`].
@@ -105,8 +106,8 @@ impl<D: Disk> Voter<D> {
         }
     }
 
-    /// Replaces the log with a committed image. The discarded entries beyond the image were either never committed or
-    /// do not depend on this voter for their majority.
+    /// Replaces the log with a snapshot of committed metadata. Discarding the entries after the snapshot is safe:
+    /// they were either never committed, or a majority has them without this voter.
     async fn reset_to_snapshot(&mut self, image: Image) -> Result<(), MetadataCatchUpError> {
         let term = self.machine.status().term.max(image.position().term);
         let ballot = self.machine.ballot().in_term(term);
@@ -140,7 +141,7 @@ impl<D: Disk> Voter<D> {
 
     /// Demotes a voter that was removed from the voter set to an observer.
     pub(super) async fn into_observer(mut self) -> Result<Observer<D>, (Voter<D>, MetadataCatchUpError)> {
-        // An observer's log must contain only committed entries.
+        // Discard any uncommitted entries first, because an observer's log must contain only committed entries.
         if self.machine.last() != self.durable_image.position()
             && let Err(error) = self.reset_to_snapshot(self.durable_image.clone()).await
         {

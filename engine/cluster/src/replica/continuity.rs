@@ -1,4 +1,5 @@
-//! Decides whether the leader's batches can be appended to a follower's log that ends at the request's start offset.
+//! Decides whether a follower can append the leader's batches or must discard its log first. The follower's log is
+//! known to end at the request's start offset.
 
 use base::record::BatchHeader;
 use base::{Bug, Offset, Tombstones, planted};
@@ -10,16 +11,17 @@ use super::messages::ReplicatePartition;
 pub enum Continuity {
     /// Appends the batches.
     Append,
-    /// Restarts its log at this offset and appends the batches there. The leader's log starts inside the first batch,
-    /// and batches are stored whole.
+    /// The follower restarts its log at this offset, where the first batch begins, and appends the batches there.
+    /// This is needed when the leader's log start offset lies inside that batch, because batches are stored whole.
     RestartAt(Offset),
-    /// Discards its log and asks for the leader's log from the start.
+    /// The follower discards its log and asks for the leader's log from the start.
     Rebuild,
 }
 
 impl Continuity {
-    /// Classifies a request. `is_copied_from_leader` says whether the follower's whole log came from this leader in
-    /// this epoch, in which case the leader has kept every tombstone and marker that the follower needs.
+    /// Decides how a follower must handle `request`. `is_copied_from_leader` returns whether the follower's whole log
+    /// came from this leader in this epoch. In that case, the leader has kept every tombstone and marker that the
+    /// follower needs.
     #[must_use]
     pub fn of(request: &ReplicatePartition, is_copied_from_leader: impl FnOnce() -> bool) -> Continuity {
         let Some(first) = BatchHeader::peek(&request.records) else { return Continuity::Append };
@@ -34,8 +36,8 @@ impl Continuity {
             && skips_offsets(request)
             && !is_copied_from_leader()
             && !planted(Bug::KeepStaleReplica);
-        // Any other overlap comes from an empty batch that fills a compacted range, or from an earlier
-        // leader's higher log start.
+        // The first batch can also overlap the follower's log if it is an empty batch that covers a compacted range,
+        // or if an earlier leader had a higher log start offset. Both cases need a rebuild.
         if overlaps || may_be_stale { Continuity::Rebuild } else { Continuity::Append }
     }
 }
@@ -76,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_discarded_only_if_the_request_cannot_continue_it() {
+    fn a_follower_discards_its_log_only_if_the_leaders_batches_cannot_continue_it() {
         let gap = |base, end| gap_batch(Offset(base), Offset(end), EPOCH);
         let cases = [
             (vec![], MayBeMissing, false, Append),

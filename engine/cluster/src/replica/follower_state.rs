@@ -15,15 +15,17 @@ pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Follower {
     pub(super) node: NodeId,
     pub(super) core: CoreId,
-    /// The registered incarnation of its broker.
+    /// The registered incarnation of the follower's broker, which changes when that broker restarts.
     pub(super) incarnation: Option<Uuid>,
     pub(super) attempt: u32,
     /// The start offset of the next request.
     pub(super) next: Offset,
     pub(super) mode: ReplicateMode,
-    /// A probe has confirmed that the follower's log matches, so it will end at `next` once in-flight requests arrive.
+    /// Whether a probe has confirmed that the follower's log matches the leader's. The follower's log will then end
+    /// at `next` once the in-flight requests arrive.
     pub(super) is_matched: bool,
-    /// A probe is in flight. No batches are sent until its response arrives.
+    /// Whether a probe, which asks where the follower's log ends, is in flight. No batches are sent until its
+    /// response arrives.
     pub(super) is_probing: bool,
     /// The follower refused a request and is sent nothing until this time.
     pub(super) backoff_until: Option<Instant>,
@@ -33,8 +35,8 @@ pub(super) struct Follower {
     pub(super) durable_end: Option<Offset>,
     /// The last time at which the follower had the leader's whole log.
     pub(super) caught_up_at: Option<Instant>,
-    /// A time and the leader's log end at that time. On reaching the offset, the follower counts as
-    /// caught up as of then.
+    /// A sampled time, and the leader's log end offset at that time. Once the follower reaches that offset, it counts
+    /// as having been caught up at the sampled time.
     pub(super) catch_up_target: (Instant, Offset),
     /// When the follower started to join the ISR. While this is set, the high watermark waits for the follower.
     pub(super) joining_since: Option<Instant>,
@@ -51,8 +53,8 @@ impl Follower {
         next: Offset,
         catch_up_target: (Instant, Offset),
     ) -> Follower {
-        // Seeded from the clock, so that late responses from a removed replica or to an earlier leader
-        // epoch do not match.
+        // Seed the attempt number from the clock, so that it differs from the number in any late response from a
+        // removed replica or an earlier leader epoch.
         let attempt = (catch_up_target.0.0 / 1_000_000) as u32;
         Follower {
             node,
@@ -74,7 +76,8 @@ impl Follower {
         }
     }
 
-    /// Ignores the responses in flight, and asks the follower where its log ends.
+    /// Makes the next request a probe, which asks the follower where its log ends. Responses to earlier requests are
+    /// ignored from now on.
     pub(super) fn probe_again(&mut self) {
         self.attempt = self.attempt.wrapping_add(1);
         (self.is_matched, self.is_probing, self.mode) = (false, false, ReplicateMode::Append);

@@ -9,15 +9,16 @@ use uuid::Uuid;
 use super::follower_state::{Follower, JOIN_TIMEOUT};
 use super::messages::{ReplicateMode, ReplicateResult};
 
-/// A follower that was caught up this recently starts to join the ISR, and the high watermark waits for it from then
-/// on. The window exceeds any normal round trip to a follower, including its flush.
+/// A follower starts to join the ISR if it was caught up within this time. From then on, the high watermark waits for
+/// that follower. This time exceeds any normal round trip to a follower, including the follower's flush.
 const JOIN_LAG_MAX: Duration = Duration::from_millis(500);
 
 /// Followers with slow disks are removed from the ISR only if at least this many replicas remain.
 const HEALTHY_ISR_MIN: usize = 2;
 
-/// The first delay before a follower that refused a request is probed again. It doubles up to [`BACKOFF_MAX`]. It
-/// starts short because the follower has usually just not received the latest metadata yet.
+/// The initial delay before the leader probes a follower that refused a request. The delay doubles up to
+/// [`BACKOFF_MAX`]. It starts short because the usual cause is only that the follower has not received the latest
+/// metadata yet.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
@@ -30,7 +31,8 @@ pub struct ReplicatePlan {
     pub mode: ReplicateMode,
     /// The start offset of the request.
     pub from: Offset,
-    /// Whether to send batches. Otherwise the request is a probe, or only updates the high watermark and log start.
+    /// Whether to send batches. A request without batches either probes where the follower's log ends, or only
+    /// updates the high watermark and log start offset.
     pub has_batches: bool,
 }
 
@@ -41,7 +43,8 @@ pub struct MissingRecords {
     pub follower: NodeId,
     /// Where the two logs diverge.
     pub from: Offset,
-    /// The leader has committed other records at those offsets, so resigning would lose records too.
+    /// Whether the leader has already committed other records at the same offsets. If so, resigning would lose
+    /// records too.
     pub is_overwritten: bool,
 }
 
@@ -57,10 +60,11 @@ pub struct LeaderState {
     /// The ISR as committed in the cluster metadata.
     isr: Vec<NodeId>,
     min_isr: usize,
-    /// Replicas outside the ISR can be elected, so the high watermark must not advance.
+    /// Whether the partition has an ELR or last known ELR. Those replicas can be elected although they are outside
+    /// the ISR, so the high watermark must not advance.
     has_elr: bool,
     missing: Option<MissingRecords>,
-    /// `missing` is being reported to the controller.
+    /// Whether the leader is currently reporting to the controller that it lacks committed records (`missing`).
     is_reporting: bool,
     /// The leader's own log is durable below this offset.
     durable_end: Offset,
@@ -75,11 +79,14 @@ pub struct LeaderState {
     log_start: Offset,
     /// The value of `durable_end` at the previous tick.
     last_tick_end: Offset,
-    /// The log start offset and high watermark to announce to caught-up followers. The others get them with batches.
+    /// The log start offset and high watermark to send to caught-up followers in a request without batches. Lagging
+    /// followers receive both values with their batches.
     announcement: (Offset, Offset),
-    /// The controller rejected an ISR proposal. Until this time no follower starts to join and nothing is proposed.
+    /// Set after the controller rejects an ISR proposal. Until this time, no follower starts to join the ISR and no
+    /// change is proposed.
     proposal_backoff_until: Option<Instant>,
-    /// The last tick found no pending work, and no event has arrived since.
+    /// Whether the partition is idle and needs no ticks: the last tick found no pending work, and no event has
+    /// arrived since.
     is_quiesced: bool,
 }
 
@@ -132,8 +139,9 @@ impl LeaderState {
         self.epoch
     }
 
-    /// Must be called before each event. Returns true if the partition was quiesced: the caller must then resume
-    /// ticking it, and its followers count as caught up until now.
+    /// Ends the partition's idle (quiesced) state, and must be called before each event. Returns true if the
+    /// partition was quiesced. The caller must then resume its ticks, and the followers count as having been caught
+    /// up until now.
     pub fn wake(&mut self, now: impl FnOnce() -> Instant) -> bool {
         let was_quiesced = std::mem::take(&mut self.is_quiesced);
         if was_quiesced {
@@ -142,8 +150,8 @@ impl LeaderState {
         was_quiesced
     }
 
-    /// Quiesces the partition if every follower is in the ISR, is caught up and has been sent the latest offsets.
-    /// Returns true if so; the partition then needs no ticks until [`LeaderState::wake`] is called.
+    /// Marks the partition as idle (quiesced) if every follower is in the ISR, is caught up and has been sent the
+    /// latest offsets. If this returns true, the partition needs no ticks until [`LeaderState::wake`] is called.
     pub fn try_quiesce(&mut self) -> bool {
         let is_done = |f: &Follower| {
             let is_busy = f.is_probing || f.backoff_until.is_some() || f.joining_since.is_some();
@@ -174,7 +182,7 @@ impl LeaderState {
         for follower in &mut self.followers {
             if isr.contains(&follower.node) {
                 follower.joining_since = None;
-                // Start the lag timer of a member that has not responded yet.
+                // Start the lag timer for an ISR member that has not responded yet.
                 follower.caught_up_at.get_or_insert(now);
             }
         }
@@ -185,7 +193,8 @@ impl LeaderState {
         self.has_elr = has_elr;
     }
 
-    /// Probes followers again whose broker has restarted: they may have lost what they acknowledged.
+    /// Records the incarnation of each follower's broker. A follower whose broker has restarted is probed again,
+    /// because it may have lost records that it had acknowledged.
     pub fn set_incarnations(&mut self, incarnation: impl Fn(NodeId) -> Option<Uuid>) {
         for follower in &mut self.followers {
             let before = std::mem::replace(&mut follower.incarnation, incarnation(follower.node));
@@ -204,21 +213,23 @@ impl LeaderState {
         self.followers.iter().filter(is_short).map(|f| f.node).collect()
     }
 
-    /// Missing records to report to the controller. After a report, returns `None` until
-    /// [`LeaderState::missing_records_handled`] is called.
+    /// Returns the committed records that a follower has and this leader lacks, for the caller to report to the
+    /// controller. Later calls return `None` until [`LeaderState::missing_records_handled`] is called.
     pub fn take_missing_records(&mut self) -> Option<MissingRecords> {
         self.missing.filter(|_| !std::mem::replace(&mut self.is_reporting, true))
     }
 
-    /// Records that the report of missing records has finished and this broker is still the leader. A resignation is
-    /// retried as long as the follower that has those records remains a replica.
+    /// Call this when the report from [`LeaderState::take_missing_records`] has finished and this broker is still the
+    /// leader. A leader that must resign keeps trying, as long as the follower with the missing records remains a
+    /// replica.
     pub fn missing_records_handled(&mut self) {
         let is_replica = |node| self.followers.iter().any(|f| f.node == node);
         self.missing = self.missing.filter(|missing| !missing.is_overwritten && is_replica(missing.follower));
         self.is_reporting = false;
     }
 
-    /// Whether this leader must resign. A leader that must resign neither commits records nor changes the ISR.
+    /// Returns whether this leader must resign because a follower has committed records that the leader lacks. Such a
+    /// leader neither commits records nor changes the ISR.
     fn must_resign(&self) -> bool {
         self.missing.is_some_and(|missing| !missing.is_overwritten)
     }
@@ -243,7 +254,7 @@ impl LeaderState {
         self.followers.iter().filter(counts).all(|f| f.log_start >= log_start)
     }
 
-    /// Every follower, in the ISR or not, has the log below this offset.
+    /// Returns the offset below which every follower, in the ISR or not, has all records.
     #[must_use]
     pub fn replicated_end(&self) -> Offset {
         self.followers.iter().map(|f| f.durable_end.unwrap_or(Offset::ZERO)).min().unwrap_or(self.durable_end)
@@ -263,8 +274,8 @@ impl LeaderState {
         self.is_in_sync(node) || self.followers.iter().any(|f| f.node == node && f.joining_since.is_some())
     }
 
-    /// Whether every follower that is in the ISR or joining it has accepted this leader on its current connection. If
-    /// not, one of them may have been elected without this broker's knowledge.
+    /// Returns whether every follower that is in the ISR or joining it has accepted this leader since that follower
+    /// last connected. Otherwise one of those followers may have been elected without this broker's knowledge.
     #[must_use]
     pub fn is_leadership_confirmed(&self) -> bool {
         self.followers.iter().all(|follower| follower.is_matched || !self.waits_for(follower.node))
@@ -327,7 +338,8 @@ impl LeaderState {
         }
     }
 
-    /// Probes the follower on this peer core again, because requests in flight to it may have been lost.
+    /// Probes the follower on the given broker and core again, because requests in flight to that follower may have
+    /// been lost.
     pub fn reprobe(&mut self, (node, core): (NodeId, CoreId)) {
         let Some(follower) = self.follower(node).filter(|follower| follower.core == core) else { return };
         if planted(Bug::ForgetLostCopies) {
@@ -356,7 +368,7 @@ impl LeaderState {
                         (true, ReplicateMode::Append, Some(end));
                 }
                 follower.backoff = Duration::ZERO;
-                // Responses within one attempt may arrive out of order.
+                // Keep the highest offset, because responses with the same attempt number may arrive out of order.
                 follower.durable_end = follower.durable_end.max(Some(end));
                 follower.log_start = follower.log_start.max(follower.announced.0);
             }
@@ -368,12 +380,14 @@ impl LeaderState {
                     Some(to) if to >= log_start => (to, ReplicateMode::Truncate),
                     _ => (log_start, ReplicateMode::Reset),
                 };
-                // Batches in flight may have extended the follower's log since this response. Truncating them would look like
-                // the loss of committed records, so only the response to a probe leads to a truncation.
+                // Truncate only if this response is to a probe. Otherwise, batches in flight may have extended the
+                // follower's log since the response, and truncating them would look like the loss of committed
+                // records.
                 if !was_pipelined {
                     (follower.next, follower.mode) = (next, mode);
                 }
-                // The follower's disk may have lost records that it had acknowledged.
+                // Lower the follower's durable end offset, because its disk may have lost records that it had
+                // acknowledged.
                 follower.durable_end = follower.durable_end.map(|acked| acked.min(next));
             }
             ReplicateResult::Refused | ReplicateResult::Ahead(_) => {
@@ -407,8 +421,8 @@ impl LeaderState {
         self.isr.len() < self.min_isr
     }
 
-    /// Advances the high watermark and returns it if it changed. Followers may flush before the leader does, so it is
-    /// also capped at the leader's durable end.
+    /// Advances the high watermark, and returns the new value if it changed. The high watermark never passes the
+    /// leader's own durable end offset, although followers may flush before the leader does.
     pub fn advance_high_watermark(&mut self) -> Option<Offset> {
         let is_held = self.is_under_min_isr() || self.has_elr || self.must_resign();
         let limit = if is_held { self.unclean_end } else { Offset(i64::MAX) };
@@ -478,8 +492,9 @@ impl LeaderState {
                     let is_recent = follower.caught_up_at.is_none_or(|at| now.since(at) <= lag_max);
                     is_recent && follower.durable_end.is_none_or(|acked| acked >= high_watermark)
                 }
-                // A follower may have lost records while disconnected, so it must have passed a probe. It must also
-                // have applied all deletions, or it would serve deleted records if elected.
+                // To join the ISR, a follower must have passed a probe, because it may have lost records while
+                // disconnected. It must also have applied all deletions, or it would serve deleted records if
+                // elected.
                 false => {
                     let joins =
                         follower.is_matched && follower.joining_since.is_some() && follower.can_join(now);
@@ -524,7 +539,7 @@ impl LeaderState {
         let end = self.durable_end;
         for follower in &mut self.followers {
             let Some(acked) = follower.durable_end else { continue };
-            // A follower that has not responded since its connection closed may be down.
+            // Skip a follower that has not responded since its connection closed, because it may be down.
             if follower.is_matched && acked >= follower.catch_up_target.1 {
                 let since = if acked >= end { now } else { follower.catch_up_target.0 };
                 follower.caught_up_at = follower.caught_up_at.max(Some(since));
@@ -533,7 +548,8 @@ impl LeaderState {
         }
     }
 
-    /// Announces a new log start offset, and also the high watermark if the log has not grown since the last tick.
+    /// Updates the offsets that are sent to caught-up followers. The log start offset is always updated, and the high
+    /// watermark only if the log has not grown since the last tick.
     fn update_announcement(&mut self) {
         let is_idle = std::mem::replace(&mut self.last_tick_end, self.durable_end) == self.durable_end;
         let announcement = (self.log_start, if is_idle { self.high_watermark } else { self.announcement.1 });
@@ -541,7 +557,8 @@ impl LeaderState {
         for follower in
             self.followers.iter_mut().filter(|follower| before.0 != announcement.0 && !follower.is_probing)
         {
-            // Responses to earlier requests must not count as acknowledging the new log start offset.
+            // Start a new attempt, so that responses to earlier requests do not count as acknowledging the new log
+            // start offset.
             follower.attempt = follower.attempt.wrapping_add(1);
         }
     }
@@ -551,8 +568,8 @@ impl LeaderState {
         (self.is_proposing, self.is_in_doubt) = (false, !is_certain);
     }
 
-    /// Ends an ISR proposal that changed nothing because the controller does not consider the joining broker live.
-    /// Abandons all joins and backs off.
+    /// Ends an ISR proposal that the controller rejected because it does not consider the joining broker live. All
+    /// followers stop joining the ISR, and the next proposal is delayed.
     pub fn reject_proposal(&mut self, now: Instant) {
         self.finish_proposal(true);
         self.proposal_backoff_until = Some(now.after(BACKOFF_MAX));

@@ -24,8 +24,8 @@ pub enum ReplicateMode {
     Truncate,
     /// The follower restarts its log at the request's start offset, because the leader has no older records.
     Reset,
-    /// Like `Append`, for batches of a closed segment that ends at this offset. The follower writes them directly to a
-    /// separate segment file.
+    /// Like `Append`, for the batches of a closed segment. The value is the segment's end offset. The follower writes
+    /// these batches directly to a separate segment file.
     ClosedSegment(Offset),
 }
 
@@ -40,7 +40,8 @@ pub struct ReplicatePartition<Records = Bytes> {
     pub key: PartitionKey,
     /// The sender's leader epoch.
     pub epoch: LeaderEpoch,
-    /// Echoed in the response, so that the leader can ignore responses to earlier attempts.
+    /// The leader's attempt number. The follower echoes it, so that the leader can ignore responses to earlier
+    /// attempts.
     pub attempt: u32,
     /// How the follower must prepare its log.
     pub mode: ReplicateMode,
@@ -76,7 +77,8 @@ pub enum ReplicateResult {
     Diverged(LeaderEpoch, Offset),
     /// The follower does not accept this leader, or cannot append at the moment. The leader backs off and probes again.
     Refused,
-    /// The follower did not truncate: it has committed records from this offset on that the leader lacks.
+    /// The follower refused to truncate, because it has committed records that the leader lacks. The value is the
+    /// offset at which those records begin.
     Ahead(Offset),
 }
 

@@ -1,4 +1,5 @@
-//! Tracks the repairs and rebuilds of one core's replicas, and the checks that it runs for other brokers.
+//! Tracks the repairs and rebuilds of one core's replicas, and the log verifications that the core runs for other
+//! brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,19 +7,19 @@ use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 
 use super::verification::{LogCondition, VerifyLogResponse};
 
-/// Repair in place has stalled after this many attempts without progress.
+/// An in-place repair counts as stalled after this many attempts without progress.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Whole logs that a core reads for other brokers at the same time.
+/// The maximum number of logs that one core verifies for other brokers at the same time.
 const VERIFICATIONS_MAX: usize = 4;
 
 /// The state of a partition's repair since it last made progress.
 #[derive(Default)]
 struct PartitionRepair {
     attempts: usize,
-    /// Attempts that found the segment in use.
+    /// The number of repair attempts that were postponed because the segment was in use.
     postponed: usize,
-    /// Corrupt offsets, each with a peer that cannot read it either.
+    /// Pairs of a corrupt offset and a peer that cannot read that offset either.
     missing_on: BTreeSet<(Offset, NodeId)>,
 }
 
@@ -27,7 +28,7 @@ struct PartitionRepair {
 enum RebuildStage {
     /// Replication cannot continue until the leader has verified its log.
     AwaitingLeader,
-    /// The leader is intact. That permits one discard or truncation.
+    /// The leader has verified that its log is intact. The follower may now discard or truncate its own log once.
     LeaderIntact,
     Discarding,
 }
@@ -36,7 +37,7 @@ enum RebuildStage {
 #[derive(Default)]
 pub struct RepairTracker {
     corrupt: BTreeMap<PartitionKey, PartitionRepair>,
-    /// Each rebuild, with the epoch of the leader that will supply the new log.
+    /// The rebuild stage of each partition, with the epoch of the leader that will supply the new log.
     rebuilds: BTreeMap<PartitionKey, (LeaderEpoch, RebuildStage)>,
     verifying: BTreeSet<(PartitionKey, NodeId)>,
 }
@@ -53,7 +54,7 @@ impl RepairTracker {
         self.corrupt.retain(|key, _| is_corrupt(key));
     }
 
-    /// Counts an attempt to repair in place, and returns how many came before it.
+    /// Counts an attempt to repair the partition in place, and returns the number of earlier attempts.
     pub fn count_attempt(&mut self, key: PartitionKey) -> usize {
         let repair = self.corrupt.entry(key).or_default();
         repair.attempts += 1;
@@ -65,8 +66,8 @@ impl RepairTracker {
         self.corrupt.remove(&key);
     }
 
-    /// Discounts an attempt that found the segment in use. Earlier failures still count, or frequent maintenance
-    /// would prevent a rebuild forever.
+    /// Records that a repair attempt found the segment in use, so that the attempt does not count as a failure.
+    /// Earlier failures are not reset, because frequent maintenance would then prevent a rebuild forever.
     pub fn record_postponed(&mut self, key: PartitionKey) {
         if let Some(repair) = self.corrupt.get_mut(&key) {
             repair.postponed += 1;
@@ -78,7 +79,7 @@ impl RepairTracker {
         self.corrupt.get(&key).is_some_and(|repair| repair.attempts > ATTEMPTS_MAX + repair.postponed)
     }
 
-    /// Records whether `peer` also lacks the corrupt range.
+    /// Records from a verification response whether `peer` is also unable to read the corrupt range.
     pub fn record_response(&mut self, peer: NodeId, response: &VerifyLogResponse) {
         let Some(repair) = self.corrupt.get_mut(&response.request.key) else { return };
         let entry = (response.request.corrupt_offset, peer);
@@ -113,8 +114,8 @@ impl RepairTracker {
         }
     }
 
-    /// Consumes the confirmation that the leader of `epoch` has an intact log. If there is none, returns false and
-    /// starts waiting for one.
+    /// Returns whether the leader of `epoch` has confirmed that its log is intact, and uses up that confirmation. If
+    /// there is no confirmation, the rebuild starts waiting for one.
     pub fn take_verification(&mut self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         let is_intact = self.rebuilds.get(&key) == Some(&(epoch, RebuildStage::LeaderIntact));
         if is_intact {
@@ -129,7 +130,8 @@ impl RepairTracker {
         matches!(self.rebuilds.get(&key), Some((_, RebuildStage::Discarding)))
     }
 
-    /// Returns false if the log is already being discarded.
+    /// Records that the partition's log is being discarded for a rebuild. Returns false if it was already being
+    /// discarded.
     pub fn begin_discard(&mut self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         let begins = !self.is_discarding(key);
         if begins {
@@ -144,19 +146,19 @@ impl RepairTracker {
         self.corrupt.remove(&key);
     }
 
-    /// Whether to refuse the leader of `epoch`, which would add this replica to the ISR for records that the replica is
-    /// about to discard.
+    /// Returns whether to refuse replication from the leader of `epoch` because this replica is discarding its log.
+    /// Otherwise the leader could add the replica to the ISR based on records that are about to be deleted.
     pub fn refuses_replication(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         matches!(self.rebuilds.get(&key), Some((from, RebuildStage::Discarding)) if epoch >= *from)
     }
 
-    /// Registers a log verification for `peer`. Returns false if the same verification, or too many others, are
-    /// running. The peer then repeats its request.
+    /// Registers a log verification for `peer`. Returns false if the same verification is already running, or if too
+    /// many others are running. The peer then repeats its request.
     pub fn begin_verification(&mut self, key: PartitionKey, peer: NodeId) -> bool {
         self.verifying.len() < VERIFICATIONS_MAX && self.verifying.insert((key, peer))
     }
 
-    /// Frees the place that [`Self::begin_verification`] took.
+    /// Unregisters a log verification that [`Self::begin_verification`] registered.
     pub fn end_verification(&mut self, key: PartitionKey, peer: NodeId) {
         self.verifying.remove(&(key, peer));
     }
@@ -169,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_segment_neither_causes_nor_prevents_a_rebuild() {
+    fn repair_attempts_on_a_busy_segment_neither_cause_nor_prevent_a_rebuild() {
         let key = PartitionKey { topic: TopicId(uuid::Uuid::from_u128(1)), index: 0 };
         let mut tracker = RepairTracker::default();
         for _failure in 0..=ATTEMPTS_MAX {

@@ -1,8 +1,8 @@
 //! Builds a replication request that references batches in the log's buffer pool instead of copying them.
 //!
-//! Producers need the same pool, and a slow follower can pin buffers for a long time. Requests may therefore hold only
-//! a fixed share of the pool, and those for one follower half of that share. Further batches are copied, so a slow
-//! follower costs the leader CPU time but does not block producers.
+//! Producers need the same pool, and a slow follower can pin buffers for a long time. All requests together may
+//! therefore pin only a fixed share of the pool, and the requests for one follower only half of that share. Further
+//! batches are copied, so a slow follower costs the leader CPU time but does not block producers.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -14,14 +14,15 @@ use smallvec::SmallVec;
 use super::messages::ReplicatePartition;
 use crate::peer::{OutboundMessage, Pieces};
 
-/// A core's replication requests may hold at most `1 / LENT_SHARE` of its buffer pool.
+/// A core's replication requests may pin at most `1 / LENT_SHARE` of its buffer pool.
 const LENT_SHARE: usize = 8;
 
-/// Smaller slices are copied, which is cheaper than passing the kernel one more I/O vector.
+/// Slices below this size are copied into the request, which is cheaper than passing one more I/O vector to the
+/// kernel.
 const LENT_BYTES_MIN: usize = 1024;
 
-/// A shared count of the pool buffers that replication requests hold. A buffer counts once for each request that holds
-/// it, and is assumed to have the maximum size.
+/// A shared count of the pool buffers that replication requests keep pinned. A buffer counts once for each request
+/// that references it, and is assumed to have the maximum size.
 #[derive(Clone, Default, Debug)]
 pub struct LentBuffers(Rc<Cell<usize>>);
 
@@ -37,15 +38,15 @@ pub struct ReplicatedBytes {
 /// Incrementally encodes a [`ReplicateRequest`](super::ReplicateRequest) whose batches are in buffers of type `C`.
 pub struct ReplicateRequestBuilder<C> {
     encoded: Vec<u8>,
-    /// Lent slices, each with the position in `encoded` at which it is inserted.
+    /// The slices that are sent without copying, each with the position in `encoded` at which it is inserted.
     slices: Vec<(usize, Slice<C>)>,
     /// The position of the entry count in `encoded`.
     count_at: usize,
     count: u32,
     batch_bytes: ReplicatedBytes,
-    /// The start addresses of the pool buffers that this request holds.
+    /// The start addresses of the pool buffers that this request keeps pinned.
     buffers: SmallVec<[*const u8; 8]>,
-    /// The lent-buffer counts of the whole core and of this follower, each with its limit.
+    /// The number of pinned pool buffers for the whole core and for this follower, each with its limit.
     accounts: [(LentBuffers, usize); 2],
 }
 
@@ -80,7 +81,7 @@ impl<C: Clone + Deref<Target = [u8]> + 'static> ReplicateRequestBuilder<C> {
         self.count == 0
     }
 
-    /// How many batch bytes were lent and how many were copied.
+    /// Returns how many batch bytes are sent directly from the buffer pool, and how many were copied.
     #[must_use]
     pub fn batch_bytes(&self) -> ReplicatedBytes {
         self.batch_bytes
@@ -103,7 +104,8 @@ impl<C: Clone + Deref<Target = [u8]> + 'static> ReplicateRequestBuilder<C> {
         bytes
     }
 
-    /// Counts a buffer as held by this request. Returns false if that would exceed a limit.
+    /// Counts a pool buffer as pinned by this request. Returns false if that would exceed the core's or the
+    /// follower's limit.
     fn try_hold(&mut self, buffer: *const u8) -> bool {
         if self.buffers.contains(&buffer) {
             return true;
@@ -155,7 +157,8 @@ mod tests {
     use super::*;
     use crate::replica::{ReplicateMode, ReplicateRequest};
 
-    /// A pool of which all requests may hold four buffers, and the requests for one follower two.
+    /// A pool size at which all requests together may pin four buffers, and the requests for one follower may pin
+    /// two.
     const POOL: usize = 4 * LENT_SHARE * IO_BYTES_MAX;
 
     /// Builds a request with large and small slices of one new buffer.

@@ -172,10 +172,10 @@ fn a_caught_up_follower_is_sent_the_high_watermark_and_log_start() {
     assert!(leader.has_deleted(Offset(4)));
 }
 
-/// A follower that still has deleted records could be elected later, and serve records whose deletion was
-/// acknowledged.
+/// A follower that has not yet applied a deletion must stay out of the ISR. It could otherwise be elected, and serve
+/// records whose deletion was acknowledged.
 #[test]
-fn a_follower_with_deleted_records_does_not_join_the_isr() {
+fn a_follower_that_missed_a_deletion_does_not_join_the_isr() {
     let mut leader = new_leader();
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
@@ -223,7 +223,8 @@ fn a_follower_is_probed_after_a_lost_connection() {
     assert_eq!(leader.next_request(NodeId(2)), Some(again), "a stale response is ignored");
 }
 
-/// Broker 3 has caught up and is joining the ISR. New records have then reached only broker 2.
+/// Returns a leader whose follower 3 has caught up and is joining the ISR. Newer records have reached only follower
+/// 2.
 fn joining() -> LeaderState {
     let mut leader = new_leader();
     leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
@@ -253,7 +254,7 @@ fn a_follower_that_dies_while_joining_stops_blocking_the_high_watermark() {
 }
 
 #[test]
-fn a_joining_follower_counts_while_the_proposal_is_in_doubt() {
+fn the_high_watermark_waits_for_a_joining_follower_while_the_isr_proposal_is_in_doubt() {
     let mut leader = joining();
     leader.finish_proposal(false);
     leader.reprobe((NodeId(3), CoreId(0)));
@@ -360,7 +361,7 @@ fn a_high_latency_follower_joins_under_continuous_writes() {
 }
 
 #[test]
-fn quiesced_time_does_not_count_as_follower_lag() {
+fn time_while_the_partition_is_idle_does_not_count_as_follower_lag() {
     let mut leader = new_leader();
     assert!(leader.wake(|| at(0)), "a new leader needs ticks");
     [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));

@@ -1,4 +1,4 @@
-//! The messages by which a corrupt replica looks for an intact one to be rebuilt from.
+//! The messages with which a corrupt replica finds an intact replica to rebuild from.
 //!
 //! | message | fields |
 //! |---|---|
@@ -15,11 +15,11 @@ use super::messages::{put_key, take_key, take_offset};
 pub struct VerifyLogRequest {
     /// The partition.
     pub key: PartitionKey,
-    /// The result is only valid in this leader epoch.
+    /// The leader epoch. The result of the verification is valid only in this epoch.
     pub epoch: LeaderEpoch,
     /// The start of a range that the sender cannot read.
     pub corrupt_offset: Offset,
-    /// The sender's high watermark. A shorter log cannot replace the sender's.
+    /// The sender's high watermark. A peer whose log ends below it cannot be the source of a rebuild.
     pub high_watermark: Offset,
 }
 

@@ -4,7 +4,8 @@ use base::WallMs;
 
 use super::coordinator::Coordinator;
 
-/// Long enough for a lag alert to fire after all consumers of a group have crashed.
+/// How long a group counts as active after its last commit. This is long enough for a lag alert to fire after all its
+/// consumers have crashed.
 const RECENT_COMMIT_MS: i64 = 60 * 60 * 1000;
 
 /// How much a group is in use, most active first.
@@ -12,7 +13,8 @@ const RECENT_COMMIT_MS: i64 = 60 * 60 * 1000;
 pub enum GroupActivity {
     /// The group has members.
     HasMembers,
-    /// The group has committed within an hour. Consumers that assign their own partitions are never members.
+    /// The group has committed offsets within the last hour. This covers consumers that assign their own partitions,
+    /// which are never group members.
     RecentCommit,
     /// The group may be abandoned.
     Idle,

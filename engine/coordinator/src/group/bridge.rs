@@ -16,8 +16,8 @@ use super::request::{ConsumerHeartbeatRequest, GroupRequest, LeavingMember, Memb
 use super::response::{Effect, GroupError, GroupRejection, GroupResponse, LeaveResult};
 
 impl Coordinator {
-    /// Handles a classic protocol request that is addressed to a consumer group. Returns any other request for the
-    /// caller to handle.
+    /// Handles a classic protocol request that is addressed to a KIP-848 consumer group. Any other request is
+    /// returned, and the caller must handle it.
     pub(super) fn handle_classic_in_consumer_group(
         &mut self,
         now: Now,
@@ -34,7 +34,8 @@ impl Coordinator {
             return Some(ask);
         };
         if matches!(ask, GroupRequest::Join(_)) && group.is_empty() && group.share.is_none() {
-            // An empty group becomes classic again and keeps its offsets. The join is handled afterwards.
+            // A JoinGroup turns an empty group into a classic group again, with its offsets kept. The request is
+            // queued until that change completes.
             let (name, step) = (group.name.clone(), Step { changes: group.end(), ..Step::default() });
             self.enqueue(now, token, ask);
             self.start_step(now, None, &name, step, out);
@@ -90,8 +91,9 @@ impl Coordinator {
         }
     }
 
-    /// Returns the changes that upgrade a non-empty classic group to a consumer group, so that the heartbeat `ask`
-    /// can join it. Returns `None` if the group is not such a group or the heartbeat is not a join.
+    /// Returns the changes that upgrade a non-empty classic group to a consumer group, so that the sender of the
+    /// heartbeat `ask` can join. Returns `None` if the group is not a non-empty classic group, or if the heartbeat is
+    /// not a join.
     ///
     /// # Errors
     /// GROUP_ID_NOT_FOUND if the upgrade is disabled or impossible, COORDINATOR_NOT_AVAILABLE if it must be retried,
@@ -120,7 +122,8 @@ impl Coordinator {
             return refuse("the group size exceeds the consumer group maximum size.");
         }
         if group.is_writing {
-            // The leader's assignment is still being written. The client's retry will see it.
+            // The group leader's assignment is still being written. Make the client retry, so that the upgrade
+            // includes that assignment.
             return Err(GroupRejection::new(GroupError::CoordinatorNotAvailable, String::new()));
         }
         let changes = match migrate::upwards(group, &self.image) {
@@ -143,7 +146,8 @@ impl Coordinator {
         Ok(Some(std::iter::once(GroupChange::ClassicGone).chain(changes).collect()))
     }
 
-    /// Converts a consumer group that has only classic members to a classic group, if the policy allows it.
+    /// Converts a consumer group that has only classic members to a classic group, if the migration policy allows
+    /// downgrades.
     pub(super) fn downgrade(&mut self, now: Now, name: &str, out: &mut Vec<Effect>) {
         let Some(group) = self.groups.get(name).filter(|g| !g.is_stepping) else { return };
         let Some(consumer) = &group.consumer else { return };

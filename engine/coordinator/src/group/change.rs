@@ -13,14 +13,15 @@ pub(super) enum GroupChange {
     Consumer(consumer::Change),
     Share(share::Change),
     Streams(streams::Change),
-    /// Ends the classic group of the same name. Its offsets are kept.
+    /// Removes the classic group with this group ID. Its committed offsets are kept.
     ClassicGone,
     /// Replaces a consumer group with this classic group.
     BecomeClassic(Box<Group>),
 }
 
 impl GroupChange {
-    /// Decodes a managed group's record into its group ID and change. Returns `None` for other records.
+    /// Decodes a record of a consumer, share or streams group into its group ID and change. Returns `None` for other
+    /// records.
     pub(super) fn read<'a>(
         key: &Key<'a>,
         raw_key: &'a [u8],
@@ -59,7 +60,7 @@ impl GroupChange {
 }
 
 impl Group {
-    /// Applies a change to the managed group. Changes to the classic group are left to the caller.
+    /// Applies a change to a consumer, share or streams group. The caller must apply changes to a classic group.
     pub(super) fn apply_managed(&mut self, change: GroupChange, timers: &mut Timers) {
         if let ChangeKind::RemoveMember(id) = change.kind() {
             timers.cancel_member(&self.name, id);
@@ -72,7 +73,7 @@ impl Group {
         }
     }
 
-    /// The changes that remove the group, but not its offsets.
+    /// Returns the changes that remove the group. Its committed offsets are kept.
     pub(super) fn end(&self) -> Vec<GroupChange> {
         match (&self.consumer, &self.share, &self.streams) {
             (Some(group), ..) => group.end().into_iter().map(GroupChange::Consumer).collect(),

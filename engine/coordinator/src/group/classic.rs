@@ -39,12 +39,13 @@ pub(super) struct Group {
     /// Whether the group's assignment is being written to the log.
     pub(super) is_writing: bool,
     pub(super) offsets: BTreeMap<(String, i32), OffsetAndMetadata>,
-    /// At most one of the three managed groups is set, and the classic state is then empty. They are separate
-    /// fields so that the records of each type replay independently, whatever compaction has removed.
+    /// The state of a KIP-848 consumer group. At most one of `consumer`, `share` and `streams` is set, and the
+    /// classic state is then empty. They are separate fields so that each group type replays its records
+    /// independently, regardless of which records compaction has removed.
     pub(super) consumer: Option<Box<ConsumerGroup>>,
     pub(super) share: Option<Box<ShareGroup>>,
     pub(super) streams: Option<Box<StreamsGroup>>,
-    /// A step or the group's deletion is being written.
+    /// Whether an update of the group, or its deletion, is being written to the log.
     pub(super) is_stepping: bool,
     /// The group's deletion is being written.
     pub(super) is_deleting: bool,
@@ -84,7 +85,7 @@ impl Group {
         self.state == State::Empty && self.managed().is_none_or(|g| !g.has_members())
     }
 
-    /// Returns whether the group has no state worth keeping, so that it can be dropped.
+    /// Returns whether the group has no state worth keeping, so that the coordinator can drop it.
     pub(super) fn is_nothing(&self) -> bool {
         self.is_empty()
             && self.pending.is_empty()
@@ -95,7 +96,7 @@ impl Group {
             && self.waiting.is_empty()
     }
 
-    /// Clears the classic protocol state. Offsets and managed group state are kept.
+    /// Clears the classic protocol state. Committed offsets and any consumer, share or streams state are kept.
     pub(super) fn reset_classic(&mut self) {
         let fresh = Group::new(std::mem::take(&mut self.name), self.since);
         *self = Group {
@@ -123,7 +124,8 @@ impl Group {
     /// Makes the replayed state consistent. Returns whether it had to change anything.
     pub(super) fn repair(&mut self) -> bool {
         let types_before = self.all_managed().count();
-        // Lost tombstones can leave several types under one name. A type with members takes precedence.
+        // If tombstones were lost, one group ID can have state for several group types. Keep the type that has
+        // members.
         let has_members = !self.members.is_empty() || self.all_managed().any(|g| g.has_members());
         self.share.take_if(|g| has_members && !g.has_members());
         self.streams.take_if(|g| self.share.is_some() || (has_members && !g.has_members()));
@@ -197,7 +199,8 @@ impl Group {
         if self.members.contains_key(&who.member) { Ok(()) } else { Err(GroupError::UnknownMemberId) }
     }
 
-    /// Whether `protocol_type` matches the group's, and every member supports at least one common entry of `protocols`.
+    /// Returns whether a joining member is compatible with the group. Its `protocol_type` must match the group's, and
+    /// at least one of its `protocols` must be supported by every member.
     pub(super) fn agrees(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if protocol_type.is_empty() || protocols.is_empty() {
             return false;
@@ -236,7 +239,8 @@ impl Group {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            // Metadata that cannot be parsed could be a subscription to any topic.
+            // Return `None` if a member's metadata cannot be parsed, because that member could subscribe to any
+            // topic.
             topics.extend(super::member::subscribed_topics(&member.metadata(protocol))?);
         }
         Some(topics)

@@ -47,13 +47,13 @@ pub(super) enum AfterAppend {
         token: Option<Token>,
         group: String,
     },
-    /// A step of a managed group.
+    /// Applies an update of a consumer, share or streams group.
     Stepped {
         token: Option<Token>,
         group: String,
         step: Step<GroupChange>,
     },
-    /// Staged updates of share partitions, by group.
+    /// Applies the pending updates to the delivery state of share groups.
     ShareState {
         staged: Vec<(String, PartitionKey)>,
         response: Option<(Token, GroupResponse)>,
@@ -86,8 +86,8 @@ impl GroupContext<'_> {
 }
 
 impl GroupContext<'_> {
-    /// Appends independent tombstones, split into several appends if they are large. `after` runs once the last
-    /// append is durable.
+    /// Appends tombstones that need not be written atomically, in several appends if they are large. `after` runs
+    /// once the last append is durable.
     pub(super) fn append_tombstones(&mut self, records: Vec<Record>, after: AfterAppend) {
         let (mut part, mut bytes) = (Vec::new(), 0);
         for record in records {

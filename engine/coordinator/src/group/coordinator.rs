@@ -53,7 +53,7 @@ pub struct Coordinator {
     pub(super) waiting_bytes: usize,
     /// The current cluster metadata.
     pub(super) image: Image,
-    /// The ACLs of `image`; `None` if ACLs are off.
+    /// The authorizer for the ACLs in `image`, or `None` if ACLs are off.
     pub(super) authorizer: Option<Rc<Authorizer>>,
     /// The cache of regex subscriptions and their matching topics.
     pub(super) patterns: consumer::Patterns,
@@ -220,7 +220,8 @@ impl Coordinator {
             }
             Key::Group(key) => match value {
                 Some(value) => records::restore(self.group_mut(key.group, WallMs(0)), value)?,
-                // Keep the offsets. They have their own records, and survive a change of the group's protocol.
+                // A tombstone removes the classic group but keeps its offsets. The offsets have their own records,
+                // and survive a change of the group's protocol.
                 None => {
                     if let Some(group) = self.groups.get_mut(key.group) {
                         group.reset_classic();
@@ -238,8 +239,8 @@ impl Coordinator {
         Ok(ReplayOutcome::Applied)
     }
 
-    /// Like [`Coordinator::replay`], for a record in `producer`'s transaction. Its offsets take effect when the
-    /// transaction commits.
+    /// Like [`Coordinator::replay`], for a record that is part of `producer`'s transaction. The record's offset
+    /// commit takes effect when that transaction commits.
     ///
     /// # Errors
     /// [`DecodeError`] if the record is malformed.
@@ -271,7 +272,8 @@ impl Coordinator {
     /// inconsistent and had to be repaired. The affected members must rejoin.
     pub fn loaded(&mut self, now: Now) -> Vec<String> {
         let mut out = Vec::new();
-        // Share state must stay reachable even if its group's records were lost.
+        // Recreate any share group that has delivery state but whose group records were lost, so that the state stays
+        // reachable.
         for name in self.share_states.groups() {
             let new = || Group::new(name.clone(), now.wall);
             self.groups.entry(name.clone()).or_insert_with(new).share.get_or_insert_default();
@@ -520,8 +522,8 @@ impl Coordinator {
     fn classic_time_is_over(&mut self, now: Now, at: Instant, timer: Timer, out: &mut Vec<Effect>) {
         let (groups, mut desk) = self.groups_and_context(now, out);
         if groups.get(timer.group()).is_some_and(|g| g.is_stepping) {
-            // The group is changing its protocol, which cancels this timer. Check again later, in case the change
-            // fails.
+            // The group is changing its protocol, which will cancel this timer. Set the timer again for later, in
+            // case the protocol change fails.
             let again = desk.now.after(RETRY);
             if let Timer::Session { group, member } = &timer
                 && let Some(member) = groups.get_mut(group).and_then(|g| g.members.get_mut(member))

@@ -1,7 +1,7 @@
 //! Removes groups and committed offsets on request, on expiry, or when their topic is deleted.
 //!
-//! While a group's deletion is being written, all requests for the group are queued. The tombstones also cover offset
-//! commits that are still in flight.
+//! While a group's deletion is being written, all requests for the group are queued. A deletion also writes
+//! tombstones for the offset commits that are still in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ impl Coordinator {
             return;
         }
         let group = groups.get_mut(&name).expect("the group exists");
-        // Queue requests of either protocol until the deletion is durable.
+        // Queue all requests for this group until its deletion is durable.
         (group.is_stepping, group.is_deleting) = (true, true);
         let mut coming = desk.appends.commits_of(&name);
         coming.extend(open);
@@ -76,7 +76,8 @@ impl Coordinator {
     pub fn expire(&mut self, now: Now, out: &mut Vec<Effect>) {
         let retention = i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         self.remove_deleted_share_topics(now, out);
-        // The offsets of an open transaction are not known yet, and share state never expires.
+        // Skip groups with offsets in an open transaction, whose outcome is not known yet. Also skip groups with
+        // share delivery state, which never expires.
         let in_transactions = self.open.all().map(|(group, _)| group);
         let kept: BTreeSet<String> = in_transactions.chain(self.share_states.groups()).cloned().collect();
         let (groups, mut desk) = self.groups_and_context(now, out);
@@ -88,7 +89,7 @@ impl Coordinator {
                 let coming = desk.appends.commits_of(&group.name);
                 old.retain(|key| !coming.contains(key));
             }
-            // A member that was just given an ID may still join.
+            // A group with a pending member ID is still in use, because that member may yet join.
             let is_unused = group.is_empty() && group.pending.is_empty();
             if is_unused && old.len() == group.offsets.len() {
                 if in_use.contains(&group.name) {

@@ -1,4 +1,5 @@
-//! Turns the heartbeats and timeouts of managed groups into steps. All group types share one namespace.
+//! Computes the group changes that result from the heartbeats and timeouts of consumer, share and streams groups. All
+//! group types share one namespace of group IDs.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,8 @@ use super::streams::StreamsHeartbeatRequest;
 use super::timers::Timer;
 use super::{consumer, share, streams};
 
-/// Where a [`Group`] keeps one type of managed group, and which classic groups that type may replace.
+/// Describes one group type (consumer, share or streams): the field of [`Group`] that stores it, and which classic
+/// groups it may replace.
 pub(super) struct GroupType<C: ManagedChange> {
     select: fn(&Group) -> Option<&C::Group>,
     wrap: fn(C) -> GroupChange,
@@ -32,7 +34,8 @@ const CONSUMER: GroupType<consumer::Change> = GroupType {
 const STREAMS: GroupType<streams::Change> =
     GroupType { select: |g| g.streams.as_deref(), wrap: GroupChange::Streams, may_replace: Group::is_empty };
 
-/// A share group has no use for committed offsets, so it never takes over a classic group.
+/// The share group type. A share group has no use for committed offsets, so it never replaces a classic group that
+/// still has offsets or other state.
 pub(super) const SHARE: GroupType<share::Change> =
     GroupType { select: |g| g.share.as_deref(), wrap: GroupChange::Share, may_replace: Group::is_nothing };
 
@@ -48,7 +51,8 @@ impl Coordinator {
         let planned = consumer::check(request, &self.settings).and_then(|()| {
             self.look_for_patterns(name, Some(request), steady);
             if let Some(changes) = self.plan_upgrade(now, request)? {
-                // The heartbeat is handled again once the group is a consumer group.
+                // Queue the heartbeat, so that it is handled again once the group has been upgraded to a consumer
+                // group.
                 self.enqueue(now, token, GroupRequest::ConsumerHeartbeat(request.clone()));
                 return Ok(Step { changes, ..Step::default() });
             }
@@ -94,7 +98,8 @@ impl Coordinator {
         }
     }
 
-    /// Calls `plan` with the named group, or with a new group if `may_create` is set and the name is available.
+    /// Calls `plan` to compute the changes to the named group. If no group of this type exists, `plan` gets a new
+    /// group, provided that `may_create` is set and the group ID is available.
     pub(super) fn plan_step<C: ManagedChange>(
         &mut self,
         now: Now,
@@ -133,8 +138,8 @@ impl Coordinator {
         GroupRejection::new(GroupError::GroupIdNotFound, text)
     }
 
-    /// Starts matching the regular expressions that a consumer group's next step needs: a member's new one, and all
-    /// of them if the metadata has changed.
+    /// Starts matching the regex subscriptions that a consumer group's next update needs. These are the new regex in
+    /// `request`, and all of the group's regexes if the metadata has changed.
     pub(super) fn look_for_patterns(
         &mut self,
         name: &str,
@@ -159,7 +164,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles the session timer that was set for `at`. All expired members are removed in one step.
+    /// Handles the session timer that was set for `at`. All expired members are removed in one group update.
     pub(super) fn session_timer_fired(
         &mut self,
         now: Now,
@@ -178,7 +183,8 @@ impl Coordinator {
         }
     }
 
-    /// Handles a revocation timer. All overdue members are removed in one step.
+    /// Handles a revocation timer. All members that have missed their revocation deadline are removed in one group
+    /// update.
     pub(super) fn revocation_timer_fired(
         &mut self,
         now: Now,
@@ -191,7 +197,7 @@ impl Coordinator {
         let Some(managed) = group.managed().filter(|g| g.is_revocation_overdue(member, cx.now)) else {
             return;
         };
-        // The removal may be delayed or fail.
+        // Set the timer again, because the member's removal may be delayed or fail.
         cx.timers
             .set(cx.now.after(RETRY), Timer::Revoke { group: name.to_owned(), member: member.to_owned() });
         if !group.is_stepping {

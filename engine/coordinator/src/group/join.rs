@@ -128,8 +128,8 @@ impl Group {
         Ok(())
     }
 
-    /// Replaces a restarted static member with a new member ID, and fences the old one. If nothing else changed, no
-    /// rebalance is needed (KIP-345).
+    /// Gives a restarted static member a new member ID, and fences its old ID. If nothing else changed, no rebalance
+    /// is needed (KIP-345).
     fn replace_static(
         &mut self,
         old: &str,
@@ -160,7 +160,8 @@ impl Group {
             let mut answer = self.joined(&id);
             answer.skip_assignment = was_leader && ask.may_skip_assignment;
             if was_leader && !ask.may_skip_assignment {
-                // Report the old ID as the leader, because an older client would otherwise compute a new assignment.
+                // Report the old member ID as the leader. An older client does not support `skip_assignment`, and
+                // would compute a new assignment if it saw itself as the leader.
                 answer.leader = old.to_owned();
                 answer.members.clear();
             }
@@ -350,8 +351,8 @@ impl Group {
     }
 }
 
-/// Makes sure that the member's session timer fires no later than its deadline. An earlier timer is kept, and is
-/// reset when it fires.
+/// Makes sure that the member's session timer fires no later than the session expires. A timer that fires earlier is
+/// left in place, and is set again when it fires.
 pub(super) fn watch(group: &str, member: &mut Member, desk: &mut GroupContext<'_>) {
     if member.watched_until != Instant(0) && member.watched_until <= member.alive_until {
         return;

@@ -18,8 +18,8 @@ pub(super) const MEMBER_ID_BYTES_MAX: usize = 1024;
 /// bytes per string, and a generated member ID adds 37 bytes to the client or instance ID.
 pub(super) const TEXT_BYTES_MAX: usize = 32_000;
 
-/// The maximum number of protocols (assignors) per classic member, since they are compared across all members. A join
-/// with more fails with INCONSISTENT_GROUP_PROTOCOL.
+/// The maximum number of protocols (assignors) per classic member. The limit bounds the cost of comparing the
+/// protocols of all members. A join with more protocols fails with INCONSISTENT_GROUP_PROTOCOL.
 pub(super) const PROTOCOLS_MAX: usize = 64;
 
 /// The hard limit on an offset commit's metadata string, regardless of `offset.metadata.max.bytes`. A record cannot
@@ -29,23 +29,25 @@ pub(super) const METADATA_BYTES_MAX: usize = 32_767;
 /// The maximum length of a subscription regex, in bytes.
 pub(super) const REGEX_PATTERN_BYTES_MAX: usize = 4096;
 
-/// The automaton size limit that is tried first, and that simple patterns fit in.
+/// The first size limit under which a regex is compiled. Simple patterns fit in it, and others are compiled again
+/// with a higher limit.
 pub(super) const REGEX_SIMPLE_BYTES: usize = 4 << 10;
 
-/// The maximum automaton size of any pattern, in bytes, which allows about a thousand characters of alternatives.
-/// Matching a name costs at most this size times the name's length.
+/// The maximum size of a compiled regex automaton, in bytes. That is enough for a pattern that lists about a thousand
+/// characters of alternatives. Matching a topic name costs at most this size times the name's length.
 pub(super) const REGEX_COMPILED_BYTES_MAX: usize = 32 << 10;
 
-/// The regex matching work done in one step, measured as name bytes × automaton KiB. That is 1,600 names of 20 bytes
-/// for a simple pattern. The rest continues on later ticks, so that a pattern cannot stall a core.
+/// The maximum regex matching work that is done at once, measured as topic name bytes × automaton KiB. For a simple
+/// pattern, that is 1,600 names of 20 bytes. Matching continues on later ticks, so that a pattern cannot stall a
+/// core.
 pub(super) const REGEX_WORK_MAX: usize = 128 << 10;
 
-/// The work limit for matching created and deleted topics against all patterns at once. Beyond it, all patterns
-/// restart their incremental scan.
+/// The work limit for matching created and deleted topics against all patterns at once. If a metadata change exceeds
+/// the limit, every pattern restarts its incremental scan of all topics.
 pub(super) const REGEX_CHANGED_WORK_MAX: usize = 8 * REGEX_WORK_MAX;
 
-/// The maximum total size of the topic names that one pattern matches, so that its record fits in a batch of Kafka's
-/// default size. A pattern that exceeds it fails with INVALID_REGULAR_EXPRESSION.
+/// The maximum total size of the topic names that one pattern matches. The record that lists those names must fit in
+/// a batch of Kafka's default size. A pattern that matches more fails with INVALID_REGULAR_EXPRESSION.
 pub(super) const REGEX_MATCHED_BYTES_MAX: usize = 900 << 10;
 
 /// The memory limit for one coordinator's compiled patterns and their matches, in bytes. Beyond it, the least
@@ -61,7 +63,7 @@ pub(super) const METADATA_REFRESH: Duration = Duration::from_secs(1);
 /// The delay before retrying a timeout that fired while the group had an update in flight.
 pub(super) const RETRY: Duration = Duration::from_millis(100);
 
-/// The maximum number of members that one step removes.
+/// The maximum number of members that one group update removes.
 pub(super) const EXPELLED_MAX: usize = 10_000;
 
 /// The maximum number of queued requests per group. Further requests get the retriable COORDINATOR_NOT_AVAILABLE.
@@ -74,8 +76,8 @@ pub(super) const GROUPS_MAX: usize = 100_000;
 /// member IDs that are assigned but never used.
 pub(super) const TIMERS_MAX: usize = 200_000;
 
-/// The size at which tombstones are split into another append. The tombstones for all of a group's offsets may not
-/// fit in one batch.
+/// The size in bytes at which a list of tombstones is split into several appends. The tombstones for all of a group's
+/// offsets may not fit in one batch.
 pub(super) const ENDS_BYTES: usize = 1 << 20;
 
 /// The maximum number of committed offsets per group. Commits for further partitions fail with
@@ -86,16 +88,18 @@ pub(super) const OFFSETS_PER_GROUP_MAX: usize = 200_000;
 /// Beyond it, joins fail with GROUP_MAX_SIZE_REACHED.
 pub(super) const MEMBER_BYTES_MAX: usize = 64 << 20;
 
-/// The higher memory limit that applies to a group leader's assignment, which arrives after its members were
-/// admitted. Beyond it, SyncGroup fails with COORDINATOR_NOT_AVAILABLE.
+/// The memory limit that applies when a group leader sends its assignment. It is higher than `MEMBER_BYTES_MAX`,
+/// because the members have already been admitted. Beyond this limit, SyncGroup fails with COORDINATOR_NOT_AVAILABLE.
 pub(super) const ASSIGNED_BYTES_MAX: usize = 2 * MEMBER_BYTES_MAX;
 
 /// The memory limit for all queued requests of one coordinator. Further requests get the retriable
 /// COORDINATOR_NOT_AVAILABLE.
 pub(super) const WAITING_BYTES_MAX: usize = 32 << 20;
 
-/// A replayed epoch above this is corrupt: reaching it would take one rebalance per second for decades.
+/// A replayed epoch above this value is treated as corrupt. Reaching it would take one rebalance per second for
+/// decades.
 pub(super) const EPOCH_MAX: i32 = i32::MAX / 2;
 
-/// The memory for share state at which a coordinator stops accepting new partitions: about 400,000 idle ones.
+/// The memory limit for the delivery state of one coordinator's share groups. At the limit, which is about 400,000
+/// idle partitions, the coordinator accepts no state for further partitions.
 pub(super) const SHARE_STATE_BYTES_MAX: usize = 64 << 20;

@@ -21,7 +21,7 @@ use super::timers::Timers;
 /// The epoch of a new group's empty assignment. As in Kafka, the first computed assignment has the next epoch.
 pub(crate) const INITIAL_EPOCH: i32 = 1;
 
-/// The group epoch that follows `epoch`, which is 0 for a group that is being created.
+/// Returns the group epoch that follows `epoch`. The argument is 0 for a group that is being created.
 pub(crate) fn next_group_epoch(epoch: i32) -> i32 {
     epoch.max(INITIAL_EPOCH).saturating_add(1)
 }
@@ -29,7 +29,7 @@ pub(crate) fn next_group_epoch(epoch: i32) -> i32 {
 /// A key and a value of `__consumer_offsets`. A tombstone has no value.
 pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
 
-/// The inputs of a step, other than the group and the request.
+/// The inputs for computing a group update, other than the group and the request.
 pub(crate) struct StepContext<'a> {
     pub(crate) image: &'a Image,
     pub(crate) authorizer: Option<&'a Authorizer>,
@@ -52,14 +52,15 @@ impl StepContext<'_> {
     }
 }
 
-/// The outcome of one request or timeout. A step without records takes effect immediately.
+/// The update that one request or timeout makes to a group. An update that writes no records takes effect
+/// immediately.
 #[derive(Debug)]
 pub(crate) struct Step<C> {
     /// The changes, in the order in which they are applied.
     pub(crate) changes: Vec<C>,
-    /// Set if the step compared the group's topics with the metadata.
+    /// Set if this update compared the group's subscribed topics with the cluster metadata.
     pub(crate) metadata_check: Option<MetadataCheck>,
-    /// The member whose session the step renews.
+    /// The member whose session this update renews.
     pub(crate) alive: Option<String>,
     pub(crate) response: Option<GroupResponse>,
 }
@@ -94,9 +95,10 @@ impl MetadataCheck {
 /// How a change affects the existence of its group and members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ChangeKind<'a> {
-    /// Writes a value, and creates the group if necessary. After compaction, any record may be a group's first.
+    /// The change writes a value, and creates the group if necessary. Any such change can create the group, because
+    /// compaction may have removed the group's earlier records.
     Write,
-    /// A tombstone, or a change that is not stored. It is ignored if the group does not exist.
+    /// The change is a tombstone, or is not written to the log. It is ignored if the group does not exist.
     Amend,
     /// Like `Amend`, and also ends this member's session.
     RemoveMember(&'a str),
@@ -104,7 +106,7 @@ pub(crate) enum ChangeKind<'a> {
     RemoveGroup,
 }
 
-/// A change to one type of managed group.
+/// A change to a consumer, share or streams group.
 pub(crate) trait ManagedChange {
     type Group: ManagedGroup + Default;
 
@@ -116,7 +118,7 @@ pub(crate) trait ManagedChange {
     fn apply_to(self, group: &mut Self::Group);
 }
 
-/// The operations that the coordinator needs from every type of managed group.
+/// The operations that the coordinator needs from consumer, share and streams groups.
 pub(crate) trait ManagedGroup {
     /// Kafka's name for the group type, which is also its protocol type.
     fn group_type(&self) -> &'static str;
@@ -128,10 +130,12 @@ pub(crate) trait ManagedGroup {
 
     fn member_ids(&self) -> Vec<String>;
 
-    /// The memory that counts towards the coordinator's limit for members. Must take constant time.
+    /// Returns the group's memory use, which counts towards the coordinator's memory limit for members. This method
+    /// must take constant time.
     fn member_bytes(&self) -> usize;
 
-    /// The topics in use. Their offsets do not expire and cannot be deleted.
+    /// Returns the topics that the group's members subscribe to. The committed offsets of these topics do not expire
+    /// and cannot be deleted.
     fn subscribed(&self) -> BTreeSet<String>;
 
     fn sessions(&self) -> &Sessions;
@@ -143,7 +147,7 @@ pub(crate) trait ManagedGroup {
     /// A member's session timeout, or `None` if it is not a member.
     fn session_timeout(&self, group: &str, member: &str, settings: &GroupSettings) -> Option<Duration>;
 
-    /// The revocation that the group is waiting for from a member.
+    /// Returns the revocation of partitions or tasks that `member` has yet to confirm, if any.
     fn revocation(&self, member: &str) -> Option<Revocation>;
 
     /// Validates an offset commit that names a member or an epoch.

@@ -33,7 +33,7 @@ pub(super) enum GroupUpgradeError {
 /// Returns the changes that convert a classic group into a consumer group.
 pub(super) fn upwards(group: &Group, image: &Image) -> Result<Vec<Change>, GroupUpgradeError> {
     let epoch = group.generation;
-    // Start with a hash of 0, so that the first metadata check computes the real one.
+    // Start with a topic metadata hash of 0, so that the group's first metadata check computes the real hash.
     let mut changes = vec![Change::Epoch { epoch, hash: 0 }];
     let mut holdings = Vec::new();
     let mut taken = PartitionSet::new();

@@ -15,8 +15,8 @@ use super::{pending_offsets, records};
 impl Coordinator {
     /// Lists the committed offsets as group, topic, partition and offset.
     ///
-    /// A commit that races with the creation of a share group leaves offsets in it. They are omitted, because their
-    /// metrics would have the same labels as the group's start offsets.
+    /// Share groups are omitted. A commit that races with the creation of a share group can leave offsets in that
+    /// group, and their metrics would have the same labels as the group's start offsets.
     pub fn committed(&self) -> impl Iterator<Item = (&str, &str, i32, i64)> {
         self.groups.values().filter(|group| group.share.is_none()).flat_map(|group| {
             let name = group.name.as_str();
@@ -87,8 +87,8 @@ impl Group {
         }
         let in_transaction = ask.transaction.is_some();
         if ask.who.generation < 0 && ask.who.member.is_empty() && ask.who.instance.is_none() {
-            // Older transactional producers send no member ID. They are fenced through their transactional ID
-            // instead.
+            // Older transactional producers send no member ID, so accept their commits without one. Such producers
+            // are fenced through their transactional ID instead.
             return if in_transaction { Ok(()) } else { Err(GroupError::UnknownMemberId) };
         }
         if let Some(managed) = self.managed() {

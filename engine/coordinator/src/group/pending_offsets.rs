@@ -17,7 +17,7 @@ type PendingOffsetKey = (String, i32);
 /// The offsets committed in open transactions, by producer, group and partition.
 #[derive(Debug, Default)]
 pub(super) struct PendingTxnOffsets {
-    /// An offset is `None` if a later commit or deletion has superseded it.
+    /// The pending offsets of each producer. An offset is `None` if a later commit or deletion has superseded it.
     by_producer:
         BTreeMap<ProducerId, BTreeMap<String, BTreeMap<PendingOffsetKey, Option<OffsetAndMetadata>>>>,
     count: usize,
@@ -40,7 +40,8 @@ impl PendingTxnOffsets {
         self.count += usize::from(before.is_none());
     }
 
-    /// Supersedes the pending offsets of a group's partition, after a later non-transactional commit or a deletion.
+    /// Marks a group's pending transactional offsets for one partition as superseded, so that they never take effect.
+    /// Call this after a later non-transactional commit or a deletion.
     pub(super) fn pass_over(&mut self, group: &str, place: &PendingOffsetKey) {
         for offsets in self.by_producer.values_mut().filter_map(|groups| groups.get_mut(group)) {
             if let Some(open) = offsets.get_mut(place) {
@@ -49,7 +50,7 @@ impl PendingTxnOffsets {
         }
     }
 
-    /// Supersedes all pending offsets of a deleted group.
+    /// Marks all pending transactional offsets of a deleted group as superseded, so that they never take effect.
     pub(super) fn pass_over_all(&mut self, group: &str) {
         for offsets in self.by_producer.values_mut().filter_map(|groups| groups.get_mut(group)) {
             offsets.values_mut().for_each(|open| *open = None);

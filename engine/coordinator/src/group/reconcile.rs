@@ -7,10 +7,11 @@
 //! | any | nothing to revoke, but other members hold part of its target | Waiting | the target's |
 //! | any | nothing to revoke, and the whole target is free | Stable | the target's |
 //!
-//! A member may be about to take a unit that it does not report yet: Java's clients start on the next assignment while
-//! they acknowledge the previous one. A unit is therefore free only after a heartbeat that follows the request to revoke
-//! it. If the member never reported the unit, that heartbeat may omit its owned units, since clients send only changes.
-//! Kafka frees such a partition immediately, so that two members can briefly read it.
+//! A member may be about to use a unit that it has not reported as owned yet, because Java's clients start on the
+//! next assignment while they acknowledge the previous one. A unit is therefore free only once the member has been
+//! asked to revoke it and has then sent another heartbeat. If the member never reported the unit, that heartbeat may
+//! omit the list of owned units, since clients send only changes. Kafka frees such a partition immediately, so two
+//! members can briefly read it there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,12 +32,13 @@ pub(crate) enum Phase {
 pub(crate) struct Assignment<K> {
     /// The member epoch.
     pub(crate) epoch: i32,
-    /// The epoch that the member still uses if a response was lost.
+    /// The previous member epoch, which the member still sends if the response with `epoch` was lost.
     pub(crate) previous: i32,
     pub(crate) phase: Phase,
     pub(crate) assigned: BTreeSet<K>,
     pub(crate) revoking: BTreeSet<K>,
-    /// The assignment epochs of the partitions or tasks that the member has owned since before `epoch`.
+    /// For each partition or task that the member has owned since before `epoch`, the member epoch in which it was
+    /// assigned.
     pub(crate) assigned_earlier: BTreeMap<K, i32>,
 }
 
@@ -75,18 +77,19 @@ pub(super) struct Target<'a, K> {
     pub(super) parts: &'a BTreeSet<K>,
 }
 
-/// The units that a member has reported as owned.
+/// The partitions or tasks that a member has reported as owned in its heartbeats.
 pub(super) struct ReportedOwnership<'a, K> {
     /// The partitions or tasks that the member owns, or `None` if they are unchanged.
     pub(super) owned: Option<&'a BTreeSet<K>>,
-    /// The partitions or tasks that were assigned to the member and that it has never reported.
+    /// The partitions or tasks that were assigned to the member, but that it has never reported as owned.
     pub(super) unclaimed: &'a BTreeSet<K>,
-    /// Whether the member cannot take partitions or tasks before the response, because it is joining or uses the
-    /// classic protocol.
+    /// Whether the member cannot start to use any partition or task until it receives the response. That is the case
+    /// if it is joining or uses the classic protocol.
     pub(super) waits: bool,
 }
 
-/// Returns the member's next assignment, and the partitions or tasks that it has still not reported.
+/// Returns the member's next assignment, and the assigned partitions or tasks that the member has still not reported
+/// as owned.
 pub(super) fn next<K: Ord + Clone>(
     current: &Assignment<K>,
     target: &Target<'_, K>,

@@ -17,8 +17,8 @@ use super::state::State;
 
 /// Encodes an offset commit.
 ///
-/// A commit with its own expiry time uses value version 1, the only one with that field. That version has no leader
-/// epoch, but clients that can set an expiry do not send one.
+/// A commit with its own expiry time uses value version 1, which is the only version with an expiry field. That
+/// version cannot store a leader epoch, but clients that can set an expiry time send no leader epoch.
 pub(super) fn offset_record(group: &str, offset: &CommitOffset, at: WallMs, expires: Option<i64>) -> Record {
     let key = Key::Offset(OffsetKey { group, topic: &offset.topic, partition: offset.partition });
     let value = OffsetValue {
@@ -41,8 +41,8 @@ pub(super) fn group_tombstone(group: &str) -> Record {
     (Key::Group(GroupKey { group }).to_bytes(), None)
 }
 
-/// Encodes a classic group and its members. Uses the leader's new `assignments` if given, and otherwise the members'
-/// current ones.
+/// Encodes a classic group and its members. Stores the group leader's new `assignments` if given, and otherwise the
+/// members' current assignments.
 pub(super) fn group_record(group: &Group, assignments: Option<&[(String, Bytes)]>) -> Record {
     let protocol = group.protocol.clone().unwrap_or_default();
     let subscriptions: Vec<Bytes> = group.members.values().map(|m| m.metadata(&protocol)).collect();

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use super::share::{ShareHeartbeatRequest, ShareStateRequest};
 use super::streams::StreamsHeartbeatRequest;
 
-/// A request to the group coordinator. It owns its strings, because it may be queued for longer than its network
-/// buffer lives.
+/// A request to the group coordinator. The request owns its strings, because it may stay queued after its network
+/// buffer is freed.
 #[derive(Clone, Debug)]
 pub enum GroupRequest {
     /// JoinGroup.
@@ -25,7 +25,8 @@ pub enum GroupRequest {
     ShareHeartbeat(ShareHeartbeatRequest),
     /// StreamsGroupHeartbeat.
     StreamsHeartbeat(Box<StreamsHeartbeatRequest>),
-    /// Claims and writes from partition leaders, for any of this coordinator's groups. They share one append.
+    /// Requests from partition leaders to load or store the delivery state of this coordinator's share groups. All
+    /// requests are written in one append.
     ShareState(Vec<ShareStateRequest>),
     /// AlterShareGroupOffsets.
     AlterShareOffsets {
@@ -157,7 +158,8 @@ impl MemberRef {
 }
 
 impl JoinGroupRequest {
-    /// Returns the memory that this request's metadata will use in the member.
+    /// Returns the memory that the coordinator needs to store this request's client ID, host and protocols for the
+    /// member.
     pub(super) fn bytes(&self) -> usize {
         let protocol = |p: &Protocol| size_of::<Protocol>() + p.name.len() + p.metadata.len();
         self.client_id.len() + self.client_host.len() + self.protocols.iter().map(protocol).sum::<usize>()
@@ -272,8 +274,8 @@ pub struct OffsetCommitRequest {
     pub who: MemberRef,
     /// Whether the client understands STALE_MEMBER_EPOCH (from version 9).
     pub knows_epochs: bool,
-    /// The retention time of these offsets in milliseconds, regardless of the group's state (versions 2 to 4). `None`
-    /// selects the broker's retention (KIP-211).
+    /// The retention time of these offsets in milliseconds, which clients send in request versions 2 to 4. It applies
+    /// regardless of the group's state. `None` selects the broker's retention (KIP-211).
     pub retention_ms: Option<u64>,
     /// The transaction, for TxnOffsetCommit.
     pub transaction: Option<TxnContext>,
@@ -288,8 +290,8 @@ pub struct TxnContext {
     pub producer: ProducerId,
     /// The producer epoch.
     pub epoch: ProducerEpoch,
-    /// The guard with which the `__consumer_offsets` partition checks, at append time, that the transaction has not
-    /// ended.
+    /// The result of verifying the transaction with its coordinator. The `__consumer_offsets` partition uses it at
+    /// append time to check that the transaction has not ended since.
     pub verification: Verification,
 }
 
@@ -308,7 +310,7 @@ pub struct CommitOffset {
     pub metadata: String,
 }
 
-/// A transaction marker for the coordinator's partition.
+/// A transaction marker to append to this coordinator's `__consumer_offsets` partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransactionEnd {
     /// The producer ID.

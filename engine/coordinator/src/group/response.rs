@@ -68,15 +68,15 @@ pub enum GroupResponse {
     Join(Result<JoinGroupResponse, (GroupError, String)>),
     /// The response to SyncGroup.
     Sync(Result<SyncGroupResponse, GroupError>),
-    /// To Heartbeat.
+    /// The response to Heartbeat.
     Heartbeat(Result<(), GroupError>),
-    /// To ConsumerGroupHeartbeat.
+    /// The response to ConsumerGroupHeartbeat.
     ConsumerHeartbeat(Result<ConsumerHeartbeatResponse, GroupRejection>),
     /// The response to ShareGroupHeartbeat.
     ShareHeartbeat(Result<ConsumerHeartbeatResponse, GroupRejection>),
     /// The response to StreamsGroupHeartbeat.
     StreamsHeartbeat(Result<Box<StreamsHeartbeatResponse>, GroupRejection>),
-    /// The results of share state claims and writes, in request order.
+    /// The results of partition leaders' requests to load or store share group state, in request order.
     ShareState(Vec<ShareStateResult>),
     /// The response to AlterShareGroupOffsets.
     AlterShareOffsets(Result<(), GroupRejection>),
@@ -84,13 +84,13 @@ pub enum GroupResponse {
     DeleteShareOffsets(Result<BTreeSet<TopicId>, GroupRejection>),
     /// The response to LeaveGroup.
     Leave(Result<Vec<LeaveResult>, GroupError>),
-    /// To OffsetCommit: one result per offset, in request order.
+    /// The response to OffsetCommit, with one result per offset in request order.
     Commit(Vec<OffsetResult>),
-    /// To a transaction marker.
+    /// The result of writing a transaction marker.
     EndTransaction(Result<(), GroupError>),
-    /// To DeleteGroups.
+    /// The response to DeleteGroups.
     Delete(Result<(), GroupError>),
-    /// To OffsetDelete: one result per partition, in request order.
+    /// The response to OffsetDelete, with one result per partition in request order.
     DeleteOffsets(Result<Vec<OffsetResult>, GroupError>),
 }
 
@@ -240,7 +240,7 @@ pub struct FetchedOffsets {
 /// A share group's progress in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShareOffset {
-    /// The first unfinished offset.
+    /// The share group's start offset: the lowest offset whose delivery is not finished.
     pub start: Offset,
     /// The epoch of the leader that stored the state, or `None` after an offset reset.
     pub leader_epoch: Option<LeaderEpoch>,

@@ -1,4 +1,5 @@
-//! The session and revocation timeouts of a managed group's members. They are not stored, and restart after a load.
+//! The session and revocation timeouts of the members of a consumer, share or streams group. They are not written to
+//! the log, and start again when a coordinator loads the group.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +39,8 @@ impl Session {
 pub(crate) struct Sessions(BTreeMap<String, Session>);
 
 impl Sessions {
-    /// Extends a session. An earlier timer stays in place, which keeps heartbeats cheap.
+    /// Extends a member's session until `expires`. A timer that fires earlier is not rescheduled, which keeps
+    /// heartbeats cheap.
     pub(super) fn renew(&mut self, group: &str, member: &str, expires: Instant, timers: &mut Timers) {
         let session = self.0.entry(member.to_owned()).or_default();
         session.expires = expires;
@@ -68,7 +70,8 @@ impl Sessions {
         }
     }
 
-    /// Gives a member its full timeout again, because the set that it must revoke has changed.
+    /// Restarts a member's revocation timeout, because the set of partitions or tasks that it must revoke has
+    /// changed.
     pub(crate) fn restart_revocation(&mut self, member: &str) {
         if let Some(session) = self.0.get_mut(member) {
             session.revocation = None;

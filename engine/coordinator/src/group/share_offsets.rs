@@ -57,7 +57,8 @@ impl Coordinator {
         Some(ShareOffset { start: state.snapshot.start_offset(), leader_epoch: state.leader_epoch })
     }
 
-    /// The number of `readable` offsets that a share group has not finished, or `None` if it has no start offset.
+    /// Returns how many offsets in the range `readable` a share group has not finished, or `None` if the group has no
+    /// start offset in the partition.
     #[must_use]
     pub fn share_lag(&self, name: &str, key: PartitionKey, readable: Range<Offset>) -> Option<i64> {
         Some(self.share_states.durable(name, key, &self.image)?.snapshot.lag_within(readable))
@@ -67,7 +68,8 @@ impl Coordinator {
         self.groups.get(name).and_then(|g| g.share.as_deref()).ok_or_else(|| self.not_found(name, "share"))
     }
 
-    /// Even an unchanged snapshot is written, which proves that this coordinator has not been replaced.
+    /// Handles partition leaders' requests to load or store delivery state. Even an unchanged snapshot is written,
+    /// because a successful append proves that this coordinator has not been replaced.
     pub(super) fn update_share_state(
         &mut self,
         now: Now,
@@ -96,7 +98,8 @@ impl Coordinator {
             _ if group.is_none() && is_claim => return Err(ShareStateError::UnknownGroup),
             Some(entry) if group.is_some() => entry.after(owner, operation)?,
             _ if !is_claim => return Err(ShareStateError::Fenced),
-            // The leader may know of a new partition before this broker does.
+            // Report an unknown partition as a temporary failure, because its leader may learn of a new partition
+            // before this broker does.
             _ if self.image.partition(key).is_none() => return Err(ShareStateError::Unavailable),
             _ if !self.share_states.has_capacity(&name, 1) => return Err(ShareStateError::Full),
             _ => self.share_states.new_entry(&name, key.topic, &self.image).after(owner, operation)?,
@@ -160,7 +163,9 @@ impl Coordinator {
         Ok(())
     }
 
-    /// If this broker's metadata lags, the epoch is too old. That can repeat records, but cannot skip any.
+    /// Queues a reset of the group's start offset in one partition, together with the partition's leader epoch. That
+    /// epoch is too old if this broker's metadata lags, which can cause records to be delivered again but never
+    /// skipped.
     fn stage_reset(&mut self, name: &str, key: PartitionKey, start: Offset, updates: &mut StagedUpdates) {
         let new = self.share_states.new_entry(name, key.topic, &self.image);
         let leader_epoch = self.image.partition(key).map(|state| state.leader_epoch);
@@ -168,8 +173,8 @@ impl Coordinator {
         self.share_states.stage(name.to_owned(), key, Some(entry), updates);
     }
 
-    /// Repeats the offset resets that an earlier release stored without a leader epoch, so that leaders detect
-    /// truncations from now on. Call it after [`Coordinator::loaded`].
+    /// Rewrites the offset resets that an earlier release stored without a leader epoch, so that partition leaders
+    /// can detect log truncations from now on. Call this after [`Coordinator::loaded`].
     pub fn upgrade_share_resets(&mut self, now: Now, out: &mut Vec<Effect>) {
         let store = &self.share_states;
         let partitions = store.groups().flat_map(|name| store.partitions(name).map(move |key| (name, key)));
@@ -179,7 +184,8 @@ impl Coordinator {
             is_due.then(|| (name.clone(), key, state.snapshot.start_offset()))
         });
         for (name, key, start) in resets.collect::<Vec<_>>() {
-            // Separate appends are combined into batches of a safe size.
+            // Use one append per partition to keep each append small. The appends are later combined into batches of
+            // a safe size.
             let mut updates = StagedUpdates::default();
             self.stage_reset(&name, key, start, &mut updates);
             self.append_share_state(now, updates, None, out);
@@ -211,13 +217,15 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Deletes the state of deleted topics. This is not urgent, because queries hide it and topic IDs are not reused.
+    /// Deletes the delivery state of deleted topics. This is not urgent, because queries already omit that state and
+    /// topic IDs are not reused.
     pub(super) fn remove_deleted_share_topics(&mut self, now: Now, out: &mut Vec<Effect>) {
         let is_kept = |name: &&String| self.groups.get(*name).is_none_or(|g| !g.is_deleting);
         let names: Vec<String> = self.share_states.groups().filter(is_kept).cloned().collect();
         for name in names {
             for key in self.share_states.orphans(&name, &self.image) {
-                // Separate appends are combined into batches of a safe size.
+                // Use one append per partition to keep each append small. The appends are later combined into batches
+                // of a safe size.
                 let mut updates = StagedUpdates::default();
                 self.share_states.stage(name.clone(), key, None, &mut updates);
                 self.append_share_state(now, updates, None, out);

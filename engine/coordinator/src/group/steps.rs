@@ -1,7 +1,7 @@
-//! Runs the steps of each managed group, one at a time.
+//! Writes and applies the updates (*steps*) of each consumer, share or streams group, one at a time.
 //!
-//! While a step's records are being written, further requests for the group are queued. They are handled in order
-//! afterwards, so every step is computed from durable state.
+//! While a step's records are being written, further requests for the group are queued. The requests are handled in
+//! order afterwards, so every step is computed from durable state.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,8 @@ use super::request::{GroupRequest, LeavingMember};
 use super::response::{Effect, GroupError, GroupRejection, GroupResponse, LeaveResult};
 
 impl Coordinator {
-    /// Queues the request if its group has a step in flight, and returns it otherwise.
+    /// Queues the request if its group has an update in flight. Otherwise returns the request for the caller to
+    /// handle now.
     pub(super) fn admit(
         &mut self,
         now: Now,
@@ -26,7 +27,8 @@ impl Coordinator {
         request: GroupRequest,
         out: &mut Vec<Effect>,
     ) -> Option<GroupRequest> {
-        // These do not change the membership, so validating them against the durable state is enough.
+        // These requests are not queued. They do not change the membership, so validating them against the durable
+        // state is enough.
         if matches!(
             request,
             GroupRequest::Commit(_)
@@ -46,7 +48,7 @@ impl Coordinator {
             cx.answer(token, rejection(&request, GroupError::CoordinatorNotAvailable));
             return None;
         }
-        // A session must not expire while its heartbeat is queued.
+        // Renew the member's session now, so that it does not expire while its heartbeat is queued.
         if let (Some(member), Some(managed)) = (request.heartbeating_member(), group.managed_mut()) {
             managed.keep_alive(request.group(), member, cx.settings, cx.now, cx.timers);
         }
@@ -54,7 +56,7 @@ impl Coordinator {
         None
     }
 
-    /// Queues a request until its group's current or next step completes.
+    /// Queues a request until its group's current or next update has been written.
     pub(super) fn enqueue(&mut self, now: Now, token: Token, request: GroupRequest) {
         self.waiting_bytes += request.bytes();
         self.group_mut(request.group(), now.wall).waiting.push_back((token, request));
@@ -78,7 +80,7 @@ impl Coordinator {
         }
     }
 
-    /// Appends a step's records, or completes the step immediately if it has none.
+    /// Appends the records of a group update, or completes the update immediately if it has no records.
     pub(super) fn start_step(
         &mut self,
         now: Now,
@@ -101,7 +103,7 @@ impl Coordinator {
         out.extend(response.map(|(token, response)| Effect::Answer(token, response)));
     }
 
-    /// Completes a step whose append has succeeded or failed.
+    /// Completes a group update after its append has succeeded or failed.
     pub(super) fn stepped(
         &mut self,
         now: Now,
@@ -117,7 +119,8 @@ impl Coordinator {
         let response = token.zip(step.response.take());
         if let Err(error) = result {
             if let (Some(managed), Some(check)) = (group.managed_mut(), step.metadata_check) {
-                // The check is repeated, but not on every heartbeat.
+                // The append failed, so the group's metadata check must be repeated. Record the time of this attempt,
+                // so that the check is not repeated on every heartbeat.
                 managed.metadata_check_mut().at = check.at;
             }
             out.extend(response.map(|(token, response)| Effect::Answer(token, response.failed(error))));
@@ -135,7 +138,7 @@ impl Coordinator {
         self.resume(now, name, out);
     }
 
-    /// Handles a group's queued requests until one of them starts a step.
+    /// Handles a group's queued requests until one of them starts another update of the group.
     fn resume(&mut self, now: Now, name: &str, out: &mut Vec<Effect>) {
         while let Some(group) = self.groups.get_mut(name).filter(|g| !g.is_stepping) {
             let Some((token, request)) = group.waiting.pop_front() else { break };
@@ -147,7 +150,7 @@ impl Coordinator {
         }
     }
 
-    /// Completes a group's deletion, whose append has succeeded or failed.
+    /// Completes a group's deletion after its append has succeeded or failed.
     pub(super) fn gone(
         &mut self,
         now: Now,
@@ -217,7 +220,7 @@ fn apply_step(name: &str, group: &mut Group, step: Step<GroupChange>, cx: &mut G
     }
 }
 
-/// The response that fails a request.
+/// Builds the error response for `request`.
 fn rejection(request: &GroupRequest, error: GroupError) -> GroupResponse {
     let rejection = GroupRejection::new(error, String::new());
     match request {

@@ -1,10 +1,10 @@
 //! The timer queue for group and member deadlines.
 //!
-//! Each timer exists at most once, and setting it again reschedules it. Timers are cancelled with their group, member
-//! or pending member ID, which bounds their number.
+//! Each timer exists at most once, and setting it again reschedules it. The number of timers is bounded, because each
+//! is cancelled when its group, member or pending member ID is removed.
 //!
-//! When a timer fires, its owner checks the actual deadline and sets the timer again if that has moved. A heartbeat
-//! therefore does not need to touch the queue.
+//! When a timer fires, its handler checks the actual deadline and sets the timer again if the deadline has moved. A
+//! heartbeat therefore does not need to touch the queue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ impl Timers {
         Some(Instant(at.0.saturating_add(self.lost)))
     }
 
-    /// Returns whether the timer limit is reached. Each member needs a timer, so no more may join.
+    /// Returns whether the timer limit is reached. No more members may join then, because each member needs a timer.
     pub(super) fn is_full(&self) -> bool {
         self.list.len() >= TIMERS_MAX
     }

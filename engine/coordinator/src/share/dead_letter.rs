@@ -8,14 +8,14 @@ use metadata::config::INFLATED_BYTES_MAX;
 
 use super::snapshot::{DeadLetterCause, DeadLetterRange};
 
-/// A batch takes no more records once it has this size, which bounds the work and memory of one write.
+/// No more records are added to a batch once it reaches this size. This bounds the work and memory of one write.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Upper bounds for the lengths and other fields that surround the contents of a record and of a header.
+/// Upper bounds on the encoding overhead, such as length fields, of one record and of one record header.
 const RECORD_OVERHEAD: usize = 27;
 const HEADER_OVERHEAD: usize = 10;
 
-/// The context that all dead letters of one batch share.
+/// The values that are the same for all records in one batch for the dead-letter topic.
 #[derive(Clone, Debug)]
 pub struct DeadLetterContext {
     /// The share group.
@@ -30,23 +30,26 @@ pub struct DeadLetterContext {
     pub batch_bytes_max: usize,
 }
 
-/// The dead letters for a prefix of the pending records.
+/// A batch for the dead-letter topic. It may cover only the lowest offsets of the records that are waiting to be
+/// written there.
 #[derive(Debug)]
 pub struct DeadLetterBatch {
     /// The encoded record batch.
     pub bytes: Vec<u8>,
     /// The source offsets that the batch covers.
     pub offsets: Vec<Range<Offset>>,
-    /// The number of dead letters in the batch that lack the original record's contents.
+    /// The number of records in the batch that have only headers, without a copy of the original key and value.
     pub without_copy: usize,
 }
 
 impl DeadLetterBatch {
-    /// Builds a batch for the first of the `pending` records, which are in ascending order.
+    /// Builds a batch of dead letters for as many of the `pending` records as fit. `pending` must be in ascending
+    /// offset order.
     ///
-    /// `originals` holds the source batches from the first pending offset on, and the result ends where they do. If
-    /// it is empty, nothing is copied. A record that is missing or too large gets a dead letter with headers only.
-    /// Returns `None` if even that exceeds the topic's size limit.
+    /// `originals` holds the source batches, starting at the first pending offset. The result covers no offsets
+    /// beyond those batches. If `originals` is empty, no record contents are copied. A record that is missing or too
+    /// large gets a dead letter with headers only. Returns `None` if even such a dead letter exceeds the topic's size
+    /// limit.
     #[must_use]
     pub fn build(
         context: &DeadLetterContext,
@@ -101,7 +104,7 @@ impl Builder<'_> {
         ControlFlow::Continue(())
     }
 
-    /// Adds one dead letter, or breaks if the batch is full.
+    /// Adds one dead letter to the batch. Returns `Break` if the batch is full.
     fn push(
         &mut self,
         offset: Offset,
@@ -111,7 +114,7 @@ impl Builder<'_> {
         let context = self.context;
         let (partition, position, count) =
             (context.partition.to_string(), offset.to_string(), range.delivery_count.to_string());
-        // Applications may match on these texts, so they are the ones that Kafka sends.
+        // These messages are the same as Kafka's, because applications may match on them.
         let message = match range.cause {
             DeadLetterCause::Rejected => "Offset rejected by client.",
             DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",

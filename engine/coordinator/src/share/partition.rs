@@ -79,10 +79,11 @@ pub struct Acknowledgement {
 }
 
 impl Acknowledgement {
-    /// Appends an acknowledgement batch of a request to the earlier ones for its partition. `last` is inclusive.
+    /// Parses one acknowledgement batch of a request and appends it to `out`, which holds the partition's earlier
+    /// acknowledgements. `last` is inclusive.
     ///
     /// # Errors
-    /// The batch is malformed, or does not follow the previous one.
+    /// The batch is malformed, or does not follow the previous batch.
     pub fn parse_into(
         out: &mut Vec<Acknowledgement>,
         first: i64,
@@ -114,7 +115,7 @@ impl Acknowledgement {
 /// A record batch in the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogBatch {
-    /// From the base offset to one past the last offset.
+    /// The batch's offsets, from its base offset to one past its last offset.
     pub offsets: Range<Offset>,
     /// False for control batches, empty batches and, under `read_committed`, aborted batches.
     pub deliverable: bool,
@@ -125,15 +126,16 @@ pub struct LogBatch {
 pub struct AcquireRequest {
     /// The member that acquires the records.
     pub owner: LockOwner,
-    /// The offset at which the log was read. Any later offset that falls in a gap before a batch has no record.
+    /// The offset at which the log was read. Offsets from here on that no batch covers have no record.
     pub read_from: Offset,
     /// The number of records wanted.
     pub records_max: usize,
-    /// Whether to stop within a batch at the limits, instead of completing it (KIP-1206).
+    /// Whether to stop in the middle of a batch when the record or lock limit is reached, instead of acquiring the
+    /// whole batch (KIP-1206).
     pub record_limit: bool,
-    /// Whether the response has no records of other partitions.
+    /// Whether the fetch response contains no records from other partitions so far.
     pub is_first: bool,
-    /// When the locks start.
+    /// The current time, from which the lock duration is counted.
     pub now: Instant,
 }
 
@@ -150,7 +152,8 @@ pub struct AcquiredRange {
 struct Acquisition<'a> {
     request: &'a AcquireRequest,
     config: &'a ShareGroupConfig,
-    /// Records still wanted. Completing a batch can make it negative.
+    /// The number of records still wanted. It becomes negative if a whole batch is acquired that has more records
+    /// than wanted.
     wanted: i64,
     ranges: Vec<AcquiredRange>,
 }
@@ -171,8 +174,9 @@ impl Acquisition<'_> {
 
 /// The records of one partition, as one share group sees them.
 ///
-/// Changes apply immediately. The caller stores a [`snapshot`](Self::snapshot) whenever the
-/// [`version`](Self::version) has risen, and confirms an acknowledgement once the version after it is durable.
+/// Changes apply immediately in memory. The caller stores a [`snapshot`](Self::snapshot) whenever the
+/// [`version`](Self::version) has risen, and confirms an acknowledgement once a snapshot that includes the
+/// acknowledgement is durable.
 #[derive(Clone, Debug)]
 pub struct SharePartition {
     unfinished: Spans,
@@ -184,7 +188,7 @@ pub struct SharePartition {
 }
 
 impl SharePartition {
-    /// Restores stored state, at version 0.
+    /// Restores the state from a stored snapshot. The version counter starts at 0.
     #[must_use]
     pub fn load(snapshot: &ShareSnapshot) -> SharePartition {
         let mut unfinished = Spans::default();
@@ -203,13 +207,13 @@ impl SharePartition {
         self.version
     }
 
-    /// The first unfinished offset.
+    /// Returns the first offset that the group has not finished processing.
     #[must_use]
     pub fn start_offset(&self) -> Offset {
         self.unfinished.iter().next().map_or(self.end, |(offsets, _)| offsets.start)
     }
 
-    /// The offset from which no record has been delivered.
+    /// Returns the end of the delivered range: no record at or above this offset has been delivered.
     #[must_use]
     pub fn end_offset(&self) -> Offset {
         self.end
@@ -222,7 +226,8 @@ impl SharePartition {
         available.map(|(offsets, _)| offsets.start).or((self.free_locks(config) > 0).then_some(self.end))
     }
 
-    /// Whether the next delivery of the record at `offset` is its last, which needs a response of its own.
+    /// Whether the next delivery of the record at `offset` reaches the delivery limit. Such a record must be the only
+    /// one in its fetch response.
     #[must_use]
     pub fn is_last_attempt(&self, offset: Offset, config: &ShareGroupConfig) -> bool {
         self.unfinished.within(offset..offset.plus(1)).any(|(_, old)| old.count >= config.delivery_limit - 1)
@@ -238,7 +243,8 @@ impl SharePartition {
         expiries.min()
     }
 
-    /// The durable state. An acquired record appears as it was before its acquisition.
+    /// Returns the state to store. Locks are not stored, so an acquired record appears as it was before its
+    /// acquisition.
     #[must_use]
     pub fn snapshot(&self) -> ShareSnapshot {
         let mut unfinished: Vec<StoredRange> = Vec::new();
@@ -262,9 +268,10 @@ impl SharePartition {
         ShareSnapshot { unfinished, end, earlier_epochs: self.earlier_epochs.clone() }
     }
 
-    /// Locks available records of consecutive log batches, and finishes the offsets that have nothing to deliver.
+    /// Locks the available records in consecutive log batches, and marks offsets without a deliverable record as
+    /// finished. Returns the acquired ranges in ascending order.
     ///
-    /// The state may have changed since the batches were read. The result is in ascending order.
+    /// The partition's state may have changed since the caller read the batches.
     pub fn acquire(
         &mut self,
         request: &AcquireRequest,
@@ -297,8 +304,9 @@ impl SharePartition {
                 self.unfinished.within(batch.clone()).find(|(_, old)| old.state == RecordState::Available);
             let Some((available, old)) = next else { return };
             let count = old.count.saturating_add(1);
-            // A record that crashes its consumer must not use up the deliveries of its neighbors. From half the
-            // limit, records are therefore delivered in shrinking sets, and on their own for the last attempt.
+            // A record that crashes its consumer must not use up the delivery attempts of its neighbors. Once half of
+            // the attempts are used, records are therefore delivered in ever smaller sets, and one at a time on the
+            // last attempt.
             let is_last = count >= limit;
             let suspect = is_last || old.count >= ((limit + 1) / 2).max(2);
             let mut records = length(&available);
@@ -334,8 +342,8 @@ impl SharePartition {
         config.locks_max.min(UNFINISHED_RECORDS_MAX) as i64 - self.unfinished.records()
     }
 
-    /// Finishes offsets that have nothing to deliver, except locked ones. Ignores a range that starts above the
-    /// end offset, because the records before it have not been delivered.
+    /// Marks offsets without a deliverable record as finished, unless they are locked. Ignores a range that starts
+    /// above the end offset, because the records before that range have not been delivered yet.
     pub fn skip(&mut self, offsets: Range<Offset>) {
         if offsets.is_empty() || offsets.start > self.end {
             return;
@@ -393,8 +401,9 @@ impl SharePartition {
         if position < offsets.end { Err(AcknowledgeError::NotAcquired(position)) } else { Ok(()) }
     }
 
-    /// Releases the locks of a closed session, and returns their number. These deliveries still count towards the
-    /// delivery limit. Otherwise a record that crashes its consumer would be delivered forever.
+    /// Releases the locks of a closed share session, and returns how many were released. The interrupted deliveries
+    /// still count towards the delivery limit. Otherwise a record that crashes its consumer would be delivered
+    /// forever.
     pub fn release_owner(&mut self, owner: LockOwner, config: &ShareGroupConfig) -> u64 {
         let change = |old| if is_locked_by(old, owner) { released(old, config) } else { Some(old) };
         self.update(Offset::ZERO..self.end, &change) as u64
@@ -409,7 +418,8 @@ impl SharePartition {
         self.update(Offset::ZERO..self.end, &change) as u64
     }
 
-    /// Finishes the records that have been deleted from the log. Pending dead letters are kept.
+    /// Marks the records below the new log start offset as finished, except those that still wait for their dead
+    /// letter to be written.
     pub fn advance_log_start(&mut self, log_start: Offset) {
         if log_start > self.log_start {
             self.log_start = log_start;
@@ -418,7 +428,7 @@ impl SharePartition {
         }
     }
 
-    /// Finishes records whose dead letters have been written.
+    /// Marks the records in `offsets` as finished, after their dead letters have been written.
     pub fn archive(&mut self, offsets: Range<Offset>) {
         self.update(offsets, &|old| (!is_archiving(old)).then_some(old));
     }
@@ -445,7 +455,7 @@ fn is_archiving(delivery: Delivery) -> bool {
     matches!(delivery.state, RecordState::Archiving(_))
 }
 
-/// The state after a failed delivery.
+/// Returns a record's state after a failed delivery, or `None` if the record is finished.
 fn released(old: Delivery, config: &ShareGroupConfig) -> Option<Delivery> {
     if old.count >= config.delivery_limit {
         return abandoned(old, DeadLetterCause::DeliveryLimit, config)
@@ -454,7 +464,8 @@ fn released(old: Delivery, config: &ShareGroupConfig) -> Option<Delivery> {
     Some(Delivery { state: RecordState::Available, ..old })
 }
 
-/// The state of a record that will not be delivered again.
+/// Returns the state of a record that will not be delivered again: `Archiving` if the group has a dead-letter topic,
+/// otherwise `None` (finished).
 fn abandoned(old: Delivery, cause: DeadLetterCause, config: &ShareGroupConfig) -> Option<Delivery> {
     config.dead_letter_topic.is_some().then_some(Delivery { state: RecordState::Archiving(cause), ..old })
 }

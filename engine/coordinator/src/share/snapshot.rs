@@ -15,14 +15,16 @@ use std::ops::Range;
 use base::record::varint;
 use base::{Bug, LeaderEpoch, Offset, planted};
 
-/// The most unfinished records of a group in a partition. An acquisition may exceed the group's lock limit (at
-/// most 10,000) to complete a batch, but never this one, which keeps a snapshot below 256 KiB.
+/// The maximum number of unfinished records of a group in a partition, which keeps a snapshot below 256 KiB. To
+/// acquire a whole batch, a fetch may exceed the group's lock limit (at most 10,000), but never this maximum.
 pub const UNFINISHED_RECORDS_MAX: usize = 16_384;
 
-/// How many earlier leader epochs a snapshot lists. If an unclean election loses all of them, every record is redelivered.
+/// The maximum number of earlier leader epochs that a snapshot lists. If the log has none of these epochs after an
+/// unclean election, every record is redelivered.
 const EARLIER_EPOCHS_MAX: usize = 8;
 
-/// Finds a log's latest leader epoch up to the given one, and its end offset.
+/// A function that returns a log's latest leader epoch at or below the given epoch, together with that epoch's end
+/// offset.
 type EpochLookup<'a> = &'a dyn Fn(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>;
 
 /// Why a record goes to the dead-letter topic.
@@ -63,7 +65,8 @@ pub struct ShareSnapshot {
     /// The unfinished ranges. They are ascending, disjoint, non-empty and below `end`.
     pub(super) unfinished: Vec<StoredRange>,
     pub(super) end: Offset,
-    /// The leader epochs that precede the writer's epoch, each with its end offset in the writer's log, newest first.
+    /// The earlier leader epochs in the log of the leader that wrote this snapshot, each with its end offset, newest
+    /// first.
     pub(super) earlier_epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
@@ -78,19 +81,19 @@ impl ShareSnapshot {
         ShareSnapshot { end: start.max(Offset::ZERO), ..ShareSnapshot::default() }
     }
 
-    /// The first unfinished offset.
+    /// Returns the first offset that the group has not finished processing.
     #[must_use]
     pub fn start_offset(&self) -> Offset {
         self.unfinished.first().map_or(self.end, |range| range.offsets.start)
     }
 
-    /// The offset from which no record has any state.
+    /// Returns the end of the tracked range: the snapshot has no state for records at or above this offset.
     #[must_use]
     pub fn end_offset(&self) -> Offset {
         self.end
     }
 
-    /// The number of unfinished offsets among those that can still be read.
+    /// Returns the number of unfinished offsets within `readable`, the range that can still be read from the log.
     #[must_use]
     pub fn lag_within(&self, readable: Range<Offset>) -> i64 {
         self.lag(readable.end) - self.lag(readable.start)
@@ -104,7 +107,7 @@ impl ShareSnapshot {
         self.unfinished.iter().map(below).sum::<i64>() + length(&(self.end..log_end))
     }
 
-    /// The records that are waiting for their dead letters.
+    /// Returns the ranges of records that still have to be written to the dead-letter topic.
     pub fn dead_letters(&self) -> impl Iterator<Item = DeadLetterRange> + '_ {
         self.unfinished.iter().filter_map(|range| {
             let cause = range.dead_letter?;
@@ -134,17 +137,20 @@ impl ShareSnapshot {
         });
     }
 
-    /// Records the epochs of the writer's log, for [`Self::truncate_diverged`].
+    /// Records the earlier leader epochs in the log of the leader that writes this snapshot, for
+    /// [`Self::truncate_diverged`].
     pub fn record_epochs(&mut self, writer_epoch: LeaderEpoch, log: EpochLookup<'_>) {
         let before = |epoch: LeaderEpoch| log(LeaderEpoch(epoch.0 - 1));
         let epochs = std::iter::successors(before(writer_epoch), |(epoch, _)| before(*epoch));
         self.earlier_epochs = epochs.take(EARLIER_EPOCHS_MAX).collect();
     }
 
-    /// Discards the state from where `log` differs from the writer's log. A former leader can have unreplicated records
-    /// of its own epoch at offsets that its successor used for others.
+    /// Discards the state from the offset at which `log` diverges from the log of the leader that wrote this
+    /// snapshot. The logs can diverge because a former leader may have unreplicated records at offsets that its
+    /// successor used for different records.
     ///
-    /// An offset reset lists no epochs and is left alone: such records are older than the reset, which finishes them too.
+    /// A snapshot written by an offset reset lists no epochs and stays unchanged: the unreplicated records are older
+    /// than the reset, so the reset applies to them too.
     pub fn truncate_diverged(&mut self, writer_epoch: LeaderEpoch, log: EpochLookup<'_>) {
         if self.earlier_epochs.is_empty() {
             return;
@@ -179,7 +185,7 @@ impl ShareSnapshot {
         }
     }
 
-    /// Returns `None` unless `bytes` is exactly one valid snapshot.
+    /// Decodes a snapshot. Returns `None` unless `bytes` is exactly one valid snapshot.
     #[must_use]
     pub fn decode(mut bytes: &[u8]) -> Option<ShareSnapshot> {
         let mut next = || take_number(&mut bytes);

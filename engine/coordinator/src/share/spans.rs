@@ -25,7 +25,7 @@ pub(super) struct Delivery {
     pub(super) count: i16,
 }
 
-/// Disjoint ranges. Adjacent ranges with equal values are always merged.
+/// A map from disjoint offset ranges to their delivery state. Adjacent ranges with equal state are always merged.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Spans {
     /// Keyed by exclusive end, so that one lookup finds the first span that reaches past an offset.
@@ -42,7 +42,7 @@ impl Spans {
         self.by_end.iter().map(|(&end, &(start, delivery))| (start..end, delivery))
     }
 
-    /// The spans that overlap `offsets`, clipped to it.
+    /// Returns the spans that overlap `offsets`, each clipped to `offsets`.
     pub(super) fn within(
         &self,
         offsets: Range<Offset>,

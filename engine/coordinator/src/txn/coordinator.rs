@@ -27,7 +27,7 @@ const WAITING_PER_ID_MAX: usize = 256;
 /// How long a request may stay queued before it fails with CONCURRENT_TRANSACTIONS.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The delay before completing a transaction is retried after a failed append.
+/// The delay before the coordinator tries again to complete a transaction after a failed append.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Maximum number of transactional ids removed in one expiration pass.
@@ -256,8 +256,9 @@ impl TxnCoordinator {
             Err(error) => Err(error),
             Ok(Transition::Unchanged(response)) => response,
         };
-        // This state is stale if another coordinator has taken over. Rewrite it before responding, even with an error,
-        // because only the current coordinator can append.
+        // The in-memory state is stale if another coordinator has taken over. Append the state again before
+        // responding, even with an error: only the current coordinator can append, so a successful append proves that
+        // the state is current.
         let current = old.cloned();
         if current.as_ref().is_some_and(|current| current.state.is_completing()) {
             return self.enqueue(QueuedRequest { token, request, deadline }, out);
@@ -361,8 +362,8 @@ impl TxnCoordinator {
         }
     }
 
-    /// Acts on an id's current state: starts the transaction timeout or requests markers, then processes queued
-    /// requests.
+    /// Handles a change of a transactional id's state: starts the transaction timeout or requests markers, then
+    /// processes queued requests.
     fn on_state_changed(&mut self, now: Now, id: &str, out: &mut Vec<TxnEffect>) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         entry.retry_at = None;

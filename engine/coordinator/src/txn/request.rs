@@ -122,7 +122,7 @@ pub struct TxnMarkers {
     pub producer: ProducerIdAndEpoch,
     /// True for a commit, false for an abort.
     pub committed: bool,
-    /// The `transaction.version` that applies to the markers. Version 2 requires them to bump the epoch.
+    /// The `transaction.version` that applies to the markers. In version 2, the markers must bump the producer epoch.
     pub version: i8,
     /// The topic names and partition indexes to write to. May be empty.
     pub partitions: Vec<(String, i32)>,

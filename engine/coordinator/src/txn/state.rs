@@ -8,11 +8,11 @@ pub(super) const NO_PRODUCER_ID: i64 = -1;
 
 pub(super) const NO_EPOCH: i16 = -1;
 
-/// The highest epoch given to a producer. The one above it is reserved for fencing that producer.
+/// The highest epoch given to a producer. The next epoch, `i16::MAX`, is reserved for fencing that producer.
 pub(super) const EPOCH_LAST: i16 = i16::MAX - 1;
 
-/// The epoch of a producer id's final markers. It is never given to a producer and cannot start a transaction, but
-/// state written by earlier releases may show both.
+/// The epoch of a producer id's final markers. This epoch is never given to a producer and cannot start a
+/// transaction. State written by earlier releases may break both rules.
 pub(super) const EPOCH_RETIRED: i16 = i16::MAX;
 
 /// The first `transaction.version` in which every commit or abort bumps the producer epoch (KIP-890).
@@ -124,7 +124,8 @@ impl Transaction {
             transactional_id: transactional_id.to_owned(),
             producer: self.producer(),
             committed: self.state == TxnState::PrepareCommit,
-            // Under version 2 a partition refuses a marker that does not raise the epoch of its open transaction.
+            // Under transaction version 2, a partition refuses a marker that does not raise the epoch of its open
+            // transaction. `EPOCH_RETIRED` cannot be raised, so its markers use version 0.
             version: if self.client_version >= EPOCH_BUMP_VERSION && self.producer_epoch != EPOCH_RETIRED {
                 2
             } else {

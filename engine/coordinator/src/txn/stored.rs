@@ -49,7 +49,7 @@ pub(super) fn decode_value(value: &[u8]) -> Result<Option<Transaction>, DecodeEr
     }
     Ok(Some(Transaction {
         producer_id: value.producer_id,
-        // Earlier releases let the epoch wrap around.
+        // Earlier releases let the epoch overflow to a negative value, so treat a negative epoch as exhausted.
         producer_epoch: if value.producer_epoch < 0 { EPOCH_RETIRED } else { value.producer_epoch },
         last_producer_epoch: NO_EPOCH,
         previous_producer_id: value.previous_producer_id,

@@ -72,7 +72,8 @@ impl Harness {
         self.coordinator.check();
     }
 
-    /// Completes the oldest pending append with `result`. The later ones then succeed, unless appends are held.
+    /// Completes the oldest pending append with `result`. Later appends then succeed immediately, unless
+    /// `hold_appends` is set.
     fn complete_append(&mut self, result: Result<(), TransactionError>) {
         if self.appends.is_empty() {
             return;
@@ -196,7 +197,7 @@ fn next_transaction_waits_for_all_markers() {
 }
 
 #[test]
-fn end_txn_bumps_the_epoch_of_a_newer_client_and_retries_are_idempotent() {
+fn end_txn_v2_bumps_the_producer_epoch_and_retries_are_idempotent() {
     let mut harness = Harness::new();
     let first = harness.init(None).unwrap();
     harness.add(first, 0, true).unwrap();
@@ -309,7 +310,8 @@ fn epoch_exhaustion_rotates_the_producer_id() {
     }
 }
 
-/// A coordinator that loads a transaction with one partition in this state and epoch.
+/// Returns a restarted coordinator that has loaded a one-partition transaction with the given state and producer
+/// epoch, and the transaction's producer.
 fn loaded_at(state: TxnState, epoch: i16) -> (Harness, ProducerIdAndEpoch) {
     let mut harness = Harness::new();
     let first = harness.init(None).unwrap();
@@ -354,9 +356,9 @@ fn transactions_stored_with_an_overflowed_epoch_still_end() {
     }
 }
 
-/// An isolated broker cannot know what a newer coordinator has decided.
+/// An isolated broker cannot know what a newer coordinator has decided, so it must not respond from its own state.
 #[test]
-fn a_coordinator_that_cannot_append_neither_rejects_nor_confirms() {
+fn coordinator_that_cannot_append_returns_not_coordinator_to_end_txn() {
     let mut harness = Harness::new();
     let producer = harness.init(None).expect("the id is unused");
     assert_eq!(harness.add(producer, 0, false), Ok(producer));
@@ -489,8 +491,8 @@ fn a_transaction_always_ends_once_with_the_decided_outcome() {
             for markers in &harness.pending_markers {
                 let key = (markers.transactional_id.clone(), markers.producer.id, markers.producer.epoch);
                 let now = (markers.committed, markers.partitions.len());
-                // Without an epoch bump, consecutive transactions share a key. Compare only current markers with a
-                // bump.
+                // Without an epoch bump, consecutive transactions have the same key in `decided`. So compare only
+                // markers that bump the epoch and belong to the current producer epoch.
                 let is_new = harness
                     .coordinator
                     .describe(&markers.transactional_id)

@@ -107,7 +107,8 @@ pub(super) fn init_producer_id(
 pub(super) fn abort_and_fence(old: &Transaction, txn_version: i16, now_ms: i64) -> Transaction {
     Transaction {
         producer_epoch: old.producer_epoch.saturating_add(1),
-        // From version 2, the producer may recover with the new epoch unless another producer initializes first.
+        // From transaction version 2, the fenced producer may recover with the new epoch, unless another producer
+        // initializes first.
         last_producer_epoch: if txn_version >= EPOCH_BUMP_VERSION { old.producer_epoch } else { NO_EPOCH },
         state: TxnState::PrepareAbort,
         updated_ms: now_ms,
@@ -225,7 +226,8 @@ pub(super) fn end_txn_with_bump(
         && !matches!(old.state, TxnState::Ongoing | TxnState::Empty);
     if was_bumped && old.state != TxnState::Ongoing && old.state != TxnState::Empty || was_rotated {
         return match retried_end_txn(old, committed)? {
-            // A timeout used up the last epoch, and timeouts cannot allocate a new producer id.
+            // A transaction timeout used up the last epoch, but could not allocate a new producer id. Rotate the
+            // producer id now.
             Transition::Unchanged(_) if old.producer_epoch == EPOCH_RETIRED => Ok(Transition::Update(
                 Transaction { updated_ms: now_ms, ..old.clone() }.rotated(new_producer_id)?,
             )),

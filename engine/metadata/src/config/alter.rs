@@ -26,8 +26,8 @@ impl AlterOp {
     }
 }
 
-/// Applies `ops` in order to a copy of `overrides`. `current` returns the effective value of a setting without an
-/// override, which APPEND and SUBTRACT start from.
+/// Applies `ops` in order to a copy of `overrides`. For a setting without an override, APPEND and SUBTRACT start from
+/// the effective value that `current` returns.
 pub(super) fn apply(
     overrides: &BTreeMap<String, String>,
     ops: &[(String, AlterOp)],
@@ -37,8 +37,8 @@ pub(super) fn apply(
     let mut out = overrides.clone();
     for (name, op) in ops {
         if *op == AlterOp::Delete {
-            // Deleting an unknown name is allowed, because tools that copy from a newer cluster unset every setting
-            // that it does not override.
+            // Deleting an unknown setting is allowed. Tools that copy configuration from a newer cluster delete every
+            // setting that the source cluster does not override, including settings that Ringlog does not know.
             out.remove(name);
             continue;
         }

@@ -31,7 +31,8 @@ use super::{interbroker_security, security_values, store_reload, tables};
 /// The class name of Kafka's rack-aware replica selector.
 const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// The maximum number of unknown dynamic settings per level. They are stored in the metadata but have no effect.
+/// The maximum number of unknown dynamic settings per level (cluster-wide or per-broker). Unknown settings are stored
+/// in the metadata but have no effect.
 const UNKNOWN_MAX: usize = 1000;
 
 /// A broker's resolved settings.
@@ -51,8 +52,8 @@ pub struct BrokerSettings {
     pub roles: ProcessRoles,
     /// The client listeners, which have distinct names. Only a dedicated controller has none.
     pub listeners: Vec<Listener>,
-    /// The advertised address of each listener, in the same order. A port may be 0 if the listener's port is. See
-    /// [`BrokerSettings::advertise`].
+    /// The advertised address of each listener, in the order of `listeners`. A listener with port 0 may also be
+    /// advertised with port 0 here; [`BrokerSettings::advertise`] fills in the bound port.
     pub advertised: Vec<Listener>,
     /// The inter-broker settings, or `None` for a standalone broker.
     pub peers: Option<PeerSettings>,
@@ -159,8 +160,8 @@ impl BrokerSettings {
                 def.check(&value)?;
                 let name = match def.alias_of {
                     None => def.name,
-                    // Skip an alias if the main name is also set, or if it is `broker.id=-1`, which means unset in
-                    // Kafka.
+                    // Skip an alias if the setting's main name is also set. Also skip `broker.id=-1`, which means
+                    // unset in Kafka.
                     Some(main) if layer.values.contains_key(main) || value == "-1" => continue,
                     Some(main) => main,
                 };
@@ -227,8 +228,8 @@ impl BrokerSettings {
             .enumerate()
             .flat_map(|(i, m)| m.iter().map(move |(n, v)| (i, n, v)))
             .collect();
-        // Repeat until no more overrides are accepted, because one may depend on a later one, such as a value on its
-        // raised maximum.
+        // Repeat until no more overrides are accepted, because an override may be valid only after a later one is
+        // applied, for example when the later one raises a maximum.
         loop {
             let (before, mut ignored) = (left.len(), Vec::new());
             left.retain(|&(level, name, value)| {
@@ -372,7 +373,8 @@ impl BrokerSettings {
         host_name: &str,
     ) -> Result<BrokerSettings, ConfigError> {
         for list in given.values_mut() {
-            // The sort is stable, so resolving again with dynamic settings keeps the order within an origin.
+            // The sort is stable, so values with the same origin keep their order when the settings are resolved
+            // again after a dynamic change.
             list.sort_by_key(|g| std::cmp::Reverse(g.origin));
         }
         let text = |name: &str| -> Option<&str> {
@@ -405,7 +407,8 @@ impl BrokerSettings {
             None => Arc::new(security_values::resolve(&listeners, map, &of_all, of_listeners)?),
         };
         let node_id = NodeId(int("node.id") as i32);
-        // `--listen` replaces the client listeners of a file, but not its controller listener.
+        // Search all configured values, because `--listen` replaces the configuration file's client listeners but not
+        // its controller listener.
         let controller_of = |name: &str| {
             given.get(name)?.iter().find_map(|given| listener::find_controller(&given.value, controllers))
         };

@@ -79,8 +79,9 @@ pub(super) const DEFS: &[Def] = &[
          default for interbroker.listen. A standalone broker opens none.",
     )
     .fixed(),
-    // Kafka defaults to false, because operators size its controller quorum explicitly. In Ringlog any broker can be
-    // a voter, and a cluster grown from one broker would otherwise keep a single voter without the operator noticing.
+    // Kafka defaults to false, because its operators size the controller quorum explicitly. Ringlog defaults to true:
+    // any broker can be a voter, and a cluster grown from one broker would otherwise keep a single voter without the
+    // operator noticing.
     Def::new(
         "controller.quorum.auto.join.enable",
         Kind::Bool,
@@ -369,7 +370,7 @@ pub(super) const DEFS: &[Def] = &[
         single listener."),
     Def::new(
         "max.connections.per.ip",
-        // A limit of 0 would lock out the administrator who wants to revert it.
+        // The minimum is 1, because a limit of 0 would also lock out an administrator trying to revert the change.
         Kind::Int(1, i32::MAX),
         Some("2147483647"),
         "Maximum number of concurrent connections from one IP address.",

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct CleanerSettings {
     /// `log.cleaner.enable`.
     pub enabled: bool,
-    /// `log.cleaner.dedupe.buffer.size`: the memory for a round's offset map, in bytes.
+    /// `log.cleaner.dedupe.buffer.size`: the memory for the offset map of one compaction round, in bytes.
     pub dedupe_bytes: u64,
     /// `log.cleaner.io.buffer.load.factor`: the offset map's maximum load, in parts per million.
     pub load_ppm: u32,

@@ -16,7 +16,8 @@ const METRICS: &str = "metrics";
 /// The setting that selects clients.
 pub const MATCH: &str = "match";
 
-/// The default push interval. A client without a subscription also checks for one this often.
+/// The default interval at which clients push metrics. A client without a subscription asks for subscriptions again
+/// at the same interval.
 pub const DEFAULT_INTERVAL_MS: i32 = 300_000;
 
 /// The client properties that [`MATCH`] can test.
@@ -42,7 +43,7 @@ pub struct Subscription {
     pub metrics: Vec<String>,
     /// The push interval.
     pub interval_ms: i32,
-    /// Patterns by their index in [`SELECTORS`].
+    /// The patterns that a client must match, each with the index in [`SELECTORS`] of the property that it tests.
     patterns: Vec<(usize, JavaRegex)>,
 }
 

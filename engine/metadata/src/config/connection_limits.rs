@@ -1,4 +1,4 @@
-//! Connection limits for single addresses and listeners.
+//! Connection limits per IP address and per listener.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ pub(super) const OVERRIDES: &str = "max.connections.per.ip.overrides";
 const COUNT: &str = "max.connections";
 const RATE: &str = "max.connection.creation.rate";
 
-/// The limits that can follow `listener.name.NAME.`.
+/// The connection limits that can be set per listener, with the prefix `listener.name.NAME.`.
 static PER_LISTENER: [Def; 2] = [
     Def::new(
         COUNT,
@@ -26,7 +26,7 @@ static PER_LISTENER: [Def; 2] = [
     ),
 ];
 
-/// The listener that a setting limits, and the definition of the limit.
+/// Parses the name of a per-listener connection limit. Returns the listener's name and the limit's definition.
 pub(super) fn limited_listener(setting: &str) -> Option<(&str, &'static Def)> {
     let rest = setting.strip_prefix("listener.name.")?;
     PER_LISTENER.iter().find_map(|def| Some((rest.strip_suffix(def.name)?.strip_suffix('.')?, def)))
@@ -47,7 +47,8 @@ impl ListenerConnectionLimits {
         Self { at_start: listener_limits(settings).collect(), dynamic: BTreeMap::new() }
     }
 
-    /// These limits with the dynamic settings for all brokers and for this broker above them.
+    /// Returns these limits with dynamic overrides applied: `all` holds the cluster-wide values, and `this` the
+    /// per-broker values, which take precedence.
     pub(super) fn with_dynamic(
         &self,
         all: &BTreeMap<String, String>,
@@ -65,7 +66,8 @@ impl ListenerConnectionLimits {
         self.limit(listener, COUNT)
     }
 
-    /// A listener's limit on new connections per second, if it has one. As for the whole broker, 0 counts as 1.
+    /// Returns a listener's limit on new connections per second, if it has one. A limit of 0 is treated as 1, like
+    /// the broker-wide limit.
     #[must_use]
     pub fn rate(&self, listener: &str) -> Option<u32> {
         self.limit(listener, RATE).map(|rate| rate.max(1))

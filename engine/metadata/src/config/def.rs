@@ -102,7 +102,7 @@ impl Kind {
     }
 
     /// Normalizes a validated value to the form that Kafka reports, such as `true`, `5`, `0.5` or `compact,delete`.
-    /// Tools compare this text with their desired value.
+    /// The exact form matters because tools compare the reported text with the value that they want.
     pub(super) fn spelled(self, value: &str) -> String {
         let spelled = match self {
             Kind::Bool => Some(value.to_ascii_lowercase()),
@@ -150,7 +150,8 @@ pub(super) fn list_items(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|w| !w.is_empty())
 }
 
-/// Splits a list of directories. A single one is taken literally, because its name may end with a comma.
+/// Splits a comma-separated list of directories. A value with only one directory is used unchanged, because the
+/// directory's name may end with a comma.
 pub(super) fn directories(value: &str) -> Vec<String> {
     let items: Vec<String> = list_items(value).map(str::to_owned).collect();
     if items.len() > 1 { items } else { vec![value.to_owned()] }
@@ -194,7 +195,7 @@ pub struct Def {
     pub synonyms: &'static [Synonym],
     /// Whether the setting can be changed while the broker runs.
     pub dynamic: bool,
-    /// The setting that this one is an alias of. That setting wins if both are set.
+    /// If this setting is an alias, the name of the main setting. The main setting wins if both are set.
     pub alias_of: Option<&'static str>,
     /// An extra check beyond type and range, which returns the reason for rejecting a value.
     pub refusal: Option<fn(&str) -> Option<&'static str>>,

@@ -39,9 +39,9 @@ impl From<Origin> for Source {
 /// One of the sources that a setting's value is, or could be, inherited from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedSynonym {
-    /// The setting's name at that level.
+    /// The setting's name in this source, such as the broker-level name of a topic setting.
     pub name: &'static str,
-    /// The value at that level.
+    /// The setting's value in this source.
     pub value: Option<String>,
     /// The configuration level that the value comes from.
     pub source: Source,
@@ -62,7 +62,7 @@ pub struct DescribedSetting {
     pub sensitive: bool,
     /// The type of the setting's value.
     pub value_type: ValueType,
-    /// The values at each level, highest precedence first.
+    /// The setting's value in each source, highest precedence first.
     pub synonyms: Vec<DescribedSynonym>,
     /// The setting's description.
     pub documentation: String,

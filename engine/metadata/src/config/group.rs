@@ -23,7 +23,8 @@ pub struct GroupSettings {
     pub metadata_bytes_max: usize,
     /// `offsets.topic.num.partitions`.
     pub offsets_partitions: i32,
-    /// `offsets.topic.replication.factor`, at least 1. It is not yet capped at the number of live brokers.
+    /// `offsets.topic.replication.factor`, at least 1. This is the configured value, before it is capped at the
+    /// number of live brokers.
     pub offsets_replication: i16,
     /// `offsets.topic.segment.bytes`.
     pub offsets_segment_bytes: i32,
@@ -72,7 +73,8 @@ impl ConsumerGroupSettings {
     pub fn heartbeat_of(&self, group: &str) -> Duration {
         let heartbeat = self.overrides.get(group).and_then(|own| own.heartbeat).unwrap_or(self.heartbeat);
         let session = self.session_of(group);
-        // A change of the broker's bounds may have clamped only one of the two values.
+        // A change of the broker's bounds may have clamped only the heartbeat interval or only the session timeout,
+        // so the interval may no longer be the shorter one.
         if heartbeat < session { heartbeat } else { session / 2 }
     }
 }

@@ -14,14 +14,15 @@ pub(super) fn check(settings: &impl Defaults, security: &SecuritySettings) -> Re
     }
     let text = |name| settings.given(name).map(|given| given.value).unwrap_or_default();
     let map = text("listener.security.protocol.map");
-    // The first setting names a protocol, so no map applies to it.
+    // `security.inter.broker.protocol` names a protocol rather than a listener, so it is looked up without the
+    // protocol map.
     for (name, map) in [
         ("security.inter.broker.protocol", ""),
         ("inter.broker.listener.name", &map),
         ("controller.listener.names", &map),
     ] {
         let value = text(name);
-        // Kafka connects to the first of several controller listeners.
+        // Check only the first listener of a list, because Kafka connects to the first controller listener.
         let reason = match list_items(&value).next().and_then(|listener| listener_protocol(map, listener)) {
             Some(Protocol::Ssl | Protocol::SaslSsl) => {
                 "it requests TLS between brokers: set interbroker.ssl.keystore.location and \

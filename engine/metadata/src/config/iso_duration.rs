@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Returns `None` if the text is malformed or negative, or if its milliseconds do not fit a timestamp.
+/// Parses a duration. Returns `None` if the text is malformed or negative, or if the duration in milliseconds does
+/// not fit in a timestamp.
 pub(super) fn parse(text: &str) -> Option<Duration> {
     let text = text.to_ascii_uppercase();
     let text = text.strip_prefix('P').filter(|rest| !rest.is_empty() && !rest.ends_with('T'))?;

@@ -42,7 +42,7 @@ impl Listener {
         self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }
 
-    /// Whether only this machine can connect to it.
+    /// Whether the host is a loopback address, which only this machine can connect to.
     #[must_use]
     pub fn is_loopback(&self) -> bool {
         self.host == "localhost" || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
@@ -112,7 +112,8 @@ fn without(controllers: &str, mut listeners: Vec<Listener>) -> Vec<Listener> {
     listeners
 }
 
-/// The listener in `value` that has the first name in `controllers`, which is the one that Kafka's quorum uses.
+/// Finds the controller listener among the listeners in `value`. Like Kafka's quorum, it uses the first name in
+/// `controllers`.
 pub(super) fn find_controller(value: &str, controllers: &str) -> Option<Listener> {
     let name = list_items(controllers).next()?;
     let mut listeners = list_items(value).filter_map(|item| Listener::parse(item).ok());

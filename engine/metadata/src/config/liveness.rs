@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-/// Shorter timeouts would expire on healthy brokers: connections are probed at this interval.
+/// The minimum failure detection timeout. Connections are probed at this interval, so a shorter timeout would expire
+/// on healthy brokers.
 pub(super) const TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
-/// When a broker or a follower is considered failed.
+/// The timeouts after which a broker or a follower is considered failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LivenessSettings {
     /// `broker.session.timeout.ms`: the active controller fences a broker that is disconnected for this long.

@@ -19,14 +19,16 @@ pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 /// The maximum number of entries in the voter list and in the bootstrap server list.
 const VOTERS_MAX: usize = 16;
 
-/// Kafka's broker-only nodes have no controller listener. Their inter-broker port is this far above the port that Kafka
-/// would replicate on, so it is stable across restarts and differs between the brokers of one host.
+/// The offset of a broker-only node's default inter-broker port from the port that Kafka would replicate on. Such a
+/// node has no controller listener to use instead. A fixed offset keeps the port stable across restarts, and distinct
+/// for the brokers on one host.
 const BROKER_PORT_OFFSET: u16 = 100;
 
 /// The addresses that a broker uses to communicate with other brokers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerSettings {
-    /// `interbroker.listen`, or else the controller listener, or else the default port of a broker-only node.
+    /// The address that the inter-broker port binds: `interbroker.listen`, or else the controller listener, or else
+    /// the default port of a broker-only node.
     pub listen: Listener,
     /// The address at which other nodes reach `listen`, if the settings give one.
     pub advertised: Option<Address>,
@@ -34,8 +36,9 @@ pub struct PeerSettings {
     pub voters: Vec<(NodeId, Address)>,
     /// `controller.quorum.bootstrap.servers`: the inter-broker addresses of some brokers in the cluster.
     pub bootstrap: Vec<Address>,
-    /// There is no voter list, and the bootstrap servers included this broker's controller listener, as in the files of a
-    /// dynamic KRaft quorum (KIP-853). The listed brokers are then the initial voters. `bootstrap` holds only the others.
+    /// Whether this broker is an initial voter because there is no voter list and the bootstrap servers include its
+    /// own controller listener, as in a dynamic KRaft quorum (KIP-853). All bootstrap servers are then initial
+    /// voters, and `bootstrap` holds only the other brokers.
     pub is_bootstrap_voter: bool,
 }
 
@@ -75,7 +78,8 @@ impl PeerSources<'_> {
         own.any(|own| has_host(own) || is_local(own) && is_this_machine)
     }
 
-    /// The name and value of a setting that names another node.
+    /// Returns the name and value of the quorum setting (voters or bootstrap servers) that lists a node other than
+    /// this one, if any.
     fn naming_others(&self) -> Option<(&'static str, &str)> {
         let is_own =
             |voter: &str| voter.split_once('@').is_some_and(|(id, _)| id.parse() == Ok(self.node_id.0));
@@ -94,12 +98,14 @@ impl PeerSources<'_> {
         if !self.roles.is_broker() {
             return Some((ROLES, "controller"));
         }
-        // A sole voter's settings do not name its broker-only nodes, but a secret shows that it expects them.
+        // The settings of a sole voter do not list the cluster's broker-only nodes. If `interbroker.secret` is set,
+        // assume that such nodes will connect.
         let is_voter = self.controller.is_some() && !(self.voters.is_empty() && self.bootstrap.is_empty());
         self.naming_others().or((is_voter && self.has_secret).then_some((VOTERS, self.voters)))
     }
 
-    /// On a broker-only node, the bound and advertised form of the listener that Kafka would replicate on.
+    /// Returns the bound and the advertised address of the listener that Kafka would replicate on, or `None` unless
+    /// this is a broker-only node.
     fn replication_listener(&self) -> Option<(&Listener, &Listener)> {
         let is_named =
             |at: &Listener| self.inter_broker_name.is_some_and(|name| at.name.eq_ignore_ascii_case(name));
@@ -114,7 +120,8 @@ impl PeerSources<'_> {
         is_free.then(|| Listener { port, ..bound.clone() })
     }
 
-    /// The address of a broker-only node that listens on all interfaces. Unlike Kafka's, the controllers connect to it.
+    /// Returns the inter-broker address to advertise for a broker-only node that listens on all interfaces. The node
+    /// needs an address because, unlike in Kafka, the controllers connect to it.
     fn broker_address(&self, listen: &Listener, has_remote_quorum: bool) -> Option<Address> {
         let (_, advertised) =
             self.replication_listener().filter(|_| listen.host.is_empty() || listen.is_wildcard())?;
@@ -123,7 +130,9 @@ impl PeerSources<'_> {
         (!host.is_empty() && listen.port > 0).then(|| Address { host: host.to_owned(), port: listen.port })
     }
 
-    /// A broker that joins the cluster bypasses every login and ACL, so its port must be protected at least as well.
+    /// Checks that brokers must authenticate each other, unless the inter-broker port is on loopback and clients are
+    /// unrestricted. A broker that joins the cluster bypasses all client authentication and ACLs, so this port needs
+    /// at least as much protection as the client listeners.
     fn check_authentication(&self, listen: &Listener) -> Result<(), ConfigError> {
         let restricts_clients = self.security.authorizes
             || self.security.listeners.iter().any(|listener| {
@@ -175,8 +184,8 @@ fn parse_listen(value: &str) -> Result<Listener, ConfigError> {
     })
 }
 
-/// Returns `None` for a standalone broker. A setting that names other nodes is never ignored: each node would become a
-/// separate cluster.
+/// Parses the inter-broker settings. Returns `None` for a standalone broker. A setting that names other nodes is
+/// never ignored, because each node would then become a separate cluster.
 pub(super) fn parse(sources: &PeerSources<'_>) -> Result<Option<PeerSettings>, ConfigError> {
     if sources.is_read_only && !sources.roles.is_broker() {
         return Err(ConfigError::new(
@@ -187,7 +196,8 @@ pub(super) fn parse(sources: &PeerSources<'_>) -> Result<Option<PeerSettings>, C
     }
     let uses_controller = sources.listen.is_empty();
     let listen = if uses_controller {
-        // A read-only broker cannot diverge from its cluster.
+        // A read-only broker may run standalone even if its settings name other nodes, because it cannot diverge from
+        // its cluster.
         let Some((name, value)) = sources.requiring_cluster().filter(|_| !sources.is_read_only) else {
             return Ok(None);
         };

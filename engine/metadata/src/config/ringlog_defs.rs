@@ -70,7 +70,8 @@ pub(super) const DEFS: &[Def] = &[
     text("interbroker.ssl.truststore.location", None, "The CA that issues this cluster's broker certificates. Any holder of a certificate from this CA \
         is trusted as a broker, so use the CA for nothing else."),
     secret("interbroker.ssl.truststore.password", "Password for interbroker.ssl.truststore.location."),
-    // At 40 MB/s, a shutdown copies the default in 54 s: less than half of the packaged service's stop timeout.
+    // At 40 MB/s, a shutdown copies a backlog of the default size to the segments in 54 s, which is less than half of
+    // the packaged service's stop timeout.
     Def::new(
         "journal.backlog_bytes",
         Kind::Long(-1, i64::MAX),

@@ -59,7 +59,8 @@ impl ProcessRoles {
     }
 }
 
-/// Refuses maintenance mode in the startup settings, where the active controller cannot see it.
+/// Rejects `broker.maintenance=true` in the startup settings, because the active controller sees only dynamic
+/// settings.
 pub(super) fn check_maintenance(settings: &impl Defaults) -> Result<(), ConfigError> {
     match settings.given(MAINTENANCE) {
         Some(given) if given.origin < Origin::DynamicDefault && given.value.eq_ignore_ascii_case("true") => {

@@ -97,7 +97,7 @@ pub enum KeySource {
         url: String,
         /// How often the keys are fetched again.
         refresh: Duration,
-        /// The trust store for that server, which replaces the system's CAs.
+        /// The trust store for verifying the JWKS server's certificate. It replaces the system's CAs.
         trusted: Option<StoreSource>,
     },
 }
@@ -118,7 +118,7 @@ pub struct DelegationSettings {
 pub struct TokenSettings {
     /// The source of the public keys.
     pub keys: KeySource,
-    /// The required claims.
+    /// The rules that a token's JWT claims must satisfy.
     pub rules: auth::token::Rules,
 }
 
@@ -156,7 +156,7 @@ pub struct SecuritySettings {
     pub refusal_delay: Duration,
     /// The settings of each listener, in the order of `listeners`.
     pub listeners: Vec<ListenerSecurity>,
-    /// `None` if delegation tokens are disabled.
+    /// The delegation token settings, or `None` if delegation tokens are disabled.
     pub delegation: Option<DelegationSettings>,
     /// The TLS settings for inter-broker connections.
     pub interbroker: Option<TlsSettings>,

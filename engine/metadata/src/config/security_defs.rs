@@ -28,7 +28,7 @@ const BUILT_IN: [&str; 4] = [
     "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
 ];
 
-/// Kafka's token validators. None checks more than Ringlog does.
+/// The class names of Kafka's JWT validators. None of these classes performs a check that Ringlog lacks.
 pub(super) const JWT_VALIDATORS: [&str; 3] = [
     "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
     "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",

@@ -259,7 +259,8 @@ impl Values<'_> {
     }
 }
 
-/// Refuses a value that selects custom Java code, because Kafka may rely on that code to reject clients.
+/// Rejects a setting that selects a custom Java class. Ringlog cannot run the class, and ignoring it could admit
+/// clients that Kafka would reject.
 fn refuse_plug_in(name: &str, value: Option<String>, built_in: &[&str]) -> Result<(), ConfigError> {
     match value {
         Some(value) if !built_in.iter().any(|known| known.eq_ignore_ascii_case(&value)) => {

@@ -1,7 +1,7 @@
 //! Settings of share groups (KIP-932): the broker's defaults and bounds, and each group's overrides.
 //!
-//! The bounds apply only to overrides. Older releases accepted any combination of the broker settings, and such a
-//! configuration must still start.
+//! The bounds apply only to group overrides, not to the broker's defaults. Older releases accepted any combination of
+//! the broker settings, and a broker with such a configuration must still start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub enum ShareOffsetReset {
     Latest,
     /// At the start of the log.
     Earliest,
-    /// At the first record that is at most this old.
+    /// At the first record whose age is at most this duration.
     ByDuration(Duration),
 }
 
@@ -73,7 +73,8 @@ pub struct ShareGroupConfig {
 }
 
 impl ShareGroupConfig {
-    /// Stored overrides may predate their validation or the current bounds, so they are ignored or clamped.
+    /// Resolves a group's settings. Stored overrides may be older than the current validation rules or bounds, so
+    /// invalid values are ignored and out-of-range values are clamped.
     fn resolve(bounded: &[BoundedSetting; 5], overrides: &Overrides) -> ShareGroupConfig {
         let text = |name: &str| overrides.get(name).map_or("", |value| value.trim());
         let [session, heartbeat, lock_duration, delivery_limit, locks_max] = bounded.map(|setting| {
@@ -120,7 +121,8 @@ impl BoundedSetting {
     }
 }
 
-/// The broker setting for a group setting. `bound` is empty, `min.` or `max.`.
+/// Returns the name of the broker setting that holds a group setting's default, minimum or maximum. `bound` is empty,
+/// `min.` or `max.` respectively.
 fn broker_name(name: &str, bound: &str) -> String {
     format!("group.share.{bound}{}", name.trim_start_matches("share."))
 }
@@ -188,7 +190,8 @@ impl ShareSettings {
         self.groups.get(group).unwrap_or(&self.defaults)
     }
 
-    /// Validates the overrides that changed. An invalid stored value must not block changes to other settings.
+    /// Validates only the overrides that differ between `old` and `new`, so that an invalid stored value does not
+    /// block changes to other settings.
     pub(super) fn check_overrides(&self, old: &Overrides, new: &Overrides) -> Result<(), ConfigError> {
         for (name, value) in new.iter().filter(|(name, value)| old.get(*name) != Some(value)) {
             if let Some(reason) = self.refusal(name, value.trim()) {

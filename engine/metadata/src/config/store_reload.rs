@@ -1,6 +1,7 @@
-//! Recognises Kafka's request to reload a key or trust store: setting the listener's store to its current values.
+//! Recognises a request to reload a key store or trust store. In Kafka, a client requests a reload by setting a
+//! listener's store settings to their current values.
 //!
-//! The broker watches these files anyway, so such a request succeeds and stores nothing.
+//! Ringlog watches the store files anyway, so such a request succeeds without changing any setting.
 
 use super::alter::AlterOp;
 use super::listener::Listener;

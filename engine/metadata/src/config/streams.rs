@@ -12,14 +12,16 @@ const STANDBYS: &str = "streams.num.standby.replicas";
 const INITIAL_DELAY: &str = "streams.initial.rebalance.delay.ms";
 const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
 
-/// The number of rack-aware tags that take effect. The assignor compares all of them for every standby task.
+/// The maximum number of rack-aware tags that take effect. The number is limited because the assignor compares all
+/// tags for every standby task.
 const RACK_TAGS_MAX: usize = 16;
 
 const fn int(name: &'static str, min: i32, default: &'static str, doc: &'static str) -> Def {
     Def::new(name, Kind::Int(min, i32::MAX), Some(default), doc).fixed()
 }
 
-/// The broker settings. They are static, because a coordinator reads them only when it loads.
+/// The broker settings for streams groups. They cannot be changed dynamically, because a coordinator reads them only
+/// when it loads.
 #[rustfmt::skip]
 pub(super) static DEFS: &[Def] = &[
     int("group.streams.heartbeat.interval.ms", 1, "5000", "Default heartbeat interval of streams groups."),
@@ -51,7 +53,8 @@ pub struct StreamsGroupConfig {
 }
 
 impl StreamsGroupConfig {
-    /// The interval that members receive. It is shorter than the session timeout even if the settings conflict.
+    /// Returns the heartbeat interval to send to members. The interval is shorter than the session timeout even if
+    /// the settings conflict.
     #[must_use]
     pub fn heartbeat_interval(&self) -> Duration {
         if self.heartbeat < self.session { self.heartbeat } else { self.session / 2 }
@@ -113,7 +116,8 @@ impl StreamsSettings {
         self.groups = distinct.map(|(group, config)| (group.clone(), config)).collect();
     }
 
-    /// Clamps the overrides, because the broker's bounds may have changed since they were stored.
+    /// Resolves a group's settings from its overrides. The overrides are clamped, because the broker's bounds may
+    /// have changed since they were stored.
     fn resolve(&self, overrides: &BTreeMap<String, String>) -> StreamsGroupConfig {
         let number = |name: &str| {
             let value: u64 = overrides.get(name)?.parse().ok()?;
@@ -162,12 +166,14 @@ impl StreamsSettings {
     }
 }
 
-/// The broker setting that holds the `min` or `max` of a group setting, without its `group.` prefix.
+/// Returns the name of the broker setting that holds the `min` or `max` of a group setting. The name omits the
+/// `group.` prefix.
 fn bound_name(name: &str, bound: &str) -> String {
     format!("streams.{bound}.{}", name.trim_start_matches("streams.").trim_start_matches("num."))
 }
 
-/// Refuses an empty tag. This needs the value as it was sent, because stored lists omit empty items.
+/// Rejects a list of rack-aware tags that contains an empty tag. `value` must be the text that the client sent,
+/// because stored lists omit empty items.
 pub(super) fn check_rack_tags(name: &str, value: &str) -> Result<(), ConfigError> {
     if name == RACK_TAGS && value.contains(',') && value.split(',').any(|tag| tag.trim().is_empty()) {
         return Err(ConfigError::new(name, value, "a tag must not be empty".to_owned()));
@@ -189,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn new_overrides_are_rejected_and_stored_ones_clamped_outside_the_bounds() {
+    fn out_of_bounds_overrides_are_rejected_if_new_and_clamped_if_already_stored() {
         let settings = StreamsSettings::default();
         let stored = BTreeMap::from([(STANDBYS.to_owned(), "3".to_owned())]);
         let error = settings.check_overrides(&BTreeMap::new(), &stored).unwrap_err();

@@ -1,6 +1,6 @@
 //! Suggestions for misspelled setting names.
 
-/// Longer names get no suggestion, because no known name is that long.
+/// The maximum length of a name that gets a suggestion. No known setting has a longer name.
 const NAME_BYTES_MAX: usize = 100;
 
 /// Returns the closest of `names`, if it is similar enough to be a useful suggestion.
@@ -8,7 +8,7 @@ pub(super) fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> 
     within(wrong, wrong.len().max(3) / 3, names)
 }
 
-/// Returns the name that `wrong` is probably a typo of: one at most two edits away.
+/// Returns the closest of `names` that is at most two edits away from `wrong`, which is then probably a typo.
 pub(super) fn slip<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     within(wrong, 2, names)
 }

@@ -78,7 +78,7 @@ pub struct TopicSettings {
     pub flush_ms: u64,
     /// The minimum ISR size for `acks=all`, at least 1. It is capped at the partition's replica count.
     pub min_insync_replicas: u16,
-    /// Whether an out-of-sync replica may be elected if no other can lead (`unclean.leader.election.enable`).
+    /// `unclean.leader.election.enable`: whether an out-of-sync replica may be elected if no other replica can lead.
     pub elects_unclean: bool,
     /// How long a file freed by compaction or topic deletion may be kept for reuse, in milliseconds.
     pub file_delete_delay_ms: u64,
@@ -92,8 +92,8 @@ pub struct TopicSettings {
     pub min_cleanable_dirty_ppm: u32,
 }
 
-/// The lower bound applied to `segment.index.bytes`: one block. It keeps a tiny value from rolling a segment for
-/// every batch.
+/// The lower bound applied to `segment.index.bytes`: one 4 KiB block. Without this bound, a tiny value would roll a
+/// segment for every batch.
 pub const INDEX_BYTES_MIN: u32 = 4096;
 
 impl TopicSettings {
@@ -218,7 +218,7 @@ pub fn stored(
     (settings, ignored)
 }
 
-/// The settings that delete records. `KEEP_ALL` is the value that disables them.
+/// The retention settings, which cause records to be deleted. The value `KEEP_ALL` disables them.
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
 const KEEP_ALL: &str = "-1";
 

@@ -99,7 +99,7 @@ impl Audit {
     }
 
     fn tell(&self, now: Now, who: &ClientIdentity, action: &str, what: &str, left_out: Option<u64>) {
-        // String fields are logged in quotes, so a crafted name cannot forge a log line.
+        // `tracing` logs string fields in quotes, so a crafted name cannot forge a log line.
         let (principal, address) = (&*who.principal, who.address.to_string());
         tracing::info!(target: "audit", principal, address, what, left_out, "{action}");
         if self.waiting.is_none() {

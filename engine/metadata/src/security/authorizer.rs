@@ -45,8 +45,8 @@ impl Entry {
             && self.hosts.contains(who.address)
     }
 
-    /// Returns whether this entry applies to the `wanted` operation. Allowing a read or change implies allowing the
-    /// matching describe operation, but denying it does not imply denying the describe.
+    /// Returns whether this entry applies to the `wanted` operation. An entry that allows reading or changing a
+    /// resource also allows describing it, but a deny entry has no such implication.
     fn covers(&self, wanted: Operation) -> bool {
         use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         match (self.operation, wanted) {
@@ -129,7 +129,8 @@ impl Authorizer {
     /// resource exists (KIP-679).
     #[must_use]
     pub fn allows_any(&self, who: &ClientIdentity, operation: Operation, resource: ResourceType) -> bool {
-        // First try an arbitrary name, which catches super users, wildcard entries and the allow-everyone default.
+        // First try an arbitrary resource name, which succeeds for super users, wildcard entries and the
+        // allow-everyone default.
         if self.allows(who, operation, resource, "hardcode") {
             return true;
         }

@@ -18,18 +18,18 @@ use crate::{QuotaEntity, QuotaEntityName, QuotaValue, Quotas};
 /// The burst allowance: how far usage may run ahead of the quota without throttling.
 const BURST_ALLOWANCE: Duration = Duration::from_secs(1);
 
-/// The maximum debt that a client can accumulate.
+/// The maximum quota debt of a client: how far ahead of its quota its recorded usage can be, measured in time.
 const QUOTA_DEBT_MAX: Duration = Duration::from_hours(1);
 
-/// The maximum debt for the request time quota. Without this lower cap, a stall of the core would be charged to the
-/// client that it was serving.
+/// The maximum time by which recorded usage can run ahead of the request time quota. It is lower than for other
+/// quotas, because a stall of the core would otherwise be charged to the client that the core was serving.
 const REQUEST_TIME_DEBT_MAX: Duration = Duration::from_secs(2);
 
 /// The maximum delay for a new connection. A connection that would wait longer is closed (KIP-612).
 const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The number of meters at which unused ones are evicted. A meter takes about 50 bytes, and exists only for users and
-/// client IDs with a quota.
+/// The number of quota meters (usage trackers) at which unused meters are evicted. A meter takes about 50 bytes, and
+/// exists only for users and client IDs with a quota.
 const METERS_MAX: usize = 100_000;
 
 /// A quota type.
@@ -85,8 +85,9 @@ pub fn check_amount(entity: &QuotaEntity, name: &str, amount: f64) -> Result<(),
     Ok(())
 }
 
-/// Returns the quota that applies to a user and client ID, and the entity on which it is set. As in Kafka, the most
-/// specific entity wins: user and client ID, then user, then client ID, each before its default.
+/// Returns the quota that applies to a user and client ID, and the entity on which the quota is set. As in Kafka, the
+/// most specific entity wins: first user with client ID, then user alone, then client ID alone. An exact name takes
+/// precedence over the default entity.
 fn found<'a>(
     quotas: &'a Quotas,
     user: &str,
@@ -129,7 +130,7 @@ struct Meter {
 }
 
 impl Meter {
-    /// Records `amount`, which may be 0, and returns the throttle time.
+    /// Records a usage of `amount`, which may be 0, and returns the throttle time.
     fn take(&self, now: Instant, amount: f64) -> Duration {
         let cost = (amount / self.rate * 1e9) as u64;
         let due = |before: u64| before.max(now.0).saturating_add(cost).min(now.after(self.owed_max).0);
@@ -144,8 +145,8 @@ impl Meter {
 pub struct Meters(Mutex<FxHashMap<u128, Arc<Meter>>>);
 
 impl Meters {
-    /// Returns the meter for a quota, creating it if necessary. The rate is part of the key, so changing a quota
-    /// resets the debt.
+    /// Returns the meter that tracks usage against a quota, creating it if necessary. The rate is part of the lookup
+    /// key, so changing a quota resets the recorded usage.
     fn of(&self, quota: Quota, rate: f64, sharers: [Option<&str>; 2]) -> Arc<Meter> {
         // The key is hashed because clients choose their IDs, which can be up to 32 KiB long.
         let key = twox_hash::XxHash3_128::oneshot(format!("{quota:?} {rate} {sharers:?}").as_bytes());
@@ -170,8 +171,9 @@ impl Meters {
         }))
     }
 
-    /// Charges a new connection to its address, the broker and its listener, which is given by name and rate. Returns
-    /// how long the connection must wait, or `None` if it must be closed, in which case it is not charged.
+    /// Charges a new connection to the connection rate quotas of its IP address, the broker and the listener.
+    /// `listener` holds the listener's name and rate limit. Returns how long the connection must wait, or `None` if
+    /// it must be closed. A connection that must be closed is not charged.
     #[must_use]
     pub fn connect(
         &self,
@@ -207,7 +209,8 @@ impl Limits {
         self.0[quota as usize].as_ref().map(|meter| meter.rate)
     }
 
-    /// Records `amount`, which may be 0, and returns the throttle time. Returns zero if the quota is not set.
+    /// Records a usage of `amount`, which may be 0, and returns the throttle time. Returns zero if the quota is not
+    /// set.
     pub fn take(&self, quota: Quota, now: Instant, amount: f64) -> Duration {
         self.0[quota as usize].as_ref().map_or(Duration::ZERO, |meter| meter.take(now, amount))
     }

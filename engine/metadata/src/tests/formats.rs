@@ -150,7 +150,7 @@ fn corrupt_frame_before_a_valid_frame_is_reported_as_corruption() {
 #[test]
 fn frame_embedded_in_a_record_is_not_mistaken_for_a_frame() {
     let forged = frames(&[entry(9, 9, vec![created(9, "forged")])]);
-    // Try every alignment of the forged frame within the blocks of the real frame.
+    // Try every alignment of the forged frame relative to the block boundaries of the frame that contains it.
     for shift in (0..BLOCK).step_by(4) {
         let text = format!("{}{}", " ".repeat(shift), forged.iter().map(|&b| b as char).collect::<String>());
         let mut bytes = frames(&[entry(1, 1, vec![set(ConfigResource::AllBrokers, "x", &text)])]);
@@ -198,7 +198,7 @@ fn snapshot_round_trips_and_corruption_is_detected() {
 }
 
 proptest! {
-    /// Includes the records for users, ACLs, quotas and delegation tokens.
+    /// The mutated records include those for users, ACLs, quotas and delegation tokens.
     #[test]
     fn mutated_record_is_rejected_or_round_trips(
         record in prop::sample::select(every_kind()),

@@ -1,7 +1,9 @@
-//! The backend for systems without io_uring. It produces the same completions from epoll and I/O threads.
+//! The backend for systems without io_uring. It uses epoll and I/O threads to produce the same completions as
+//! io_uring.
 //!
 //! Socket registrations are one-shot, like io_uring's polls. epoll keeps a registration until every duplicate of the
-//! descriptor is closed, so a persistent one would keep firing here after its connection had moved to another core.
+//! descriptor is closed, so a persistent registration would keep firing on this core after its connection had moved
+//! to another core.
 
 use std::collections::HashMap;
 use std::io;
@@ -18,10 +20,11 @@ use super::counters::IoCounter;
 use super::io_threads::IoThreads;
 use super::uring::RingCompletion;
 
-/// Events per `epoll_wait`. The kernel returns the remaining ones first in the next call.
+/// The maximum number of events per `epoll_wait`. The kernel returns any remaining events first in the next call.
 const EVENTS_MAX: usize = 256;
 
-/// The tokens of the two eventfds. A socket's token is its descriptor.
+/// The epoll tokens of the two eventfds, for task wake-ups and I/O completions. A socket's token is its file
+/// descriptor.
 const TASK_WAKES: u64 = u64::MAX;
 const IO_COMPLETIONS: u64 = u64::MAX - 1;
 
@@ -34,7 +37,8 @@ struct SocketWaiter {
 
 pub(super) struct Epoll {
     epoll: OwnedFd,
-    /// The receiver and the sender of each socket, which share one registration.
+    /// The operations that wait for each socket: at most one receive and one send, which share one epoll
+    /// registration.
     waiters: HashMap<RawFd, [Option<SocketWaiter>; 2]>,
     /// Completions that [`Epoll::enter`] has not returned yet.
     completed: Vec<RingCompletion>,
@@ -42,18 +46,19 @@ pub(super) struct Epoll {
 }
 
 impl Epoll {
-    /// Other threads write to the eventfd `task_wakes` when they wake a task.
+    /// Creates the epoll backend. Other threads write to the eventfd `task_wakes` when they wake a task.
     pub(super) fn open(task_wakes: BorrowedFd<'_>) -> io::Result<Epoll> {
         let (epoll, threads) = (epoll::create(CreateFlags::CLOEXEC)?, IoThreads::start()?);
-        // Edge-triggered epoll reports every write to an eventfd, so the counters are never read.
+        // Edge-triggered epoll reports every write to an eventfd, so the eventfd counters never need to be read and
+        // reset.
         for (event, token) in [(task_wakes, TASK_WAKES), (threads.event(), IO_COMPLETIONS)] {
             epoll::add(&epoll, event, EventData::new_u64(token), EventFlags::IN | EventFlags::ET)?;
         }
         Ok(Epoll { epoll, waiters: HashMap::new(), completed: Vec::new(), threads })
     }
 
-    /// Completes `slot` when the socket has one of the poll `events`, fails or is disconnected. The socket must stay
-    /// open until then, or until [`Epoll::cancel`].
+    /// Completes the operation in `slot` when the socket has one of the poll `events`, fails or is disconnected. The
+    /// socket must stay open until then, or until [`Epoll::cancel`].
     pub(super) fn watch(&mut self, socket: RawFd, events: u32, slot: usize) {
         let free = self.waiters.entry(socket).or_default().iter_mut().find(|waiter| waiter.is_none());
         *free.expect("a socket has at most one receiver and one sender") =
@@ -61,7 +66,7 @@ impl Epoll {
         self.arm(socket);
     }
 
-    /// Completes `slot` without waiting for its socket.
+    /// Completes the operation in `slot` immediately, without waiting for its socket to become ready.
     pub(super) fn cancel(&mut self, socket: RawFd, slot: usize) {
         self.complete(socket, |waiter| waiter.slot == slot);
         if !self.waiters.contains_key(&socket) {
@@ -164,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_receiver_keeps_waiting_after_the_sender_completes() {
+    fn receive_keeps_waiting_after_a_send_on_the_same_socket_completes() {
         let (mut epoll, (socket, mut peer)) = (open(), UnixStream::pair().unwrap());
         epoll.watch(socket.as_raw_fd(), EventFlags::IN.bits(), 1);
         epoll.watch(socket.as_raw_fd(), EventFlags::OUT.bits(), 2);

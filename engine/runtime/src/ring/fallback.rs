@@ -1,8 +1,9 @@
 //! Scheduling for a core without its own io_uring. A single glommio task runs the core's tasks, and their I/O uses
 //! glommio's rings.
 //!
-//! glommio can go to sleep while a task is runnable, and only an external event would wake it. It is therefore given
-//! just this one task, and `glommio_bridge` keeps it from sleeping while the core [has work](has_work).
+//! glommio can go to sleep while a task is runnable, and then only an external event would wake it. glommio is
+//! therefore given just this one task, and `glommio_bridge` keeps glommio from sleeping while the core [has
+//! work](has_work).
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -17,12 +18,13 @@ use glommio::timer::Timer;
 
 use super::{Ring, tasks};
 
-/// How long tasks run between polls of glommio's rings. Each poll takes several system calls, so the shorter time
-/// slice of Ringlog's own ring cost a saturated core about a tenth of its throughput.
+/// How long tasks run between polls of glommio's rings. It is longer than the time slice on Ringlog's own ring,
+/// because each poll takes several system calls. With that shorter slice, a saturated core lost about a tenth of its
+/// throughput.
 const TURN: Duration = Duration::from_micros(200);
 
-/// The delay of the timer that resumes the scheduler after glommio has polled its rings. A task that simply woke
-/// itself would run again before that poll.
+/// The delay of the timer that resumes the scheduler after glommio has polled its rings. A timer is needed because a
+/// task that simply woke itself would run again before that poll.
 const NEXT_LOOK: Duration = Duration::from_micros(1);
 
 /// Returns whether a task is runnable or a timer has expired.
@@ -39,7 +41,8 @@ pub(super) struct FallbackScheduler {
 }
 
 impl FallbackScheduler {
-    /// Creates the scheduler. Other threads write to the other end of the socket `wakes` after waking a task.
+    /// Creates the scheduler. `wakes` is one end of a socket pair, and other threads write to the other end after
+    /// waking a task.
     pub(super) fn new(wakes: OwnedFd) -> FallbackScheduler {
         // SAFETY: the descriptor is a connected socket, and its ownership moves into the stream.
         let mut wakes = unsafe { UnixStream::from_raw_fd(wakes.into_raw_fd()) };
@@ -60,7 +63,8 @@ impl FallbackScheduler {
         let next = if tasks::are_ready() { Some(now + NEXT_LOOK) } else { ring.timers.next() };
         if let Some(at) = next.filter(|_| next != self.set_for) {
             self.timer.reset(at.saturating_duration_since(now));
-            // An already expired timer wakes no task, but `has_work` then keeps glommio from sleeping.
+            // The result can be ignored. A timer that has already expired wakes no task, but `has_work` then keeps
+            // glommio from sleeping.
             let _ = Pin::new(&mut self.timer).poll(cx);
         }
         self.set_for = next;

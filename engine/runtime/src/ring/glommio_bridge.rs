@@ -5,9 +5,9 @@
 //! [`__wrap___sys_io_uring_enter2`]. The wrapper runs the core's event loop until glommio's ring has an event or a
 //! task needs glommio. Without `--wrap`, the wrapper would never run, so executors refuse to start.
 //!
-//! glommio is suspended in the middle of a call meanwhile, so the core's tasks may use its rings, timers and tasks
-//! only through [`run_on_glommio`]. On a core without its own ring (`fallback`), the wrapper only keeps glommio from
-//! sleeping.
+//! While the event loop runs, glommio is suspended in the middle of a call, so the core's tasks may use glommio's
+//! rings, timers and tasks only through [`run_on_glommio`]. On a core without its own ring (`fallback`), the wrapper
+//! only keeps glommio from sleeping.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -27,7 +27,7 @@ use super::{Ring, spawn};
 type Job = Pin<Box<dyn Future<Output = ()>>>;
 
 thread_local! {
-    /// The waker of the glommio task that hosts this core.
+    /// The waker of glommio's main task, `host`, which spawns this core's tasks.
     static WAKER: RefCell<Option<Waker>> = const { RefCell::new(None) };
     static JOBS: RefCell<Vec<Job>> = const { RefCell::new(Vec::new()) };
     static CALLED: Cell<bool> = const { Cell::new(false) };
@@ -37,8 +37,8 @@ thread_local! {
     static PANIC: Cell<Option<Box<dyn Any + Send>>> = const { Cell::new(None) };
 }
 
-/// Hands control to glommio after the current time slice. The request stays set until the host task has run, because
-/// glommio can go to sleep with runnable tasks.
+/// Requests that glommio gets control after the current time slice. The request stays set until glommio has run its
+/// main task (`host`), because glommio can go to sleep while tasks are runnable.
 pub(super) fn call() {
     CALLED.set(true);
     WAKER.with_borrow(|waker| waker.as_ref().map(Waker::wake_by_ref));
@@ -96,8 +96,8 @@ pub(crate) async fn host<T: 'static>(main: impl Future<Output = T> + 'static) ->
     poll_fn(|cx| {
         WAKER.set(Some(cx.waker().clone()));
         if let Some(turns) = &mut turns {
-            // Suppress wake-ups of this task during the time slice. Otherwise glommio would poll it again without
-            // polling its rings.
+            // Suppress wake-ups of this glommio task during the time slice. Otherwise glommio would poll the task
+            // again without first polling glommio's own rings.
             CALLED.set(true);
             turns.take(&ring, cx);
         }

@@ -16,8 +16,8 @@ use super::BLOCKING_THREADS;
 use super::file_op::FileOp;
 use super::uring::RingCompletion;
 
-/// The maximum number of write threads. It is enough to run journal writes concurrently with segment writes and the
-/// four flushes of a checkpoint.
+/// The maximum number of write threads. This many can run journal writes concurrently with segment writes and a
+/// checkpoint's four concurrent flushes.
 const WRITE_THREADS_MAX: usize = 12;
 
 /// The maximum number of read threads. With reads of 256 KiB, this keeps 1 MiB per core in flight.
@@ -60,7 +60,8 @@ impl IoThreads {
         match job {
             IoJob::File { op: FileOp::Read { .. }, .. } => self.reads.push(job),
             IoJob::File { .. } => self.writes.push(job),
-            // Closes share the queue of opens, so unclosed descriptors cannot accumulate.
+            // Closing a file uses the same queue as opening one, so descriptors that wait to be closed cannot
+            // accumulate.
             IoJob::Call { .. } | IoJob::Close(_) => self.calls.push(job),
         }
     }
@@ -87,7 +88,7 @@ impl Completions {
         list.push(RingCompletion::of_op(slot, result));
         drop(list);
         if was_empty {
-            // It can only fail if the 64-bit counter overflows.
+            // The result is ignored, because the write can fail only if the eventfd's 64-bit counter overflows.
             let _ = rustix::io::write(&self.event, &1_u64.to_ne_bytes());
         }
     }
@@ -129,7 +130,8 @@ impl ThreadPool {
     fn push(&mut self, job: IoJob) {
         let mut state = lock(&self.queue.state);
         if state.is_stopped {
-            // Only files that outlive their executor get here. Dropping the job closes them.
+            // After the queue has stopped, the only jobs are closes of files that outlived their executor. Dropping
+            // the job closes the file.
             return;
         }
         state.jobs.push_back(job);
@@ -164,7 +166,7 @@ struct JobQueue {
 #[derive(Default)]
 struct QueueState {
     jobs: VecDeque<IoJob>,
-    /// Threads minus queued and running jobs.
+    /// The number of threads minus the number of queued and running jobs. Negative if jobs are waiting for a thread.
     free_threads: isize,
     is_stopped: bool,
 }

@@ -92,22 +92,24 @@ pub fn probe_io_uring() -> Result<RingKind, IoUringUnavailable> {
     *RESULT.get_or_init(|| probe().map_err(unavailable))
 }
 
-/// Checks features instead of the kernel version, because distributions backport io_uring.
+/// Selects the best io_uring backend. Checks features instead of the kernel version, because distributions backport
+/// io_uring.
 fn probe() -> io::Result<RingKind> {
-    // A low soft limit must not cause a fallback.
+    // Raise the soft limit on locked memory first, so that a low soft limit does not cause a fallback to epoll.
     let memlock = raise_limit(Resource::Memlock);
     let ring = IoUring::new(1)?;
     ring.submit()?;
     let mut opcodes = Probe::new();
     ring.submitter().register_probe(&mut opcodes)?;
-    // This opcode identifies Linux 5.8, which glommio requires.
+    // Support for the `Tee` opcode shows that io_uring has the features of Linux 5.8, which glommio requires.
     if !opcodes.is_supported(opcode::Tee::CODE) {
         return Err(io::Error::from_raw_os_error(libc::EOPNOTSUPP));
     }
     if memlock.is_some_and(|limit| limit < MEMLOCK_MIN) {
         return Err(io::Error::from_raw_os_error(libc::ENOMEM));
     }
-    // Linux 5.12 replaced io_uring's worker threads. glommio was designed for the earlier ones.
+    // Linux 5.12 replaced io_uring's worker threads with native workers. On older kernels use glommio, which was
+    // designed for the old worker threads.
     Ok(if ring.params().is_feature_native_workers() { RingKind::Own } else { RingKind::Glommio })
 }
 
@@ -115,7 +117,8 @@ fn probe() -> io::Result<RingKind> {
 mod tests {
     use super::*;
 
-    /// A probe that always failed would remove io_uring from every test of the available backends.
+    /// If the io_uring probe always failed, the tests that run on every available backend would silently skip
+    /// io_uring.
     #[test]
     fn io_uring_is_used_wherever_a_ring_can_be_created() {
         let has_io_uring = IoUring::new(1).is_ok();

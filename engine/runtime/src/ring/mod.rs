@@ -65,15 +65,17 @@ pub use zero_copy::{ZeroCopyMode, ZeroCopySender, zero_copy_pinned_bytes};
 /// sequence: to submit and complete its write, and then its flush.
 pub(crate) const TURN: Duration = Duration::from_micros(30);
 
-/// The first time slice after a sleep, unless disk I/O is pending. The event that woke the core passes through
-/// several tasks with cold CPU caches, and a poll between them would only delay the response.
+/// The length of the first time slice after a sleep, unless disk I/O is pending. It is longer than usual, because the
+/// event that woke the core passes through several tasks with cold CPU caches, and polling the ring between them
+/// would only delay the response.
 const FIRST_TURN: Duration = Duration::from_micros(150);
 
-/// While glommio has work for this core, it gets control at least this often, because it can sleep with runnable tasks.
+/// While glommio has unfinished jobs for this core, the event loop returns control to glommio at least this often,
+/// because glommio can go to sleep while its tasks are runnable.
 const GUEST_WAITS_MAX: Duration = Duration::from_millis(2);
 
-/// A core whose last sleep was shorter than this polls for this long before sleeping again, because sleeping and
-/// waking cost as much. A core that is waiting for the disk never spins.
+/// If a core's last sleep was shorter than this duration, the core busy-polls for this long before it sleeps again,
+/// because going to sleep and waking up take about as long. A core that is waiting for the disk never busy-polls.
 const NAP: Duration = Duration::from_micros(20);
 
 /// Threads per core for blocking calls, such as renames and directory syncs.
@@ -92,7 +94,7 @@ thread_local! {
 enum Driver {
     Uring(Box<RefCell<Uring>>),
     Epoll(Box<RefCell<Epoll>>),
-    /// Files and sockets call glommio themselves.
+    /// There is no driver, because files and sockets call glommio directly.
     Glommio,
 }
 
@@ -199,13 +201,15 @@ impl Ring {
         output.take().expect("the main task has completed")
     }
 
-    /// Runs the event loop until glommio has work. `guest` is the ring that glommio would sleep on.
+    /// Runs the event loop until glommio has work. `guest` is the descriptor of the io_uring that glommio would sleep
+    /// on.
     fn serve(&self, guest: RawFd) {
         self.uring().watch_guest(guest);
         self.run_until(glommio_bridge::is_called);
     }
 
-    /// The event loop. It also returns periodically while glommio has jobs of this core.
+    /// Runs the event loop until `should_return` returns true. Also returns periodically while glommio has unfinished
+    /// jobs for this core.
     fn run_until(&self, should_return: impl Fn() -> bool) {
         let entered = Instant::now();
         let mut now = entered;
@@ -246,7 +250,7 @@ impl Ring {
     fn poll_while_idle(&self) -> Instant {
         let now = self.look(None);
         if in_flight() > 0 && !tasks::are_ready() {
-            // The kernel threads that write and flush for this core may need its CPU.
+            // Yield the CPU, because the kernel threads that write and flush for this core may need it.
             std::thread::yield_now();
             return Instant::now();
         }
@@ -284,7 +288,7 @@ impl Ring {
     pub(crate) fn end(self: Rc<Self>, patience: Duration) {
         tasks::end();
         let give_up = Instant::now() + patience;
-        // glommio manages the buffers of its own operations.
+        // Do not wait on the glommio backend, because glommio manages the buffers of its own operations.
         while self.kind() != RingKind::Glommio && in_flight() > 0 && Instant::now() < give_up {
             self.look(Some(Duration::from_millis(1)));
         }

@@ -86,11 +86,12 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 }
 
 impl Ring {
-    /// Starts a file operation. It owns `held` until it completes, and then returns it.
+    /// Starts a file operation. The operation owns `held` until it completes, and then returns `held` with the
+    /// result.
     ///
     /// # Safety
-    /// `held` must keep the file open and the buffer at its address. It must have exclusive access to the buffer of a
-    /// read, and prevent changes to the buffer of a write.
+    /// `held` must keep the file open and the buffer at its address. `held` must have exclusive access to the buffer
+    /// of a read, and must prevent changes to the buffer of a write.
     pub(crate) unsafe fn run<H: 'static>(self: &Rc<Self>, file: RawFd, op: FileOp, held: H) -> InFlightOp<H> {
         let slot = self.ops.borrow_mut().insert(Op::default());
         // SAFETY: `held` lives until the operation completes, in the `InFlightOp` or in its slot.
@@ -100,7 +101,7 @@ impl Ring {
                 None => self.uring().ask(op.entry(file), CompletionTarget::Op(slot)),
             }
         }
-        // The operation makes progress only when the ring is polled.
+        // Shorten the current time slice, because the operation makes progress only when the ring is polled.
         tasks::cut_turn(TURN);
         InFlightOp { ring: self.clone(), slot, held: Some(held) }
     }
@@ -136,7 +137,7 @@ impl Ring {
         if let Some(mut epoll) = self.epoll() {
             return epoll.cancel(socket, slot);
         }
-        // io_uring keeps a socket open for as long as it polls it.
+        // Cancel the poll, because io_uring keeps a socket open for as long as a poll on it is pending.
         let cancel = opcode::AsyncCancel::new(slot as u64).build();
         // SAFETY: the entry has no pointers.
         unsafe { self.uring().ask(cancel, CompletionTarget::Nobody) };
@@ -157,8 +158,8 @@ impl Ring {
         Poll::Pending
     }
 
-    /// Detaches an operation whose future was dropped, and keeps `held` until it completes. Returns whether it had
-    /// already completed.
+    /// Detaches an operation whose future was dropped, and keeps `held` alive until the operation completes. Returns
+    /// whether the operation had already completed.
     fn leave(&self, slot: usize, held: Box<dyn Any>) -> bool {
         let waker = {
             let mut ops = self.ops.borrow_mut();
@@ -202,8 +203,8 @@ impl<H: 'static> Drop for InFlightOp<H> {
     }
 }
 
-/// Waits until a socket is ready in one direction. Drop it before closing the socket. It does not work on
-/// [`RingKind::Glommio`].
+/// A waiter for a socket to become readable or writable. Drop the waiter before closing the socket. It does not work
+/// on [`RingKind::Glommio`].
 #[derive(Debug)]
 pub struct Readiness {
     ring: Rc<Ring>,

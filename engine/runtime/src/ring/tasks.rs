@@ -14,14 +14,15 @@ use async_task::{Runnable, Task};
 use super::counters::IoCounter;
 use super::glommio_bridge;
 
-/// The queue in which other threads put the tasks of this core that they wake.
+/// The queue of this core's tasks that other threads have woken.
 struct Wakes {
     /// `None` once the core has shut down.
     tasks: Mutex<Option<Vec<Runnable>>>,
     /// Set while a wake-up signal is pending, so that further wakers need not signal the core again.
     told: AtomicBool,
     event: OwnedFd,
-    /// Whether the tasks run inside glommio (the fallback scheduler), which must then be notified of every wake-up.
+    /// Whether the tasks run inside glommio (the fallback scheduler). If so, glommio must be notified of every
+    /// wake-up.
     is_borrowed: bool,
 }
 
@@ -32,7 +33,7 @@ thread_local! {
     static YIELDED: RefCell<Vec<Waker>> = const { RefCell::new(Vec::new()) };
     /// The start and end of the current time slice.
     static THIS_TURN: Cell<Option<(Instant, Instant)>> = const { Cell::new(None) };
-    /// Whether a long job has already run a step in this time slice.
+    /// Whether a long-running job, such as a large read, has already run one of its steps in this time slice.
     static STEPPED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -89,7 +90,8 @@ pub fn spawn<T: 'static>(job: impl Future<Output = T> + 'static) -> Task<T> {
     task
 }
 
-/// Runs tasks until none is ready, or the turn is over. Takes and returns the current time to save clock reads.
+/// Runs tasks until none is ready or the time slice `turn` is over. Takes and returns the current time to save clock
+/// reads.
 pub(super) fn run(mut now: Instant, turn: Duration) -> Instant {
     THIS_TURN.set(Some((now, now + turn)));
     STEPPED.set(false);

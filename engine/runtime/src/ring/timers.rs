@@ -13,7 +13,8 @@ use slab::Slab;
 
 use super::Ring;
 
-/// Cancelled timers stay in the heap until they expire, or until they outnumber the active timers by more than this.
+/// Cancelled timers stay in the heap until they expire, or until they outnumber the active timers by more than this
+/// number.
 const GIVEN_UP_MAX: usize = 64;
 
 /// A deadline, a unique timer ID, and the index of the timer's waker in `waiting`.
@@ -100,8 +101,9 @@ impl Future for Sleep {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         match self.place {
-            // The queue removes a timer when it expires. A connection's watchdog is polled for every message, and
-            // therefore need not read the clock.
+            // The queue removes a timer when it expires, so a missing entry means that the deadline has passed. This
+            // saves reading the clock for a timer that is polled often, such as a connection's watchdog, which is
+            // polled for every message.
             Some(place) => match self.ring.timers.waiting.borrow_mut().get_mut(place) {
                 Some((number, waker)) if *number == self.number => waker.clone_from(cx.waker()),
                 _ => return Poll::Ready(()),

@@ -80,9 +80,10 @@ pub(super) struct Uring {
     ring: IoUring,
     /// Entries that did not fit in the submission queue.
     queue: VecDeque<squeue::Entry>,
-    /// Whether the ring uses no optional features. A wait then cannot take a timeout argument.
+    /// Whether the ring uses no optional io_uring features. On such a ring, `io_uring_enter` cannot take a timeout
+    /// argument.
     pub(super) is_plain: bool,
-    /// The duration of the timeout operation that bounds a wait on a plain ring.
+    /// The duration of the timeout operation that limits a wait if `is_plain` is set.
     limit: Box<Timespec>,
     /// The buffer into which the cross-thread wake-up counter is read.
     wakes: Box<u64>,
@@ -94,8 +95,9 @@ pub(super) struct Uring {
 impl Uring {
     /// Creates a ring for use by this thread only.
     ///
-    /// From Linux 6.1, the kernel defers completion work until the thread polls (`DEFER_TASKRUN`). From 5.19, it at
-    /// least does not interrupt the thread (`COOP_TASKRUN`). Older kernels get a plain ring.
+    /// From Linux 6.1, the kernel defers completion work until the thread polls (`DEFER_TASKRUN`). From 5.19, the
+    /// kernel at least does not interrupt the thread for that work (`COOP_TASKRUN`). Older kernels get a ring without
+    /// these optional features.
     pub(super) fn open() -> io::Result<Uring> {
         let told = || IoUring::builder().setup_cqsize(COMPLETIONS).setup_taskrun_flag().clone();
         let ring = told().setup_single_issuer().setup_defer_taskrun().build(ENTRIES);
@@ -124,7 +126,7 @@ impl Uring {
     }
 
     pub(super) fn register(&self, regions: &[libc::iovec]) -> bool {
-        // SAFETY: the region lives as long as the ring, because the executor that owns both drops it last.
+        // SAFETY: the region lives as long as the ring, because the executor owns both and drops the region last.
         unsafe { self.ring.submitter().register_buffers(regions) }.is_ok()
     }
 
@@ -166,11 +168,11 @@ impl Uring {
         }
     }
 
-    /// Submits a non-blocking zero-copy send. Returns its result, and whether [`Uring::enter`] will return a
-    /// notification for `slot`.
+    /// Submits a non-blocking zero-copy send. Returns its result, and whether [`Uring::enter`] will later return a
+    /// notification for `slot`, which reports that the kernel has released the buffers.
     ///
     /// # Safety
-    /// The message header must be valid during the call, and the bytes until the notification.
+    /// The message header must be valid during the call, and the sent bytes must stay valid until the notification.
     pub(super) unsafe fn send_now(&mut self, entry: squeue::Entry, slot: usize) -> (i32, bool) {
         let target = CompletionTarget::Send(slot);
         // SAFETY: guaranteed by the caller.
@@ -183,7 +185,8 @@ impl Uring {
                 let done = self.completed.remove(index);
                 return (done.result, cqueue::more(done.flags));
             }
-            // The send never waits for the peer, but its result is late if the completion queue has overflowed.
+            // Wait for the result. The send never waits for the peer, but its result arrives late if the completion
+            // queue has overflowed.
             wait = Some(Duration::MAX);
         }
     }

@@ -1,11 +1,12 @@
 //! Zero-copy socket sends (`IORING_OP_SENDMSG_ZC`).
 //!
-//! A send has two completions. The first reports how many bytes the socket accepted. Sends are non-blocking, so it
-//! arrives with the submission and there is never a send to cancel. The second, the *notification*, arrives when the
-//! kernel no longer reads the buffers, usually after the peer has acknowledged them. Until then the buffers are
-//! *pinned*. The ring owns them, so they outlive their connection if necessary.
+//! A send has two completions. The first reports how many bytes the socket accepted. Sends are non-blocking, so this
+//! completion arrives with the submission and there is never a send to cancel. The second, the *notification*,
+//! arrives when the kernel no longer reads the buffers, usually after the peer has acknowledged the data. Until then
+//! the buffers are *pinned*. The ring owns pinned buffers, so they can outlive their connection.
 //!
-//! Whenever a zero-copy send is not possible, the caller sends the same bytes by copying. Nothing waits for a limit.
+//! Whenever a zero-copy send is not possible, the caller sends the same bytes by copying. A send therefore never
+//! waits because a limit on pinned bytes is reached.
 
 use std::cell::{Cell, RefCell};
 use std::io::IoSlice;
@@ -22,21 +23,23 @@ use slab::Slab;
 use super::counters::IoCounter;
 use super::{Ring, RingKind};
 
-/// Smaller sends are copied, because page pinning and the notification have a fixed cost.
+/// The minimum size of a zero-copy send. Smaller sends are copied, because pinning pages and the kernel's release
+/// notification have a fixed cost.
 const SEND_BYTES_MIN: usize = 32 * 1024;
 
-/// In `Auto` mode, sends with a smaller average slice are copied. Each slice pins at least one page and takes one of
-/// a packet's few fragments.
+/// The minimum average slice size of a zero-copy send in `Auto` mode. Sends with smaller slices are copied, because
+/// each slice pins at least one page and takes one of a packet's few fragments.
 const SLICE_BYTES_MIN: usize = 4096;
 
 /// A core stops using zero-copy sends while its pinned bytes reach `1 / CORE_SHARE` of its buffer pool.
 const CORE_SHARE: usize = 4;
 
-/// The same limit for one connection, which also gets at most half of the core's. This is Linux's default maximum for
-/// a TCP send buffer.
+/// The maximum number of pinned bytes per connection, equal to Linux's default maximum for a TCP send buffer. A
+/// connection is also limited to half of its core's limit.
 const CONNECTION_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// How long a connection copies after locked memory ran out. Other connections may release theirs meanwhile.
+/// How long a connection uses copying sends after locked memory ran out. Other connections may release their locked
+/// memory meanwhile.
 const MEMORY_BACKOFF: Duration = Duration::from_secs(10);
 
 /// `IORING_SEND_ZC_REPORT_USAGE` (Linux 6.2), which the `io-uring` crate does not export.
@@ -48,15 +51,15 @@ const USAGE_COPIED: i32 = 1 << 31;
 /// When an executor's connections use zero-copy sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ZeroCopyMode {
-    /// For large sends, until the kernel reports that it copied the connection's data.
+    /// Use zero-copy for large sends, until the kernel reports that it copied the connection's data anyway.
     Auto,
-    /// For large sends, even if the kernel copies.
+    /// Use zero-copy for large sends, even if the kernel copies the data anyway.
     Always,
     /// Always copy.
     Never,
 }
 
-/// One core's sends that await their notification.
+/// One core's zero-copy sends whose buffers the kernel has not released yet.
 #[derive(Debug)]
 pub(crate) struct PinnedSends {
     mode: ZeroCopyMode,
@@ -67,7 +70,8 @@ pub(crate) struct PinnedSends {
 
 struct PinnedSend {
     _buffers: Rc<dyn Pieces>,
-    /// The bytes that the socket accepted. A failed send has none, but may still get a notification.
+    /// The number of bytes that the socket accepted. It is 0 for a failed send, which may still get a release
+    /// notification from the kernel.
     bytes: usize,
     connection: Rc<ConnectionState>,
 }
@@ -102,7 +106,8 @@ impl PinnedSends {
         self.sends.borrow_mut().insert(send);
     }
 
-    /// Handles the notification for the send in `slot`, and drops its buffers.
+    /// Handles the kernel's notification that it has released the buffers of the send in `slot`, and drops those
+    /// buffers.
     pub(super) fn release(&self, slot: usize, usage: i32) {
         let send = self.sends.borrow_mut().remove(slot);
         let connection = &send.connection;
@@ -120,7 +125,8 @@ impl PinnedSends {
 
 impl Drop for PinnedSends {
     fn drop(&mut self) {
-        // No notification arrives after the ring has closed, but the kernel may still transmit from these buffers.
+        // Leak the buffers: no release notification arrives after the ring has closed, but the kernel may still
+        // transmit from them.
         self.sends.get_mut().drain().for_each(std::mem::forget);
     }
 }
@@ -156,10 +162,12 @@ impl ZeroCopySender {
         ZeroCopySender { ring, state: Rc::new(state) }
     }
 
-    /// Sends a prefix of the buffers without copying or waiting, and returns its length. `bytes_max` is an upper bound
-    /// on their size, which saves the call to `buffers` for small sends.
+    /// Sends a prefix of the buffers without copying or waiting, and returns the number of bytes sent. `bytes_max` is
+    /// an upper bound on the total size of the buffers, so that `buffers` need not be called for a send that is too
+    /// small.
     ///
-    /// On `None` nothing was sent. The caller must use a plain send, which also reports a full or failed socket.
+    /// Returns `None` if nothing was sent. The caller must then use an ordinary copying send, which also reports a
+    /// full or failed socket.
     pub fn try_send<P: Pieces + 'static>(
         &self,
         socket: BorrowedFd<'_>,
@@ -190,7 +198,8 @@ impl ZeroCopySender {
             && (self.ring.pinned.mode == ZeroCopyMode::Always || bytes >= slices.len() * SLICE_BYTES_MIN)
     }
 
-    /// Returns the bytes sent or a negated errno, or `None` if the buffers are cheaper to copy.
+    /// Submits a zero-copy send. Returns the number of bytes sent or a negated errno, or `None` if the buffers are
+    /// cheaper to copy.
     fn submit(&self, socket: BorrowedFd<'_>, buffers: Rc<dyn Pieces>) -> Option<i32> {
         let mut slices: Vec<IoSlice<'_>> =
             buffers.pieces().into_iter().take(libc::UIO_MAXIOV as usize).map(IoSlice::new).collect();
@@ -223,7 +232,7 @@ impl ZeroCopySender {
                 IoCounter::ZeroCopyMemoryErrors.add(1);
                 self.state.retry_at.set(Some(Instant::now() + MEMORY_BACKOFF));
             }
-            // Old kernels reject the opcode or the usage report with EINVAL.
+            // Old kernels reject the zero-copy opcode or the `REPORT_USAGE` flag with EINVAL.
             libc::EINVAL | libc::EOPNOTSUPP | libc::EACCES => {
                 IoCounter::ZeroCopyUnsupported.add(1);
                 self.state.is_disabled.set(true);
@@ -232,7 +241,8 @@ impl ZeroCopySender {
         }
     }
 
-    /// Whether the connection has pinned buffers whose release depends on the peer.
+    /// Whether the kernel still holds zero-copy buffers of this connection that it releases only when the peer
+    /// acknowledges the data.
     #[must_use]
     pub fn is_pinned(&self) -> bool {
         self.state.pinned_bytes.get() > 0 && !self.state.is_reset.get()
@@ -245,13 +255,14 @@ impl ZeroCopySender {
         }
     }
 
-    /// Resets the connection if it has pinned buffers, which makes the kernel discard its unacknowledged data. After
-    /// an ordinary close, a peer that does not read could keep them pinned.
+    /// Resets the connection if it has pinned zero-copy buffers, which makes the kernel discard the unacknowledged
+    /// data. After an ordinary close, a peer that does not read could keep the buffers pinned.
     pub fn reset_if_pinned(&self, socket: BorrowedFd<'_>) {
         if !self.is_pinned() {
             return;
         }
-        // Disconnecting takes effect at once, whereas a zero linger time waits for the descriptor to be closed.
+        // Prefer disconnecting, which takes effect at once. A zero linger time resets the connection only when the
+        // descriptor is closed.
         if rustix::net::connect_unspec(socket).is_err() {
             let _ = rustix::net::sockopt::set_socket_linger(socket, Some(Duration::ZERO));
         }

@@ -10,7 +10,8 @@ use runtime::{DiskSettings, RingDisk, SYNCFS_ABOVE, ops_in_flight};
 
 use crate::common::{on_executor, real_dir};
 
-/// io_uring has few flush threads, and occupying all of them would stall every producer.
+/// io_uring has few flush threads. If `flush_all` occupied all of them, journal flushes would wait and stall every
+/// producer.
 #[test]
 fn flush_all_limits_concurrent_flushes() {
     let dir = real_dir();
@@ -41,7 +42,7 @@ fn flush_all_limits_concurrent_flushes() {
 }
 
 /// ext4 reports which blocks of a file are written. A segment that reuses the file can overwrite those blocks without
-/// its own flush.
+/// flushing the file, because the journal's flush makes them durable too.
 #[test]
 fn bytes_in_place_covers_the_written_prefix_on_ext4() {
     const EXT4: i64 = 0xEF53;

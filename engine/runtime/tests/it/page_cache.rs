@@ -29,8 +29,9 @@ fn told(thread: &Path, file: &str, key: &str) -> usize {
     line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
 }
 
-/// Allocating cache pages on the executor stalls producers for 25 ms on a VM that gets those pages from its host.
-/// Even niced threads delay producers more than direct reads do.
+/// Allocating page cache pages on the executor stalls producers for 25 ms on a VM that gets those pages from its
+/// host. The filling thread needs idle priority, because even a niced thread delays producers more than direct reads
+/// do.
 #[test]
 fn page_cache_is_filled_by_an_idle_priority_thread() {
     on_executor(real_dir().path(), POOL, |dir| async move {

@@ -23,7 +23,7 @@ fn on_each_ring<F: Future<Output = ()> + 'static>(job: fn(PathBuf) -> F) {
 }
 
 #[test]
-fn take_fails_on_an_exhausted_pool_until_a_chunk_is_dropped() {
+fn buffer_allocation_fails_on_an_exhausted_pool_until_a_chunk_is_dropped() {
     on_each_ring(|dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
         assert_eq!(disk.pool_free(), POOL);
@@ -65,7 +65,7 @@ fn reads_wait_once_they_hold_half_of_the_pool() {
 }
 
 #[test]
-fn reads_do_not_use_the_writer_reserve() {
+fn reads_do_not_use_the_pool_memory_reserved_for_the_segment_writer() {
     on_each_ring(|dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
         let file = disk.open(&FileName::new("a"), Open::OrCreate).await.unwrap();

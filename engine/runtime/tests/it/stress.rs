@@ -24,7 +24,8 @@ const FILE_BYTES: u64 = 8 << 20;
 
 const _: () = assert!(REQUESTS_AT_ONCE * REQUEST_BYTES <= IO_BYTES_MAX, "a group is one buffer");
 
-/// The executor counts as hung if no group commits for this long, a thousand times the usual duration.
+/// The executor counts as hung if no group commit completes for this long, which is a thousand times the usual
+/// duration of a commit.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -36,7 +37,7 @@ struct Commits {
     committed: Signal,
 }
 
-/// Simulates a client that repeatedly adds a request to the open group and waits for its flush.
+/// Simulates a client that repeatedly adds a request to the pending group commit and waits for that commit's flush.
 async fn client(commits: Rc<Commits>, fill: u8) {
     while commits.durable.get() < GROUPS_PER_RUN {
         let work = fairness::begin();

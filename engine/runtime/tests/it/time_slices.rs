@@ -67,8 +67,8 @@ fn first_time_slice_after_sleep_is_longer_unless_a_write_is_in_flight() {
     });
 }
 
-/// The delay is measured in steps of other tasks rather than in time, because the OS can preempt the thread at any
-/// moment.
+/// The timer's delay is measured in work steps of other tasks rather than in time, because the OS can preempt the
+/// thread at any moment.
 #[test]
 fn expired_timer_waits_at_most_one_round_of_busy_tasks() {
     const WORKERS: u32 = 50;
@@ -86,7 +86,8 @@ fn expired_timer_waits_at_most_one_round_of_busy_tasks() {
                 }
             })
         };
-        // An upper bound, since a time slice lasts 30 µs, or 200 µs on glommio's rings.
+        // An upper bound on the number of 20 µs work steps per time slice. A slice lasts 30 µs, or 200 µs on
+        // glommio's rings.
         let steps_of_a_turn = if ring_kind() == RingKind::Glommio { 10 } else { 2 };
         let _workers: Vec<_> = (0..WORKERS).map(work).collect();
         for _ in 0..50 {
@@ -107,7 +108,8 @@ fn expired_timer_waits_at_most_one_round_of_busy_tasks() {
 fn timers_fire_while_the_ring_waits_on_an_idle_socket() {
     on_core(|| async {
         let (silent, _other) = UnixStream::pair().unwrap();
-        // A core on glommio's rings is already waiting on a socket, for cross-thread wake-ups.
+        // The glommio backend needs no extra socket here, because its core already waits on a socket for cross-thread
+        // wake-ups.
         let readiness = (ring_kind() != RingKind::Glommio).then(Readiness::to_receive);
         let mut word = pin!(poll_fn(|cx| readiness
             .as_ref()
@@ -119,7 +121,8 @@ fn timers_fire_while_the_ring_waits_on_an_idle_socket() {
     });
 }
 
-/// Results from glommio's helper threads can make it preempt its tasks and sleep while they are runnable.
+/// When glommio's helper threads deliver results, glommio can preempt its tasks and then go to sleep while those
+/// tasks are still runnable.
 #[test]
 fn otherwise_idle_core_misses_no_cross_thread_wakeups() {
     for ring in RingKind::available() {
@@ -144,7 +147,8 @@ fn otherwise_idle_core_misses_no_cross_thread_wakeups() {
     }
 }
 
-/// A fetch verifies sixteen partitions in one task. Producers must not wait for all of them at each step of a commit.
+/// A fetch verifies sixteen partitions in one task. A producer's commit needs the executor several times, and must
+/// not wait for all sixteen verifications each time.
 #[test]
 fn writes_progress_between_the_steps_of_one_task() {
     let dir = real_dir();
@@ -165,7 +169,7 @@ fn writes_progress_between_the_steps_of_one_task() {
             std::thread::sleep(Duration::from_micros(200));
             written.get()
         };
-        // Retry, because a round in which the disk was slow proves nothing.
+        // Retry, because no write may complete during a round in which the disk is slow.
         for rounds in 0.. {
             assert!(rounds < 5000, "no write ended between two steps");
             sleep(Duration::from_micros(100)).await;

@@ -8,7 +8,8 @@ use base::Instant;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WriteCap {
     bytes_per_second: u64,
-    /// The budget of each slice is available from its start.
+    /// The length of a time slice in nanoseconds. The whole write budget of a slice is available from the slice's
+    /// start.
     slice_nanos: u64,
 }
 
@@ -19,7 +20,8 @@ impl WriteCap {
         WriteCap { bytes_per_second, slice_nanos: 1 }
     }
 
-    /// A cgroup limit: writes run at full speed until the budget of a 100 ms slice is spent, then wait for the next.
+    /// Creates a cap that behaves like a cgroup limit: writes run at full speed until the budget of a 100 ms slice is
+    /// spent, and then wait for the next slice.
     #[must_use]
     pub const fn cgroup(bytes_per_second: u64) -> WriteCap {
         WriteCap { bytes_per_second, slice_nanos: 100_000_000 }
@@ -29,7 +31,7 @@ impl WriteCap {
 /// Delays writes in arrival order, so that they stay within a [`WriteCap`].
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
-    /// The budget up to this time is spent, in nanoseconds.
+    /// The time up to which the bandwidth budget has been used, in nanoseconds.
     spent_until: u64,
 }
 

@@ -1,8 +1,8 @@
 //! A model of the wall clock time that a broker may trust, which bounds the ages used for retention and expiry.
 //!
 //! At startup a broker trusts the wall clock, unless its `clock` file records an ignored jump or the clock is
-//! unsynchronized. It then continues from the time in the file, unless the wall clock is at most an hour ahead of
-//! that. The model derives this from the file, independently of the engine.
+//! unsynchronized. In those cases the broker continues from the time in the file, unless the wall clock is at most an
+//! hour ahead of that time. The model derives the trusted time from the file, independently of the engine.
 
 use base::{JUMP_MS, PersistedTime, STEADY, WallMs};
 
@@ -26,15 +26,16 @@ impl ClockModel {
 }
 
 impl World {
-    /// Resets the model for a new incarnation. Returns whether it distrusts the wall clock and uses the persisted
-    /// time.
+    /// Resets the model for a new incarnation of the broker. Returns whether the broker distrusts the wall clock and
+    /// uses the persisted time instead.
     pub fn begin_incarnation(&self, synchronised: bool) -> bool {
         let (believed, recalled) = self.belief_at_start(synchronised);
         self.inner.belief.set(believed);
         recalled
     }
 
-    /// Widens the model's range when the broker has just read the `clock` file.
+    /// Widens the range of times that the broker may trust, to include the time derived from the `clock` file that it
+    /// has just read.
     pub fn read_clock(&self, synchronised: bool) {
         let (now, _) = self.belief_at_start(synchronised);
         let before = self.inner.belief.get();
@@ -59,8 +60,8 @@ impl World {
         (ClockModel { born, least, most }, true)
     }
 
-    /// Returns the earliest and latest time that the broker may trust, in ms. A forward jump during this incarnation
-    /// is ignored, but after a day of uptime the broker may have accepted it as steady.
+    /// Returns the earliest and latest time that the broker may trust, in ms. The broker ignores a forward clock jump
+    /// during its current incarnation, but after a day of uptime it may have accepted the new time.
     pub fn trusted_time_range(&self) -> (i64, i64) {
         let ClockModel { born, least, most } = self.inner.belief.get();
         let now = self.now();

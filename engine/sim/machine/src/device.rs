@@ -13,7 +13,7 @@ impl World {
         self.faults(|faults| faults.eio_ppm = ALWAYS_PPM);
     }
 
-    /// Ends the I/O errors of this disk. Its files are kept.
+    /// Stops injecting I/O errors on this disk. Its files are kept.
     pub fn repair_disk(&self) {
         self.faults(|faults| faults.eio_ppm = 0);
     }
@@ -23,7 +23,7 @@ impl World {
         self.volume.faults.borrow().eio_ppm == ALWAYS_PPM
     }
 
-    /// Whether any of these blocks of a file is bad.
+    /// Whether any of these blocks of a file is unreadable.
     pub(crate) fn is_unreadable(&self, name: &FileName, blocks: std::ops::Range<u64>) -> bool {
         self.volume.faults.borrow().breaks_read_of(name, blocks)
     }
@@ -41,7 +41,8 @@ impl World {
         self.throttle(bytes).await;
     }
 
-    /// The position at which a write to `at` lands. It differs if the write is misdirected, and is `None` if it is lost.
+    /// Returns the file position at which a write to `at` actually lands: `at` itself, another position if the write
+    /// is misdirected, or `None` if the write is lost.
     pub(crate) fn place_write(
         &self,
         name: &FileName,

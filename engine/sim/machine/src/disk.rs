@@ -1,8 +1,8 @@
-//! [`SimDisk`] implements the engine's `Disk` trait on a world's simulated storage.
+//! [`SimDisk`] implements the engine's `Disk` trait on the storage of a simulated machine (a *world*).
 //!
 //! Each operation has a latency chosen by the seed, takes effect when it completes, and may fail or hang according to
-//! the world's faults. New buffers are filled with noise, like recycled memory. The machine may crash before and
-//! after each operation that modifies the disk.
+//! the machine's injected faults. New buffers are filled with noise, like recycled memory. The machine may crash
+//! before and after each operation that modifies the disk.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -35,7 +35,7 @@ const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 const EMFILE: i32 = 24;
 
-/// One core's handle to a world's disk. Clones share the same disk.
+/// One core's handle to a simulated machine's disk. Clones share the same disk.
 #[derive(Clone)]
 pub struct SimDisk {
     inner: Rc<Inner>,
@@ -190,7 +190,8 @@ impl SimDisk {
         }
     }
 
-    /// Flushes `files`. The flush covers the writes that completed before it began, and takes effect when it ends.
+    /// Flushes `files`. The flush covers the writes that completed before it began, and makes them durable only when
+    /// it ends.
     async fn flush_these(&self, files: &[File], alone: bool) -> DiskResult<()> {
         let marks: Vec<u64> = files.iter().map(|f| f.inode.borrow().mark()).collect();
         self.storage(|s| {
@@ -479,7 +480,7 @@ impl Disk for SimDisk {
             .map_err(|e| SimDisk::name_error(DiskOp::Replace, name, e))?;
         self.pass(DiskOp::Replace).await;
         self.storage(|s| {
-            // One sync for the contents and one for the directory entry.
+            // Count two syncs: one for the file's contents and one for its directory entry.
             s.counters.syncs += 2;
             s.synced(&[number]);
         });

@@ -13,7 +13,8 @@ pub struct Faults {
     /// An operation that the disk skips while reporting success. This simulates a missing call in the engine, which
     /// the checkers must detect.
     pub lie: Option<SilentFault>,
-    /// Whether a failed flush discards all its writes, even for later reads, like a device that lost its cache.
+    /// Whether a failed flush discards all the writes that it covered, so that later reads do not see them either,
+    /// like a device that lost its cache.
     pub drops_cache: bool,
     /// The probability that an operation fails with EIO, in parts per million.
     pub eio_ppm: u32,
@@ -53,7 +54,7 @@ pub struct Faults {
     pub files_max: Option<usize>,
     /// The number of segment files that the process can open before it gets EMFILE, or `None` for no limit.
     pub descriptors: Option<usize>,
-    /// The rare but legal behaviours that this run makes frequent.
+    /// The rare but legal behaviours, such as slow flushes, that this simulation run makes frequent.
     pub buggify: Buggify,
 }
 
@@ -73,13 +74,14 @@ pub(crate) const LONG_DELAY_EVERY: u64 = 50;
 /// An operation that the disk skips while reporting success.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SilentFault {
-    /// The flush of any file.
+    /// Skips the flush of every file.
     Flush,
     /// Skips the flushes of journal files.
     JournalFlush,
-    /// Skips the flushes of single segments, for an extent or for the end of the segment.
+    /// Skips the flushes of individual segments, such as the flush after a large batch is written directly to its
+    /// segment (an *extent*).
     SegmentFlush,
-    /// Skips the flush of all segments on which a checkpoint depends.
+    /// Skips the combined flush of segments that a checkpoint depends on.
     CheckpointFlush,
     /// Skips the flush of a segment that compaction wrote.
     CleanedFlush,
@@ -102,14 +104,15 @@ impl SilentFault {
     ];
 }
 
-/// Rare but legal behaviours that a run makes frequent. Each is enabled in a quarter of all runs.
+/// Rare but legal behaviours that a simulation run makes frequent. Each is enabled in a quarter of all runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Buggify {
-    /// Allocations fail although the pool has free memory, so the caller must wait or continue without.
+    /// Buffer allocations fail although the pool has free memory, so the caller must wait or continue without the
+    /// buffer.
     pub refuse_memory: bool,
-    /// Flushes are slow, so that frames, checkpoints and rolls overlap.
+    /// Flushes are slow, so that journal writes, checkpoints and segment rolls overlap.
     pub slow_flushes: bool,
-    /// Directory operations are slow, so that deletions, rolls and checkpoints overlap.
+    /// Directory operations are slow, so that deletions, segment rolls and checkpoints overlap.
     pub slow_names: bool,
     /// Writes complete out of order and far apart.
     pub slow_writes: bool,
@@ -200,8 +203,9 @@ impl Faults {
         self.lie == Some(SilentFault::JournalWrite) && is_journal(name.as_str())
     }
 
-    /// Returns whether a write to this file may be lost or misdirected. For a journal's last write, that would be
-    /// indistinguishable from a torn write, so journals are corrupted only while the machine is down.
+    /// Returns whether a write to this file may be lost or misdirected. Journal files are excluded, because the loss
+    /// of a journal's last write would be indistinguishable from a torn write. They are corrupted only while the
+    /// machine is down.
     pub(crate) fn may_stray(&self, name: &FileName) -> bool {
         let name = name.as_str();
         [".log", ".index", ".timeindex"].iter().any(|end| name.ends_with(end))

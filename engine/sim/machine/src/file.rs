@@ -13,7 +13,7 @@ use crate::inode::InodeRef;
 pub struct File {
     pub(crate) name: Rc<FileName>,
     pub(crate) inode: InodeRef,
-    /// For a segment file, counts it against the limit on open files.
+    /// For a segment file, the descriptor that counts against the limit on open files.
     pub(crate) _descriptor: Option<Rc<Descriptor>>,
 }
 

@@ -26,7 +26,7 @@ pub struct Counters {
     pub segment_bytes_read: u64,
     /// Bytes read through the page cache.
     pub bytes_read_cached: u64,
-    /// Bytes requested into buffers that the reader had leased in advance.
+    /// Bytes requested by reads into buffers that the reader had reserved from the pool in advance.
     pub bytes_read_leased: u64,
     /// The number of writes.
     pub writes: u64,
@@ -40,7 +40,8 @@ pub struct Counters {
     pub file_system_syncs: u64,
     /// File flushes.
     pub flushes: u64,
-    /// Waits for the device to make data durable. Flushing several files together counts once.
+    /// The number of times that a caller waited for the device to make data durable. Flushing several files together
+    /// counts once.
     pub syncs: u64,
     /// The files that were read.
     pub files_read: BTreeSet<FileName>,
@@ -127,7 +128,7 @@ struct UnsyncedNameChange {
     /// The directory that must be synced to make this change durable.
     dir: u64,
     synced: bool,
-    /// Whether the earlier changes that this one depends on have been marked as synced too.
+    /// Whether the earlier directory changes that this change depends on have also been marked as synced.
     with_earlier: bool,
     change: NameChange,
 }
@@ -172,7 +173,7 @@ impl Storage {
         }
     }
 
-    /// A separate disk with the same files, all flushed.
+    /// Returns a copy of this disk in which all files are flushed.
     pub(crate) fn flushed_copy(&self) -> Storage {
         let copy = |node: &Node| match node {
             Node::Dir(id) => Node::Dir(*id),
@@ -268,19 +269,19 @@ impl Storage {
         Ok(numbers)
     }
 
-    /// Returns the IDs of the pending changes in `dir`.
+    /// Returns the IDs of the unsynced directory changes in `dir`.
     pub(crate) fn names_of(&self, dir: &FileName) -> Result<Vec<u64>, NameError> {
         let id = self.dir_id(Some(dir))?;
         Ok(self.unsure.iter().filter(|u| u.dir == id).map(|u| u.number).collect())
     }
 
-    /// Returns the IDs of the pending changes in all directories.
+    /// Returns the IDs of the unsynced directory changes in all directories.
     pub(crate) fn all_names(&self) -> Vec<u64> {
         self.unsure.iter().map(|u| u.number).collect()
     }
 
-    /// Makes the given directory changes durable, together with earlier changes to the same files. A journaling file
-    /// system never persists a second rename without the first.
+    /// Makes the given directory changes durable, together with earlier changes to the same files, because a
+    /// journaling file system never persists a file's second rename without its first.
     pub(crate) fn synced(&mut self, numbers: &[u64]) {
         let numbers: BTreeSet<u64> = numbers.iter().copied().collect();
         for i in (0..self.unsure.len()).rev() {
@@ -301,8 +302,8 @@ impl Storage {
         let change = &rest[0].change;
         for earlier in before {
             let same = earlier.change.node().zip(change.node()).is_some_and(|(a, b)| a.is(b));
-            // Changes to the same path are ordered, because a file cannot be created before its predecessor is
-            // removed.
+            // Earlier changes to the same path become durable too, because a file cannot be created before the
+            // previous file at that path is removed.
             earlier.synced |= same || earlier.change.place() == change.place();
         }
     }
@@ -360,7 +361,7 @@ impl Storage {
         self.seen_files().map(|(_, inode)| inode.borrow_mut().take_dirty_bytes()).sum()
     }
 
-    /// Returns the files with a durable directory entry whose names `pick` accepts.
+    /// Returns the files that have a durable directory entry and whose names `pick` accepts.
     pub(crate) fn files(&self, pick: impl Fn(&str) -> bool) -> Vec<(String, InodeRef)> {
         let file = |(name, node): (&String, &Node)| match node {
             Node::File(inode) if pick(name) => Some((name.clone(), inode.clone())),
@@ -384,9 +385,9 @@ impl Storage {
         }
         let mut others = Vec::new();
         for (_, other) in &files {
-            // Skip pages at the same position: a batch does not identify its partition, so the broker could not
-            // detect that substitution. Skip corrupted pages too, because they may hold the target page's correct
-            // contents.
+            // Collect the pages whose data a misdirected write may put in the target page. Skip pages at the same
+            // position in their file: a batch does not identify its partition, so the broker could not detect that
+            // substitution. Skip corrupted pages too, because they may hold the target page's correct contents.
             let held = other.borrow();
             let pages = held.pages_held().into_iter().filter(|p| *p != page && !held.damaged().contains(p));
             others.extend(pages.map(|p| (other.clone(), p)));
@@ -403,7 +404,7 @@ impl Storage {
         true
     }
 
-    /// The disk space of all files that have a name.
+    /// Returns the disk space used by all files that have a directory entry.
     pub(crate) fn used(&self) -> u64 {
         let len = |node: &Node| match node {
             Node::Dir(_) => 0,

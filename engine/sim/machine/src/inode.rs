@@ -1,12 +1,14 @@
 //! The contents of one simulated file: what reads return, and what is durable (the *platter*).
 //!
-//! The two differ by the changes since the last flush. On power loss, each 512-byte sector of each such write is
-//! independently kept or lost, and length changes are kept in order up to some point.
+//! The two differ by the changes since the last flush. On power loss, each 512-byte sector of an unflushed write is
+//! independently kept or lost. Unflushed changes of the file's length are kept in order up to some point.
 //!
-//! Contents are stored as shared pages that are never copied. A write shares its own buffer, and zero pages take no
-//! memory. The cost of a crash therefore depends on the unflushed changes, not on the file sizes.
+//! Contents are stored as shared pages that are never copied. Written pages refer to the write's own buffer, and zero
+//! pages take no memory. The cost of simulating a crash therefore depends on the unflushed changes, not on the file
+//! sizes.
 //!
-//! The inode also records which pages were ever corrupted, so that the checkers can tell which losses are acceptable.
+//! The inode also records which pages were ever corrupted, so that the checkers can determine which losses are
+//! acceptable.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -99,8 +101,8 @@ impl Content {
         (Rc::new(bytes), start % BLOCK..start % BLOCK + end - start)
     }
 
-    /// Applies a torn write: only the sectors that `keeps` selects and that lie within the file. Returns the numbers
-    /// of kept and lost sectors.
+    /// Applies a torn write: only the sectors that `keeps` selects and that lie within the file are written. Returns
+    /// the numbers of kept and lost sectors.
     fn tear(&mut self, at: usize, memory: &Memory, mut keeps: impl FnMut() -> bool) -> (u64, u64) {
         let (mut kept, mut lost) = (0, 0);
         for (i, new) in memory.chunks(BLOCK).enumerate() {
@@ -199,11 +201,11 @@ pub(crate) struct Inode {
     next: u64,
     /// Whether a failed flush has dropped unflushed changes.
     forgot: bool,
-    /// The pages that at some time differed from their last write.
+    /// The pages that were ever corrupt: at some time, their contents differed from the data last written to them.
     damaged: BTreeSet<usize>,
     /// Pages that the disk cannot read.
     unreadable: BTreeSet<usize>,
-    /// The mode of the file's first write, which all later writes must use too.
+    /// The mode (direct or buffered) of the file's first write, which all later writes must use too.
     write_mode: Option<WriteMode>,
     /// Pages with buffered writes since the last flush.
     dirty: BTreeSet<u64>,
@@ -235,7 +237,7 @@ impl Inode {
         self.holes.retain(|page| !(from..len).contains(&(page * BLOCK)));
     }
 
-    /// Returns what a read of `range` currently sees.
+    /// Returns the bytes that a read of `range` currently sees, as a buffer and the range of the data in it.
     pub(crate) fn read(&self, range: Range<usize>) -> (Memory, Range<usize>) {
         self.seen.read(range)
     }
@@ -256,7 +258,7 @@ impl Inode {
         self.holes.split_off(&(old_len.min(self.len()) / BLOCK));
         self.holes.extend(old_len.div_ceil(BLOCK)..self.len() / BLOCK);
         if let Change::Write(write) = &change {
-            // Writing to an unreadable sector remaps it.
+            // A write makes an unreadable page readable again, as when a disk remaps a bad sector.
             for page in write.pages() {
                 self.unreadable.remove(&page);
                 self.holes.remove(&page);
@@ -269,7 +271,7 @@ impl Inode {
         self.next += 1;
     }
 
-    /// Records a write to these pages, and returns the mode of the file's first write.
+    /// Records the start of a write to these pages. Returns the mode (direct or buffered) of the file's first write.
     pub(crate) fn begin_write(&mut self, mode: WriteMode, pages: Range<u64>) -> WriteMode {
         if mode == WriteMode::Buffered {
             self.dirty.extend(pages);
@@ -287,7 +289,8 @@ impl Inode {
         self.change(Change::Write(write));
     }
 
-    /// The device drops or misdirects a write. The file system does not notice, and still extends the file.
+    /// Simulates a write that the device drops or misdirects. The file system does not notice, and still extends the
+    /// file.
     pub(crate) fn lose_write(&mut self, at: usize, bytes: usize) {
         self.allocate(at, at + bytes);
         self.missed(at, bytes);
@@ -308,12 +311,13 @@ impl Inode {
         self.change(Change::Length(len));
     }
 
-    /// Returns a mark that covers all changes completed so far.
+    /// Returns the sequence number of the next change. A flush uses it as a *mark* that covers all changes completed
+    /// so far.
     pub(crate) fn mark(&self) -> u64 {
         self.next
     }
 
-    /// Makes all changes before `mark` durable.
+    /// Makes all changes with a sequence number below `mark` durable.
     pub(crate) fn flushed(&mut self, mark: u64) {
         let sure = self.unsure.partition_point(|(n, _)| *n < mark);
         for (_, change) in self.unsure.drain(..sure) {
@@ -321,7 +325,8 @@ impl Inode {
         }
     }
 
-    /// Makes the in-place overwrites before `mark` durable, as a side effect of another file's flush.
+    /// Makes overwrites of already durable pages durable, if their sequence number is below `mark`. This is the side
+    /// effect of another file's flush.
     pub(crate) fn flushed_in_place(&mut self, mark: u64) {
         let platter = &mut self.platter;
         self.unsure.retain(|(n, change)| {
@@ -348,8 +353,8 @@ impl Inode {
         self.forgot |= self.unsure.len() < before;
     }
 
-    /// Simulates a failed flush in which the device drops all changes before `mark`, so that reads no longer see them
-    /// either.
+    /// Simulates a failed flush in which the device drops all unflushed changes with a sequence number below `mark`,
+    /// so that reads no longer see them either.
     pub(crate) fn dropped(&mut self, mark: u64) {
         self.unsure.retain(|(n, _)| *n >= mark);
         self.see();
@@ -369,12 +374,13 @@ impl Inode {
         Inode { platter: content.clone(), seen: content, ..Inode::default() }
     }
 
-    /// A separate file with the same contents, all flushed.
+    /// Returns a copy of this file in which all contents are flushed.
     pub(crate) fn flushed_copy(&self) -> Inode {
         Inode { platter: self.seen.clone(), seen: self.seen.clone(), ..Inode::default() }
     }
 
-    /// Durably replaces the contents. Marks of flushes in flight stay valid.
+    /// Durably replaces the file's contents. The sequence numbers of changes continue, so that the marks of flushes
+    /// in flight stay valid.
     pub(crate) fn overwrite(&mut self, bytes: Vec<u8>) {
         *self = Inode { next: self.next, ..Inode::sure(bytes) };
     }

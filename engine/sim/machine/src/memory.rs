@@ -1,4 +1,4 @@
-//! The buffers and chunks of a simulated core, each of which holds a credit from the buffer pool.
+//! The mutable and immutable I/O buffers of a simulated core. Each holds a reservation (credit) in the buffer pool.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut, Range};
@@ -64,7 +64,7 @@ impl fmt::Debug for Chunk {
 }
 
 impl Chunk {
-    /// Creates a chunk from data that was read under `credit`.
+    /// Creates a chunk from data that was read from a file. `credit` is the chunk's reservation in the buffer pool.
     pub(crate) fn read(credit: Credit, (bytes, range): (Memory, Range<usize>)) -> Chunk {
         Chunk { bytes, range, _credit: Rc::new(credit) }
     }

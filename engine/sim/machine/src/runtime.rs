@@ -14,7 +14,7 @@ use crate::faults::Buggify;
 use crate::memory::Chunk;
 use crate::world::World;
 
-/// A task yields at one in this many opportunities, on average.
+/// On average, a task yields once in this many opportunities to yield.
 const TURNS: u64 = 4;
 
 /// The maximum duration of simulated work on a helper thread, in microseconds.
@@ -141,7 +141,8 @@ impl World {
     }
 }
 
-/// Buffer slices that another core lends. The simulator copies them when the loan is made.
+/// Buffer slices borrowed from another core. Unlike the real runtime, the simulator copies the bytes when it borrows
+/// them.
 pub struct CopiedLoan {
     slices: Vec<Vec<u8>>,
     release: Option<Box<dyn FnOnce()>>,

@@ -34,7 +34,7 @@ pub fn hosted(partitions: i32, settings: &TopicSettings) -> Vec<HostedPartition>
     (0..partitions).map(|index| on_core(0, key(index), settings)).collect()
 }
 
-/// Returns shard settings with journal files of the given size.
+/// Returns shard settings in which each journal file has a size of `bytes`.
 pub fn journals(bytes: u64) -> ShardSettings {
     ShardSettings { journal_bytes: bytes, journal_bytes_first: bytes, ..ShardSettings::default() }
 }
@@ -77,7 +77,8 @@ pub fn keyed(bytes: usize) -> Vec<u8> {
     builder.finish()
 }
 
-/// A batch of two records. With `flush.messages=2` it goes to the relaxed lane and flushes it.
+/// Builds a batch of two records whose values repeat the byte `fill`. With `flush.messages=2`, the batch is written
+/// to the journal for relaxed topics and triggers a flush of that journal.
 pub fn pair(fill: u8) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     for _ in 0..2 {
@@ -160,12 +161,14 @@ pub async fn read_all(shard: &Shard<SimDisk>, key: PartitionKey) -> Vec<(Offset,
     found
 }
 
-/// Returns the fill byte of a single-record batch. Only the header count follows the value.
+/// Returns the byte that is repeated in the record value of a single-record test batch (see [`batch`]). It is the
+/// batch's second-to-last byte, because only the header count follows the value.
 pub fn fill(batch: &[u8]) -> u8 {
     batch[batch.len() - 2]
 }
 
-/// Returns the fill byte of each batch in a partition, in order.
+/// Returns one byte per batch of a partition, in order: the byte that is repeated in the batch's record value, by
+/// which tests identify the batch.
 pub async fn fills(shard: &Shard<SimDisk>, key: PartitionKey) -> Vec<u8> {
     read_all(shard, key).await.iter().map(|(_, batch)| fill(batch)).collect()
 }

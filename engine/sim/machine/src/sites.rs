@@ -1,8 +1,9 @@
-//! Decides which rare code paths (`base::Site`) the engine takes in a simulation, and counts how often it
-//! takes each.
+//! Decides which rare code paths (*buggify sites*, `base::Site`) the engine takes in a simulation, and counts how
+//! often it takes each.
 //!
-//! Each site is enabled in a quarter of the runs. An enabled site takes its rare path a quarter of the times that it
-//! is reached. Every site has its own random number generator, so that sites do not affect each other's decisions.
+//! Each site is enabled in a quarter of the runs. An enabled site *fires*, or takes its rare path, a quarter of the
+//! times that it is reached. Every site has its own random number generator, so that sites do not affect each other's
+//! decisions.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -12,16 +13,17 @@ use base::{HAS_SITES, Site};
 
 use crate::random::Random;
 
-/// The probability that a site is enabled in a run, in parts per million.
+/// The probability that a buggify site (a rare code path) is enabled in a run, in parts per million.
 const ON_PPM: u32 = 250_000;
 
-/// The probability that an enabled site fires, in parts per million.
+/// The probability that an enabled buggify site takes its rare code path when it is reached, in parts per million.
 const FIRES_PPM: u32 = 250_000;
 
-/// The rate of a site that always fires.
+/// The probability, in parts per million, for a buggify site that always takes its rare code path.
 pub const ALWAYS: u32 = 1_000_000;
 
-/// Sites whose rates a plan sets, in parts per million.
+/// The buggify sites that a simulation plan enables, each with its probability of taking the rare code path, in parts
+/// per million.
 pub type SiteRates = Vec<(Site, u32)>;
 
 /// Returns the buggify site with this name.
@@ -31,7 +33,7 @@ pub fn site_named(name: &str) -> Option<Site> {
 
 const SITES: usize = Site::ALL.len();
 
-/// The number of times that each site fired, in one or more runs.
+/// The number of times that each buggify site took its rare code path, in one or more runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SiteCounts([u64; SITES]);
 
@@ -47,12 +49,13 @@ impl SiteCounts {
         self.0.iter_mut().zip(other.0).for_each(|(n, more)| *n += more);
     }
 
-    /// Returns each site with the number of times that it fired.
+    /// Returns each buggify site with the number of times that it took its rare code path.
     pub fn counts(&self) -> impl Iterator<Item = (Site, u64)> {
         Site::ALL.iter().copied().zip(self.0)
     }
 
-    /// Returns the sites that never fired. The list is empty in a build without sites.
+    /// Returns the buggify sites that never took their rare code path. The list is empty in a build without buggify
+    /// sites.
     #[must_use]
     pub fn never(&self) -> Vec<Site> {
         self.counts().filter(|(_, n)| *n == 0 && HAS_SITES).map(|(site, _)| site).collect()
@@ -66,10 +69,11 @@ impl fmt::Display for SiteCounts {
     }
 }
 
-/// The sites of a world.
+/// The buggify sites (rare code paths) of one simulation run, with the probability that each is taken.
 #[derive(Clone, Debug)]
 pub struct Sites {
-    /// Each site's random stream and rate, by its number.
+    /// Each buggify site's random number generator and probability in parts per million, indexed by the site's
+    /// number.
     #[cfg_attr(
         not(all(feature = "buggify", debug_assertions)),
         expect(dead_code, reason = "a build without sites never reads it")
@@ -78,7 +82,8 @@ pub struct Sites {
 }
 
 impl Sites {
-    /// Enables the `planned` sites and, unless the run is `calm`, a random subset of the others.
+    /// Enables the buggify sites in `planned` with their given probabilities. Unless `calm` is set, also enables a
+    /// random subset of the other sites.
     pub fn draw(seed: u64, planned: &[(Site, u32)], calm: bool) -> Sites {
         let mut random = Random::new(!seed);
         let draw = |site: &Site| {
@@ -89,8 +94,8 @@ impl Sites {
         Sites { rates: Site::ALL.iter().map(draw).collect() }
     }
 
-    /// Runs `world` with these sites installed for the current thread. Returns its result and how often each site
-    /// fired.
+    /// Calls `world` with these buggify sites installed for the current thread. Returns the result of `world`, and
+    /// how often each site took its rare code path.
     pub fn run<T>(self, world: impl FnOnce() -> T) -> (T, SiteCounts) {
         let fired = Rc::new(RefCell::new(SiteCounts::default()));
         let _deciding = BuggifyGuard::begin(self, fired.clone());
@@ -100,7 +105,7 @@ impl Sites {
     }
 }
 
-/// Uninstalls the thread's site callback when dropped, even if the simulation panics.
+/// Uninstalls the thread's buggify callback when dropped, even if the simulation panics.
 struct BuggifyGuard;
 
 #[cfg(all(feature = "buggify", debug_assertions))]

@@ -49,7 +49,8 @@ pub async fn recover_each<D: Disk>(
     let cores = disks.len() as u16;
     let on_core = |p: &HostedPartition| HostedPartition { core: CoreId(p.core.0 % cores), ..p.clone() };
     let hosted: Vec<HostedPartition> = hosted.iter().map(on_core).collect();
-    // There is no metadata here that records whether a partition missing from the checkpoints was moved.
+    // Without cluster metadata, it is unknown whether a partition that is in no checkpoint has moved between cores,
+    // so assume that it may have.
     let (journals, moved) = storage::shard::prepare_recovery(
         &disks[0],
         &hosted,
@@ -67,7 +68,8 @@ pub async fn recover_each<D: Disk>(
         recovered.cores.push(shard);
         add(&mut recovered.report, report);
     }
-    // If the journals were replayed together, use that report, so that nothing is counted twice.
+    // If `prepare_recovery` replayed the journals of all cores together, use its report instead of the per-core
+    // reports, so that nothing is counted twice.
     recovered.report = moved.unwrap_or(recovered.report);
     Ok(recovered)
 }

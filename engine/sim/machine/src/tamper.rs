@@ -26,14 +26,14 @@ impl DiskSnapshot {
     }
 }
 
-/// A way to corrupt a file. The world's seed chooses the position among the file's non-zero bytes.
+/// A way to corrupt a file. The simulation's seed chooses the position among the file's non-zero bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Corruption {
     /// One bit is inverted.
     FlipBit,
     /// One block is overwritten with zeros.
     ZeroBlock,
-    /// The file loses its end.
+    /// The file is truncated.
     Truncate,
     /// The file is deleted.
     Remove,
@@ -87,8 +87,9 @@ impl World {
         storage.seen_files().map(|(name, _)| name).filter(|name| pick(name)).map(str::to_owned).collect()
     }
 
-    /// The files that `pick` accepts, as a process reads them. [`World::files`] omits even durable name changes while an
-    /// earlier one is not durable.
+    /// Returns the names and contents of the files that `pick` accepts, as a running process would read them. Unlike
+    /// [`World::files`], this includes all directory changes: that method omits even a durable change while an
+    /// earlier change is not durable.
     #[must_use]
     pub fn visible_files(&self, pick: impl Fn(&str) -> bool) -> Vec<(String, Vec<u8>)> {
         let storage = self.volume.storage.borrow();
@@ -108,7 +109,8 @@ impl World {
         file.borrow_mut().overwrite(bytes);
     }
 
-    /// Counts pages of a file as corrupt without changing them, because their contents are stored in a corrupt place.
+    /// Records pages of a file as corrupt without changing them. This is for segment pages whose data exists only in
+    /// a journal page that was corrupted.
     pub fn mark_corrupt(&self, name: &FileName, pages: Range<usize>) {
         if let Ok(Some(file)) = self.volume.storage.borrow().file(name) {
             file.borrow_mut().missed(pages.start * BLOCK, pages.len() * BLOCK);
@@ -123,7 +125,8 @@ impl World {
         storage.synced(&changes);
     }
 
-    /// Corrupts a file and returns the chosen position. A file without a non-zero byte is left alone.
+    /// Corrupts a file and returns the chosen position. Returns `None`, without a change, if the file is missing or
+    /// contains only zeros.
     pub fn corrupt_file(&self, name: &str, corruption: Corruption) -> Option<usize> {
         let mut random = self.random(Random::split);
         let position = non_zero_position(&self.volume.storage.borrow().content(name)?, &mut random)?;
@@ -141,7 +144,8 @@ impl World {
     }
 }
 
-/// Journals and active segments are mostly preallocated zeros, where corruption would have no effect.
+/// Picks the position of a random non-zero byte. Journals and active segments are mostly preallocated zeros, where
+/// corruption would have no effect.
 fn non_zero_position(bytes: &[u8], random: &mut Random) -> Option<usize> {
     const ZEROS: [u8; BLOCK] = [0; BLOCK];
     let blocks: Vec<(usize, &[u8])> =

@@ -24,8 +24,8 @@ pub fn current_step() -> (usize, Duration) {
     (machine, Duration::from_nanos(nanos))
 }
 
-/// Simulated machines and the network between them. Always run the machines through the universe, because a machine
-/// that is run directly gets ahead of the shared clock.
+/// Simulated machines and the network between them. Always advance the machines through the methods of `Universe`,
+/// because a machine that is run directly gets ahead of the shared clock.
 pub struct Universe {
     machines: Vec<World>,
     /// The time until which each machine is paused, in nanoseconds.

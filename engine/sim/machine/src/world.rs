@@ -30,7 +30,8 @@ pub const STEPS_MAX: u64 = 4_000_000;
 /// The initial wall-clock time of a simulation, in milliseconds since the Unix epoch.
 pub const WALL_AT_START: i64 = 1_700_000_000_000;
 
-/// A machine. Cloning shares it. Dropping the original ends its tasks, whose clones would otherwise leak the disk.
+/// A handle to a simulated machine. Clones share the same machine. Dropping the original handle ends the machine's
+/// tasks, which hold clones and would otherwise keep the disk's memory allocated.
 pub struct World {
     pub(crate) inner: Rc<Inner>,
     /// The disk that this handle's disk operations apply to.
@@ -46,7 +47,7 @@ impl Clone for World {
 
 impl Drop for World {
     fn drop(&mut self) {
-        // After a failed assertion, a task's destructor could fail another one.
+        // Do not drop the tasks during a panic, because a task's destructor could fail a second assertion.
         if self.is_original && !std::thread::panicking() {
             self.kill();
         }
@@ -65,7 +66,8 @@ pub(crate) struct Inner {
     steps: Cell<u64>,
     random: RefCell<Random>,
     volumes: RefCell<BTreeMap<usize, Rc<Volume>>>,
-    /// The machine's incarnation. Every crash increments it, which invalidates everything from earlier incarnations.
+    /// The machine's incarnation number. Every crash increments it, which invalidates the disk handles and tasks of
+    /// earlier incarnations.
     pub(crate) life: Cell<u64>,
     /// Whether the machine has stopped at a crash point.
     is_cut: Cell<bool>,
@@ -86,11 +88,13 @@ type Check = Box<dyn Fn(usize)>;
 
 type Ready = Arc<ReadyTasks>;
 
-/// The tasks that can run. Wakers must be `Sync`, although a world has one thread.
+/// The tasks that are ready to run. The simulation has only one thread, but this type must be `Sync` because wakers
+/// use it.
 #[derive(Default)]
 struct ReadyTasks {
     tasks: Mutex<Vec<u64>>,
-    /// Read for every machine at every step, where locking would be a large part of the step's cost.
+    /// Whether any task is ready. This flag is read for every machine at every simulation step, where taking the lock
+    /// would be a large part of the step's cost.
     has_any: AtomicBool,
 }
 
@@ -149,7 +153,8 @@ impl World {
         World { inner: Rc::new(inner), volume, is_original: true }
     }
 
-    /// The same machine, with faults, counters and file operations that apply to disk `number`. The default is disk 0.
+    /// Returns a handle to the same machine whose faults, counters and file operations apply to disk `number`. The
+    /// default handle uses disk 0.
     #[must_use]
     pub fn log_dir(&self, number: usize) -> World {
         let mut volumes = self.inner.volumes.borrow_mut();
@@ -246,13 +251,14 @@ impl World {
         self.inner.trace.hash()
     }
 
-    /// Sets the crash point. If the machine reaches that step, it halts and the operation never returns.
+    /// Sets the crash point. If the machine reaches that disk-modifying step, it halts and the disk operation never
+    /// returns.
     pub fn set_crash_point(&self, cut: Option<CrashPoint>) {
         self.volume.set_crash_point.set(cut);
     }
 
-    /// Returns whether the machine halted at the crash point set by [`World::set_crash_point`]. It runs again only after a
-    /// crash.
+    /// Returns whether the machine halted at the crash point set by [`World::set_crash_point`]. A halted machine runs
+    /// again only after the caller crashes it.
     #[must_use]
     pub fn is_at_crash_point(&self) -> bool {
         self.inner.is_cut.get()
@@ -325,7 +331,7 @@ impl World {
         drop(task);
     }
 
-    /// Runs `check` after every step of any task, until the machine stops. Its argument is the number of steps so
+    /// Runs `check` after every step of any task, until the machine stops. `check` receives the number of steps so
     /// far.
     pub fn check_always(&self, check: impl Fn(usize) + 'static) {
         if !self.inner.never_checks.get() {

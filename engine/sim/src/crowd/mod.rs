@@ -41,8 +41,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 /// The timeout for every wait.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A large cluster of one real broker and many stubs. Its methods return virtual times, which include timeouts, disk
-/// and network latency, but no CPU time.
+/// A large cluster of one real broker and many stub brokers. Its methods return durations in virtual time, which
+/// include timeouts and disk and network latency, but no CPU time.
 pub struct LargeCluster {
     universe: Universe,
     shape: ClusterShape,
@@ -99,7 +99,8 @@ impl LargeCluster {
         self.universe.pass(time);
     }
 
-    /// Commits a metadata change. Returns the time until all cores of the real broker and all following stubs had it.
+    /// Commits a metadata change. Returns how long the change took to reach all cores of the real broker and all
+    /// stubs that follow the metadata.
     pub fn change(&self, records: Vec<MetadataRecord>) -> Duration {
         let (core, began) = (self.real().cores[0].clone(), self.universe.now());
         let made = self
@@ -109,7 +110,8 @@ impl LargeCluster {
         self.until_told(began)
     }
 
-    /// Kills a stub broker. Returns the time until it was fenced and all brokers knew the new leaders.
+    /// Kills a stub broker. Returns how long it took until that broker was fenced and all brokers knew the new
+    /// leaders.
     pub fn fail_over(&mut self, node: NodeId) -> Duration {
         let began = self.universe.now();
         self.others.extract_if(.., |other| other.node() == node).for_each(|other| other.kill());
@@ -124,8 +126,8 @@ impl LargeCluster {
         self.pass(Duration::from_secs(1));
     }
 
-    /// Starts the real broker from its disk. Returns the time until it was registered and every partition had a
-    /// leader.
+    /// Starts the real broker from its disk. Returns how long it took until the broker was registered and every
+    /// partition had a leader.
     pub fn start(&mut self) -> Duration {
         let (world, net, began) =
             (self.universe.machine(0).clone(), self.universe.net().clone(), self.universe.now());

@@ -8,7 +8,7 @@ use uuid::Uuid;
 /// The replication factor, which is also the number of racks.
 const REPLICAS: i32 = 3;
 
-/// The maximum stride between the broker IDs of a partition's replicas.
+/// The maximum difference between the broker IDs of consecutive replicas of a partition.
 const NEIGHBOURS_MAX: i32 = 32;
 
 /// The dimensions of a cluster. Broker IDs start at 1, and each partition has three replicas, spread evenly.
@@ -61,8 +61,8 @@ impl ClusterShape {
 
     fn place(self, nth: i32) -> PartitionState {
         let (round, cores) = (nth / self.brokers, i32::from(self.cores));
-        // Each core cycles through all strides, so that a failed broker's partitions are spread over all its
-        // neighbours.
+        // `step` is the difference between the broker IDs of consecutive replicas. Each core cycles through all step
+        // sizes, so that a failed broker's partitions are spread over all the brokers that it shares partitions with.
         let step = 1 + round / cores % NEIGHBOURS_MAX.min((self.brokers - 1) / 2);
         let replicas: Vec<NodeId> =
             (0..REPLICAS).map(|place| NodeId((nth + place * step) % self.brokers + 1)).collect();

@@ -1,6 +1,6 @@
-//! A stub that looks like an idle broker to the real one. It connects to each core, sends heartbeat probes, follows
-//! the metadata and acknowledges all replication requests. It stores nothing, and does not replicate the partitions
-//! that it leads.
+//! A stub that looks like an idle broker to the real broker. The stub connects to each of the real broker's cores,
+//! sends heartbeat probes, follows the metadata and acknowledges all replication requests. It stores nothing, and
+//! does not replicate the partitions that it leads.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -76,7 +76,8 @@ pub(super) struct StubBroker {
 }
 
 impl StubBroker {
-    /// Starts a stub that listens on the machine numbered by its broker ID, and connects to machine 0.
+    /// Starts a stub broker. It listens on the machine whose number equals its broker ID, and connects to the real
+    /// broker on machine 0.
     pub(super) fn start(shared: Rc<Shared>, net: &Net, myself: LocalBroker) -> Rc<StubBroker> {
         let mouths = (0..myself.cores).map(|_| StubOutbox::default()).collect();
         let (known, dialled, tasks) = Default::default();
@@ -191,7 +192,8 @@ impl StubBroker {
         };
         link.send(&[&welcome]).await.ok()?;
         if guest.connection == 0 {
-            // A starting broker asks for newer metadata, which a stub never has.
+            // On this connection a starting broker asks for newer metadata. A stub never has any, so it closes the
+            // connection.
             return None;
         }
         self.shared.count(|traffic| traffic.connections += 1);

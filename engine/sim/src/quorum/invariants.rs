@@ -62,7 +62,7 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// Records that the change at `made` was acknowledged to a client.
+    /// Records that the metadata change at log position `made` was acknowledged to a client.
     pub(super) fn promise(&mut self, made: Position) {
         self.promised = self.promised.max(made);
     }
@@ -70,7 +70,8 @@ impl InvariantChecker {
     /// Checks a voter's current status and image.
     pub(super) fn look(&mut self, status: &QuorumStatus, image: &Image) -> Result<(), String> {
         let QuorumStatus { id, term, .. } = *status;
-        // A sole voter's term is not visible to other members until its log contains an entry of that term.
+        // Skip the one-leader-per-term check for a sole voter until its log contains an entry of its term, because
+        // other members cannot see that term before then.
         let is_known = status.voters.len() > 1 || image.position().term == term;
         if status.role == RaftRole::Leader && is_known {
             let first = *self.leaders.entry(term).or_insert(id);

@@ -1,4 +1,5 @@
-//! The simulated connections between quorum members. They preserve message order and can lose only a suffix.
+//! The simulated connections between quorum members. Each preserves message order, and can lose only the last
+//! messages that were sent on it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -67,7 +68,7 @@ impl Links {
         link.under_way.pop_front().expect("a message on its way").1
     }
 
-    /// Stalls a link until its connection is cut.
+    /// Stalls one direction of a connection until the connection is reset.
     pub(super) fn stall(&mut self, way: (usize, usize)) {
         self.links.entry(way).or_default().is_stalled = true;
     }
@@ -82,7 +83,7 @@ impl Links {
         self.isolated.push(voter);
     }
 
-    /// Ends all isolation, and returns the links that are still stalled.
+    /// Reconnects all isolated members, and returns the links that are still stalled.
     pub(super) fn heal(&mut self) -> Vec<(usize, usize)> {
         self.isolated.clear();
         self.links.iter().filter(|(_, link)| link.is_stalled).map(|(way, _)| *way).collect()

@@ -76,8 +76,8 @@ impl Member {
         }
     }
 
-    /// Starts the process. With an empty disk, it bootstraps as a voter if it is among `founders`. Returns `None` if
-    /// the machine crashes during startup.
+    /// Starts the member's process. If its disk is empty, the member bootstraps as a voter if it is among the initial
+    /// voters in `founders`, and otherwise as an observer. Returns `None` if the machine crashes during startup.
     pub(super) fn start(&mut self, founders: &[ReplicaKey]) -> Option<Result<(), OpenError>> {
         let (disk, own, founders) = (self.world.disk(POOL_BYTES), self.key, founders.to_vec());
         let opened = self.world.run_until_crash_point(async move {
@@ -96,7 +96,7 @@ impl Member {
         Some(opened?.map(|part| self.part = Some(part)))
     }
 
-    /// Returns the member's voter, if it is running as one.
+    /// Returns the member's voter state, or `None` unless the member is running as a voter.
     pub(super) fn voter(&self) -> Option<&Voter<SimDisk>> {
         match &self.part {
             Some(Part::Voter(voter)) => Some(voter),
@@ -130,8 +130,8 @@ impl Member {
         self.world.set_crash_point(Some(CrashPoint { step: self.world.persist_steps() + step, side }));
     }
 
-    /// Runs the member's pending work at time `now`, in µs. Returns the messages that it sends with their times, and
-    /// the outcome.
+    /// Runs the member's pending work at time `now`, in µs. Returns the messages that the member sends, each with its
+    /// send time, and the outcome of the work.
     ///
     /// # Errors
     /// If the member fails with an unexpected error.
@@ -167,7 +167,8 @@ impl Member {
             (Err(VoterError::Write(_)), _) | (Ok(()), Err(MetadataCatchUpError::Write(_))) => {
                 Ok((said, SettleOutcome::Failed))
             }
-            // A gap is harmless: another member's response arrived first.
+            // A gap between the member's log and the fetched metadata is harmless: it means that another member's
+            // response arrived first.
             (Ok(()), Ok(()) | Err(MetadataCatchUpError::Gap { .. })) => Ok((said, SettleOutcome::Done)),
             (Err(error), _) => Err(format!("voter {}: {error}", self.id)),
             (_, Err(error)) => Err(format!("{} was told: {error}", self.id)),

@@ -1,5 +1,5 @@
-//! The plan of a quorum run, generated from a seed. It is plain data, so a failing run can be shrunk by removing
-//! acts.
+//! The plan of a quorum simulation run, generated from a seed. The plan is plain data, so a failing run can be
+//! minimized by removing actions.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use sim_machine::random::Random;
 
 use crate::run::Op;
 
-/// The exclusive upper bound on the number of acts per run. A run has at least half as many.
+/// The exclusive upper bound on the number of actions per run. A run has at least half this many actions.
 const ACTS_MAX: u64 = 80;
 
 /// One workload step or fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum Act {
-    /// A client proposes a change to a voter, which succeeds only on the leader.
+    /// A client proposes a metadata change to a voter. The proposal succeeds only if that voter is the leader.
     Change { voter: usize },
     /// The connections between two voters are reset.
     Cut { a: usize, b: usize },
@@ -31,7 +31,7 @@ pub enum Act {
     Crash { voter: usize, step: u64, power: bool, down_ms: u64 },
     /// A voter's disk operations fail with this probability, in parts per million.
     Fail { voter: usize, ppm: u32 },
-    /// A block of a voter's log is lost while the voter is down. It must then refuse to start.
+    /// A block of a voter's log is lost while the voter is down. The voter must then refuse to start.
     Damage { voter: usize, draw: u64 },
     /// The voter transfers its leadership, if it is the leader.
     Transfer { voter: usize },
@@ -41,7 +41,7 @@ pub enum Act {
     Exchange { voter: usize },
 }
 
-/// The setup and acts of a run, generated from a seed before the run starts.
+/// The setup and actions of a simulation run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed for all random choices during the run.
@@ -64,7 +64,8 @@ impl Plan {
         let acts = random.within(ACTS_MAX / 2..ACTS_MAX);
         let ops = (0..acts).map(|_| {
             let act = draw(&mut random, members);
-            // Changes come in bursts. The longer pauses before other acts sometimes leave time for an election.
+            // Metadata changes come in bursts. The longer pauses before other actions sometimes leave time for an
+            // election.
             let ms = if matches!(act, Act::Change { .. }) { 60 } else { 1_500 };
             Op { after: Duration::from_micros(random.within(0..ms * 1_000)), act }
         });

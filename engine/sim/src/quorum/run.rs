@@ -32,7 +32,7 @@ const CHANGE: Duration = Duration::from_secs(2);
 /// The probability per tick that an observer or a leaderless voter fetches committed metadata, in parts per million.
 const ASKS_PPM: u32 = 500_000;
 
-/// One in this many changes is larger than a log block and than a voter's in-memory entry cache.
+/// One in this many metadata changes is larger than both a log block and a voter's in-memory entry cache.
 const LONG_EVERY: u64 = 9;
 
 pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
@@ -132,7 +132,7 @@ impl Run {
                 if self.voters.ask(&mut self.members, by, draw) {
                     self.story.voters_changed += 1;
                     if draw.is_multiple_of(3) {
-                        // Crash the leader soon, so that the change may exist only in its log.
+                        // Crash the leader soon, so that the voter change may exist only in the leader's log.
                         let member = &mut self.members[by];
                         (member.power, member.starts_at) = (true, self.now + draw % 4 * 700_000);
                         member.stop_at(1 + draw % 5);
@@ -149,7 +149,8 @@ impl Run {
         self.changes += 1;
         let (n, member) = (self.changes, &mut self.members[voter]);
         let made = if n.is_multiple_of(2) {
-            // Exactly one of the two records is valid, depending on whether the topic exists at the end of the log.
+            // Propose creating the topic, or else deleting it. Exactly one of the two is valid, depending on whether
+            // the topic exists at the end of the log.
             let id = TopicId(Uuid::from_u128(u128::from(1 + n % 3)));
             let created = MetadataRecord::TopicCreated { id, name: format!("t{}", n % 3) };
             member.propose(&[created]).or_else(|| member.propose(&[MetadataRecord::TopicDeleted { id }]))
@@ -166,13 +167,14 @@ impl Run {
         Ok(())
     }
 
-    /// Corrupts a voter's log if the quorum can tolerate its loss, and checks that the voter refuses to start.
+    /// Corrupts a voter's log if the quorum can tolerate losing that voter, and checks that the voter then refuses to
+    /// start.
     fn damage(&mut self, voter: usize, draw: u64) -> Result<(), String> {
         if self.members[voter].is_damaged || !self.may_lose(voter) {
             return Ok(());
         }
-        // Use a power loss. With cached writes it would be unclear which frame is the last, and recovery cannot
-        // detect the loss of that frame.
+        // Stop the voter with a power loss, so that no cached writes remain. With cached writes it would be unclear
+        // which frame is the last. That frame must not be corrupted, because recovery cannot detect its loss.
         self.members[voter].power = true;
         self.stop(voter);
         let member = &mut self.members[voter];
@@ -292,7 +294,7 @@ impl Run {
             self.ticks[voter] = now + self.random.within(TICK_US);
             self.ask(voter);
         }
-        // Process some of the inbox, then run the resulting work.
+        // Process some messages from the member's inbox, then run the resulting work.
         for _ in 0..=self.random.index(4) {
             let member = &mut self.members[voter];
             match (member.inbox.pop_front(), &mut member.part) {
@@ -301,7 +303,8 @@ impl Run {
                 (Some(Input::Heard(message)), Some(Part::Voter(of))) => {
                     let words = told(&message);
                     match of.step(message) {
-                        // The sender may just have left the voter set, or be about to join it.
+                        // An unknown sender is not an error, because it may just have left the voter set, or be about
+                        // to join it.
                         Ok(())
                         | Err(RaftMessageError::UnknownVoter { .. } | RaftMessageError::WritePending) => {}
                         Err(refused) => return Err(format!("{refused}, to {words}")),
@@ -410,7 +413,7 @@ impl Run {
         let applied = image.position().index;
         for (_, position) in self.asked.extract_if(.., |(asked, at)| *asked == number && at.index <= applied)
         {
-            // A proposal is committed if its voter still leads in the same term.
+            // An applied proposal is committed if the voter that received it still leads in the same term.
             if status.role == RaftRole::Leader && status.term == position.term {
                 self.facts.promise(position);
                 self.story.changes += 1;

@@ -40,7 +40,7 @@ impl Voters {
         let mut whole: Vec<ReplicaKey> =
             members.iter().filter(|member| !member.is_damaged).map(|member| member.key).collect();
         let count = [1, 3, 3, 5][random.index(4)].min(whole.len());
-        // Two voters are less available than one.
+        // Never choose two voters: such a quorum stops if either fails, so it is less available than a single voter.
         let count = if count == 2 { 1 } else { count };
         while whole.len() > count {
             whole.swap_remove(random.index(whole.len()));

@@ -1,23 +1,23 @@
-//! Selects a subset of a plan's acts, for shrinking and replaying failures.
+//! Selects a subset of a simulation plan's actions, for minimizing and replaying failures.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The acts of a plan to run, and the simplifications to apply. For example, `calm,3-7,9!` runs acts 3 to 7 and 9
-/// without `Buggify` behaviours. The `!` makes the crash in act 9 plain: no interrupted recovery, partition moves or
-/// corruption.
+/// The actions of a simulation plan to run, and the simplifications to apply. For example, `calm,3-7,9!` runs actions
+/// 3 to 7 and 9, and `calm` disables the `Buggify` behaviours. The `!` simplifies the crash in action 9: it has no
+/// interrupted recovery, partition moves or corruption.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ActSelection {
-    /// The indexes of the selected acts, in order.
+    /// The indexes of the selected actions, in order.
     pub acts: Vec<usize>,
-    /// The selected crashes that are followed by an undisturbed start.
+    /// The indexes of the selected crash actions after which the broker restarts without further faults.
     pub plain: BTreeSet<usize>,
     /// Whether to disable clock drift and the forcing of rare behaviours.
     pub calm: bool,
 }
 
 impl ActSelection {
-    /// Selects these acts without any simplification.
+    /// Selects the actions with these indexes, without any simplification.
     #[must_use]
     pub fn acts(acts: Vec<usize>) -> ActSelection {
         ActSelection { acts, ..ActSelection::default() }

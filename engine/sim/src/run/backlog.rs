@@ -1,6 +1,8 @@
-//! How a run uses the journal backlog, and the checks of its limit.
+//! How a simulation run uses the journal backlog (records whose copy from the journal to the segments is deferred),
+//! and the checks of the backlog's size limit.
 //!
-//! Runs are too short and their batches too small to saturate a disk, so buggify sites force the deferral.
+//! Runs are too short and their batches too small to saturate a disk, so buggify sites force the copies to be
+//! deferred.
 
 use base::Site;
 use sim_machine::WriteCap;
@@ -12,23 +14,25 @@ use storage::shard::Shard;
 
 use super::topic::CheckResult;
 
-/// A limit that runs reach, one that they do not, and none. Only the last keeps the backlog across a clean shutdown.
+/// The journal backlog limits to choose from: a small limit that runs reach, a large one that they do not, and no
+/// limit. Only an unlimited backlog is kept across a clean shutdown.
 const LIMITS: [Option<u64>; 4] = [Some(32 << 10), Some(1 << 30), None, None];
 
-/// Slow enough to reorder writes and flushes, and fast enough that no request times out.
+/// The disk bandwidth caps to choose from. They are slow enough to reorder writes and flushes, and fast enough that
+/// no request times out.
 const CAPS: [WriteCap; 2] = [WriteCap::steady(40 << 20), WriteCap::cgroup(10 << 20)];
 
-/// The backlog settings of a run. By default, its limit is zero.
+/// The journal backlog settings of a simulation run. The default limit is zero, which disables the backlog.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BacklogPlan {
-    /// Each start draws one of these limits.
+    /// The journal backlog limits from which each broker start picks one at random.
     limits: Vec<Option<u64>>,
     pub(super) site_rates: SiteRates,
     pub(super) write_cap: Option<WriteCap>,
 }
 
 impl BacklogPlan {
-    /// Enables the backlog in half of the runs.
+    /// Randomly enables the journal backlog, in half of the runs.
     pub(super) fn draw(random: &mut Random) -> BacklogPlan {
         if random.coin() { BacklogPlan::enabled(random) } else { BacklogPlan::default() }
     }
@@ -42,14 +46,16 @@ impl BacklogPlan {
             (Site::DeferCopy, [ALWAYS, ALWAYS, ALWAYS / 4 * 3][random.index(3)]),
             (Site::HoldBackfill, [ALWAYS, ALWAYS / 10 * 9, 0][random.index(3)]),
         ];
-        // Without these, most batches would stay in memory and in the first journal file until the next crash.
+        // Without these buggify sites, most batches would stay in memory and in the first journal file until the next
+        // crash.
         let helpers = [Site::WriteAtOnce, Site::EvictTails, Site::CheckpointAtOnce, Site::JournalFull];
         site_rates.extend(helpers.into_iter().filter(|_| random.coin()).map(|site| (site, ALWAYS / 16)));
         BacklogPlan { limits, site_rates, write_cap: CAPS.get(random.index(4 * CAPS.len())).copied() }
     }
 
-    /// Enables the site named `event`, or chooses the limit and rates that cause it. Returns whether it is an event of
-    /// the backlog.
+    /// Adjusts the plan so that the coverage event `event` occurs. For an event of the journal backlog, chooses a
+    /// suitable limit and buggify rates, and returns true. Otherwise enables the buggify site of that name, if there
+    /// is one, and returns false.
     pub(super) fn aim_at(&mut self, event: &str) -> bool {
         let (limit, hold_ppm) = match event {
             "backlogs_full" => (Some(4 << 10), ALWAYS),
@@ -81,7 +87,8 @@ impl BacklogPlan {
         !self.limits.is_empty()
     }
 
-    /// Draws the limit for one start, which may be below the backlog that the start finds.
+    /// Picks the journal backlog limit for one broker start. The limit may be below the size of the backlog that
+    /// already exists on disk.
     pub(super) fn draw_limit(&self, world: &World) -> Option<u64> {
         if !self.is_enabled() {
             return Some(0);
@@ -92,7 +99,8 @@ impl BacklogPlan {
     }
 }
 
-/// Checks that a shard has not deferred beyond its limit, and that a clean shutdown has completed a limited backlog.
+/// Checks that a shard has not let its journal backlog grow beyond `limit`. If there is a limit, also checks that a
+/// clean shutdown has copied the whole backlog to the segments.
 pub(super) fn check_limit(shard: &Shard<SimDisk>, limit: Option<u64>, is_closed: bool) -> CheckResult {
     let (Some(limit), stats) = (limit, shard.stats()) else { return Ok(()) };
     let (bytes, deferred) = (stats.backlog_bytes, stats.backlog_bytes_deferred);

@@ -1,8 +1,9 @@
 //! A model of which records compaction may remove from a partition.
 //!
-//! A record may be removed if a later record has the same key, or if it is its key's final tombstone and its delete
-//! horizon has passed. It must also be old enough to be compacted. Removed records never reappear, and the remaining
-//! ones are unchanged. Once a key's tombstone is removed, no older record of that key may remain.
+//! Compaction may remove a record if a later record has the same key. It may remove a key's final tombstone once the
+//! tombstone's delete horizon has passed. In both cases the record must be old enough to be compacted. Removed
+//! records never reappear, and the remaining ones are unchanged. Once a key's tombstone is removed, no older record
+//! of that key may remain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +16,9 @@ struct ModelRecord {
     value: Option<Vec<u8>>,
     /// The record's timestamp, in ms.
     time: i64,
-    /// The earliest time that the broker may have trusted since the append, in ms.
+    /// The lowest wall-clock time that the broker may have considered current since the record was appended, in ms.
     since: i64,
-    /// The number of the read that found the record removed.
+    /// The sequence number of the read that first found the record missing.
     gone: Option<u64>,
     /// For a tombstone, the delete horizon from its batch, in ms.
     horizon: Option<i64>,
@@ -29,7 +30,8 @@ pub(super) struct CompactionModel {
     lag_min_ms: i64,
     told: BTreeMap<i64, ModelRecord>,
     by_key: BTreeMap<Vec<u8>, BTreeSet<i64>>,
-    /// The earliest time that the broker may trust now, and the latest that it may ever have trusted, in ms.
+    /// The lowest wall-clock time that the broker may consider current now, and the highest that it may ever have
+    /// considered current, in ms.
     time: i64,
     time_max: i64,
     reads: u64,
@@ -74,7 +76,8 @@ impl CompactionModel {
         })
     }
 
-    /// Records the earliest and the latest time that the broker may trust.
+    /// Records the range of wall-clock times that the broker may consider current. It is a range because the broker
+    /// may ignore a clock jump.
     pub(super) fn observe_time(&mut self, (earliest, latest): (i64, i64)) {
         if earliest < self.time {
             self.told.values_mut().for_each(|told| told.since = told.since.min(earliest));
@@ -94,8 +97,8 @@ impl CompactionModel {
         Ok(())
     }
 
-    /// Truncates the model to `end` after a crash. Checks that no record was compacted away in favour of one that the
-    /// crash lost.
+    /// Truncates the model to `end` after a crash. Checks that compaction removed no record because of a later record
+    /// that the crash lost.
     pub(super) fn end_at(&mut self, end: i64) -> Result<(), String> {
         let lost = self.told.split_off(&end);
         self.forget(&lost);
@@ -126,13 +129,15 @@ impl CompactionModel {
         }
     }
 
-    /// Starts a read and returns its number. The read must not return records that are already known to be removed.
+    /// Starts a read and returns its sequence number. The read must not return records that are already known to be
+    /// removed.
     pub(super) fn begin_read(&mut self) -> u64 {
         self.reads += 1;
         self.reads
     }
 
-    /// Checks a `batch` that read number `began` returned against the batch as it was appended, `given`.
+    /// Compares `batch`, as returned by the read with sequence number `began`, with `given`, the same batch as it was
+    /// appended.
     pub(super) fn show(&mut self, began: u64, batch: &[u8], given: &[u8]) -> Result<(), String> {
         let (now, was) = (BatchHeader::peek(batch), BatchHeader::peek(given));
         let (now, was) = now.zip(was).ok_or("a torn header")?;
@@ -203,7 +208,8 @@ impl CompactionModel {
         self.by_key[&self.told[&offset].key].range(offset + 1..).next().copied()
     }
 
-    /// After the whole log from `start` was read, checks that no deleted key has an older record left.
+    /// Checks that no key whose final tombstone was removed still has an older record. Call it after reading the
+    /// whole log from `start`.
     pub(super) fn check_ends(&self, start: i64) -> Result<(), String> {
         for offsets in self.by_key.values() {
             let mut back = offsets.iter().rev().map(|offset| (*offset, &self.told[offset]));
@@ -224,13 +230,14 @@ impl CompactionModel {
         there.find(|(_, told)| told.time >= time).map(|(&offset, _)| offset)
     }
 
-    /// Returns whether `min.compaction.lag.ms` still protects a record. Without a lag the timestamp is ignored,
-    /// because after a clock jump it can be ahead of the trusted time.
+    /// Returns whether `min.compaction.lag.ms` still protects a record with this timestamp. A lag of 0 protects
+    /// nothing, even if a clock jump has put the timestamp ahead of the broker's time.
     fn is_young(&self, time: i64) -> bool {
         self.lag_min_ms > 0 && self.time_max.saturating_sub(time) < self.lag_min_ms
     }
 
-    /// Returns the timestamps of the records that compaction may not remove, which retention must respect.
+    /// Returns the timestamps of the records that compaction must keep. Time-based retention must take these
+    /// timestamps into account.
     pub(super) fn times_that_stay(&self, of: std::ops::Range<i64>) -> impl Iterator<Item = i64> + '_ {
         let stays = move |(offset, told): &(&i64, &ModelRecord)| {
             told.value.is_some() && self.later(**offset).is_none()

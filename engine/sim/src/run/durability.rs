@@ -1,4 +1,5 @@
-//! Changes of `flush.messages`, which move partitions between journal lanes, and what a power loss may take.
+//! Changes of `flush.messages`, which switch partitions between the durable and the relaxed journal, and the records
+//! that a power loss may lose.
 
 use std::time::Duration;
 
@@ -9,18 +10,18 @@ use storage::shard::Shard;
 
 use super::Op;
 
-/// A `flush.messages` that no run reaches.
+/// A `flush.messages` value that is higher than the number of records in any run.
 pub(super) const NEVER_FLUSHED: u64 = 1_000_000;
 
-/// [`insert_changes`] adds one act for this many existing ones.
+/// [`insert_changes`] adds one action for this many existing actions.
 const CHANGE_EVERY: usize = 8;
 
-/// Draws a `flush.messages`. Half of the values are durable.
+/// Picks a random `flush.messages`. Half of the time it is 1, which flushes every write.
 pub(super) fn draw_flush_messages(random: &mut Random) -> u64 {
     [1, 1, random.within(2..30), NEVER_FLUSHED][random.index(4)]
 }
 
-/// Inserts additional acts at random places. Each starts while the previous act is still in flight.
+/// Inserts additional actions at random positions. Each starts while the previous action is still in flight.
 pub(super) fn insert_changes<A>(ops: &mut Vec<Op<A>>, random: &mut Random, draw: impl Fn(&mut Random) -> A) {
     for _ in 0..ops.len() / CHANGE_EVERY {
         let op = Op { after: Duration::from_micros(random.within(0..500)), act: draw(random) };
@@ -30,8 +31,9 @@ pub(super) fn insert_changes<A>(ops: &mut Vec<Op<A>>, random: &mut Random, draw:
 
 /// Returns the offset below which a log must survive a power loss.
 ///
-/// `promised` yields the end offset of each acknowledged or consumed batch, with the `flush.messages` under which it was
-/// appended. Fewer than that many records up to its end may be lost, so a durable batch also protects all earlier ones.
+/// `promised` yields the end offset of each acknowledged or consumed batch, with the `flush.messages` under which it
+/// was appended. Of the records up to the end of such a batch, fewer than `flush.messages` may be lost. A durable
+/// batch therefore also protects all earlier batches.
 ///
 /// Only durable batches count while a shard [`awaits_checkpoint`].
 pub(super) fn flushed_end(promised: impl Iterator<Item = (i64, u64)>, awaits_checkpoint: bool) -> i64 {
@@ -39,8 +41,8 @@ pub(super) fn flushed_end(promised: impl Iterator<Item = (i64, u64)>, awaits_che
     promised.map(|(end, flush_messages)| end.saturating_sub_unsigned(flush_messages - 1)).fold(0, i64::max)
 }
 
-/// Whether a shard is between an I/O error in its relaxed lane and the next checkpoint. The error may have dropped
-/// acknowledged frames, and later flushes do not close that gap.
+/// Returns whether a shard has had an I/O error in its journal for relaxed topics, and no checkpoint since. The error
+/// may have dropped acknowledged journal frames, and later flushes do not restore them.
 pub(super) fn awaits_checkpoint<'a>(
     world: &World,
     shards: impl IntoIterator<Item = &'a Shard<SimDisk>>,

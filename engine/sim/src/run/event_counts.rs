@@ -49,7 +49,7 @@ story! {
     batches_lost,
     /// Log truncations.
     cuts,
-    /// Partition state entries that recovery found in a journal.
+    /// Journaled snapshots of a partition's state that recovery found.
     states,
     /// Writes that a power loss discarded.
     writes_lost,
@@ -69,7 +69,7 @@ story! {
     commits_expired,
     /// Topic config changes.
     altered,
-    /// Shards that had started a scrub by the time they stopped.
+    /// Shards that had started a background checksum scan (scrub) by the time they stopped.
     scrubbed,
     /// Starts that distrusted the wall clock and continued from the persisted time.
     clock_distrusted_starts,
@@ -79,15 +79,16 @@ story! {
     beats,
     /// Groups that coordinators loaded at startup.
     groups_loaded,
-    /// Failed commits that took effect within the same incarnation, after the coordinator reloaded its log.
+    /// Offset commits that returned an error but took effect without a restart, after the coordinator reloaded its
+    /// log.
     commits_settled,
     /// Journal frames that were written while another was in flight.
     overlapped,
-    /// Batches written directly to their segments as extents.
+    /// Batches that were written directly to their segments (as extents) instead of through the journal.
     extents,
-    /// Extents that recovery read back.
+    /// Extents (batches written directly to their segments) that recovery read back.
     extents_read,
-    /// Extents that recovery found incomplete.
+    /// Extents (batches written directly to their segments) that recovery found incomplete.
     extents_torn,
     /// Partitions that moved to another core.
     moved,
@@ -101,7 +102,7 @@ story! {
     damages,
     /// Starts that reported journal corruption.
     damages_told,
-    /// Reads that hit a quarantined range.
+    /// Reads that hit a range that was quarantined as corrupt.
     fenced,
     /// Jumps of the wall clock.
     jumps,
@@ -161,27 +162,27 @@ story! {
     directory_moves,
     /// Disks that were filled up.
     disks_filled,
-    /// Shard lifetimes in which a segment write was deferred.
+    /// Shards that deferred a segment write between their start and stop.
     deferrals,
-    /// Shard lifetimes in which deferred records were read from journal files.
+    /// Shards that read deferred records from journal files between their start and stop.
     backlog_reads,
-    /// Shard lifetimes in which deferred records were copied to segments.
+    /// Shards that copied deferred records to segments between their start and stop.
     backfills,
-    /// Shard lifetimes in which deferred records were deleted without being copied.
+    /// Shards that deleted deferred records without copying them to segments, between their start and stop.
     copies_skipped,
-    /// Shard lifetimes in which the backlog reached its limit.
+    /// Shards whose backlog of deferred segment writes reached its limit between their start and stop.
     backlogs_full,
-    /// Maps that were rebuilt from journal frames.
+    /// Batch indexes (maps) of journal files that were rebuilt from the files' frames.
     maps_rebuilt,
-    /// Shards that crashed with a backlog.
+    /// Shards that crashed while they had deferred segment writes.
     backlog_crashes,
     /// Corrupted journal pages that held deferred records.
     backlog_corruptions,
-    /// Partitions that changed their journal lane.
+    /// Partitions that switched between the durable and the relaxed journal.
     lane_changes,
-    /// Shards that crashed after using both lanes.
+    /// Shards that crashed after writing to both the durable and the relaxed journal.
     two_lane_crashes,
-    /// Records whose acknowledgement a share consumer had confirmed.
+    /// Records for which the broker confirmed a share consumer's acknowledgement.
     share_acks,
     /// Records that a share consumer received with a delivery count above 1.
     redeliveries,
@@ -191,7 +192,7 @@ story! {
     partitions_added,
     /// Offset resets of a group.
     offsets_reset,
-    /// Group members that fell silent until their sessions expired.
+    /// Group members that stopped sending heartbeats until their sessions expired.
     members_expired,
     /// Tasks that the members of a streams group gave up.
     tasks_revoked,
@@ -203,8 +204,8 @@ story! {
     telemetry_pushes,
 }
 
-/// The backlog and lane events that every mode with partitions must produce, each with the number of runs that it may
-/// take.
+/// The events of deferred segment writes and of the relaxed journal, which every simulation mode with partitions must
+/// produce. Each event is expected at least once in the given number of runs.
 const BY_JOURNAL: [(&str, u64); 9] = [
     ("deferrals", 16),
     ("backlog_reads", 16),
@@ -278,7 +279,7 @@ const TOO_BY_CLUSTER: [&str; 11] = [
     "damages",
 ];
 
-/// Counts that only seeds with a share group, a streams group, group operations or telemetry raise.
+/// The events that occur only in runs with a share group, a streams group, group operations or telemetry.
 const BY_OPTIONAL_CLIENTS: [&str; 10] = [
     "share_acks",
     "redeliveries",
@@ -308,7 +309,7 @@ const ROUGH: [&str; 6] =
 /// The rare code paths of group coordinators and the metadata log.
 const SITES_BY_FRAMES: [Site; 3] = [Site::TimerLate, Site::ForgetEntries, Site::MetadataLogFull];
 
-/// Sites of the transaction coordinator, which only clusters run.
+/// The rare code paths of the transaction coordinator, which only cluster runs reach.
 const SITES_BY_CLUSTER: [Site; 1] = [Site::HighProducerEpoch];
 
 /// The other events that `--frames` runs must produce.
@@ -335,7 +336,7 @@ fn minimum(runs: u64, every: u64) -> u64 {
 }
 
 impl EventCounts {
-    /// Counts a shard's use of the backlog and the lanes, at the end of its lifetime.
+    /// Counts a stopping shard's use of deferred segment writes and of the relaxed journal.
     pub(super) fn count_journal(&mut self, stats: &ShardStats, crashes: bool) {
         self.deferrals += u64::from(stats.backlog_bytes_deferred > 0);
         self.backlog_reads += u64::from(stats.backlog_bytes_read > 0);
@@ -348,7 +349,8 @@ impl EventCounts {
         self.two_lane_crashes += u64::from(crashes && (1..stats.commits).contains(&stats.relaxed_commits));
     }
 
-    /// The uses of the backlog and the lanes that were too rare for this many runs.
+    /// Returns the events of deferred segment writes and of the relaxed journal that occurred too rarely in `runs`
+    /// runs.
     #[must_use]
     pub fn missing_by_journal(&self, runs: u64) -> Vec<String> {
         let is_rare = |&(name, count): &(&str, u64)| {
@@ -357,14 +359,15 @@ impl EventCounts {
         self.counts().into_iter().filter(is_rare).map(|(name, _)| name.to_owned()).collect()
     }
 
-    /// Like [`EventCounts::missing_by_journal`], and with `rough` also the disk faults that never occurred.
+    /// Returns the same events as [`EventCounts::missing_by_journal`]. If `rough` is set, adds the disk faults that
+    /// never occurred.
     #[must_use]
     pub fn missing_by_backlog(&self, runs: u64, rough: bool) -> Vec<String> {
         let idle = self.counts().into_iter().filter(|(name, n)| rough && ROUGH.contains(name) && *n == 0);
         idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
     }
 
-    /// Whether `name` is a counter or a buggify site.
+    /// Returns whether `name` is an event counter or a rare code path that the simulator can force.
     #[must_use]
     pub fn has_event(name: &str) -> bool {
         EventCounts::default().counts().iter().any(|(counter, _)| *counter == name)
@@ -382,7 +385,8 @@ impl EventCounts {
         if self.acknowledged < runs * 4 {
             missing.push("acknowledged".to_owned());
         }
-        // A power loss between an extent's frame and its blocks occurs only once in thousands of runs.
+        // Do not require this event: a power loss between a batch's journal write and its direct segment write occurs
+        // only once in thousands of runs.
         let rare = ["extents_torn"];
         let wanted = |(name, n): &(&str, u64)| {
             let by_frames = [&BY_FRAMES[..], &BY_FRAMES_ROUGH, &BY_QUORUM, &BY_CLUSTER, &BY_TRANSACTIONS];
@@ -440,7 +444,7 @@ impl EventCounts {
     #[must_use]
     pub fn missing_by_cluster(&self, runs: u64) -> Vec<String> {
         let is_expected = |name: &str| BY_CLUSTER.contains(&name) || TOO_BY_CLUSTER.contains(&name);
-        // These happen once or twice in a run, and only in a minority of the seeds.
+        // These events are rare: they occur in a minority of the runs, and only once or twice in each.
         let is_rare = |name: &str| {
             ["unclean", "rollbacks", "directory_moves", "disks_filled", "deleted", "altered", "damages"]
                 .contains(&name)

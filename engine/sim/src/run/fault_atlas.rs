@@ -8,9 +8,9 @@
 //! | retained journal file | frames with deferred batches | the same as corruption of those batches in their segments |
 //! | index or map | any | none |
 //!
-//! The last flushed frame is never corrupted, because only its own bytes show that it was flushed. Its corruption
-//! would look like an unacknowledged frame torn by a power loss. A broker that treated those as corrupt would fail to
-//! start after many power losses.
+//! The last flushed journal frame is never corrupted, because no later frame records that it was flushed. Recovery
+//! could not distinguish its corruption from an unacknowledged frame torn by a power loss. A broker that treated torn
+//! frames as corrupt would often fail to start after a power loss.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,8 @@ struct PageLocation {
     file: String,
     page: usize,
     keys: BTreeSet<PartitionKey>,
-    /// The segment pages that are read from the page's frame.
+    /// The segment pages whose write is deferred, and whose data is therefore read from the journal frame that
+    /// contains this page.
     deferred: Vec<SegmentPages>,
 }
 
@@ -91,8 +92,9 @@ impl FaultAtlas {
         self.checkpoints > 0
     }
 
-    /// Returns whether a partition may have lost data. Either a corrupt frame held its entries, or recovery may use
-    /// the older checkpoint, whose journal files may have been reused.
+    /// Returns whether a partition may have lost data to the injected corruption. That is the case if a corrupt
+    /// journal frame held its entries. It is also the case if a checkpoint is corrupt, because the journal files that
+    /// the older checkpoint needs may have been reused.
     pub(super) fn is_suspect(&self, key: &PartitionKey) -> bool {
         self.checkpoints > 0 || self.suspects.contains(key)
     }
@@ -103,7 +105,8 @@ pub(super) fn dir_of(key: &PartitionKey) -> String {
     format!("{}/", FileName::partition_dir(*key))
 }
 
-/// Checks that a quarantined range contains corruption, and extends at most `most` bytes beyond it.
+/// Checks that a quarantined range contains a corrupt page, and extends at most `most` bytes beyond the last such
+/// page.
 pub(super) fn judge(
     world: &World,
     key: &PartitionKey,
@@ -117,7 +120,8 @@ pub(super) fn judge(
         return Err(format!("intact records are fenced: {range:?}, damaged pages {pages:?}"));
     };
     let behind = u64::from(range.end_position).saturating_sub((last + 1) as u64 * BLOCK as u64);
-    // The end of a range comes from the index, so a corrupt index may make it longer.
+    // The broker finds the end of a quarantined range in the index, so allow a longer range if the index is corrupt
+    // too.
     if behind > most && world.damaged(&name("index")).is_empty() {
         return Err(format!(
             "{behind} intact bytes behind the damage are fenced: {range:?}, pages {pages:?}"
@@ -139,7 +143,8 @@ fn choose<T>(mut items: Vec<T>, random: &mut Random) -> Option<T> {
     (!items.is_empty()).then(|| items.swap_remove(random.index(items.len())))
 }
 
-/// A page of a frame with deferred batches, in a file that recovery does not replay.
+/// Picks a journal page from a frame with batches that are not yet in their segments, in a file that recovery does
+/// not replay.
 fn backlog_page(world: &World, random: &mut Random) -> Option<PageLocation> {
     let mut places = Vec::new();
     for dir in core_dirs(world) {
@@ -156,7 +161,7 @@ fn backlog_page(world: &World, random: &mut Random) -> Option<PageLocation> {
     choose(places, random)
 }
 
-/// A page of one journal lane whose loss can be detected.
+/// Picks a page of the durable or the relaxed journal whose loss recovery can detect.
 fn journal_page(world: &World, random: &mut Random) -> Option<PageLocation> {
     let dir = choose(core_dirs(world), random)?;
     let lane_of = |name: &str| file_number(name.strip_prefix(&dir)?).map(Lane::of_file);

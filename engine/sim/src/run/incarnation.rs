@@ -1,4 +1,4 @@
-//! Starts one incarnation of the machine: runs recovery, which may be interrupted, checks the corruption that it
+//! Starts the simulated machine once: runs recovery, which may be interrupted, checks the corruption that recovery
 //! reports, verifies the acknowledged data, and starts the background jobs and clients.
 
 use base::PartitionKey;
@@ -41,7 +41,8 @@ impl Machine {
     /// prevents startup.
     pub(super) fn start(&mut self, crash: Option<&Crash>) -> Result<Option<MachineIncarnation>, String> {
         let (mut cut, mut told_torn) = (false, false);
-        // A start that hit disk errors may have set a journal file aside, which the next start then reports.
+        // A start that hit disk errors may have moved an unreadable journal file aside. The next start may then
+        // report that file.
         let mut erred = false;
         for (steps, side) in crash.iter().flat_map(|c| &c.recoveries) {
             let step = self.world.persist_steps() + steps;
@@ -89,7 +90,8 @@ impl Machine {
             }
         };
         let told = self.hear(&shards, &report, erred)?;
-        // A torn extent is excused if this or an earlier start reported it, or if a start was interrupted.
+        // An incomplete direct segment write (extent) is acceptable if this or an earlier start reported it, or if a
+        // start was interrupted.
         let torn = told_torn || report.extents_torn > 0 || cut;
         // Turn off disk faults during verification.
         self.set_errors(&NO_ERRORS);
@@ -120,7 +122,8 @@ impl Machine {
         let found = report.frames_corrupt > 0 || !fenced.is_empty();
         let told = found || report.journals_set_aside > 0;
         self.story.damages_told += u64::from(told);
-        // Recovery also sets aside a file with an unreadable block.
+        // Recovery also moves a journal file aside if a block is unreadable, so disk errors can cause that without
+        // injected corruption.
         let may_keep = self.atlas.has_any() || erred;
         if found && !self.atlas.has_any() || told && !may_keep {
             return Err(format!("recovery takes a crash for damage: {report:?}"));
@@ -138,7 +141,8 @@ impl Machine {
     fn boot(&mut self) -> Start {
         self.story.clock_distrusted_starts +=
             u64::from(self.world.begin_incarnation(self.scene.settings.clock_synchronised));
-        // Nothing else runs during recovery, so an injected allocation failure would wait forever.
+        // Disable allocation failures during recovery. No other task runs that could free memory, so recovery would
+        // wait forever.
         self.world.faults(|f| {
             f.buggify = Buggify { refuse_memory: false, ..self.scene.buggify };
             f.files_max = self.scene.buggify.few_files.then_some(FEW_FILES);
@@ -163,8 +167,8 @@ impl Machine {
         match started {
             Some(Ok((shards, report))) => {
                 self.world.read_clock(self.scene.settings.clock_synchronised);
-                // The new incarnation may trust an earlier time than the previous one, and keeps using its first
-                // reading for a while.
+                // Update the ledgers now. After a restart the broker may use an earlier wall-clock time than before,
+                // and it keeps using its first clock reading for a while.
                 self.tell_time();
                 self.world.note(&[10, report.frames, report.batches], || format!("it is up: {report:?}"));
                 Start::Up(shards, report)

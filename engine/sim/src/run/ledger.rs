@@ -31,20 +31,21 @@ pub(crate) struct Ledger {
     /// For a compacted topic, the model of which records remain.
     fold: Option<CompactionModel>,
     log_start: i64,
-    /// Unknown batches below this offset were skipped, because they were corrupt when they were first read.
+    /// The ledger skipped unknown batches below this offset, because they were corrupt when they were first read.
     passed: i64,
     /// The lowest `retention.bytes` in effect since the last start.
     retention_bytes: Option<u64>,
-    /// The bytes lost to truncation or power loss since the log start last moved. Retention may have counted them.
+    /// The bytes lost to truncation or power loss since the log start offset last moved. Size-based retention may
+    /// have counted them before they were lost.
     cut_bytes: u64,
     /// Whether a crash may have lost the end of the log, which has not been checked yet.
     forgiven: bool,
     retention_ms: Option<u64>,
     /// The current `retention.bytes` and `retention.ms`.
     retention: (Option<u64>, Option<u64>),
-    /// The latest time that the machine may ever have trusted, in ms.
+    /// The highest wall-clock time that the broker may ever have considered current, in ms.
     time_max: i64,
-    /// The highest high watermark seen in this incarnation.
+    /// The highest high watermark seen since the machine last started.
     high_watermark: i64,
     /// The log start offsets that clients requested, whether or not they were acknowledged.
     starts_asked: BTreeSet<i64>,
@@ -52,7 +53,7 @@ pub(crate) struct Ledger {
     all_asked: Option<i64>,
     /// The highest acknowledged log start offset. The log start must never fall below it.
     start_promised: i64,
-    /// The number of batches whose fate a crash left open and that turned out to be lost.
+    /// The number of batches that a crash was allowed to lose and did lose.
     pub(crate) lost: u64,
     pub(crate) acknowledged: u64,
     pub(crate) read: u64,
@@ -77,7 +78,8 @@ impl Ledger {
         }
     }
 
-    /// Applies new topic settings. The old limits stay allowed, because their effects may be observed only later.
+    /// Applies new topic settings. Deletions under the old retention limits remain allowed, because a client may
+    /// observe them only later.
     pub(crate) fn alter(&mut self, settings: &TopicSettings) {
         self.retention = retention(settings);
         let less = |a: Option<u64>, b: Option<u64>| a.into_iter().chain(b).min();
@@ -143,7 +145,7 @@ impl Ledger {
         }
     }
 
-    /// Withdraws the promises for batches that `flush.messages` allows a power loss to take.
+    /// Stops requiring the acknowledged batches that `flush.messages` allows a power loss to lose.
     pub(crate) fn forgive(&mut self, awaits_checkpoint: bool) {
         let promised = self.given.values().filter(|given| given.promised);
         let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), awaits_checkpoint);
@@ -227,7 +229,8 @@ impl Ledger {
 
     /// Records that the log, which starts at `log_start`, is about to be truncated to `to`.
     pub(crate) fn begin_cut(&mut self, log_start: Offset, to: i64) -> Result<(), String> {
-        // Keep the old limits, because retention may still be advancing the log start under the previous settings.
+        // Keep the old retention limits, because retention may still be advancing the log start under the previous
+        // settings.
         let least = (self.retention_bytes, self.retention_ms);
         self.starts_at(log_start)?;
         (self.retention_bytes, self.retention_ms) = least;
@@ -237,7 +240,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Returns whether the log was truncated since the count was `cuts`, or is being truncated.
+    /// Returns whether a truncation is in progress, or has completed since the truncation counter had the value
+    /// `cuts`.
     pub(crate) fn was_cut_since(&self, cuts: u64) -> bool {
         self.cuts > cuts || self.cutting.is_some()
     }
@@ -272,12 +276,12 @@ impl Ledger {
         ends
     }
 
-    /// Resets the high watermark for a new incarnation.
+    /// Resets the high watermark after a restart of the machine.
     pub(crate) fn begin_incarnation(&mut self) {
         self.high_watermark = 0;
     }
 
-    /// Records the earliest and the latest time that the machine may trust.
+    /// Records the range of wall-clock times that the broker may consider current.
     pub(crate) fn observe_time(&mut self, times: (i64, i64)) {
         self.time_max = self.time_max.max(times.1);
         if let Some(fold) = &mut self.fold {
@@ -314,8 +318,8 @@ impl Ledger {
         }
     }
 
-    /// Returns whether a client requested this log start offset, either explicitly or as a high watermark, which is a
-    /// batch boundary.
+    /// Returns whether a client may have requested this log start offset. A request to delete up to the high
+    /// watermark can end at a batch boundary that the client did not name.
     fn was_asked(&self, start: i64) -> bool {
         let ends_there = || start == self.end() || self.given.contains_key(&start);
         self.starts_asked.contains(&start) || self.all_asked.is_some_and(|from| start >= from) && ends_there()
@@ -403,7 +407,8 @@ impl Ledger {
         self.cutting = None;
         let mut gone = self.given.split_off(&end.0);
         self.passed = self.passed.min(end.0);
-        // If the log start is inside a batch and the unacknowledged rest was lost, that batch is gone too.
+        // If the log start offset is inside an unacknowledged batch and the crash lost the rest of that batch, forget
+        // the whole batch.
         if start == end && self.end() > end.0 {
             gone.extend(self.given.pop_last());
             self.log_start = self.log_start.max(start.0);

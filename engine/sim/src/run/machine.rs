@@ -32,11 +32,11 @@ const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(60);
 pub(super) const BEAT: Duration = Duration::from_millis(20);
 pub(super) const BEATS_PER_ROUND: u32 = 5;
 
-/// The retention rounds to wait after a clock jump. One round writes old records to their segment, and one of the
-/// next two deletes them.
+/// The number of retention rounds to wait after a clock jump. The first round writes old records to their segment,
+/// and one of the next two rounds deletes them.
 const ROUNDS_AFTER_JUMP: u32 = 4;
 
-/// The time that compaction gets for the final batches.
+/// The time allowed for compacting the last batches of a run.
 const LAST_ROUND: Duration = Duration::from_millis(200);
 
 /// The first failure that a client detected.
@@ -52,13 +52,14 @@ pub(super) struct Machine {
     /// The injected corruption. It may cause data loss, but the loss must be reported.
     pub(super) atlas: FaultAtlas,
     pub(super) errors: Act,
-    /// The result of [`awaits_checkpoint`] at the last stop. It also applies to interrupted recoveries.
+    /// The result of [`awaits_checkpoint`] when the machine last stopped. The value still applies if the following
+    /// recovery is interrupted.
     awaits_checkpoint: bool,
 }
 
 pub(super) const NO_ERRORS: Act = Act::Errors { eio_ppm: 0, stall_ppm: 0, only: None };
 
-/// Runs a plan, or only the acts that `keep` selects.
+/// Runs a plan, or only the actions that `keep` selects.
 pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let scene = if keep.is_some_and(|k| k.calm) { plan.scene.calm() } else { plan.scene.clone() };
     let mut machine = Machine::new(&scene);
@@ -183,7 +184,7 @@ impl Machine {
         &life.shards[usize::from(topic.hosted.borrow().core.0)]
     }
 
-    /// Performs one act.
+    /// Performs one action of the plan.
     fn act(&mut self, life: &MachineIncarnation, act: &Act) {
         self.tell_time();
         let world = &self.world;
@@ -250,7 +251,7 @@ impl Machine {
         self.tell_time();
     }
 
-    /// Passes the range of times that the machine may trust to the ledgers.
+    /// Gives each ledger the range of wall-clock times that the broker may consider current.
     pub(super) fn tell_time(&self) {
         let times = self.world.trusted_time_range();
         self.topics.iter().for_each(|t| t.ledger.borrow_mut().observe_time(times));

@@ -9,13 +9,13 @@ use storage::shard::{KnownCorruption, Shard};
 use super::event_counts::EventCounts;
 use super::topic::CheckResult;
 
-/// The polling interval for checking that an ignored clock jump is persisted, and the number of polls allowed. The
-/// engine tries every five seconds.
+/// The polling interval and the maximum number of polls when checking that the engine has persisted an ignored clock
+/// jump. The engine tries to persist it every five seconds.
 const LOOK: Duration = Duration::from_millis(250);
 const WRITTEN_WITHIN: u32 = 30;
 
-/// Checks a shard's background work at the end of an incarnation. On a disk that `works`, none of it may fail or find
-/// corruption.
+/// Checks a shard's background work when the machine stops. If `works` is set, the disk has no faults, so no
+/// background job may fail or find corruption.
 pub(super) fn judge(shard: &Shard<SimDisk>, works: bool, story: &mut EventCounts) -> CheckResult {
     let (stats, scrub) = (shard.stats(), shard.scrubber().scrub_report());
     story.compactions += stats.compactions;
@@ -34,7 +34,7 @@ pub(super) fn judge(shard: &Shard<SimDisk>, works: bool, story: &mut EventCounts
     Ok(())
 }
 
-/// Checks that core 0 persists whether it is ignoring a clock jump.
+/// Checks that core 0 writes to disk whether it is currently ignoring a jump of the wall clock.
 pub(super) async fn see_time_written(world: World, shard: Shard<SimDisk>) -> CheckResult {
     let mut differs = 0;
     while !world.has_errors() {

@@ -58,10 +58,10 @@ use event_counts::EventCounts;
 use plan::Plan;
 use sim_machine::sites::{SiteRates, Sites};
 
-/// One act of a plan and the delay before it.
+/// One action of a plan and the delay before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Op<A> {
-    /// The virtual time since the previous act.
+    /// The virtual time since the previous action.
     pub after: Duration,
     /// The workload step or fault.
     pub act: A,
@@ -78,7 +78,7 @@ pub struct Outcome {
     pub hash: u64,
 }
 
-/// Runs a plan, or only the acts that `keep` selects. With `printed`, prints the trace during the run.
+/// Runs a plan, or only the actions that `keep` selects. With `printed`, prints the trace during the run.
 ///
 /// # Panics
 /// If an assertion in the engine fails, which also counts as a failed run.
@@ -96,19 +96,19 @@ pub trait SimulationPlan {
     /// Returns the seed for all random choices during the run.
     fn world_seed(&self) -> u64;
 
-    /// Returns the number of acts.
+    /// Returns the number of actions.
     fn acts(&self) -> usize;
 
-    /// Returns whether the act with this index is a crash.
+    /// Returns whether the action with this index is a crash.
     fn is_crash(&self, act: usize) -> bool;
 
-    /// The sites whose rates the plan sets instead of chance.
+    /// Returns the rare code paths that the plan forces at a fixed rate. The rates of all others are random.
     fn site_rates(&self) -> SiteRates {
         Vec::new()
     }
 
-    /// Sets up the conditions for `event`, a counter of [`EventCounts`] or a buggify site. The plan stays as it is for events
-    /// that need no special conditions.
+    /// Adjusts the plan to make `event` likely. The event is a counter of [`EventCounts`] or a rare code path that
+    /// the simulator can force. The plan stays unchanged if the event needs no special conditions.
     fn aim_at(&mut self, _event: &str) {}
 
     /// Executes the plan. See [`run`].

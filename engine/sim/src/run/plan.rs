@@ -1,5 +1,5 @@
 //! The plan of a storage run, generated from a seed. It is plain data, so a failing run can be shrunk by removing
-//! acts.
+//! actions.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use super::durability::{NEVER_FLUSHED, draw_flush_messages, insert_changes};
 use super::machine::{BEAT, BEATS_PER_ROUND};
 use super::topic_plan::TopicPlan;
 
-/// The maximum wall clock adjustment in either direction, in ms. The engine treats a third of this or more as a jump.
+/// The maximum wall clock adjustment in either direction, in ms. The engine treats an adjustment of at least a third
+/// of this value as a clock jump.
 pub(super) const JUMP_MS_MAX: u64 = 3 * 3_600_000;
 
 /// The producer ID expiration time in ms, which is longer than any run.
@@ -30,10 +31,10 @@ const TIGHT_BYTES: u64 = 64 * 1024;
 /// The segment and journal file size in runs with large batches.
 const LARGE_BYTES: u64 = 1 << 20;
 
-/// The minimum segment size in runs that concentrate on the backlog.
+/// The minimum segment size in runs that concentrate on deferred segment writes.
 const BACKLOG_SEGMENT_BYTES: u32 = 32 * 1024;
 
-/// The number of acts in a run that is crashed at every step.
+/// The number of actions in a run that is repeated with a crash at each disk modification.
 const SYSTEMATIC_ACTS: usize = 24;
 
 /// The time after which all sent batches are on disk.
@@ -85,7 +86,7 @@ pub struct MachineSetup {
     pub(super) drift_ppm: i64,
 }
 
-/// The way in which an incarnation ends.
+/// The way in which the machine stops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StopKind {
     /// A power loss, which may lose unflushed data.
@@ -178,7 +179,7 @@ pub enum Act {
     Crash(Crash),
 }
 
-/// The setup and acts of a run, generated from a seed before the run starts.
+/// The setup and actions of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(super) scene: MachineSetup,
@@ -258,15 +259,17 @@ impl Plan {
         plan
     }
 
-    /// Makes most records go through the backlog: batches span blocks but are no extents, and topics start durable.
-    /// Truncations and changes of the cleanup policy are more frequent.
+    /// Changes the plan so that the segment writes of most records are deferred. Batches span several blocks but
+    /// always go through the journal, and topics start as durable. Truncations and changes of the cleanup policy
+    /// become more frequent.
     #[must_use]
     pub fn with_backlog(mut self) -> Plan {
         let scene = &mut self.scene;
         let random = &mut Random::new(scene.world_seed).split();
         scene.backlog = BacklogPlan::enabled(random);
         if random.coin() {
-            // One file then holds both the truncated batches and those that take their positions.
+            // Use large journal files, so that one file holds both truncated batches and the new batches at the same
+            // segment positions.
             (scene.settings.journal_bytes_first, scene.settings.journal_bytes) = (LARGE_BYTES, LARGE_BYTES);
             scene.backlog.site_rates.insert(0, (Site::WriteAtOnce, ALWAYS));
         }
@@ -306,8 +309,8 @@ impl Plan {
         self
     }
 
-    /// Returns the first acts of this plan without its crashes, and with a power loss at one step of the workload or,
-    /// with `recovery`, of the following recovery.
+    /// Returns a plan with only the first actions of this plan and none of its crashes. The power fails at disk
+    /// modification `step` of the workload, or of the following recovery if `recovery` is set.
     #[must_use]
     pub fn stopped_at(&self, step: u64, side: StepSide, recovery: bool) -> Plan {
         let (mut plan, seed) = (self.clone(), self.scene.world_seed);
@@ -337,7 +340,8 @@ impl Plan {
             scene.weather = FaultProfile::Fair;
         }
         if scene.weather == FaultProfile::Damage {
-            // The checks cannot distinguish records removed by compaction from those lost to corruption.
+            // Disable compaction, because the checks cannot distinguish records that it removed from records lost to
+            // corruption.
             scene.topics.iter_mut().for_each(TopicPlan::leave_uncompacted);
         }
         let mut ops = Vec::new();
@@ -371,8 +375,8 @@ impl Plan {
         });
     }
 
-    /// Before half of the crashes, inserts two acts on one topic, each followed by a write to it. This reaches states that
-    /// the next checkpoint would end.
+    /// Before half of the crashes, inserts two actions on one topic, each followed by a write to that topic. The
+    /// crash then hits states that last only until the next checkpoint.
     fn insert_before_crashes(&mut self, random: &mut Random, draw: impl Fn(usize, &mut Random) -> [Act; 2]) {
         for op in std::mem::take(&mut self.ops) {
             if matches!(op.act, Act::Crash(_)) && random.coin() {
@@ -389,7 +393,7 @@ impl Plan {
 }
 
 impl MachineSetup {
-    /// Returns this setup without clock drift and `Buggify` behaviours.
+    /// Returns this setup without clock drift and without the `Buggify` fault injection.
     pub(super) fn calm(&self) -> MachineSetup {
         MachineSetup { buggify: Buggify::default(), drift_ppm: 0, ..self.clone() }
     }
@@ -417,7 +421,7 @@ impl MachineSetup {
         };
         let drift_ppm = if random.within(0..4) == 0 { random.within(0..1_000) as i64 - 500 } else { 0 };
         let buggify = Buggify::draw(random);
-        // A key map with space for only three keys makes every compaction round partial.
+        // The smallest key map holds only three keys, so each compaction round covers only part of the log.
         let cleaner = CleanerSettings {
             dedupe_bytes: [72, 512, 1 << 20][random.index(3)],
             io_bytes_per_second: [u64::MAX, u64::MAX, 1 << 20][random.index(3)],

@@ -57,12 +57,12 @@ pub fn search(
     result.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A search gives up on an event after this many runs that aim at it.
+/// The maximum number of extra runs that a search makes to trigger one missing event.
 const AIMED_RUNS_MAX: u64 = 400;
 
-/// Completes a search's coverage, so that it does not depend on what the seeds happened to draw. For each event that is
-/// `missing` from `story`, calls `aimed` with the event and further seeds until its minimum is reached. Returns the
-/// events that remain missing.
+/// Makes extra runs until every event has occurred often enough, so that coverage does not depend on the luck of the
+/// seeds. For each event that `missing` finds too rare in the counts `story`, calls `aimed` with that event and new
+/// seeds. Returns the events that are still too rare.
 pub fn complete_coverage(
     story: &mut EventCounts,
     first_seed: u64,
@@ -84,8 +84,8 @@ pub fn complete_coverage(
     Vec::new()
 }
 
-/// Runs the first acts of a plan and the following recovery repeatedly, crashing before or after a different disk
-/// modification each time. Returns the summed event counts and the first failure.
+/// Repeats the first actions of a plan and the following recovery, each time with a crash before or after a different
+/// disk modification. Returns the summed event counts and the first failure.
 pub fn stop_everywhere(
     plan: &Plan,
     one: impl Fn(&Plan) -> Result<EventCounts, String>,

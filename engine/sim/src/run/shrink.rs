@@ -1,4 +1,4 @@
-//! Shrinks a failing run by removing the acts that the failure does not need.
+//! Shrinks a failing run by removing the actions that are not needed to reproduce the failure.
 
 use super::act_selection::ActSelection;
 
@@ -8,14 +8,15 @@ pub fn kind(failure: &str) -> String {
     failure.lines().next().unwrap_or_default().chars().filter(|c| !c.is_ascii_digit() && *c != '-').collect()
 }
 
-/// Removes acts in ever smaller chunks and then simplifies the remaining ones, as long as `fails` still returns true.
+/// Removes actions in ever smaller chunks and then simplifies the remaining ones, as long as `fails` still returns
+/// true.
 pub fn shrink(
     acts: usize,
     is_crash: impl Fn(usize) -> bool,
     mut fails: impl FnMut(&ActSelection) -> bool,
 ) -> ActSelection {
     let mut kept: Vec<usize> = (0..acts).collect();
-    // Acts after the failure are irrelevant, so find the shortest failing prefix.
+    // Actions after the failure are irrelevant, so find the shortest failing prefix.
     let (mut fewer, mut enough) = (0, acts);
     while fewer + 1 < enough {
         let middle = usize::midpoint(fewer, enough);
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shrink_keeps_only_the_acts_that_the_failure_needs() {
+    fn shrink_keeps_only_the_actions_that_reproduce_the_failure() {
         let needs = [3, 17, 40];
         let enough = |keep: &ActSelection| needs.iter().all(|n| keep.acts.contains(n));
         let kept =
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn act_selection_round_trips_through_its_text_form() {
+    fn action_selection_round_trips_through_its_text_form() {
         let keep = ActSelection::acts(vec![0, 1, 2, 5, 8, 9]);
         assert_eq!(keep.to_string(), "0-2,5,8-9");
         assert_eq!("0-2,5,8-9".parse(), Ok(keep));

@@ -12,11 +12,12 @@ use storage::shard::{Checkpoint, decode_state};
 /// Pages of a segment file.
 pub(super) type SegmentPages = (FileName, Range<usize>);
 
-/// The deferred ranges that any checkpoint or state entry of one core names.
+/// The segment ranges whose write is deferred, according to any checkpoint or journaled partition state of one core.
 pub(super) struct StoredBacklog(Vec<(PartitionKey, DeferredRange)>);
 
 impl StoredBacklog {
-    /// Reads the flushed and the cached contents of the files, because a start may see either.
+    /// Collects the deferred ranges of one core. It reads both the flushed and the cached contents of each file,
+    /// because recovery may see either.
     pub(super) fn read(world: &World, core_dir: &str) -> StoredBacklog {
         let mut states = Vec::new();
         for (name, flushed) in world.files(|name| name.starts_with(core_dir)) {
@@ -32,7 +33,8 @@ impl StoredBacklog {
         StoredBacklog(ranges.collect())
     }
 
-    /// The segment pages that are read from this frame. A rebuilt map omits a frame whose headers are corrupt.
+    /// Returns the deferred segment pages whose data is stored in this journal frame. If the frame's headers are
+    /// corrupt, a rebuilt index of the journal file omits the whole frame.
     pub(super) fn pages_in(&self, frame: &FrameView<'_>) -> Vec<SegmentPages> {
         let mut pages = Vec::new();
         for entry in frame.entries().filter(|entry| entry.kind == EntryKind::Batch) {
@@ -65,7 +67,8 @@ pub(super) fn core_dirs(world: &World) -> Vec<String> {
     dirs
 }
 
-/// The retained journal files that the core's newest flushed checkpoint covers. Recovery must not depend on them.
+/// Returns the journal files that are kept only for deferred segment writes, because the core's newest flushed
+/// checkpoint covers them. Recovery must not depend on these files.
 pub(super) fn covered_files(world: &World, core_dir: &str) -> Vec<String> {
     let slots = world.files(|name| name.starts_with(core_dir) && name.contains("/checkpoint-"));
     let newest =
@@ -74,7 +77,7 @@ pub(super) fn covered_files(world: &World, core_dir: &str) -> Vec<String> {
     covered.map(|file| format!("{core_dir}{}", file_name(file.number))).collect()
 }
 
-/// The valid frames of a journal file's current incarnation, with their pages.
+/// Returns the valid frames written since a journal file was last reused, each with the pages that it occupies.
 pub(super) fn frames(bytes: &[u8]) -> impl Iterator<Item = (Range<usize>, FrameView<'_>)> {
     let incarnation = FileHeader::read(bytes).map(|header| header.incarnation());
     let mut at = FILE_HEADER_BYTES as usize;

@@ -23,7 +23,7 @@ use super::topic_plan::{BIG_BYTES, TopicPlan, alter};
 /// The time after which the engine retries an unreadable range, in ms.
 const UNREADABLE_AGAIN_MS: i64 = 10_000;
 
-/// The maximum number of waits for such a retry during one scan of a log.
+/// The maximum number of times that one scan of a log waits for the engine to retry an unreadable range.
 const WAITS_MAX: u32 = 40;
 
 /// The number of recent batches per producer for which duplicates are detected, as in Kafka.
@@ -32,7 +32,8 @@ const REMEMBERED: usize = 5;
 /// The exclusive upper bound on the size of occasional large values, in bytes.
 const VALUE_BYTES_MAX: u64 = 2500;
 
-/// The exclusive upper bound on the size of large values in topics that use extents, in bytes.
+/// The exclusive upper bound on the size of large values in topics that write large batches directly to segments, in
+/// bytes.
 const VALUE_BYTES_EXTENT: u64 = 30_000;
 
 /// The exclusive upper bound on the size of ordinary values, in bytes.
@@ -71,7 +72,7 @@ pub(super) struct Topic {
     /// The number of reads that hit a quarantined range.
     pub(super) fenced: Cell<u64>,
     producer: Option<ProducerId>,
-    /// Whether the topic has been relaxed at any time.
+    /// Whether the topic has ever had a `flush.messages` above 1.
     was_relaxed: Cell<bool>,
     big: bool,
     /// The number of distinct keys, if the records have keys, as in a compacted topic.
@@ -135,7 +136,8 @@ impl Topic {
         self.hosted.borrow().key
     }
 
-    /// Changes `flush.messages`. A topic with an idempotent producer stays durable, because its model loses no sequences.
+    /// Changes `flush.messages`. A topic with an idempotent producer stays durable, because the simulated producer
+    /// cannot handle the loss of its sequence numbers.
     pub(super) fn set_durability(&self, shard: &Shard<SimDisk>, flush_messages: u64) {
         if self.producer.is_some() {
             return;
@@ -341,11 +343,12 @@ impl Topic {
     async fn cut(&self, world: &World, shard: &Shard<SimDisk>, draw: u64) -> Result<bool, String> {
         let key = self.key();
         let told = |e: String| format!("{key}: {e}");
-        // Never truncate a compacted log. Records compacted away in favour of truncated ones would be lost, and no
-        // real leader asks for that.
+        // Never truncate a compacted log. Compaction may have removed older records because of the records to be
+        // truncated, so those keys would be lost. No real leader asks for such a truncation.
         let places = if self.keys.is_some() { Vec::new() } else { self.ledger.borrow().places() };
         let (Ok(bounds), false) = (shard.bounds(key), places.is_empty()) else { return Ok(true) };
-        // A segment starts at the last truncation, so truncating there again reuses its name and positions.
+        // Sometimes truncate at the same offset as last time. A segment starts there, so its file name and positions
+        // are then reused.
         let repeated = Some(self.last_cut.get()).filter(|at| draw.is_multiple_of(3) && places.contains(at));
         let to = repeated.unwrap_or(places[Random::new(draw).index(places.len())]).max(bounds.log_start.0);
         self.last_cut.set(to);
@@ -360,7 +363,7 @@ impl Topic {
                 self.rewind(gone);
                 Ok(true)
             }
-            // The truncation may have been applied only in memory.
+            // The outcome is unknown, because the truncation may have been applied only in memory.
             Err(TruncateError::Offline | TruncateError::Disk(_)) => Ok(false),
             // A client has deleted more records meanwhile, or the offset is in a corrupt range.
             Err(
@@ -531,7 +534,8 @@ impl Topic {
         range.cause == CorruptionCause::Unreadable && world.has_errors() && !self.is_damaged(world)
     }
 
-    /// Checks a quarantined range that a read hit. It must contain corruption and little intact data.
+    /// Checks a quarantined range that a read hit. The range must contain corrupt data, and may contain only a little
+    /// intact data.
     fn meet(&self, world: &World, range: &CorruptRange) -> CheckResult {
         self.fenced.set(self.fenced.get() + 1);
         world.note(&[12, range.first.0 as u64, range.end.0 as u64], || {

@@ -10,7 +10,8 @@ use uuid::Uuid;
 /// The size of a record that exceeds the largest buffer.
 pub(super) const BIG_BYTES: u32 = IO_BYTES_MAX as u32 + 20_000;
 
-/// The segment size from which values are made large enough to become extents.
+/// The smallest segment size at which the producer sends values that are large enough to be written directly to the
+/// segment.
 const SEGMENT_BYTES_EXTENT: u32 = 64 * 1024;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -25,7 +26,7 @@ pub(super) struct TopicPlan {
     pub(super) producer: Option<ProducerId>,
     /// Whether the producer occasionally sends a record of [`BIG_BYTES`].
     pub(super) big: bool,
-    /// Whether the producer occasionally sends values that become extents.
+    /// Whether the producer occasionally sends values that are large enough to be written directly to the segment.
     pub(super) extents: bool,
     /// The number of distinct keys, if the topic is compacted.
     pub(super) keys: Option<u64>,

@@ -184,7 +184,8 @@ fn new_producer_cannot_skip_a_rejected_first_batch() {
         let (_, state) = cluster.partitions("orders").remove(0);
         let leader = cluster.leader("orders").expect("somebody leads");
         let follower = state.replicas.iter().map(|node| node.0 as usize - 1).find(|node| *node != leader);
-        // Alternate between the cores, so that some seeds reach the partition's core and others do not.
+        // Alternate the core that the client connects to, so that only some seeds connect to the core that hosts the
+        // partition.
         let send = |cluster: &Cluster, sequence| cluster.send_once(leader, seed as usize % 2, sequence);
         cluster.kill(follower.expect("there are two"));
         cluster.universe.pass(SETTLED);
@@ -204,7 +205,8 @@ fn late_retry_of_a_batch_is_deduplicated_after_broker_restarts() {
     let send = |cluster: &Cluster, sequence| {
         cluster.send_once(cluster.leader("orders").expect("somebody leads"), 0, sequence)
     };
-    // The Java producer sends new batches to the next leader before its requests to the previous leader time out.
+    // Send more than five batches before the retry. The Java producer can do that, because it sends new batches to
+    // the next leader before its requests to the previous leader time out.
     (0..9).for_each(|sequence| assert_eq!(send(&cluster, sequence), ErrorCode::None));
     for machine in 0..BROKERS {
         let node = cluster.nodes[machine].take().expect("it runs");
@@ -224,7 +226,8 @@ fn isolated_leader_returns_not_leader_for_requests_ahead_of_its_log() {
     for seed in 0..4 {
         let cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
-        // Alternate between the cores, so that some seeds reach the partition's core and others do not.
+        // Alternate the core that the client connects to, so that only some seeds connect to the core that hosts the
+        // partition.
         let core = seed as usize % 2;
         let leader_for = |machine| cluster.leaders(machine, "orders").0[0] as usize - 1;
         let old = leader_for(0);
@@ -295,8 +298,8 @@ fn deleted_records_stay_deleted_after_a_leader_change() {
     }
 }
 
-/// Regression test: the follower confirmed a deletion while the records were still being flushed, and could later
-/// become leader with them.
+/// Regression test: a follower confirmed a DeleteRecords while it was still flushing the affected records. It could
+/// later become the leader and serve them again.
 #[test]
 fn follower_applies_delete_records_while_catching_up() {
     let mut tried = 0;
@@ -308,7 +311,8 @@ fn follower_applies_delete_records_while_catching_up() {
         cluster.kill(away);
         cluster.universe.pass(SETTLED);
         if cluster.nodes[leader].as_ref().expect("it runs").cores[0].metadata.leads_quorum() {
-            // A broker cannot register while it is cut off from the active controller.
+            // Skip this seed. The leader is also the active controller, and a broker that is cut off from it cannot
+            // register.
             continue;
         }
         tried += 1;
@@ -378,7 +382,7 @@ fn restarted_leader_serves_committed_records_below_min_isr() {
             }
         }
         cluster.start_some(vec![leader]);
-        // The election first waits for the absent eligible replica.
+        // The election first waits for the stopped replica, which is still eligible to lead.
         cluster.universe.pass(WHOLE);
         assert_eq!(cluster.consume("orders"), [(0, "read".to_owned())], "{end}");
     }

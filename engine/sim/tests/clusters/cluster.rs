@@ -86,12 +86,13 @@ impl Cluster {
         Cluster::with_layout(seed, founders, cores, 1, settings)
     }
 
-    /// Brokers that each have `dirs` log directories with two cores each.
+    /// Starts a cluster in which each broker has `dirs` log directories, with two cores per directory.
     pub(crate) fn with_log_dirs(seed: u64, brokers: usize, dirs: usize) -> Cluster {
         Cluster::with_layout(seed, brokers, vec![2; brokers], dirs, &[])
     }
 
-    /// Like [`Cluster::with_cores`], with that many cores for each of `dirs` log directories.
+    /// Like [`Cluster::with_cores`], but each broker has `dirs` log directories, and its core count applies to each
+    /// directory.
     pub(crate) fn with_layout(
         seed: u64,
         founders: usize,
@@ -102,7 +103,8 @@ impl Cluster {
         let machines = cores.len();
         let log_dirs = vec![(0..dirs).collect(); machines];
         let universe = Universe::new(seed, machines);
-        // Every core is checked after every step, which takes quadratic time.
+        // Disable the invariant checks on machines with many cores. Checking every core after every step takes
+        // quadratic time.
         (0..machines).filter(|&m| cores[m] > 4).for_each(|m| universe.machine(m).disable_invariant_checks());
         let (nodes, directories) = ((0..machines).map(|_| None).collect(), vec![None; machines]);
         let settings = settings.to_vec();
@@ -142,7 +144,7 @@ impl Cluster {
     pub(crate) fn starts_as(&self, machine: usize, id: i32) -> TaskHandle<Result<SimNode, String>> {
         let world = self.universe.machine(machine).clone();
         let (here, net) = (world.clone(), self.universe.net().clone());
-        // The short scrub interval finds corruption within a second.
+        // Use a short `log.scrub.interval.ms`, so that the background checksum scan finds corruption within a second.
         let (id, rack) = (id.to_string(), format!("rack-{id}"));
         let mut settings = vec![("node.id", id.as_str()), ("log.scrub.interval.ms", "1000")];
         if !self.settings.is_empty() {
@@ -257,7 +259,7 @@ fn broker_with_a_failing_disk_gives_up_leadership_until_it_recovers() {
         // Never fail the first broker, because the test sends its Metadata requests there.
         let failing = cluster.universe.machine(1 + seed as usize % 2);
         failing.faults(|faults| faults.eio_ppm = 1_000_000);
-        // The broker detects the failure only when it writes.
+        // Send a record, because the broker detects the disk failure only when it writes.
         let _ = send("meanwhile");
         cluster.universe.pass(SETTLED);
         assert_eq!(send("without it"), 3, "seed {seed}");

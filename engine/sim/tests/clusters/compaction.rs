@@ -15,10 +15,10 @@ use crate::txn_client::{
 const TOPIC: &str = "table";
 const ROLL_SOON: (&str, &str) = ("segment.ms", "100");
 
-/// The follower that misses records. Machine 0 leads at first.
+/// The machine of the follower that misses records. Machine 0 is the initial leader.
 const LATE: usize = 2;
 
-/// A cluster with a compacted topic, and a record and an open transaction on all its replicas.
+/// Starts a cluster with a compacted topic. All its replicas have one record and one open transaction.
 fn start() -> Cluster {
     start_on(&[0, 1, LATE])
 }
@@ -63,7 +63,7 @@ fn end(cluster: &Cluster, epoch: i16, committed: bool) {
     assert_eq!(marker_errors(&body.expect("a response")), [ErrorCode::None]);
 }
 
-/// Rolls enough segments for the cleaner to remove all that it may.
+/// Rolls enough segments for compaction to remove everything that it is allowed to.
 fn compact(cluster: &Cluster) {
     for _ in 0..6 {
         write(cluster, &["filler"], Some(b"value"));
@@ -71,7 +71,8 @@ fn compact(cluster: &Cluster) {
     }
 }
 
-/// Deletes the record and aborts the transaction of [`start`], commits another one, and compacts.
+/// Writes a tombstone for the record from [`start`], aborts the open transaction, commits a second transaction, and
+/// compacts the log.
 fn delete_and_abort(cluster: &Cluster) {
     write(cluster, &["deleted"], None);
     end(cluster, 0, false);
@@ -185,7 +186,8 @@ fn a_follower_learns_leader_epochs_from_a_compacted_log() {
 
 #[test]
 fn a_follower_catches_up_when_the_log_starts_inside_a_batch() {
-    // Closed segments are copied file to file, the active one through the journal.
+    // Test both catch-up paths: the follower copies closed segments as files, and receives the active segment through
+    // its journal.
     for configs in [&[][..], &[ROLL_SOON]] {
         let mut cluster = Cluster::start(1);
         create(&cluster, TOPIC, &[0, 1, LATE], configs);
@@ -219,7 +221,8 @@ fn a_follower_rejoins_a_leader_that_copied_a_log_without_its_first_epoch() {
     let mut cluster = start_on(&[LATE, 0]);
     cluster.universe.pass(SETTLED);
     stop(&mut cluster, LATE);
-    // A sole replica compacts away the batches at epoch boundaries, as all replicas of earlier releases did.
+    // Reduce the partition to one replica, because compaction then removes the batches at leader epoch boundaries.
+    // Earlier releases did that on all replicas.
     reassign_to(&cluster, &[0]);
     delete_and_abort(&cluster);
     reassign_to(&cluster, &[1]);

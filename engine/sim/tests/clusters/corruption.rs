@@ -1,4 +1,5 @@
-//! A broker with a corrupt, truncated or missing file heals from its peers, and never discards the only copy of a record.
+//! A broker with a corrupt, truncated or missing file recovers from the other brokers, and never discards the only
+//! copy of a record.
 
 #[path = "corruption/fixture.rs"]
 mod fixture;
@@ -21,10 +22,11 @@ use self::fixture::{
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::follower_reads::VERSION;
 
-/// Longer than the topic's `segment.ms`.
+/// A wait that exceeds the topic's `segment.ms`, so that the next write rolls the segment.
 const ROLL: Duration = Duration::from_millis(1_100);
 
-/// The disks of a cluster with several segments of transactions, taken when the leader of `orders` had just gone down.
+/// Disk snapshots of a cluster with several segments of transactions, taken just after the leader of `orders` went
+/// down.
 struct Baseline {
     cluster: Cluster,
     disks: Vec<DiskSnapshot>,
@@ -41,7 +43,8 @@ impl Baseline {
         let mut committed = vec![write(&cluster, "first", None)];
         for segment in 0..3 {
             if segment == 2 {
-                // The restart reuses the journal file, so the older checkpoint cannot replace the newer one.
+                // Restart the broker so that it reuses its journal file. Recovery can then no longer fall back from
+                // the newer checkpoint to the older one.
                 cluster.kill(victim);
                 cluster.start_all();
                 elect_preferred(&cluster, TOPIC, victim);
@@ -70,7 +73,8 @@ impl Baseline {
         names
     }
 
-    /// Starts from the baseline with a damaged disk. Every replica must end up in sync, with exactly the committed records.
+    /// Restores the saved disks, applies `damage` to one broker's disk, and starts the cluster. Every replica must
+    /// end up in sync, with exactly the committed records.
     fn check_heals(&mut self, case: &str, damage: impl FnOnce(&World)) {
         println!("{case}");
         for (machine, disk) in self.disks.iter().enumerate() {
@@ -101,7 +105,7 @@ impl Baseline {
 }
 
 #[test]
-fn every_kind_of_partition_file_heals() {
+fn replica_recovers_from_corruption_of_every_kind_of_partition_file() {
     let mut baseline = Baseline::new(stop);
     let of_kind = |kind| baseline.files(&baseline.partition_dir, kind);
     let mut files = vec![of_kind(".log").pop().unwrap()];
@@ -113,7 +117,7 @@ fn every_kind_of_partition_file_heals() {
 }
 
 #[test]
-fn journals_and_checkpoints_heal() {
+fn replica_recovers_from_corrupt_journals_and_checkpoints() {
     for shut_down in [Cluster::kill, stop] {
         let mut baseline = Baseline::new(shut_down);
         let files = ["checkpoint-", "journal-"].map(|kind| baseline.files(&baseline.core_dir, kind));
@@ -122,7 +126,7 @@ fn journals_and_checkpoints_heal() {
 }
 
 #[test]
-fn files_that_stop_a_standalone_broker_heal() {
+fn cluster_member_recovers_from_corruption_that_stops_a_standalone_broker() {
     let mut baseline = Baseline::new(Cluster::kill);
     let [checkpoints, journals] =
         ["checkpoint-", "journal-"].map(|kind| baseline.files(&baseline.core_dir, kind));
@@ -142,7 +146,7 @@ fn files_that_stop_a_standalone_broker_heal() {
 }
 
 #[test]
-fn an_unreadable_swap_file_heals() {
+fn replica_recovers_from_an_unreadable_compaction_swap_file() {
     let mut baseline = Baseline::new(stop);
     let (victim, swap) = (baseline.victim, FileName::new(format!("{}/swap", baseline.core_dir)));
     let segment = baseline.files(&baseline.partition_dir, ".log").remove(1);
@@ -175,7 +179,8 @@ fn restart_with_flipped_bit(cluster: &mut Cluster, machine: usize, text: &str) {
     cluster.start_all();
 }
 
-/// Later commits push the one of offset 900 out of the last block, which the checkpoint holds.
+/// Starts a cluster in which the group `billing` has committed offset 900. Further commits follow, so that this
+/// commit is not in the segment's last block, of which the checkpoint has a copy.
 fn cluster_with_commits() -> Cluster {
     let cluster = cluster(3, "delete");
     commit_offset(&cluster, "billing", 100);
@@ -185,7 +190,7 @@ fn cluster_with_commits() -> Cluster {
 }
 
 #[test]
-fn a_group_coordinator_waits_for_the_repair_of_a_commit() {
+fn a_group_coordinator_waits_for_the_repair_of_a_corrupt_offset_commit() {
     let mut cluster = cluster_with_commits();
     let victim = cluster.leader(OFFSETS_TOPIC).unwrap();
     restart_with_flipped_bit(&mut cluster, victim, "billing");
@@ -194,7 +199,7 @@ fn a_group_coordinator_waits_for_the_repair_of_a_commit() {
 }
 
 #[test]
-fn a_group_coordinator_skips_a_commit_that_no_replica_has() {
+fn a_group_coordinator_skips_an_offset_commit_that_no_replica_has() {
     let mut cluster = cluster_with_commits();
     for machine in 0..BROKERS {
         stop(&mut cluster, machine);
@@ -220,7 +225,7 @@ fn a_transaction_coordinator_waits_for_the_repair_of_a_producer_epoch() {
 }
 
 #[test]
-fn consumers_retry_until_a_range_is_repaired() {
+fn consumers_retry_until_a_corrupt_range_is_repaired() {
     let mut cluster = cluster(3, "delete");
     let offsets = ["corrupt", "intact"].map(|key| write(&cluster, key, None));
     let victim = cluster.leader(TOPIC).unwrap();
@@ -242,8 +247,8 @@ fn consumers_retry_until_a_range_is_repaired() {
     assert_eq!(first_by_time, offsets[0]);
 }
 
-/// Corrupts offset 1 on the leader or a follower, then lets the other replicas compact that record away. Returns the cluster, the
-/// corrupt machine and another one with a replica.
+/// Corrupts offset 1 on the leader or a follower, then lets compaction remove that record from the other replicas.
+/// Returns the cluster, the machine with the corrupt replica, and a machine with an intact replica.
 fn compacted_past_corruption(replication_factor: i16, on_leader: bool) -> (Cluster, usize, usize) {
     let mut cluster = cluster(replication_factor, "compact");
     assert_eq!(["early", "updated", "middle", "unique"].map(|key| write(&cluster, key, None)), [0, 1, 2, 3]);
@@ -284,7 +289,8 @@ fn a_replica_is_rebuilt_if_its_peers_compacted_the_corrupt_range() {
     }
 }
 
-/// OFFSET_OUT_OF_RANGE would make the consumer apply `auto.offset.reset`.
+/// The fetch must get NOT_LEADER_OR_FOLLOWER, because OFFSET_OUT_OF_RANGE would make the consumer apply
+/// `auto.offset.reset`.
 #[test]
 fn a_fetch_that_waits_on_a_discarded_log_is_sent_to_the_new_leader() {
     let (cluster, victim, _) = compacted_past_corruption(3, true);
@@ -321,7 +327,8 @@ fn a_rebuild_survives_a_power_cut_while_the_log_is_discarded() {
     }
 }
 
-/// The peer does not know of its corruption, and the only copy of offset 3 is on the replica that wants to be rebuilt.
+/// One replica needs a rebuild, but has the only intact copy of offset 3. The other replica has not yet detected that
+/// its own copy is corrupt.
 #[test]
 fn two_replicas_that_are_corrupt_in_different_places_lose_nothing() {
     for on_leader in [true, false] {

@@ -42,7 +42,7 @@ fn start(brokers: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
     cluster
 }
 
-/// A member of a new group that has acquired all records.
+/// Creates a share group, and returns a member that has acquired all records.
 fn acquire_all(cluster: &Cluster, group: &str, target: &str, copies: &str) -> ShareConsumer {
     let configs = [
         ("share.auto.offset.reset", "earliest"),
@@ -92,7 +92,7 @@ fn dead_letters_survive_an_offline_topic_and_a_crash_of_the_source_leader() {
 }
 
 #[test]
-fn a_missing_topic_is_created_if_permitted_and_contents_are_copied_only_on_request() {
+fn missing_dead_letter_topic_is_created_and_records_are_copied_only_if_configured() {
     let cluster = start(1, &[("errors.deadletterqueue.auto.create.topics.enable", "true")]);
     let mut consumer = acquire_all(&cluster, "workers", TARGET, "false");
     assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=1, REJECT)]), ErrorCode::None);
@@ -100,7 +100,7 @@ fn a_missing_topic_is_created_if_permitted_and_contents_are_copied_only_on_reque
 }
 
 #[test]
-fn a_topic_must_exist_opt_in_and_have_the_prefix() {
+fn dead_letter_topic_must_exist_be_enabled_and_have_the_required_prefix() {
     let cluster = start(1, &[]);
     create_on(&cluster, 0, "dlq.disabled", (ENABLED.0, "false"));
     create_on(&cluster, 0, "payments", ENABLED);
@@ -115,7 +115,7 @@ fn a_topic_must_exist_opt_in_and_have_the_prefix() {
 }
 
 #[test]
-fn a_compacted_topic_is_refused_and_a_created_one_is_never_compacted() {
+fn compacted_dead_letter_topic_is_refused_and_an_auto_created_one_is_not_compacted() {
     let settings =
         [("log.cleanup.policy", "compact"), ("errors.deadletterqueue.auto.create.topics.enable", "true")];
     let cluster = start(1, &settings);

@@ -7,7 +7,8 @@ use sim_machine::World;
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::txn_client::create;
 
-/// The topics in the metadata directory and the second directory of machine 0, which leads both.
+/// Two topics that machine 0 leads. The first is in its metadata directory, and the second is in its other log
+/// directory.
 const TOPICS: [&str; 2] = ["intact", "affected"];
 const AFFECTED: &str = TOPICS[1];
 
@@ -70,7 +71,7 @@ fn a_sole_replica_is_offline_until_its_disk_returns() {
 }
 
 #[test]
-fn the_last_in_sync_replica_does_not_return_empty_on_a_replaced_disk() {
+fn the_last_in_sync_replica_does_not_lead_with_an_empty_log_after_a_disk_replacement() {
     let (mut cluster, _) = start(3, &[0, 1]);
     cluster.kill(1);
     cluster.universe.pass(SETTLED);
@@ -83,7 +84,7 @@ fn the_last_in_sync_replica_does_not_return_empty_on_a_replaced_disk() {
 }
 
 #[test]
-fn a_slow_disk_gives_up_only_its_own_leaderships() {
+fn only_partitions_on_a_slow_disk_lose_their_leadership() {
     let (cluster, disk) = start(4, &[0, 1, 2]);
     disk.faults(|faults| faults.flushes_late = Duration::from_secs(4));
     cluster.produce(AFFECTED, "reveals the latency");

@@ -17,7 +17,8 @@ use crate::txn_client::create;
 /// The unreplicated topics on disks 0 and 1 of machine 0.
 const TOPICS: [&str; 2] = ["on-metadata-disk", "on-data-disk"];
 
-/// Longer than the interval at which a busy broker advances its start counter.
+/// Longer than the interval at which a busy broker increments the start counter, which detects stale copies of a log
+/// directory.
 const COUNTER_ADVANCED: Duration = Duration::from_secs(6);
 
 type Files = Vec<(String, Vec<u8>)>;
@@ -90,7 +91,8 @@ impl Fixture {
         TOPICS.map(|topic| self.0.produce(topic, "record"))
     }
 
-    /// Fills the data disk's topic up to offset `end`, with records that stay in the journal until `decide(None)`.
+    /// Produces to the topic on the data disk up to offset `end`. The records stay in the journal, with their segment
+    /// writes deferred, until `decide(None)` is called.
     fn build_backlog(&self, end: i64) {
         decide(Some(Box::new(|site| matches!(site, Site::DeferCopy | Site::HoldBackfill))));
         for offset in 1..end {
@@ -184,7 +186,7 @@ fn a_stale_disk_is_detected_after_a_restart_a_shutdown_or_a_few_seconds_of_load(
 }
 
 #[test]
-fn a_copy_from_before_the_start_counter_is_stale_until_the_operator_accepts_it() {
+fn a_disk_copy_without_a_start_counter_is_stale_until_the_operator_accepts_it() {
     let mut fixture = Fixture::standalone();
     fixture.stop();
     for disk in [0, 1] {
@@ -202,7 +204,7 @@ fn a_copy_from_before_the_start_counter_is_stale_until_the_operator_accepts_it()
 }
 
 #[test]
-fn an_absent_disk_and_a_run_that_leaves_the_counters_alone_are_not_stale() {
+fn a_disk_is_not_stale_after_being_absent_or_after_a_run_without_counter_updates() {
     let mut fixture = Fixture::standalone();
     for disks in [&[0][..], &[0, 2], &[0, 1]] {
         fixture.0.log_dirs[0] = disks.to_vec();
@@ -218,7 +220,7 @@ fn an_absent_disk_and_a_run_that_leaves_the_counters_alone_are_not_stale() {
 }
 
 #[test]
-fn a_power_loss_while_the_counter_advances_makes_no_directory_stale() {
+fn a_power_loss_during_a_start_counter_update_makes_no_directory_stale() {
     let world = World::new(3);
     let start = || {
         let (machine, mut setup) = (world.clone(), setup(1, &[]));
@@ -246,7 +248,7 @@ fn a_power_loss_while_the_counter_advances_makes_no_directory_stale() {
 }
 
 #[test]
-fn a_stale_metadata_log_is_refused_or_copied_and_drops_no_partition() {
+fn stale_metadata_log_is_rejected_or_replaced_and_no_partition_is_dropped() {
     for (mut fixture, prefix) in [(Fixture::standalone(), "meta/log-"), (Fixture::member(), "meta/quorum")] {
         let stale = fixture.files(0, prefix);
         create(&fixture.0, "later", &[0], &[]);
@@ -264,12 +266,13 @@ fn a_stale_metadata_log_is_refused_or_copied_and_drops_no_partition() {
 }
 
 #[test]
-fn a_member_serves_its_data_disk_while_its_metadata_disk_is_lost_and_after_it_returns() {
+fn broker_serves_its_data_disk_while_its_metadata_disk_is_lost_and_after_it_returns() {
     let mut fixture = Fixture::member();
     fixture.0.crash(0);
     let (original, id) = (fixture.disk(0).snapshot_disk(), fixture.0.directories[0].expect("a directory"));
     fixture.disk(0).swap_in_empty_disk();
-    // The IDs of the data directories derive from the XOR of the halves, which this keeps.
+    // Give the metadata directory a new ID by inverting both halves. The IDs of the data directories derive from the
+    // XOR of the halves, so they stay the same.
     let (high, low) = id.as_u64_pair();
     fixture.0.directories[0] = Some(Uuid::from_u64_pair(!high, !low));
     fixture.start().expect("the broker starts");

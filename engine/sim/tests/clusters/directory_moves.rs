@@ -16,14 +16,14 @@ use crate::txn_client::create;
 
 const TOPIC: &str = "orders";
 
-/// Makes a move of the initial records take about seven seconds.
+/// A throttle that makes moving the initial records take about seven seconds.
 const THROTTLE: [(&str, &str); 1] = [("replica.alter.log.dirs.io.max.bytes.per.second", "4096")];
 
 /// Brokers with two log directories, and a partition with several segments that machine 0 leads.
 struct Fixture {
     cluster: Cluster,
     acknowledged: Vec<(i64, String)>,
-    /// The disks of machine 0 that do and do not have the replica at first.
+    /// The disk of machine 0 that initially has the replica, and the disk that does not.
     source: usize,
     target: usize,
 }
@@ -78,7 +78,7 @@ impl Fixture {
         assert_eq!(self.request_move(0, self.target), ErrorCode::None);
     }
 
-    /// The current or the future replica in DescribeLogDirs, with its disk.
+    /// Returns the current or the future replica from DescribeLogDirs, with the number of its disk.
     fn describe(&self, machine: usize, is_future: bool) -> Option<(usize, describe::DirPartition)> {
         self.cluster.ask(machine, async move |connection| {
             let body = connection.call(4, &describe::Request { topics: None }).await.expect("a response");
@@ -117,7 +117,7 @@ impl Fixture {
         self.cluster.universe.pass(SETTLED);
     }
 
-    /// Runs until `condition` holds. The steps are shorter than most disk operations.
+    /// Advances time until `condition` holds, in steps that are shorter than most disk operations.
     fn run_until(&self, condition: impl Fn() -> bool) {
         let deadline = self.cluster.universe.now() + SETTLED;
         while !condition() {
@@ -238,7 +238,7 @@ fn a_broker_refuses_metadata_from_before_a_move_and_keeps_the_replica() {
 }
 
 #[test]
-fn a_replica_stays_with_its_files_if_the_quorum_names_another_directory() {
+fn a_replica_stays_on_its_disk_if_the_metadata_names_another_directory() {
     let mut fixture = Fixture::new(9, BROKERS, &[0], &[]);
     let backups = [0, 1].map(|disk| fixture.disk(disk).snapshot_disk());
     fixture.start_move();
@@ -247,11 +247,12 @@ fn a_replica_stays_with_its_files_if_the_quorum_names_another_directory() {
     fixture.cluster.kill(0);
     (0..2).for_each(|disk| fixture.disk(disk).restore_disk(&backups[disk]));
     fixture.cut_power_and_restart();
-    // A restored only replica leads only with the operator's consent.
+    // The partition's only replica was restored from a backup, so it becomes the leader only if the operator requests
+    // an election.
     assert_eq!(fixture.cluster.elect(0), ErrorCode::None);
     fixture.cluster.universe.pass(SETTLED);
     fixture.assert_settled_on(fixture.source);
-    // The second start depends on the committed correction.
+    // Restart again, to check that the corrected log directory was committed to the metadata.
     fixture.cut_power_and_restart();
     fixture.assert_settled_on(fixture.source);
 }
@@ -266,7 +267,8 @@ fn invalid_moves_get_kafkas_error_codes() {
     assert_eq!(fixture.request_move(0, fixture.target), ErrorCode::KafkaStorageError);
 }
 
-/// The quorum commits a move, but the broker crashes before it has applied the change. Returns whether its log survives.
+/// Crashes a broker after the quorum has committed a directory move, but before the broker has applied it. Returns
+/// whether the partition's log survives.
 #[cfg(debug_assertions)]
 pub(crate) fn survives_a_commit_that_the_broker_missed() -> bool {
     let mut fixture = Fixture::new(7, BROKERS, &[0], &[]);

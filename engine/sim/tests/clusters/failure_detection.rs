@@ -9,7 +9,7 @@ use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
 const FLOOR: (&str, &str) = ("ringlog.disk.floor.bytes", "268435456");
 
-/// Leaves room for metadata, but less than [`FLOOR`].
+/// Fills a machine's disk until the free space is below [`FLOOR`], but still enough for metadata writes.
 fn fill_disk(cluster: &Cluster, machine: usize) {
     let world = cluster.universe.machine(machine);
     let capacity = world.used() + (64 << 20);
@@ -50,7 +50,7 @@ fn create_within(cluster: &Cluster, machine: usize, timeout_ms: i32) -> ErrorCod
 }
 
 #[test]
-fn a_leader_with_a_full_disk_steps_aside_until_it_has_space() {
+fn a_leader_with_a_full_disk_gives_up_leadership_until_it_has_space() {
     for full in 0..BROKERS {
         let cluster = with_orders(1, &[FLOOR]);
         fill_disk(&cluster, full);
@@ -97,7 +97,7 @@ fn a_broker_that_accepts_no_connections_is_fenced_until_it_does() {
 }
 
 #[test]
-fn raised_timeouts_keep_a_paused_broker_until_they_expire() {
+fn a_paused_broker_is_not_fenced_until_the_raised_timeouts_expire() {
     let cluster =
         with_orders(4, &[("broker.session.timeout.ms", "20000"), ("replica.lag.time.max.ms", "20000")]);
     let before = epochs(&cluster, 0);
@@ -111,7 +111,7 @@ fn raised_timeouts_keep_a_paused_broker_until_they_expire() {
 }
 
 #[test]
-fn a_raised_replica_lag_keeps_a_slow_follower_in_the_isr() {
+fn a_raised_replica_lag_limit_keeps_a_slow_follower_in_the_isr() {
     let cluster = with_orders(5, &[("replica.lag.time.max.ms", "20000")]);
     let before = epochs(&cluster, 0);
     let slow = (controller(&cluster) + 1) % BROKERS;
@@ -137,7 +137,7 @@ fn a_metadata_change_waits_for_the_timeout_of_its_request() {
 }
 
 #[test]
-fn a_change_whose_response_was_lost_is_reported_as_made() {
+fn a_metadata_change_whose_response_was_lost_is_reported_as_successful() {
     let cluster = Cluster::start(7);
     cluster.universe.pass(Duration::from_secs(1));
     let controller = controller(&cluster);

@@ -1,4 +1,4 @@
-//! A healthy verdict means that another node can be stopped.
+//! Tests the health checks. When they report a healthy cluster, it must be safe to stop another node.
 
 use std::time::Duration;
 
@@ -70,17 +70,17 @@ fn replace_disks(is_healthy: impl Fn(&Cluster, usize) -> bool) {
 }
 
 #[test]
-fn the_quorum_survives_disk_replacements_that_wait_for_the_cluster_status() {
+fn quorum_survives_rolling_disk_replacement_guided_by_cluster_health() {
     replace_disks(|cluster, replaced| is_quorum_healthy(cluster, (replaced + 1) % BROKERS));
 }
 
 #[test]
-fn the_quorum_survives_disk_replacements_that_wait_for_the_replaced_node() {
+fn quorum_survives_rolling_disk_replacement_guided_by_node_health() {
     replace_disks(|cluster, replaced| fault(cluster, replaced).is_none());
 }
 
 #[test]
-fn an_isolated_controller_voter_or_observer_reports_it() {
+fn an_isolated_node_reports_that_it_has_no_active_controller() {
     for isolated in 0..=BROKERS {
         let cluster = three_voters_and_an_observer();
         for is_blocked in [true, false] {
@@ -97,7 +97,7 @@ fn an_isolated_controller_voter_or_observer_reports_it() {
 }
 
 #[test]
-fn a_voter_that_was_just_isolated_is_the_only_problem() {
+fn cluster_status_blames_only_the_voter_that_was_just_isolated() {
     let cluster = three_voters_and_an_observer();
     let leader = describe(&cluster, BROKERS).leader as usize - 1;
     let isolated = (leader + 1) % BROKERS;
@@ -109,7 +109,7 @@ fn a_voter_that_was_just_isolated_is_the_only_problem() {
 }
 
 #[test]
-fn fetch_times_advance_for_running_replicas_and_a_dead_voter_is_a_problem() {
+fn quorum_status_advances_fetch_times_of_running_replicas_and_reports_a_dead_voter() {
     let mut cluster = three_voters_and_an_observer();
     let dead = describe(&cluster, BROKERS).leader as usize % BROKERS;
     assert!(is_quorum_healthy(&cluster, BROKERS));

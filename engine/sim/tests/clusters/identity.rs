@@ -13,7 +13,7 @@ use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
 type Starting = TaskHandle<Result<SimNode, String>>;
 
-/// Starts a broker that would give a new cluster an id of its own, as a real one does.
+/// Starts a broker. If it creates a new cluster, that cluster gets a distinct ID, as it would in production.
 fn start(cluster: &Cluster, machine: usize, node: i32, peers: PeerSetup) -> Starting {
     let mut setup = setup(2, &[("node.id", &node.to_string())]);
     setup.directory = cluster.directories[machine].expect("it has one");
@@ -36,7 +36,7 @@ fn copy_disk(cluster: &mut Cluster, from: usize, to: usize) {
     cluster.directories[to] = cluster.directories[from];
 }
 
-/// The registered incarnations, as the first broker knows them.
+/// Returns the incarnation IDs of the registered brokers, according to the first broker.
 fn incarnations(cluster: &Cluster) -> Vec<Uuid> {
     let catalog = cluster.nodes[0].as_ref().expect("it runs").cores[0].catalog();
     catalog.image().sessions().map(|(_, session)| session.incarnation).collect()
@@ -126,7 +126,7 @@ fn the_first_broker_rejoins_its_cluster_with_a_new_disk() {
 }
 
 #[test]
-fn a_first_broker_that_missed_its_cluster_stops_writing_when_it_is_dialled() {
+fn first_broker_that_formed_a_second_cluster_stops_writing_when_the_original_connects() {
     let mut cluster = with_one_record(1, BROKERS);
     cluster.universe.net().close_port(0, true);
     replace_first_disk(&mut cluster);
@@ -171,7 +171,7 @@ fn a_sole_initial_voter_waits_for_its_bootstrap_servers_and_rejoins_their_cluste
 }
 
 #[test]
-fn initial_voters_create_a_cluster_once_every_bootstrap_server_has_reported_none() {
+fn initial_voters_create_a_cluster_once_every_bootstrap_server_reports_having_none() {
     for voters in [1, 3] {
         let mut cluster = Cluster::found(3, 0, voters + 1);
         let mut all: Vec<Starting> = Vec::new();

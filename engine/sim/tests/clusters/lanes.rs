@@ -1,4 +1,4 @@
-//! Relaxed topics on brokers that also replicate durable topics.
+//! Tests topics that do not flush every write (relaxed topics), on brokers that also replicate durable topics.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::txn_client::create;
 
 const TOPICS: [&str; 2] = ["durable", "relaxed"];
 
-/// Brokers with one core each, which all have both topics. Broker 0 leads them.
+/// Starts brokers with one core each. Every broker has a replica of both topics, and broker 0 leads both.
 fn start(seed: u64, brokers: usize) -> Cluster {
     let cluster = Cluster::with_cores(seed, brokers, vec![1; brokers], &[]);
     cluster.universe.pass(Duration::from_secs(1));
@@ -22,7 +22,7 @@ fn start(seed: u64, brokers: usize) -> Cluster {
 }
 
 #[test]
-fn a_relaxed_produce_is_acknowledged_while_durable_frames_wait_on_all_replicas() {
+fn a_relaxed_produce_is_acknowledged_while_durable_writes_wait_on_all_replicas() {
     for acks in [1, -1] {
         let cluster = start(1, BROKERS);
         assert_eq!(TOPICS.map(|name| cluster.produce(name, "first")), [Some(0); 2]);
@@ -30,7 +30,8 @@ fn a_relaxed_produce_is_acknowledged_while_durable_frames_wait_on_all_replicas()
         for machine in 0..BROKERS {
             cluster.universe.machine(machine).faults(|f| f.flushes_late = Duration::from_secs(1));
         }
-        // Sent in the same instant, so that both partitions are ready for one replication request.
+        // Send both batches in the same instant, so that the leader could put both partitions in one replication
+        // request.
         let [_durable, mut relaxed] = TOPICS.map(|name| {
             let (batch, mut connection) = (batch(None), cluster.connect(0));
             let partitions = [produce::PartitionData { index: 0, records: Records::copied(&batch) }];

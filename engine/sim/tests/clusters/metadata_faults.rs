@@ -30,7 +30,8 @@ fn begin_start(cluster: &Cluster, machines: &[usize]) -> Vec<(usize, Starting)> 
     machines.iter().map(|&machine| (machine, cluster.starts_as(machine, id(machine)))).collect()
 }
 
-/// Fails instead of waiting forever for a broker that never registers.
+/// Waits for the brokers in `starting` to finish starting. Panics instead of waiting forever if a broker does not
+/// register.
 fn finish_start(cluster: &mut Cluster, starting: Vec<(usize, Starting)>) {
     cluster.universe.pass(WHOLE);
     for (machine, start) in starting {
@@ -72,7 +73,8 @@ fn assert_same_metadata(cluster: &Cluster) {
     assert!(images.iter().all(|image| image.to_records() == images[0].to_records()));
 }
 
-/// All brokers are down. Only machine 1 still has the topic "late": machine 2 missed it, and machine 0 is rolled back.
+/// Returns a stopped cluster in which only machine 1 knows the topic "late". Machine 2 was down when the topic was
+/// created, and machine 0 is restored from an earlier backup.
 fn roll_back_half_of_a_majority(seed: u64, restarts_after_backup: bool) -> Cluster {
     let mut cluster = Cluster::start(seed);
     let backup = cluster.universe.machine(0).snapshot_disk();
@@ -93,7 +95,7 @@ fn a_rolled_back_voter_does_not_elect_a_lagging_one() {
     for seed in 0..2 {
         let mut cluster = roll_back_half_of_a_majority(seed, false);
         let mut starting = begin_start(&cluster, &[0, 2]);
-        // Long enough for an ordinary election.
+        // Wait long enough for an ordinary election.
         cluster.universe.pass(ELECTION_TIMEOUT_MAX * 3 / 2);
         starting.extend(begin_start(&cluster, &[1]));
         finish_start(&mut cluster, starting);
@@ -116,7 +118,7 @@ fn a_voter_that_detects_its_rollback_waits_for_the_absent_voter_across_restarts(
 }
 
 #[test]
-fn a_snapshot_of_a_running_voter_waits_for_the_absent_voter_across_restarts() {
+fn voter_restored_from_a_live_disk_snapshot_waits_for_the_absent_voter_across_restarts() {
     let mut cluster = Cluster::start(0);
     let backup = cluster.universe.machine(0).snapshot_disk();
     create_on(&cluster, "seen", &[2]);
@@ -136,8 +138,9 @@ fn a_snapshot_of_a_running_voter_waits_for_the_absent_voter_across_restarts() {
 }
 
 #[test]
-fn a_snapshot_of_a_running_broker_does_not_lead_while_the_intact_replica_is_down() {
-    // The restored broker is the sole voter, one that the quorum needs, or one that it does not need.
+fn broker_restored_from_a_live_snapshot_does_not_lead_while_the_intact_replica_is_down() {
+    // Test three cases: the restored broker is the sole voter, is needed for a majority, or is not needed for a
+    // majority.
     for (voters, brokers) in [(1, 2), (3, 3), (5, 5)] {
         let mut cluster = Cluster::found(1, voters, brokers);
         (voters..brokers).for_each(|machine| cluster.give_directory(machine));
@@ -184,7 +187,8 @@ fn a_broker_whose_metadata_diverged_keeps_its_records_and_topics() {
             cluster.universe.pass(SETTLED);
             start(&mut cluster, &[0]);
         }
-        // If the lagging voter was the active controller, both histories begin with an election for the same term.
+        // Test both choices of the lagging voter. If it was the active controller, both diverging metadata logs begin
+        // with an election for the same term.
         let lagging = if seed == 0 { 3 - controller(&cluster) } else { controller(&cluster) };
         let restored = 3 - lagging;
         create_on(&cluster, "orders", &[restored, 0, lagging]);
@@ -274,7 +278,7 @@ fn a_whole_cluster_starts_from_backups_taken_one_after_the_other() {
 
 /// Corrupts or removes each metadata file in turn, right after the broker got the only replica of a new topic.
 fn check_repairs(mut cluster: Cluster, machine: usize) {
-    // The first repair writes the snapshot that later rounds need.
+    // The order matters: repairing the first fault writes the snapshot file that later faults corrupt or remove.
     let faults = [
         ("flipped-log", "meta/log-", true),
         ("flipped-snapshot", "meta/snapshot", true),
@@ -294,7 +298,7 @@ fn check_repairs(mut cluster: Cluster, machine: usize) {
         assert!(!files.is_empty(), "{topic}");
         for file in files {
             if flips {
-                // In a log this hits the last frame, which then looks like a torn write.
+                // In a log file this corrupts the last frame, which then looks like a torn write.
                 world.edit_file(&file, |bytes| {
                     *bytes.iter_mut().rfind(|byte| **byte != 0).expect("a byte") ^= 4
                 });
@@ -335,8 +339,9 @@ fn a_first_broker_repairs_any_metadata_file_without_configured_peers() {
 }
 
 #[test]
-fn a_repair_does_not_make_an_empty_replacement_wait_for_a_lost_voter() {
-    // Four of seven voters are a quorum without the replaced, the corrupt and the lost one.
+fn metadata_repair_does_not_make_a_broker_with_a_new_disk_wait_for_a_lost_voter() {
+    // Use seven voters, so that four still form a majority while one has a replaced disk, one has corrupt metadata
+    // and one is down.
     let mut cluster = Cluster::found(13, 7, 7);
     (0..7).for_each(|machine| cluster.kill(machine));
     cluster.universe.machine(0).swap_in_empty_disk();
@@ -350,7 +355,7 @@ fn a_repair_does_not_make_an_empty_replacement_wait_for_a_lost_voter() {
 }
 
 #[test]
-fn a_repair_never_copies_from_a_lagging_voter() {
+fn metadata_repair_never_copies_from_a_lagging_voter() {
     let mut cluster = Cluster::start(7);
     cluster.kill(2);
     cluster.universe.pass(SETTLED);
@@ -403,7 +408,7 @@ fn voter_count(cluster: &Cluster, machine: usize) -> usize {
 }
 
 #[test]
-fn a_lone_survivor_serves_its_records_read_only_and_after_recovery_takes_replacements() {
+fn sole_surviving_voter_is_read_only_until_quorum_recovery_then_accepts_new_brokers() {
     let mut cluster = Cluster::start(9);
     create_on(&cluster, "elsewhere", &[1, 2]);
     cluster.create_replicated("orders", 1, 3);
@@ -433,7 +438,7 @@ fn a_lone_survivor_serves_its_records_read_only_and_after_recovery_takes_replace
 }
 
 #[test]
-fn an_old_majority_that_returns_adopts_the_recovered_history() {
+fn returning_old_majority_adopts_the_metadata_of_the_recovered_quorum() {
     for keeps_running in [false, true] {
         let mut cluster = Cluster::start(10);
         create_on(&cluster, "orders", &[0, 1, 2]);

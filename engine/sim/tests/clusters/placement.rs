@@ -127,7 +127,7 @@ fn only_a_log_directory_can_be_cordoned() {
 }
 
 #[test]
-fn the_cordon_of_a_removed_directory_does_not_cover_the_remaining_one() {
+fn cordoning_a_removed_log_directory_does_not_affect_the_remaining_one() {
     let mut cluster = Cluster::with_log_dirs(1, 1, 2);
     assert_eq!(cordon(&cluster, 0, "/data1"), ErrorCode::None);
     cluster.kill(0);

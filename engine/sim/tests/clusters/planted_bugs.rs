@@ -1,4 +1,5 @@
-//! Scripts for planted bugs that need precise timing. Each script runs without its bug and with it.
+//! Scripted scenarios that detect deliberately planted bugs which need precise timing. Each scenario runs once
+//! without its bug and once with it.
 
 #![cfg(debug_assertions)]
 
@@ -70,7 +71,7 @@ fn a_follower_refuses_a_late_request_of_a_deposed_leader() {
 }
 
 #[test]
-fn a_diverged_log_is_truncated_although_it_has_the_leaders_length() {
+fn a_diverged_log_is_truncated_even_if_it_is_as_long_as_the_leaders() {
     holds_only_without(Bug::CompareEndsAlone, || {
         let mut cluster = Cluster::start(1);
         let (old, follower) = depose_with_a_record_in_flight(&cluster);
@@ -174,7 +175,7 @@ fn brokers_that_allocate_producer_ids_concurrently_get_different_ones() {
     });
 }
 
-/// A consumer can be above the high watermark of a leader that has just taken over.
+/// A consumer's position can be above the high watermark of a newly elected leader, so such a fetch must not fail.
 #[test]
 fn a_fetch_between_the_high_watermark_and_the_log_end_is_in_range() {
     holds_only_without(Bug::DenyUnsettled, || {

@@ -239,8 +239,8 @@ fn new_replica_copies_closed_segments_without_the_journal() {
         ..Default::default()
     };
     assert_eq!(cluster.create_as(0, topic), ErrorCode::None);
-    // A segment holds 13 batches and a replication message holds 3. The last message therefore crosses into the
-    // active segment, and no message follows it.
+    // A segment holds 13 batches and a replication request holds 3. With 40 batches, the last request therefore spans
+    // a closed segment and the active segment.
     let written = cluster.write("orders", 40, &"o".repeat(78_000));
     let to = (cluster.leader("orders").expect("somebody leads") + 1) % BROKERS;
     cluster.universe.pass(SETTLED);

@@ -1,4 +1,5 @@
-//! Transactions over relaxed topics stay atomic when all brokers lose power.
+//! Transactions stay atomic when all brokers lose power, even on topics that do not flush every write (relaxed
+//! topics).
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use crate::cluster::{Cluster, SETTLED};
 use crate::share_client::{call, decode, eventually};
 use crate::txn_client::{TRANSACTIONAL_ID, contents, create, replica, send, transactional};
 
-/// The topics and their `flush.messages`. With a value of 3, the limit is reached just before the first marker.
+/// The topics and their `flush.messages`. With a value of 3, a topic reaches its flush threshold just before the
+/// first transaction marker.
 const TOPICS: [(&str, &str); 4] = [("durable", "1"), ("a", "3"), ("b", "3"), ("unflushed", "1000000")];
 
 /// How far the first transaction gets before the power loss.
@@ -48,7 +50,7 @@ fn coordinator(cluster: &Cluster) -> usize {
     eventually(cluster, "a coordinator", || cluster.leader("__transaction_state"))
 }
 
-/// Starts a producer, which aborts the open transaction of its predecessor.
+/// Initializes the transactional producer. This aborts any open transaction with the same transactional ID.
 fn init_producer(cluster: &Cluster) -> ProducerIdAndEpoch {
     let (transactional_id, transaction_timeout_ms) = (Some(TRANSACTIONAL_ID), 60_000);
     let init = init_producer_id::Request { transactional_id, transaction_timeout_ms, ..Default::default() };
@@ -121,7 +123,8 @@ fn check_layout(cores: &[u16], dirs: usize) {
     }
 }
 
-/// Whether an open transaction is aborted if the broker's default makes the internal topics relaxed.
+/// Returns whether an open transaction is aborted after a power loss, if the broker's default `flush.messages` would
+/// leave the internal topics unflushed.
 pub(crate) fn survive_with_relaxed_defaults() -> bool {
     (0..8).all(|seed| check(start(seed, vec![2], 2, "1000000"), Progress::Open).is_ok())
 }

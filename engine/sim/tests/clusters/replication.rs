@@ -185,7 +185,7 @@ fn leader_replicates_from_log_memory_without_copying() {
     assert!(lent + copied > 2 * 20 * 16_000 && copied < lent / 50, "{lent} bytes were lent, {copied} copied");
 }
 
-/// The high watermark entries must use the relaxed lane too.
+/// The journal entries that store the high watermark must not cause a flush either.
 #[test]
 fn replicas_of_a_relaxed_topic_write_to_the_page_cache_without_flushing() {
     const RECORDS: i64 = 12;

@@ -52,7 +52,8 @@ fn with_restored_controllers(seed: u64, count: usize, late: &[&'static str]) -> 
     cluster
 }
 
-/// The forgotten history is shorter, and longer, than the one that the restored controllers write.
+/// Two lists of topics that are created after the backup. The metadata log that the restore loses is shorter than the
+/// restored controllers' new log with the first list, and longer with the second.
 const LATE_TOPICS: [&[&str]; 2] = [&["a"], &["a", "b", "c", "d", "e", "f", "g", "h"]];
 
 #[test]
@@ -65,13 +66,14 @@ fn a_sole_controller_adopts_the_metadata_of_brokers_that_start_much_later() {
 }
 
 #[test]
-fn brokers_name_the_command_that_recovers_from_restored_controllers() {
+fn brokers_report_the_recovery_command_when_controllers_are_restored_from_backups() {
     for (count, lost, late) in
         [(3, "4,5,6", LATE_TOPICS[0]), (3, "4,5,6", LATE_TOPICS[1]), (1, "4", LATE_TOPICS[1])]
     {
         let mut cluster = with_restored_controllers(2, count, late);
         if count == 1 {
-            // After another restart, a sole controller cannot know that no broker has seen its new entries.
+            // Restart the sole controller again. It can then no longer be sure that no broker has seen its new
+            // entries, so it needs the operator too.
             kill_all(&mut cluster);
             start_role(&mut cluster, "controller");
         }

@@ -1,4 +1,5 @@
-//! A broker starts on an empty or outdated directory. Then the right one returns, or the operator accepts the loss.
+//! A broker starts on an empty or outdated data directory. Afterwards, either the correct directory is restored or
+//! the operator accepts the data loss.
 
 use base::{CoreId, NodeId, PartitionKey};
 use cluster::controller::{
@@ -13,7 +14,8 @@ use crate::cluster::{BROKERS, Cluster, SETTLED};
 use crate::metadata_faults::{create_on, image, start, values};
 use crate::roles::start_isolated;
 
-/// Stops a broker and leaves it an empty mount point. The returned function stops it again and mounts the disk.
+/// Stops a broker and replaces its disk with an empty mount point. The returned function stops the broker again and
+/// remounts the original disk.
 fn unmount(cluster: &mut Cluster, machine: usize) -> impl FnOnce(&mut Cluster) + use<> {
     cluster.kill(machine);
     let (disk, directory) = (cluster.universe.machine(machine).snapshot_disk(), cluster.directories[machine]);
@@ -27,7 +29,7 @@ fn unmount(cluster: &mut Cluster, machine: usize) -> impl FnOnce(&mut Cluster) +
 }
 
 #[test]
-fn an_only_replica_stays_offline_until_its_disk_is_mounted() {
+fn a_partitions_only_replica_stays_offline_until_its_disk_is_mounted() {
     let mut cluster = Cluster::start(1);
     create_on(&cluster, "orders", &[2]);
     let mount = unmount(&mut cluster, 2);
@@ -43,7 +45,7 @@ fn an_only_replica_stays_offline_until_its_disk_is_mounted() {
 }
 
 #[test]
-fn an_unclean_election_passes_the_partition_to_the_new_disk_for_good() {
+fn an_unclean_election_permanently_assigns_the_partition_to_the_new_disk() {
     let mut cluster = Cluster::start(2);
     create_on(&cluster, "orders", &[2]);
     let mount = unmount(&mut cluster, 2);
@@ -71,7 +73,7 @@ fn replicas_regain_their_eligibility_after_all_brokers_ran_without_their_disks()
 }
 
 #[test]
-fn an_older_copy_of_an_only_replica_does_not_lead_and_the_current_one_does() {
+fn a_sole_replica_leads_with_its_current_disk_but_not_with_an_older_copy() {
     for (voters, brokers, restarts) in [(3, 3, false), (3, 3, true), (1, 2, false)] {
         let mut cluster = Cluster::found(4, voters, brokers);
         (voters..brokers).for_each(|machine| cluster.give_directory(machine));
@@ -98,7 +100,7 @@ fn an_older_copy_of_an_only_replica_does_not_lead_and_the_current_one_does() {
 }
 
 #[test]
-fn a_registration_ends_although_its_unreplicated_partitions_fill_a_batch() {
+fn broker_registration_completes_if_its_partition_changes_exceed_one_metadata_batch() {
     let (cluster, node) = (Cluster::start(5), NodeId(1));
     create_on(&cluster, "orders", &[0]);
     let mut image = image(&cluster, 0);
@@ -120,7 +122,8 @@ fn a_registration_ends_although_its_unreplicated_partitions_fill_a_batch() {
     };
     for (lack_files, leads) in [(false, PARTITIONS_PER_TOPIC_MAX), (true, 0)] {
         let mut image = image.clone();
-        // Two batches fence the previous incarnation, and two register the new one.
+        // Four metadata batches must be enough: two to fence the broker's previous incarnation, and two to register
+        // the new one.
         for _ in 0..4 {
             let mut records = register_records(&image, &registration, |_| false, |_| true);
             withhold_leadership(&mut records, &registration, |_| lack_files);

@@ -1,4 +1,4 @@
-//! Dedicated controllers, maintenance mode, and the reasons that a starting node reports.
+//! Tests dedicated controllers, maintenance mode, and how a starting node reports what it is waiting for.
 
 use std::time::Duration;
 
@@ -135,7 +135,7 @@ fn only_a_stopped_controller_can_be_unregistered() {
     let (active, _) = quorum(&cluster);
     assert_eq!(unregister(&cluster, active), ErrorCode::InvalidRequest);
     cluster.crash(active);
-    // The quorum must not wait for this broker as a replacement.
+    // Stop a broker too. The quorum must not wait for it as a possible replacement for the stopped controller.
     cluster.crash(2);
     cluster.universe.pass(WHOLE);
     assert_eq!(unregister(&cluster, 2), ErrorCode::ControllerIdNotRegistered, "a broker");
@@ -173,7 +173,7 @@ fn maintenance_keeps_leadership_away_across_a_restart_until_it_ends() {
     assert_drained(&cluster);
     cluster.kill(machine);
     cluster.start_all();
-    // Preferred leaders normally return after 30 s.
+    // Wait longer than the 30 s after which preferred leaders normally regain their leadership.
     cluster.universe.pass(Duration::from_secs(40));
     assert_drained(&cluster);
     alter_maintenance(&cluster, machine, alter::OPERATION_DELETE);

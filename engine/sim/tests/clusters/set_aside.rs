@@ -12,7 +12,8 @@ use crate::txn_client::{create, replica};
 
 const TOPIC: &str = "orders";
 
-/// The values of the records that a machine has set aside.
+/// Returns the values of the records that a machine has saved in its `set-aside/` directory instead of discarding
+/// them.
 fn set_aside(cluster: &Cluster, machine: usize) -> Vec<String> {
     let mut values = Vec::new();
     let is_segment = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
@@ -54,12 +55,14 @@ fn start_and_settle(cluster: &mut Cluster, machine: usize) {
     cluster.universe.pass(WHOLE);
 }
 
-/// Makes a stopped broker copy the current metadata before it recovers its partitions.
+/// Removes a metadata file, so that the stopped broker must copy the current metadata before it recovers its
+/// partitions.
 fn lose_metadata(cluster: &Cluster, machine: usize) {
     cluster.universe.machine(machine).remove_file("meta/quorum");
 }
 
-/// Both replicas have two records. Machine 1 is down and has missed "third" and "fourth".
+/// Returns a cluster in which both replicas have the first two records. Machine 1 is down and has missed "third" and
+/// "fourth".
 fn with_lagging_replica() -> Cluster {
     let mut cluster = Cluster::start(1);
     create(&cluster, TOPIC, &[0, 1], &[("min.insync.replicas", "1")]);
@@ -115,7 +118,7 @@ fn records_lost_in_an_unclean_election_are_kept_until_their_topic_is_deleted() {
 }
 
 #[test]
-fn records_above_the_stored_high_watermark_are_kept_after_a_doubtful_election() {
+fn records_above_the_stored_high_watermark_are_set_aside_if_a_shorter_log_is_elected() {
     let mut cluster = Cluster::start(2);
     create(&cluster, TOPIC, &[0, 1], &[]);
     assert_eq!(cluster.produce(TOPIC, "old"), Some(0));
@@ -164,7 +167,7 @@ fn a_replica_that_is_reassigned_after_an_unclean_election_is_kept() {
 }
 
 #[test]
-fn a_stray_replica_expires_only_once_a_leader_confirms_its_copy() {
+fn a_stray_replica_is_deleted_only_after_the_leader_confirms_that_it_has_the_records() {
     let mut cluster = with_lagging_replica();
     assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);
     cluster.universe.pass(SETTLED);
@@ -178,7 +181,7 @@ fn a_stray_replica_expires_only_once_a_leader_confirms_its_copy() {
 }
 
 #[test]
-fn a_topic_that_a_quorum_recovery_forgets_is_kept_with_its_journal_and_backlog() {
+fn topic_lost_in_a_quorum_recovery_keeps_its_journaled_and_deferred_records() {
     for (finds_it_at_startup, has_backlog) in [(false, true), (true, true), (true, false)] {
         let mut cluster = Cluster::start(4);
         decide(Some(Box::new(move |site| {

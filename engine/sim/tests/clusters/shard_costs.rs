@@ -85,17 +85,17 @@ fn assert_costs(shards: u16) {
 }
 
 #[test]
-fn costs_with_1_shard() {
+fn request_costs_are_bounded_with_1_shard() {
     assert_costs(1);
 }
 
 #[test]
-fn costs_with_4_shards() {
+fn request_costs_are_bounded_with_4_shards() {
     assert_costs(4);
 }
 
 #[test]
-fn costs_with_32_shards() {
+fn request_costs_are_bounded_with_32_shards() {
     assert_costs(32);
 }
 
@@ -127,11 +127,12 @@ fn remote_markers_and_verification_bypass_core_0() {
 }
 
 #[test]
-fn a_fetch_sees_a_commit_between_its_peek_and_its_registration() {
+fn a_fetch_sees_a_commit_that_happens_just_before_it_starts_waiting() {
     let client = ShardClient::start([2; BROKERS], &[]);
     let partitions = client.one_per_shard(SINGLE);
     let high_watermark = || client.locate(SINGLE, partitions[0]).1.high_watermark.0;
-    // For some of these delays, the commit falls between the fetch's peek and its registration.
+    // For some of these delays, the commit happens after the fetch has checked for data but before it has registered
+    // as a waiter.
     for delay_us in (0..1_000).step_by(5) {
         let (before, producer) = (high_watermark(), client.send_produce(SINGLE, &partitions[..1], None));
         client.cluster.universe.pass(Duration::from_micros(delay_us));

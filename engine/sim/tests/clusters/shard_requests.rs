@@ -1,7 +1,7 @@
-//! A client whose requests touch chosen shards of a three-broker cluster.
+//! A test client whose requests touch chosen shards of a three-broker cluster.
 //!
-//! It connects to the last shard of a broker. One broker leads all its partitions, and another coordinates its
-//! transactions. With at least four shards, the coordinators run on shards 1 and 2.
+//! The client connects to the last shard of a broker. One broker leads all partitions that the client uses, and
+//! another coordinates its transactions. With at least four shards, the coordinators run on shards 1 and 2.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(crate) const SINGLE: &str = "single";
 pub(crate) const REPLICATED: &str = "replicated";
 const GROUP: &str = "readers";
 
-/// Long enough for the messages and writes that follow a response.
+/// A pause that lets the background messages and writes after a response finish.
 pub(crate) const PAUSE: Duration = Duration::from_millis(20);
 
 /// A batch with one record, which is transactional if it has a producer.

@@ -76,7 +76,7 @@ pub(crate) fn broker_with_acls() -> Cluster {
     )
 }
 
-/// Grants a resource to another user, which ends the anonymous client's access to it.
+/// Allows only another user to access a resource, which denies access to the anonymous test client.
 pub(crate) fn restrict(cluster: &Cluster, resource: ResourceType, resource_name: &str) {
     const ALLOW: i8 = 3;
     let creation = create_acls::Creation {
@@ -114,7 +114,7 @@ fn offsets_and_lag_follow_resets_and_survive_a_coordinator_crash() {
         [ErrorCode::NonEmptyGroup; 2]
     );
 
-    // The leader still has the old state loaded.
+    // Reset the offset while the partition leader still has the group's old state in memory.
     leave(&cluster, GROUP, "first");
     assert_eq!(reset(&cluster, machine, 0, 2), ErrorCode::None);
     let mut consumer = ShareConsumer::new(&cluster, GROUP, "second", TOPIC);

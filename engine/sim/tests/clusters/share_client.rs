@@ -64,7 +64,8 @@ pub(crate) fn topic_id(cluster: &Cluster, name: &str) -> Uuid {
     nodes.find_map(|node| Some(node.cores[0].catalog().image().topic(name)?.id.0)).expect("the topic exists")
 }
 
-/// Waits until a running broker is the group's coordinator, and returns its machine. It may still be loading.
+/// Waits until a running broker is the group's coordinator, and returns its machine. The coordinator may still be
+/// loading.
 pub(crate) fn coordinator(cluster: &Cluster, group: &str) -> usize {
     let request = find_coordinator::Request { coordinator_keys: vec![group], ..Default::default() };
     eventually(cluster, "a coordinator", || {
@@ -128,7 +129,7 @@ fn heartbeat(cluster: &Cluster, request: share_group_heartbeat::Request<'_>) -> 
 
 /// A share session for one partition. The first fetch opens it.
 pub(crate) struct ShareConsumer {
-    /// Its public fields set the options and the epoch of the next request.
+    /// The share session. Tests can set its public fields to change the options and the epoch of the next request.
     pub(crate) session: ShareSession,
     machine: usize,
     partition: (Uuid, i32),

@@ -42,7 +42,8 @@ fn single_broker(settings: &[(&'static str, &'static str)]) -> Cluster {
     cluster
 }
 
-/// Returns the machines of the topic's leader, its follower and the group coordinator.
+/// Starts three brokers. Returns the cluster and the machines of the topic's leader, its follower and the group
+/// coordinator.
 fn three_brokers() -> (Cluster, [usize; 3]) {
     let cluster = start(3, &[("unclean.leader.election.enable", "true")]);
     let machines = [1, 2, 0].map(|distance| (coordinator(&cluster, GROUP) + distance) % 3);
@@ -165,7 +166,7 @@ fn partitions_on_all_cores_take_turns_and_share_one_record_limit() {
 }
 
 #[test]
-fn a_record_is_alone_in_its_response_on_its_last_attempt() {
+fn a_record_on_its_last_delivery_attempt_is_sent_alone() {
     for limit in [2, 5] {
         let cluster = start(1, &[]);
         configure(&cluster, "share.delivery.count.limit", &limit.to_string());
@@ -173,7 +174,8 @@ fn a_record_is_alone_in_its_response_on_its_last_attempt() {
         let all: Vec<_> = (0..4).map(|index| ((topic_id(&cluster, TOPIC), index), Vec::new())).collect();
         let (mut session, mut last_attempts) = (ShareSession::new(cluster.connect(0), GROUP, "a"), 0);
         for round in 0..60 {
-            // The records arrive in turn, so last attempts compete with earlier ones.
+            // Produce the records one per round, so that records on their last delivery attempt compete with records
+            // on earlier attempts.
             if round < 8 {
                 cluster.produce_to(TOPIC, round / 2, "job").expect("an offset");
             }
@@ -275,7 +277,7 @@ fn the_initial_offset_is_durable_and_resets_and_deletions_move_it() {
     produce(&cluster, 1);
     check(&consumer(&cluster, "a").fetch(&cluster, &[]), &[(10..=19, 1)], &[10]);
 
-    // The state from before the reset would deliver this batch next.
+    // If the leader kept its state from before the offset reset, it would deliver this batch next.
     produce(&cluster, 1);
     leave(&cluster, GROUP, "a");
     assert_eq!(reset(&cluster, 0, 0, 5), ErrorCode::None);
@@ -292,11 +294,12 @@ fn the_initial_offset_is_durable_and_resets_and_deletions_move_it() {
 }
 
 #[test]
-fn state_survives_the_deletion_of_its_leader_epoch() {
+fn share_state_survives_the_deletion_of_the_records_of_its_leader_epoch() {
     let (cluster, mut machines) = (start(3, &[]), [0, 1, 2]);
     create(&cluster, TOPIC, &machines, &[]);
     produce(&cluster, 1);
-    // The second state is from an epoch that starts before the log start, and the third from a wholly deleted one.
+    // In the second round, the stored share state is from a leader epoch whose records are partly deleted. In the
+    // third round they are all deleted.
     for (log_start, first, last) in [(5, 5, 19), (12, 15, 29), (32, 32, 39)] {
         machines.rotate_left(1);
         elect_first(&cluster, TOPIC, machines);
@@ -447,10 +450,11 @@ fn records_that_reuse_offsets_after_an_unclean_election_are_delivered() {
 }
 
 #[test]
-fn a_reset_is_lowered_to_where_an_unclean_election_truncates_the_log() {
+fn a_reset_start_offset_is_lowered_when_an_unclean_election_truncates_the_log() {
     let (mut cluster, [former, leader, coordinator]) = three_brokers();
     produce(&cluster, 1);
-    // The replica that survives has no record of the epoch of the reset.
+    // Stop the replica that is elected later, so that it has no record from the leader epoch in which the offset is
+    // reset.
     cluster.kill(former);
     eventually(&cluster, "a failover", || cluster.leader(TOPIC).filter(|machine| *machine == leader));
     cluster.universe.pass(PAUSE);
@@ -496,8 +500,8 @@ fn start_standalone(cluster: &mut Cluster, settings: &[(&str, &str)]) {
     cluster.nodes[0] = Some(started.expect("the broker starts"));
 }
 
-/// Cuts the power after a group has finished unflushed records, restarts with `settings` and checks that the group
-/// receives exactly the new records. Returns whether they reused any offsets.
+/// Cuts the power after a share group has moved past unflushed records, restarts with `settings`, and checks that the
+/// group receives exactly the new records. Returns whether the new records reused any offsets.
 fn refill_after_power_loss(seed: u64, settings: &[(&str, &str)], finish: fn(&Cluster)) -> bool {
     let mut cluster = Cluster::found(seed, 0, 1);
     start_standalone(&mut cluster, &[]);
@@ -522,7 +526,7 @@ fn accept_all(cluster: &Cluster) {
 }
 
 #[test]
-fn a_reset_is_lowered_to_where_a_power_loss_truncates_the_log() {
+fn a_reset_start_offset_is_lowered_when_a_power_loss_truncates_the_log() {
     let reset_to_end = |cluster: &Cluster| {
         leave(cluster, GROUP, "a");
         assert_eq!(reset(cluster, 0, 0, 20), ErrorCode::None);

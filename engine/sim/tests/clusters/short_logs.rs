@@ -19,8 +19,8 @@ const RELAXED: (&str, &str) = ("flush.messages", "1000000");
 /// Long enough for followers to learn the high watermark and store it.
 const STORED: Duration = Duration::from_secs(2);
 
-/// One partition on the first `replicas` brokers, led by the first, with records "old" and "new". Also returns a copy of each
-/// disk from before "new".
+/// Starts a cluster with one partition on the first `replicas` brokers. The first broker leads it, and it holds the
+/// records "old" and "new". Also returns a snapshot of each disk from before "new" was written.
 fn start(seed: u64, replicas: i32, configs: &[(&'static str, &'static str)]) -> (Cluster, Vec<DiskSnapshot>) {
     populate(Cluster::start(seed), replicas, configs)
 }
@@ -139,7 +139,7 @@ fn a_whole_cluster_can_be_restored() {
 fn a_leader_that_restarts_with_a_short_log_before_it_is_fenced_evicts_no_follower() {
     for seed in 0..4 {
         let (mut cluster, _) = start(seed, 3, &[MIN_ISR_2]);
-        // Otherwise the followers do not know yet that the last record is committed.
+        // Only seed 0 gives the followers time to learn that the last record is committed.
         if seed == 0 {
             cluster.universe.pass(STORED);
         }
@@ -150,7 +150,7 @@ fn a_leader_that_restarts_with_a_short_log_before_it_is_fenced_evicts_no_followe
 }
 
 #[test]
-fn a_directory_that_missed_an_incarnation_waits_for_the_eligible_replica() {
+fn replica_restored_from_before_a_restart_waits_for_the_eligible_replica() {
     let (mut cluster, backups) = start(0, 2, &[MIN_ISR_2]);
     cluster.kill(0);
     assert_recovers(&mut cluster, &["old", "new"]);
@@ -223,7 +223,8 @@ fn a_replica_that_misses_a_deletion_leaves_the_elr() {
     assert_eq!((log_start, state(&cluster).elr), (1, vec![]));
 }
 
-/// The only ISR member leads without "new", while the replica that has it is down.
+/// Returns a cluster in which the only ISR member is the leader but has lost the record "new". The replica that has
+/// this record is down.
 fn start_with_short_leader(configs: &[(&'static str, &'static str)]) -> Cluster {
     let (mut cluster, _) = start(0, 2, configs);
     drop_follower(&mut cluster, 1);
@@ -271,7 +272,7 @@ fn making_a_topic_durable_flushes_its_earlier_records() {
 }
 
 #[test]
-fn a_topic_made_durable_is_trusted_only_after_its_flush() {
+fn a_topic_made_durable_is_treated_as_crash_safe_only_after_its_flush() {
     for is_flushed in [false, true] {
         let (mut cluster, _) = start(0, 2, &[MIN_ISR_2, RELAXED]);
         drop_follower(&mut cluster, 1);
@@ -292,7 +293,7 @@ fn a_topic_made_durable_is_trusted_only_after_its_flush() {
 
 #[test]
 fn a_restored_uncommitted_record_replaces_a_committed_one_only_after_an_unclean_election() {
-    // Five voters keep a quorum without either replica.
+    // Use five voters, so that the quorum keeps its majority while both replicas are down.
     let (mut cluster, _) = populate(Cluster::found(0, 5, 5), 2, &[]);
     cluster.universe.net().block(0, 1, true);
     assert_eq!(cluster.send(TOPIC, 0, "stale", 50).map(|sent| sent.0), Some(ErrorCode::RequestTimedOut));
@@ -321,9 +322,10 @@ fn a_restored_uncommitted_record_replaces_a_committed_one_only_after_an_unclean_
 }
 
 #[test]
-fn an_election_without_a_trusted_candidate_waits_for_out_of_sync_replicas() {
+fn election_waits_for_out_of_sync_replicas_if_every_candidate_may_have_lost_records() {
     let (mut cluster, _) = start(0, 2, &[RELAXED]);
-    // The follower has not stored the high watermark, so it would truncate the last record.
+    // Kill the follower before it stores the high watermark. If the shorter log were elected, the follower would
+    // truncate the last record.
     cluster.kill(1);
     cluster.universe.pass(SETTLED);
     cluster.kill(0);

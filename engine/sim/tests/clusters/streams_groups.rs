@@ -136,7 +136,7 @@ fn topologies_and_topic_creation_are_authorized() {
 }
 
 #[test]
-fn only_valid_topics_use_the_mutation_quota() {
+fn only_valid_internal_topics_count_against_the_controller_mutation_quota() {
     let cluster = start(1, &[]);
     let entry = quotas::Entry {
         entity: vec![quotas::Entity { entity_type: "user".into(), entity_name: None }],

@@ -42,7 +42,8 @@ fn a_truncated_marker_is_not_reported_as_written() {
         (0..BROKERS).find(|machine| core(*machine).metadata.leads_quorum()).expect("a controller");
     let (old, new) = ((controller + 1) % BROKERS, (controller + 2) % BROKERS);
     create(&cluster, "stalled", &[old, new], &[("min.insync.replicas", "2")]);
-    // Markers of one core are appended together and awaited in turn.
+    // Find a topic on the same core as `stalled`, because the markers for one core are appended together and then
+    // awaited one after another.
     let core_of = |name| core(old).catalog().image().topic(name).expect("it exists").partitions[0].core;
     let moved = ["a", "b", "c"].into_iter().find(|name| {
         create(&cluster, name, &[old, new, controller], &[]);
@@ -105,11 +106,11 @@ fn a_stalled_core_does_not_delay_the_markers_of_other_cores() {
 }
 
 #[test]
-fn a_marker_is_not_appended_after_a_long_stall() {
+fn a_marker_that_was_delayed_too_long_between_cores_is_not_appended() {
     let world = World::new(1);
     let node =
         world.run(|world| async move { SimNode::start(&world, setup(2, &[])).await.expect("it starts") });
-    // The only partition is on core 0.
+    // Connect to core 1. The only partition is on core 0, so the marker must be forwarded.
     let mut connection = node.connect(1);
     let mut connection = world.run_until(async move {
         let topic = create_topics::Topic {
@@ -160,14 +161,15 @@ fn a_coordinator_that_moves_to_another_core_fences_its_earlier_markers() {
     cluster.universe.pass(SETTLED);
     client.transact(&[0]);
 
-    // The old core's marker took another connection, so it can arrive this late.
+    // Simulate a late marker from the coordinator's old core. It travels on another connection, so it can arrive
+    // after newer markers.
     let late = markers(client.producer.get(), true, &[SINGLE]);
     let body = cluster.ask(client.leader, async move |connection| connection.call(1, &late).await);
     assert_eq!(marker_errors(&body.expect("a response")), [ErrorCode::TransactionCoordinatorFenced]);
 }
 
 #[test]
-fn a_verification_covers_only_its_own_producer() {
+fn a_transaction_verification_covers_only_its_own_producer() {
     let cluster = Cluster::bootstrap_with_settings(
         1,
         (BROKERS, BROKERS),

@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, id};
 
 pub(crate) const TRANSACTIONAL_ID: &str = "payments";
 
-/// Lets a test open transactions without a coordinator.
+/// A broker setting that lets a test open transactions without a coordinator.
 pub(crate) const NO_VERIFICATION: (&str, &str) = ("transaction.partition.verification.enable", "false");
 
 pub(crate) fn create(

@@ -175,7 +175,8 @@ fn records_are_readable_below_min_isr_after_an_unclean_election() {
     (0..3).for_each(|at| assert_eq!(cluster.produce("orders", "kept"), Some(at)));
     cluster.kill(HAS_SOME);
     cluster.universe.pass(SETTLED);
-    // Raised only now, so that the stopped replica is not in the ELR.
+    // Raise `min.insync.replicas` only now, so that the stopped replica does not become an eligible leader replica
+    // (ELR).
     cluster.alter_one(2, "orders", ("min.insync.replicas", "2"));
     cluster.lose(HAS_ALL);
     cluster.start_all();

@@ -61,7 +61,7 @@ fn voter_with_a_replaced_disk_votes_again_after_catching_up() {
         cluster.universe.pass(WHOLE);
         let other = (exchanged + 1) % 3;
         assert_eq!(cluster.voters(other), cluster.wanted(&[0, 1, 2]), "seed {seed}");
-        // The other remaining voter has no majority without the one whose disk was replaced.
+        // Kill another voter. The quorum then keeps its majority only if the broker with the replaced disk votes.
         cluster.kill(other);
         cluster.universe.pass(SETTLED);
         assert_eq!(cluster.create(exchanged, "with-its-vote", 1), ErrorCode::None, "seed {seed}");

@@ -123,7 +123,8 @@ fn moved_partition_continues_at_the_same_offset() {
     }
 }
 
-/// After an aborted move, the state journaled on the destination core is older than the source's later appends.
+/// After an aborted move, the partition state in the destination core's journal is older than the source core's later
+/// appends. Recovery must keep those appends.
 #[test]
 fn appends_after_an_aborted_move_survive_a_crash() {
     for (seed, cores) in [(0, CORES), (1, CORES + 1), (2, CORES), (3, CORES + 1)] {
@@ -156,9 +157,11 @@ fn an_abandoned_move_does_not_quarantine_the_partition_at_restart() {
     world.run(async move |w| {
         let shards = open_hosting(&w, CORES, &hosted()).await;
         fill(&w, &shards[0], 0..5).await;
-        // The crash comes before the source core resumes the partition under a newer generation.
+        // Crash before the source core resumes the partition. Resuming would invalidate the state that the target
+        // core has journaled.
         let (_source, target) = take_over(&shards[0], &shards[1], 1).await;
-        // This frame is sealed while the target has the partition, and becomes durable after the checkpoint.
+        // Delay the flush, so that this journal frame is built while the target core has the partition, but becomes
+        // durable only after the checkpoint.
         w.faults(|f| f.flushes_late = Duration::from_secs(10));
         let ticket = append(&w, &shards[1], key(1), &batch(0)).await;
         w.sleep(Duration::from_millis(100)).await;
@@ -178,8 +181,8 @@ fn an_abandoned_move_does_not_quarantine_the_partition_at_restart() {
     });
 }
 
-/// Recovery keeps the partition on its old core. The state entry in the new core's journal must not take effect if a
-/// checkpoint is corrupted later.
+/// Recovery keeps the partition on its old core. The partition state that the move wrote to the new core's journal
+/// must not take effect, even if a checkpoint is corrupted later.
 #[test]
 fn state_entry_of_a_move_interrupted_by_a_crash_is_never_replayed() {
     for slot in 0..2 {
@@ -203,7 +206,7 @@ fn state_entry_of_a_move_interrupted_by_a_crash_is_never_replayed() {
     }
 }
 
-/// Regression test: the frame with a moved partition's state entry was corrupt. Recovery silently skipped the new
+/// Regression test: the journal frame with a moved partition's state was corrupt. Recovery silently skipped the new
 /// core's later appends, and their offsets were assigned again.
 #[test]
 fn offsets_are_not_reused_if_the_state_entry_of_a_move_is_corrupt() {
@@ -246,9 +249,9 @@ fn other(core: CoreId) -> CoreId {
 
 /// Crashes before and after each disk step of a move, while a producer is running.
 #[test]
-fn crash_at_any_step_of_a_move_leaves_one_owner_with_all_records() {
+fn crash_at_any_step_of_a_move_leaves_the_partition_on_one_core_with_all_records() {
     let (mut cut, mut moved, mut stayed) = (0, 0, 0);
-    // The range covers more steps than a move takes.
+    // Try more crash points than a move has disk steps, so that every step is covered.
     for (seed, step) in (0..5).flat_map(|seed| (0..18).map(move |step| (seed, step))) {
         for side in [StepSide::Before, StepSide::After] {
             let world = World::new(seed);
@@ -335,7 +338,7 @@ fn partition_stays_available_if_its_move_cannot_be_committed() {
 
 /// The quorum can commit a move without the proposing broker receiving the response.
 #[test]
-fn partition_moves_when_the_metadata_names_a_new_core_first() {
+fn partition_moves_if_the_metadata_assigns_a_new_core_before_the_move_starts() {
     let world = World::new(5);
     let node = world.run_until(start(world.clone(), CORES));
     world.run(|w| async move {

@@ -136,7 +136,7 @@ fn set_capacity(world: &World, bytes: Option<u64>) {
 }
 
 #[test]
-fn batches_after_a_storage_error_get_a_storage_error_until_it_is_retried() {
+fn later_batches_get_a_storage_error_until_the_rejected_batch_is_retried() {
     World::new(1).run(async |w| {
         let shard = open_watched(&w, &small_segments(), limits()).await;
         let send = |producer, sequence| {
@@ -145,7 +145,8 @@ fn batches_after_a_storage_error_get_a_storage_error_until_it_is_retried() {
             builder.push(1_000, None, Some(b"value"), &[]);
             shard.append(w.now(), key(0), &builder.finish()).map(drop)
         };
-        // The partition knows only the first of these producers.
+        // Two producers with their next sequence numbers. Only the first producer has written to the partition before
+        // the disk fills.
         let next = [(1, 1), (2, 0)];
         assert_eq!(send(1, 0), Ok(()));
         set_capacity(&w, Some(used(&w.disk(POOL)).await + MIB));
@@ -175,8 +176,8 @@ fn producers_are_rejected_before_the_disk_fills_and_resume_after_deletion() {
             let shard =
                 open_watched(&inner, &TopicSettings { flush_messages, ..small_segments() }, limits()).await;
             let mut acked = [0; PARTITIONS as usize];
-            // Between two free-space checks, appends are charged their worst-case size. A rejection can therefore be
-            // temporary.
+            // Between two free-space checks, the shard estimates each append at its worst-case size. A rejection can
+            // therefore be temporary.
             let mut refusals = 0;
             while shard.space().space_level() == SpaceLevel::Plenty {
                 let index = inner.random(|r| r.index(PARTITIONS as usize));
@@ -194,7 +195,7 @@ fn producers_are_rejected_before_the_disk_fills_and_resume_after_deletion() {
             // The broker's own writes can still use the reserved space, and reads still work.
             append_for(&inner, &shard, AppendPurpose::Commit, 2, 60_000).await.expect("in reserve");
             acked[2] += 1;
-            // The same applies on a follower, which learns the purpose of each batch from its leader.
+            // A follower also lets internal writes use the reserved space, but rejects batches from producers.
             let mut copy = batch(60_000);
             let header = BatchHeader::peek_mut(&mut copy).expect("a batch");
             header.stamp(Offset(acked[2]), LeaderEpoch(0));
@@ -284,7 +285,7 @@ fn checkpoint_that_fails_on_a_full_disk_is_retried() {
         };
         let shard = recovered.cores.remove(0).open(journals, inner.now()).await.expect("room");
         inner.run_shard(&shard);
-        // The segment gets preallocated blocks, while the second checkpoint file has none.
+        // Write enough for the segment to preallocate disk blocks. The second checkpoint file has no blocks yet.
         for _ in 0..3 {
             produce(&inner, &shard, 0, 250_000).await.expect("room");
         }
@@ -309,7 +310,7 @@ fn checkpoint_that_fails_on_a_full_disk_is_retried() {
 }
 
 #[test]
-fn startup_on_a_full_disk_releases_the_ballast_and_can_delete_records() {
+fn startup_on_a_full_disk_frees_the_ballast_file_and_can_delete_records() {
     let mut refused = 0;
     for seed in 0..10 {
         let world = World::new(seed);

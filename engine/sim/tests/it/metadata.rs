@@ -239,7 +239,8 @@ fn failed_change_is_discarded_once_a_later_change_succeeds() {
     }
 }
 
-/// After the crash, the snapshot is at the index of the failed change, but the old log file is still in place.
+/// After the crash, the metadata snapshot has the log index of the failed change, but the old log file is still in
+/// place.
 #[test]
 fn crash_between_snapshot_and_new_log_after_a_failed_change_is_recoverable() {
     for failing in [DiskOp::Write, DiskOp::Flush] {
@@ -317,8 +318,8 @@ fn log_with_a_missing_snapshot_fails_to_open() {
     assert!(matches!(machine.open(), Err(OpenError::Gap { expected: 1, got: 3, .. })));
 }
 
-/// Repeatedly appends and snapshots until a power loss or I/O error, and then reopens the log. It must hold every
-/// acknowledged change, and at most the one that was in flight. Returns the number of the last change.
+/// Repeatedly appends and snapshots until a power loss or I/O error, and then reopens the log. The log must hold
+/// every acknowledged change, plus at most the one change that was in flight. Returns the number of the last change.
 fn lives(seed: u64, lying: bool) -> Result<u64, String> {
     let world = World::new(seed);
     let (acknowledged, tried) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));

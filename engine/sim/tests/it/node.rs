@@ -153,7 +153,7 @@ pub(crate) async fn fetch_from(
 /// A fetch reads from disk in several steps until its response is full, and producers append in the meantime.
 #[test]
 fn fetch_returns_no_records_above_its_reported_high_watermark() {
-    // More than one disk read returns.
+    // A number of records that is too large for a single disk read.
     const LONG: i64 = 40;
     let mut grown = 0;
     for seed in 0..20 {
@@ -238,7 +238,8 @@ fn every_long_poll_fetch_on_one_partition_gets_a_response() {
     }
 }
 
-/// After a failed flush, a change can still be readable from the cache although it never reached the disk.
+/// After a failed flush, a metadata change can still be readable from the page cache although it never reached the
+/// disk.
 #[test]
 fn broker_restarts_after_a_failed_metadata_flush() {
     let created = |n: u128| {
@@ -273,8 +274,8 @@ pub(crate) async fn start(world: World, cores: u16) -> SimNode {
     SimNode::start(&world, setup(cores, &[])).await.expect("it starts")
 }
 
-/// Deleting topics leaves one core empty, so the next startup moves a partition to it. That partition's records are
-/// only in the old core's journal, and no checkpoint lists it.
+/// Deleting topics leaves one core empty, so the next startup moves a partition to that core. The partition's records
+/// are only in the old core's journal, and no checkpoint lists the partition.
 #[test]
 fn partition_moved_at_startup_keeps_records_that_are_only_in_the_journal() {
     let (mut moved, mut cut) = (0, 0);

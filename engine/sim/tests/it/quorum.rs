@@ -37,7 +37,7 @@ fn startup_does_not_apply_an_uncommitted_topic_deletion() {
         voter.process_ready(|_| {}).await.expect("a disk that works");
         assert_eq!((voter.image().position().index, voter.image().topic("kept")), (2, None));
         drop(voter);
-        // A sole voter would treat every entry as committed, so opening the log as one must fail.
+        // Opening the log as the sole voter must fail, because a sole voter would treat every entry as committed.
         let alone = Voter::open(disk, own, &[own]).await.map(|_| ());
         assert!(matches!(alone, Err(OpenError::OtherVoters { .. })), "{alone:?}");
     });

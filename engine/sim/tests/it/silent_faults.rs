@@ -38,6 +38,6 @@ fn simulator_detects_every_silent_disk_fault() {
 }
 
 #[test]
-fn simulator_detects_a_missing_extent_flush() {
+fn simulator_detects_a_missing_flush_of_a_direct_segment_write() {
     finds(SilentFault::SegmentFlush, Plan::large);
 }

@@ -1,4 +1,5 @@
-//! The properties of the simulated disk that the tests of the backlog and the lanes rely on.
+//! Tests the properties of the simulated disk on which the tests of deferred segment writes and of relaxed topics
+//! rely.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ async fn create(world: &World) -> (SimDisk, File, Chunk) {
 }
 
 #[test]
-fn a_cap_limits_the_write_rate_even_after_idle_time() {
+fn a_bandwidth_cap_limits_the_write_rate_even_after_idle_time() {
     const WRITES_PER_SECOND: u64 = 40;
     for cap in [WriteCap::steady, WriteCap::cgroup] {
         World::new(1).run(move |world| async move {
@@ -56,7 +57,7 @@ fn mixing_direct_and_buffered_writes_fails_the_run() {
 }
 
 #[test]
-fn a_hole_needs_space_only_when_it_is_filled() {
+fn a_hole_in_a_sparse_file_needs_space_only_when_it_is_written() {
     World::new(1).run(|world| async move {
         let (disk, file, chunk) = create(&world).await;
         let bytes = IO_BYTES_MAX as u64;

@@ -141,7 +141,7 @@ fn offset_commit_arriving_after_its_transaction_ended_is_rejected() {
 
 /// Newer clients start their next transaction while the previous one is still being completed.
 #[test]
-fn marker_of_the_previous_transaction_does_not_reject_the_next_ones_batch() {
+fn marker_of_the_previous_transaction_does_not_reject_a_batch_of_the_next() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         send(&w, &shard, 1, 0).await;

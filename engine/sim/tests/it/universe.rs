@@ -15,8 +15,8 @@ use uuid::Uuid;
 
 const BROKERS: usize = 3;
 
-/// The time within which all connections recover after the last fault. A silent connection times out after 2 s, a
-/// lost connection attempt after 2 s more, and the next attempt follows within 1 s.
+/// The time within which all connections recover after the last fault. An unresponsive connection times out after 2
+/// s, a lost connection attempt after another 2 s, and the next attempt follows within 1 s.
 const WHOLE_WITHIN: Duration = Duration::from_secs(8);
 
 fn node_id(machine: usize) -> NodeId {
@@ -152,7 +152,8 @@ fn run(seed: u64) -> (u64, NetFaultCounts) {
     cluster.until_whole();
     cluster.suffer();
     cluster.universe.net().heal();
-    // A connection that went silent earlier still appears connected until it times out.
+    // Wait for timeouts, because a connection that lost its traffic during the faults still appears connected until
+    // it times out.
     cluster.universe.pass(Duration::from_secs(3));
     cluster.until_whole();
     // The first send after a disconnect fails, and later sends must arrive.
@@ -215,7 +216,7 @@ fn broker_with_the_wrong_secret_is_rejected_without_affecting_others() {
     assert_eq!(first.cores[0].peers.connected(), [node_id(1)]);
 }
 
-/// A leak would add up, because a search runs thousands of clusters in one process.
+/// Leaked tasks would add up, because a seed search simulates thousands of clusters in one process.
 #[test]
 fn dropping_a_universe_drops_its_tasks() {
     let (universe, held) = (Universe::new(1, 1), std::rc::Rc::new(()));

@@ -2,10 +2,11 @@
 //!
 //! A broker with stored metadata resumes its previous cluster and role. With an empty data directory, its settings
 //! decide:
-//! - If they name no other broker, or list it as an initial voter, it may create a cluster. It first needs a response
-//!   from every other initial voter and bootstrap server, however long that takes. If one of them has a cluster, or a
-//!   member of a cluster dials it as a registered node, it joins that cluster instead.
-//! - If they name only other brokers, it joins the cluster of the first one that responds.
+//! - If the settings name no other broker, or list this broker as an initial voter, it may create a cluster. It first
+//!   needs a response from every other initial voter and bootstrap server, however long that takes. It joins an
+//!   existing cluster instead if one of them belongs to a cluster, or if a cluster that has this node registered
+//!   connects to it.
+//! - If the settings name only other brokers, it joins the cluster of the first one that responds.
 //!
 //! A voter is identified by its broker id and directory id, so the quorum never relies on a vote that was lost with a
 //! replaced disk. The initial voters exchange their directory ids, and each derives the same voter set and cluster id
@@ -13,9 +14,9 @@
 //!
 //! An initial voter with an empty directory may be bootstrapping with the others, finishing the bootstrap late, or
 //! restarting on a replaced disk. In the first two cases the others rely on its vote, so it must not join as an
-//! observer, and it needs all directory ids to tell the cases apart. However, a directory whose id was never sent to a
-//! bootstrapping voter cannot be in the voter set. Its broker joins the first cluster that it finds, without waiting
-//! for the remaining voters.
+//! observer, and it needs all directory ids to distinguish the cases. However, a directory whose id was never sent to
+//! a bootstrapping voter cannot be in the voter set. A broker with such a directory joins the first cluster that it
+//! finds, without waiting for the remaining voters.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -42,8 +43,9 @@ use crate::node::peers::handshake::{PeerConnectError, accept_handshake, initiate
 use crate::node::peers::queues::PeerSetup;
 use crate::node::start::setup::Setup;
 
-/// How long a sole voter or a dedicated controller listens before it creates a cluster, because its settings need not
-/// name the brokers. A running cluster dials a missing member at least every 3 s.
+/// How long a sole voter or a dedicated controller waits for an existing cluster to connect before it creates a new
+/// cluster. It has to wait because its settings need not name the other brokers. A running cluster tries to connect
+/// to a missing member at least every 3 s.
 const DISCOVERY_WINDOW: Duration = Duration::from_millis(3_200);
 
 /// The cluster that a broker belongs to.
@@ -53,11 +55,11 @@ pub(in crate::node) struct Membership {
     pub(in crate::node) cluster: Uuid,
     /// The stored voter set. It is empty if this broker is an observer.
     pub(in crate::node) voters: Vec<ReplicaKey>,
-    /// The incarnation that is starting. It is nil on a standalone broker.
+    /// The ID of this run of the broker process. It is nil on a standalone broker.
     pub(in crate::node) incarnation: Uuid,
 }
 
-/// The reason that a broker cannot join the cluster in its settings.
+/// The reason that a broker cannot join the cluster that its settings describe.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages describe the fields")]
 pub enum MembershipError {
@@ -85,7 +87,7 @@ impl Membership {
         Membership { cluster: setup.cluster, voters: vec![own_replica_key(setup)], incarnation: Uuid::nil() }
     }
 
-    /// The data with which this incarnation registers in the cluster.
+    /// Returns the data with which this broker process registers in the cluster.
     #[must_use]
     pub(in crate::node) fn registration(&self, setup: &Setup, peers: &PeerSetup) -> BrokerRegistration {
         let (directory, incarnation, cores) = (setup.directory, self.incarnation, setup.cores);
@@ -142,7 +144,7 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
     let joins = knows_others && !peers.is_listed_voter;
     let (cluster, voters) = match read_quorum_membership(disk).await? {
         QuorumMembership::Alone if is_initial_voter || joins => return Err(MembershipError::Standalone),
-        // The stored metadata has the cluster id.
+        // A nil cluster id is enough here, because the stored metadata has the real one.
         QuorumMembership::Observes => (Uuid::nil(), Vec::new()),
         QuorumMembership::To(voters) => {
             let stored = sorted_ids(voters.iter().map(|voter| voter.node));
@@ -185,7 +187,8 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
             (existing.unwrap_or(setup.cluster), voters)
         }
         QuorumMembership::Alone => {
-            // Other brokers may now rely on this voter, so it must never join another cluster, whatever its settings.
+            // Persist the voter set. Other brokers may now rely on this voter, so it must never join another cluster,
+            // whatever its settings say.
             bind(disk, &[own]).await?;
             (setup.cluster, vec![own])
         }
@@ -210,8 +213,9 @@ fn other_initial_voters(peers: &PeerSetup) -> Vec<(Option<NodeId>, &Address)> {
     }
 }
 
-/// Returns the id of the cluster that already exists, or `None` if a sole voter may create one. The first broker of a cluster that
-/// grew has no other broker in its settings, so a replaced disk looks like a first start.
+/// Looks for an existing cluster, and returns its id, or `None` if this sole voter may create a new cluster. The
+/// first broker of a cluster may have no other broker in its settings, so it cannot otherwise distinguish a replaced
+/// disk from a first start.
 async fn discover<R: Runtime, N: Network>(
     runtime: &R,
     network: &N,
@@ -219,7 +223,8 @@ async fn discover<R: Runtime, N: Network>(
     peers: &PeerSetup,
 ) -> Option<Uuid> {
     let (myself, log_limiter) = (handshake_identity(setup, peers), LogRateLimiter::default());
-    // A peer without a cluster would count this directory among its initial voters.
+    // Refuse a peer that has no cluster yet, because it would count this broker's directory among the initial voters
+    // of a new cluster.
     let screen = async |peer: &ConnectingBroker| peer.cluster.is_none().then_some(HandshakeRefusal::Starting);
     let incoming = async {
         loop {
@@ -259,7 +264,8 @@ async fn ask_bootstrap_servers<R: Runtime, N: Network>(
         loop {
             match probe_once(runtime, network, myself, peers, (None, address)).await {
                 Ok(remote) => return remote.cluster,
-                // The second refusal comes from this node itself, listed under another name.
+                // Both refusals mean that the server has no cluster. `SameNodeId` comes from this node itself, listed
+                // under another name.
                 Err(PeerConnectError::Handshake(HandshakeError::Refused(
                     HandshakeRefusal::Starting | HandshakeRefusal::SameNodeId(_),
                 ))) => {
@@ -321,7 +327,8 @@ async fn bootstrap_cluster<R: Runtime, N: Network>(
         (remotes, clusters)
     };
     let log_limiter = LogRateLimiter::default();
-    // A peer without a cluster may make this directory a voter, so persist that fact before revealing the id.
+    // A peer without a cluster may make this broker's directory a voter. Persist that possibility before sending the
+    // directory id to the peer.
     let screen = async |peer: &ConnectingBroker| {
         if peer.cluster.is_some() || may_be_voter.get() {
             return None;
@@ -341,8 +348,8 @@ async fn bootstrap_cluster<R: Runtime, N: Network>(
             let handshake =
                 accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
             let peer = runtime.run_with_timeout(HANDSHAKE_TIMEOUT, handshake).await.flatten();
-            // This directory has never registered, so the peer's cluster must know this node under another directory
-            // ID.
+            // The peer's cluster lists this node as a member, but this directory has never registered. The node's
+            // disk must have been replaced, so rejoin that cluster.
             if let Some(ConnectingBroker { cluster: Some(cluster), target_is_member: true, node, .. }) = peer
             {
                 log_rejoin(node);
@@ -397,7 +404,8 @@ async fn find_existing_cluster<R: Runtime, N: Network>(
     select_all(all.into_iter().map(|target| Box::pin(until_member(target)))).await.0
 }
 
-/// Responds to other nodes that this one has no cluster yet, so that they do not report a timeout. Never returns.
+/// Refuses each handshake with the reason that this node has no cluster yet, so that other nodes do not report a
+/// timeout. Never returns.
 async fn refuse_peers<R: Runtime, N: Network, T>(
     runtime: &R,
     network: &N,

@@ -1,8 +1,8 @@
 //! Replaces corrupt, stale or missing metadata files by a copy from the active controller.
 //!
-//! This happens before the broker boots, because journal recovery drops the partitions that the metadata does not name.
-//! The directory keeps its id, so its replicas and its vote stay valid. An empty metadata directory next to used
-//! data directories is filled in the same way, but has a new id and therefore no vote.
+//! This happens before the broker boots, because journal recovery drops the partitions that the metadata does not
+//! name. The directory keeps its id, so its replicas and its vote stay valid. If the metadata directory is empty
+//! while the data directories are in use, it gets a copy in the same way, but has a new id and therefore no vote.
 
 use std::cell::RefCell;
 use std::pin::pin;
@@ -28,18 +28,21 @@ use crate::node::start::setup::Setup;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// After this time without a copy the broker logs the remedy, or exits if it knows no other broker.
+/// If no copy of the metadata arrives within this time, the broker logs how to fix the problem, or exits if it knows
+/// no other broker.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Addresses of other brokers that are tried.
+/// The maximum number of broker addresses from which a copy of the metadata is requested.
 const SOURCES_MAX: usize = 256;
 
 /// The requirements that the metadata must meet, according to the broker's log directories.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::node) struct RequiredMetadata {
-    /// A directory has journals, so this is not the broker's first start.
+    /// Whether metadata must exist. It must if a log directory has journals, because this is then not the broker's
+    /// first start.
     pub(in crate::node) must_exist: bool,
-    /// The broker has applied the entries up to this index.
+    /// The metadata log index that the broker has already applied. The stored metadata must reach at least this
+    /// index.
     pub(in crate::node) index: u64,
 }
 
@@ -72,7 +75,8 @@ pub(super) async fn repair_metadata<R: Runtime, N: Network>(
     }
 }
 
-/// Checks the files. A sole voter needs nothing from `meta/quorum`, so that file is recreated for it.
+/// Checks that the metadata files are intact and meet `required`. A sole voter does not depend on the contents of
+/// `meta/quorum`, so a missing file is recreated for it.
 async fn verify<D: Disk>(
     disk: &D,
     setup: &Setup,
@@ -85,7 +89,8 @@ async fn verify<D: Disk>(
     let no_ballot = Err(OpenError::NoBallot { file: ballot_name() });
     match ballot {
         Some((ballot, voters)) if voters.len() > 1 && ballot.term < last.term => no_ballot,
-        // A sole voter has no controller to copy from. It adopts the metadata of its observers instead.
+        // Skip this check on a sole voter, which has no controller to copy from. It adopts the metadata of its
+        // observers instead.
         Some((ballot, voters)) if ballot.committed < required.index && voters != [own] => {
             let end = QuorumMember::open(disk.clone(), own, &voters).await?.durable_image().position().index;
             if end < required.index {
@@ -96,7 +101,7 @@ async fn verify<D: Disk>(
         }
         Some(_) => Ok(()),
         None if last.index == 0 && required.must_exist => Err(OpenError::Missing),
-        // A new directory, or that of a standalone broker.
+        // A new directory and a standalone broker's directory need no `meta/quorum` file.
         None if last.index == 0 || (newest.cluster().is_some() && newest.sessions().len() == 0) => Ok(()),
         None => {
             let is_sole_founder = peers.brokers.is_empty()
@@ -122,15 +127,16 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
     async fn run(&self, disk: &R::Disk) -> Result<(), OpenError> {
         let own = ReplicaKey { node: self.myself.node, directory: self.myself.directory };
         let cluster = StartHistory::read(disk).await.map(|history| history.cluster);
-        // The metadata of another cluster would make this broker drop all its partitions.
+        // Accept only metadata of this broker's own cluster. Another cluster's metadata would make the broker drop
+        // all its partitions.
         let is_ours = |copy: &MetadataCopy| {
             (cluster.is_some() && cluster == copy.image.cluster())
                 || copy.voters.contains(&own)
                 || copy.image.session(own.node).is_some_and(|session| session.directory == own.directory)
                 || self.setup.extra_dirs.iter().any(|dir| copy.image.knows_directory(own.node, dir.id))
         };
-        // Without the cluster ID, an empty replacement would take this broker for an initial voter of a new cluster,
-        // and wait for all the other initial voters.
+        // Send the cluster ID in handshakes. Otherwise a peer with a replaced, empty disk would mistake this broker
+        // for an initial voter of a new cluster, and wait for all the other initial voters.
         let myself = LocalBroker { cluster, ..self.myself };
         let mut reported = self.runtime.monotonic();
         loop {
@@ -156,7 +162,7 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
                 }
             }
             self.runtime.sleep(RETRY_INTERVAL).await;
-            // A read error may have been transient.
+            // Check the files again, because a read error may have been transient.
             let error = match verify(disk, self.setup, self.peers, self.required).await {
                 Err(error) if error.is_corruption() => error,
                 verified => return verified,
@@ -197,7 +203,8 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
         }
     }
 
-    /// Collects the addresses of brokers that dial this one: the first broker of a cluster has none in its settings.
+    /// Collects the addresses of the brokers that connect to this broker, as sources for a metadata copy. The first
+    /// broker of a cluster needs them, because its settings name no other broker.
     async fn discover_sources(&self, disk: &R::Disk) -> std::convert::Infallible {
         let log_limiter = LogRateLimiter::default();
         let cluster = StartHistory::read(disk).await.map(|history| history.cluster);
@@ -205,8 +212,8 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
         loop {
             let link = self.network.accept().await;
             let announced = async {
-                // Unless it receives a cluster ID, a new broker would take this directory for an empty one, and
-                // bootstrap a new cluster with it.
+                // Refuse the peer if neither side has a cluster ID. A new broker would otherwise mistake this
+                // directory for an empty one, and bootstrap a new cluster with it.
                 let screen = async |peer: &ConnectingBroker| {
                     peer.cluster.or(cluster).is_none().then_some(HandshakeRefusal::Starting)
                 };

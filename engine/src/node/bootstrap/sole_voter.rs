@@ -1,7 +1,8 @@
-//! Detects the rollback of a cluster's only voter, which would otherwise lead without consulting any other broker.
+//! Detects that a cluster's only voter was restored from an older backup. That voter would otherwise become the
+//! active controller without consulting any other broker.
 //!
-//! That voter wrote every committed entry, so a broker with a later entry proves that the voter's directory is out of
-//! date.
+//! The sole voter wrote every committed entry, so a broker with a later entry proves that the voter's directory is
+//! out of date.
 
 use base::io::{Disk, DiskError, Network, Runtime};
 use base::{CoreId, NodeId};
@@ -40,7 +41,8 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
         return Ok(());
     }
     if stored.newest.sessions().len() > 1 {
-        // After a rollback, reusing a forgotten term would hide the divergence from brokers that start later.
+        // Skip a random number of terms. If this voter was restored from a backup, reusing a term from its lost log
+        // would hide the divergence from brokers that start later.
         let count = 1 + u64::from(crc32c::crc32c(peers.incarnation.as_bytes()).to_be_bytes()[0]);
         if let Err(error) = stored.skip_terms(count).await {
             tracing::warn!(%error, "failed to store a new metadata quorum term; continuing with the next one");
@@ -48,8 +50,8 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     }
     peers.status.set("checking whether another broker has later metadata than this sole voter");
     let local = &stored.newest;
-    // Without the cluster ID, an empty replacement would take this broker for an initial voter of a new cluster, and
-    // wait for all the other initial voters.
+    // Send the cluster ID in handshakes. Otherwise a peer with a replaced, empty disk would mistake this broker for
+    // an initial voter of a new cluster, and wait for all the other initial voters.
     let myself = &LocalBroker { cluster: local.cluster(), ..myself };
     let fetch = |node: NodeId| async move {
         let configured = peers.brokers.iter().find(|(other, _)| *other == node).map(|(_, address)| address);
@@ -86,7 +88,8 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     Ok(stored.advance_to(&image).await?)
 }
 
-/// Stores the proof of the rollback, because the adopted metadata would hide that the partitions are out of date too.
+/// Records on disk that this broker was restored from a backup. Once it has adopted newer metadata, nothing else
+/// would show that its partitions are out of date too.
 async fn record_rollback<D: Disk>(
     disk: &D,
     node: NodeId,
@@ -96,7 +99,7 @@ async fn record_rollback<D: Disk>(
     let registered = local.incarnation(node);
     let assumed = || StartHistory::assumed(local.cluster().unwrap_or_default(), registered);
     let mut starts = StartHistory::read(disk).await.unwrap_or_else(assumed);
-    // A placeholder start records where the previous run's log ended.
+    // Add a placeholder to the start history, which records where the metadata log of the previous run ended.
     starts.push(Uuid::nil(), registered, local.position().index);
     starts.write(disk).await?;
     let Some(incarnation) = adopted.incarnation(node) else { return Ok(()) };

@@ -20,8 +20,8 @@ pub const RECEIVE_BYTES_MIN: usize = 16 * 1024;
 /// The largest receive buffer that is pooled for reuse, in bytes.
 const POOLED_RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Once unsent responses reach this multiple of the budget, the core processes no requests until slow clients have
-/// read their responses or been disconnected.
+/// Once the unsent responses reach this multiple of the memory budget, the core processes no requests until slow
+/// clients have read their responses or been disconnected.
 const UNSENT_HARD_LIMIT_FACTOR: usize = 4;
 
 /// The largest receive buffer that counts as small, in bytes. Part of the budget is set aside for small buffers, so
@@ -39,10 +39,10 @@ const POOLED_WRITERS_MAX: usize = 512;
 /// The largest response buffer that is pooled, in bytes.
 const POOLED_WRITER_BYTES_MAX: usize = 16 * 1024;
 
-/// The maximum number of pooled response part lists.
+/// The maximum number of pooled `Vec`s for the parts of a response.
 const POOLED_PART_LISTS_MAX: usize = 128;
 
-/// The largest capacity of a pooled part list.
+/// The largest capacity at which a `Vec` of response parts is still pooled.
 const PARTS_IN_LIST_MAX: usize = 512;
 
 /// One core's buffer pools and memory accounting for requests and responses.
@@ -52,8 +52,8 @@ pub struct Buffers<P> {
     small: Cell<usize>,
     /// Reservations for large requests. Each one covers the whole request.
     large: Reservations,
-    /// Reservations for huge requests. These are outside the budget, so a huge request on a slow link cannot delay
-    /// smaller requests.
+    /// Reservations for requests above a quarter of the budget. They do not count against the budget, so a huge
+    /// request on a slow link cannot delay smaller requests.
     huge: Reservations,
     /// The limit on bytes reserved for huge requests. A single request may exceed it.
     huge_bytes_max: usize,
@@ -111,7 +111,8 @@ impl<P> Buffers<P> {
         }
     }
 
-    /// Admits several huge requests (above a quarter of the budget) at once, up to `bytes` in total.
+    /// Sets the total size in bytes of the huge requests (above a quarter of the budget) that may be received at the
+    /// same time.
     #[must_use]
     pub fn with_huge_limit(self, bytes: usize) -> Buffers<P> {
         Buffers { huge_bytes_max: bytes, ..self }
@@ -261,15 +262,16 @@ impl<P> Buffers<P> {
         }
     }
 
-    /// Returns whether a connection with `unsent` response bytes may have another request processed. While the core's
-    /// total exceeds the budget, only connections with nothing unsent may. From [`UNSENT_HARD_LIMIT_FACTOR`] times
-    /// the budget, no connection may.
+    /// Returns whether the core may process another request of a connection that has `unsent` response bytes. While
+    /// the core's unsent total exceeds the budget, it serves only connections with nothing unsent. Once the total
+    /// reaches [`UNSENT_HARD_LIMIT_FACTOR`] times the budget, it serves no connection.
     pub(crate) fn has_response_capacity(&self, unsent: usize) -> bool {
         let limit = if unsent == 0 { UNSENT_HARD_LIMIT_FACTOR * self.budget } else { self.budget };
         self.unsent.get() < limit
     }
 
-    /// Waits until the unsent bytes drop below one of the two limits, or a connection closes.
+    /// Waits until the core's unsent response bytes drop below the budget or below the hard limit, or until a
+    /// connection closes.
     pub(crate) async fn until_unsent_decreases(&self) {
         self.unsent_decreased.wait().await;
     }
@@ -279,7 +281,8 @@ impl<P> Buffers<P> {
         self.unsent_decreased.notify();
     }
 
-    /// Returns whether so many response bytes are unsent that slow clients should be disconnected.
+    /// Returns whether unsent responses use more than three quarters of the budget, in which case slow clients should
+    /// be disconnected.
     #[must_use]
     pub fn has_response_backlog(&self) -> bool {
         self.unsent.get() > self.budget / 4 * 3

@@ -27,7 +27,7 @@ pub struct Client {
     pub migrated_at: Option<Instant>,
     /// The client's identity, if it has been established.
     pub identity: Option<AuthenticatedClient>,
-    /// The client library, if it was recorded before the connection migrated.
+    /// The name and version of the client library, if they were recorded before the connection migrated to this core.
     pub software: Option<Arc<ClientSoftware>>,
 }
 
@@ -77,14 +77,16 @@ pub trait Service<R: Runtime>: Clone + 'static {
     /// Returns the client's current identity, so that it can be carried over when the connection migrates.
     fn identity(&self, session: &Self::Session) -> Option<AuthenticatedClient>;
 
-    /// Returns the client library, so that it can be carried over when the connection migrates.
+    /// Returns the name and version of the client library, so that they can be carried over when the connection
+    /// migrates.
     fn software(&self, session: &Self::Session) -> Option<Arc<ClientSoftware>>;
 
     /// Returns whether the client still has to authenticate. Until it does, stricter size limits and timeouts apply.
     fn is_unauthenticated(&self, session: &Self::Session) -> bool;
 
     /// Builds the error response to an oversized frame of `len` bytes, of which only the prefix `start` was received.
-    /// The caller sends it after reading and discarding the rest. On `None` the caller closes the connection.
+    /// The caller reads and discards the rest of the frame, and then sends the response. On `None` the caller closes
+    /// the connection.
     fn oversized_response(
         &self,
         start: &[u8],

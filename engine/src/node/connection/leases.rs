@@ -9,10 +9,10 @@ use base::Signal;
 
 use crate::node::sync::queue::{QueuePosition, WaitQueue};
 
-/// Counts the cores' read-memory budgets that are nearly exhausted.
+/// Counts the read-memory budgets of all cores that are nearly exhausted.
 ///
-/// A stalled consumer pins memory on every core that lent it buffers, so all cores need to see the pressure. The
-/// counter is written only when a budget crosses its threshold, not for each response.
+/// A stalled consumer pins memory on every core that lent buffers to its response, so all cores need to see the
+/// pressure. The counter is written only when a budget crosses its threshold, not for each response.
 #[derive(Clone, Debug, Default)]
 pub struct ReadMemoryPressure(Arc<AtomicUsize>);
 
@@ -43,8 +43,8 @@ const LOG_SHARE: usize = 4;
 /// unrelated data in their first and last pages.
 const FROM_DISK_BYTES_MAX: usize = 1536 * 1024;
 
-/// A response of up to this many bytes is admitted whenever it fits. A larger one gets at most half of what remains
-/// beyond the [`SMALL_SHARE`] reserve, so stalled consumers leave memory for active ones.
+/// A response of up to this many bytes is admitted whenever it fits in the budget. A larger response gets at most
+/// half of the free budget outside the [`SMALL_SHARE`] reserve, so stalled consumers leave memory for active ones.
 const SMALL_BYTES: usize = 256 * 1024;
 
 /// `1 / SMALL_SHARE` of the copy budget is reserved for small responses.
@@ -78,7 +78,7 @@ impl LeaseBudget {
         (self.limit / LOG_SHARE).saturating_sub(self.held.get()).min(FROM_DISK_BYTES_MAX)
     }
 
-    /// Returns how many bytes of copies one response may hold when the budget is otherwise unused.
+    /// Returns how many bytes of copied records one response may hold when the budget is otherwise unused.
     #[must_use]
     pub fn response_bytes_max(&self) -> usize {
         self.share_of(self.limit)
@@ -189,7 +189,7 @@ impl LeaseGuard {
         self.bytes += bytes;
     }
 
-    /// Replaces a reservation with a charge of `bytes`, and offers the remainder to waiting fetches.
+    /// Changes the amount charged by this guard to `bytes`, and wakes the fetches that wait for the freed memory.
     #[must_use]
     pub fn settle(mut self, bytes: usize) -> LeaseGuard {
         self.resize(bytes);

@@ -50,7 +50,8 @@ struct ResponseQueue<P> {
     slots: VecDeque<Option<QueuedReply<P>>>,
     /// The sequence number of the front slot.
     first: u64,
-    /// The next unsent byte of the front response is at `offset` within this part.
+    /// The index of the part of the first queued response that is sent next. The next unsent byte is at `offset`
+    /// within that part.
     part: usize,
     offset: usize,
     bytes: usize,
@@ -257,7 +258,8 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         self.queue.borrow().bytes
     }
 
-    /// Consumes `sent` bytes after a send, and calls `on_sent` for each timed response that is now fully sent.
+    /// Removes `sent` bytes from the queue after a send. Calls `on_sent` for each response that is now fully sent and
+    /// has timing information.
     ///
     /// # Panics
     /// If `sent` exceeds the bytes that were ready.
@@ -340,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn core_wide_backlog_blocks_slow_clients_first() {
+    fn core_wide_limit_on_unsent_bytes_blocks_slow_clients_first() {
         let buffers = Rc::new(Buffers::<Vec<u8>>::new(1000));
         let [slow, other, quick] = std::array::from_fn(|_| Outbox::new(buffers.clone()));
         slow.reply(reply(&[0; 600]));

@@ -12,7 +12,7 @@ use crate::node::measure::stages::ResponseTiming;
 /// A complete response frame, ready to send.
 pub struct Reply<P> {
     writer: Writer,
-    /// Empty if the writer holds the entire frame.
+    /// The byte ranges that make up the frame. The list is empty if the writer holds the entire frame.
     parts: Vec<ReplyPart<P>>,
     leases: Option<ResponseLeases>,
     timed: Option<ResponseTiming>,
@@ -76,14 +76,14 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
         self.writer = Writer::with_buffer(head);
     }
 
-    /// Sets the start time of the final latency stage, if the response is timed.
+    /// Records the time at which the response became ready to send, if its latency is being measured.
     pub fn ready_at(&mut self, at: Instant) {
         if let Some(timed) = &mut self.timed {
             timed.since = at;
         }
     }
 
-    /// Returns the latency stages that end when the response has been sent.
+    /// Returns the timing information from which the request's latency is recorded once the response has been sent.
     #[must_use]
     pub fn stages(&self) -> Option<ResponseTiming> {
         self.timed
@@ -117,7 +117,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
         }
     }
 
-    /// Returns the buffers to the pool and releases the leases.
+    /// Returns the response's buffers to the pool, and releases its charges against the memory budgets.
     pub fn recycle(self, buffers: &Buffers<P>) {
         buffers.recycle_parts(self.parts);
         buffers.recycle_writer(self.writer);

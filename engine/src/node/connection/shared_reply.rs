@@ -1,4 +1,5 @@
-//! Responses that an outbox shares with zero-copy sends, because the kernel still reads them after they are sent.
+//! Responses that an outbox shares with zero-copy sends. The kernel still reads their bytes after the send call has
+//! returned.
 
 use std::ops::{Deref, Range};
 use std::rc::Rc;
@@ -51,7 +52,8 @@ pub(super) struct ReplySlice {
     pub(super) range: Range<usize>,
 }
 
-/// The bytes of one send. It holds whole responses, so their memory stays charged to the lease budgets.
+/// The bytes of one zero-copy send. It keeps whole responses alive, so their memory stays charged to the memory
+/// budgets.
 pub(super) struct SharedReplies<P> {
     pub(super) replies: Vec<Rc<Reply<P>>>,
     pub(super) slices: Vec<ReplySlice>,

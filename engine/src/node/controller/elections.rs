@@ -16,11 +16,13 @@ use crate::node::quorum::change_log::ChangeCause;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long an election that has a candidate waits for absent replicas, which may have a longer log.
+/// How long a leader election waits for unreachable replicas, which may have a longer log, if it already has a
+/// candidate.
 const ABSENT_REPLICA_WAIT: Duration = Duration::from_secs(5);
 
 impl<R: Runtime> ClusterController<R> {
-    /// Runs on core 0 until the task is stopped.
+    /// Elects leaders for leaderless partitions while this broker is the active controller. Runs on core 0 until the
+    /// task is stopped.
     pub(in crate::node) async fn run_elections(self: Rc<Self>) {
         let mut deadlines: BTreeMap<PartitionKey, Instant> = BTreeMap::new();
         // The partitions are scanned again only when the metadata or the set of available brokers changes.

@@ -57,7 +57,7 @@ impl<R: Runtime> ClusterController<R> {
             let log_ends = writable.map(|(key, log)| (key, (log.last_epoch, log.log_end))).collect();
             RpcMessage::LogEnds { request_id, log_ends }
         };
-        // The requester times out if the connection is down.
+        // Ignore a send error. If the connection is down, the requester times out.
         let _ = self.peers.send(to, response.encode());
     }
 
@@ -85,7 +85,8 @@ impl<R: Runtime> ClusterController<R> {
 fn reports_in(response: RpcMessage) -> Option<LogReports> {
     match response {
         RpcMessage::LogReports { reports, .. } => Some(reports),
-        // Accepts the response of an older broker, which reports only where its writable logs end.
+        // A broker on an older release reports only the log end of each writable replica, so use defaults for the
+        // other fields.
         RpcMessage::LogEnds { log_ends, .. } => {
             let (leader_epoch, high_watermark) = (LeaderEpoch(i32::MAX), Offset::ZERO);
             let reports = log_ends.into_iter().map(|(key, (last_epoch, log_end))| {

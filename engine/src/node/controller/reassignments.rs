@@ -13,7 +13,8 @@ use super::state::ClusterController;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::node::quorum::change_log::ChangeCause;
 
-/// The check interval without metadata changes, in case this broker has become the active controller.
+/// How often reassignments are checked while the metadata does not change. Polling is needed because this broker may
+/// have become the active controller.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> ClusterController<R> {
@@ -39,8 +40,9 @@ impl<R: Runtime> ClusterController<R> {
         }
     }
 
-    /// The replication factors of the internal topics are broker settings, which a dedicated controller usually lacks.
-    /// The first live broker then acts in its place.
+    /// Returns whether this node is responsible for raising the replication factor of the internal topics. Normally
+    /// the active controller is. A dedicated controller usually lacks the broker settings for those topics, so the
+    /// first live broker takes its place.
     fn sizes_internal_topics(&self, image: &Image) -> bool {
         let controller = self.quorum.leader().and_then(|leader| image.broker(leader));
         if controller.is_some_and(Broker::is_dedicated_controller) {

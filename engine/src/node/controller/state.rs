@@ -21,7 +21,7 @@ pub(in crate::node) struct VoterCandidacy {
     pub(in crate::node) incarnation: Uuid,
     /// Whether the broker's settings allow it to become a voter.
     pub(in crate::node) may_vote: bool,
-    /// The broker has all entries up to this index.
+    /// The broker has all metadata log entries up to this index.
     pub(in crate::node) end: u64,
     pub(in crate::node) at: Instant,
 }
@@ -34,7 +34,8 @@ pub(in crate::node) struct ClusterController<R: Runtime> {
     pub(super) quorum: Rc<MetadataQuorum<R>>,
     pub(super) replicas: Rc<ReplicaManager<R>>,
     pub(super) liveness: Rc<BrokerLiveness<R>>,
-    /// The voter candidacy that each broker last reported to this broker as the active controller.
+    /// Each broker's latest report on whether it can become a voter. Brokers send these reports to the active
+    /// controller.
     pub(super) candidacies: RefCell<BTreeMap<NodeId, VoterCandidacy>>,
 }
 

@@ -32,12 +32,14 @@ pub(crate) const LOST_AFTER: Duration = Duration::from_secs(9);
 /// The inputs of a scan: the metadata position, the lost brokers and the brokers that can lead.
 type ScanInputs = (Position, BTreeSet<NodeId>, BTreeSet<NodeId>);
 
-/// Since when each partition with a replica in an offline log directory has needed an unclean election.
+/// The time since which each partition has needed an unclean election. It covers only partitions with a replica in an
+/// offline log directory.
 #[derive(Default)]
 struct DirectoryOutages(BTreeMap<PartitionKey, Instant>);
 
 impl DirectoryOutages {
-    /// Gives a directory as long to return as a broker, by removing its partitions from `leaderless` until then.
+    /// Removes from `leaderless` the partitions with a replica in an offline log directory, until they have waited
+    /// for `LOST_AFTER`. A failed directory thus gets as much time to return as a failed broker.
     fn retain_overdue(&mut self, image: &Image, leaderless: &mut Vec<UncleanCandidates>, now: Instant) {
         let is_affected = |key: &PartitionKey| {
             image.partition(*key).is_some_and(|state| {
@@ -66,7 +68,8 @@ impl<R: Runtime> ClusterController<R> {
                 (last_seen, last_empty_scan, outages) = Default::default();
                 continue;
             }
-            // Time in which this task was stalled does not count against any broker.
+            // Exclude the time in which this task was stalled, so that a stall does not make brokers look
+            // unavailable.
             last_seen.values_mut().for_each(|at| *at = at.after(stalled).min(now));
             let catalog = self.context.catalog();
             for (node, _) in catalog.image().brokers() {
@@ -128,7 +131,8 @@ impl<R: Runtime> ClusterController<R> {
             let leaderless = candidates(&self.context.catalog());
             let logs = self.query_logs(&leaderless).await;
             let decide = |catalog: &Catalog| {
-                // A replica that returned during the wait may have the longest log.
+                // Skip the election if the candidates have changed, because a replica that returned during the wait
+                // may have the longest log.
                 if candidates(catalog) != leaderless {
                     return (Vec::new(), None);
                 }

@@ -1,7 +1,7 @@
-//! The active controller raises the metadata version once every broker supports the latest one.
+//! The active controller raises the metadata version once every broker supports the latest version.
 //!
-//! Eligible leader replicas are written when brokers are down, which is too late to ask those brokers for their
-//! version.
+//! The version must be raised in advance. Records with eligible leader replicas (ELR) are written while brokers are
+//! down, when those brokers can no longer be asked which version they support.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,13 +15,14 @@ use crate::node::quorum::change_log::ChangeCause;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long an upgraded cluster can still return to the previous release.
+/// How long the controller waits before raising the metadata version. During this time, an upgraded cluster can still
+/// return to the previous release.
 const ROLLBACK_WINDOW: Duration = Duration::from_mins(10);
 
 /// Decides when to raise the version.
 #[derive(Default)]
 struct UpgradeTimer {
-    /// A cluster that was formed by this release has nothing to roll back to.
+    /// Whether the current release formed the cluster. Such a cluster needs no time for a rollback.
     is_new_cluster: bool,
     supported_since: Option<Instant>,
 }
@@ -41,7 +42,8 @@ impl UpgradeTimer {
 }
 
 impl<R: Runtime> ClusterController<R> {
-    /// Runs on core 0 until the metadata version is the latest.
+    /// Raises the metadata version once all brokers support the latest one. Runs on core 0 until that version is in
+    /// effect.
     pub(in crate::node) async fn upgrade_metadata(self: Rc<Self>) {
         let mut timer = UpgradeTimer::default();
         loop {
@@ -50,7 +52,7 @@ impl<R: Runtime> ClusterController<R> {
             if metadata_version(&image) >= METADATA_VERSION_MAX.into() || self.context.node.read_only {
                 return;
             }
-            // Initial voters read the metadata before they register.
+            // Include the voters, because initial voters read the metadata before they register as brokers.
             let brokers = image.brokers().map(|(node, _)| node).chain(self.quorum.voter_nodes());
             let is_peer = |node: &NodeId| *node != self.context.node.id;
             let versions: Vec<_> = brokers.filter(is_peer).map(|node| self.peers.protocol_of(node)).collect();

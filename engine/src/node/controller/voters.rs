@@ -16,21 +16,23 @@ use metadata::{Broker, ReplicaKey};
 use super::state::{ClusterController, VoterCandidacy};
 use crate::node::peers::rpc_message::RpcMessage;
 
-/// How often brokers report their candidacy and the active controller reviews the voter set.
+/// How often brokers report whether they can become voters, and how often the active controller reviews the voter
+/// set.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A candidacy expires unless it is repeated within this time.
+/// A broker's report that it can become a voter expires unless it is repeated within this time.
 const CANDIDACY_TTL: Duration = Duration::from_secs(5);
 
 /// A voter that is unreachable for this long is replaced, if there is a candidate.
 pub(crate) const REPLACED_AFTER: Duration = Duration::from_mins(10);
 
-/// The most entries that a candidate may lag, so that it catches up before commits depend on it.
+/// The maximum number of metadata entries by which a new voter may lag, so that it catches up before commits depend
+/// on it.
 const CANDIDATE_LAG_MAX: u64 = 200;
 
 impl<R: Runtime> ClusterController<R> {
-    /// Reports this broker's candidacy or, on the active controller, updates the voter set. Runs until the task is
-    /// stopped.
+    /// Reports whether this broker can become a voter or, on the active controller, updates the voter set. Runs until
+    /// the task is stopped.
     pub(in crate::node) async fn maintain_voter_set(self: Rc<Self>) {
         // Track when each voter was last available, and which brokers were ever registered. A voter that has been
         // unregistered is replaced without delay.
@@ -41,7 +43,7 @@ impl<R: Runtime> ClusterController<R> {
             let now = self.context.monotonic();
             let (may_vote, end) = (self.may_vote(), self.quorum.applied_index());
             if let Some(leader) = self.quorum.leader().filter(|leader| *leader != self.context.node.id) {
-                // A lost report is repeated in the next round.
+                // Ignore a send error, because the report is repeated in the next round.
                 let _ = self.peers.send(leader, RpcMessage::Candidacy { may_vote, end }.encode());
             }
             if self.quorum.leader() != Some(self.context.node.id) || self.context.node.read_only {
@@ -68,8 +70,8 @@ impl<R: Runtime> ClusterController<R> {
         }
     }
 
-    /// A node without the controller role is never promoted. If the operator made it a voter, it may regain that vote
-    /// after a disk replacement.
+    /// Returns whether this node may become a voter. A node without the controller role is never promoted, but if the
+    /// operator has made it a voter, it may regain that vote after a disk replacement.
     fn may_vote(&self) -> bool {
         let node = &self.context.node;
         node.settings.joins_quorum
@@ -91,7 +93,8 @@ impl<R: Runtime> ClusterController<R> {
                 .get(&node)
                 .filter(|report| report.incarnation == incarnation && now.since(report.at) < CANDIDACY_TTL)
         };
-        // A broker that reports no candidacy may be too old to read a voter change in the metadata log.
+        // Change nothing until every live broker has reported whether it can vote. A broker that sends no report may
+        // run a release that cannot read a voter change in the metadata log.
         let mut live = image.brokers().map(|(node, _)| node).filter(|node| image.is_live(*node));
         if !live.all(|node| node == self.context.node.id || candidacy(node).is_some()) {
             return None;
@@ -99,7 +102,7 @@ impl<R: Runtime> ClusterController<R> {
         let is_broker = |node| !image.broker(node).is_none_or(Broker::is_dedicated_controller);
         let is_quorum_dedicated = !voters.iter().any(|voter| is_broker(voter.node));
         let candidate = |node| match candidacy(node) {
-            // A cordoned broker is about to be decommissioned.
+            // Do not promote a cordoned broker, because it is about to be decommissioned.
             _ if is_cordoned(image, node) => VoterReadiness::Disabled,
             Some(report) if !report.may_vote => VoterReadiness::Disabled,
             Some(report)
@@ -108,7 +111,8 @@ impl<R: Runtime> ClusterController<R> {
             {
                 VoterReadiness::Ready
             }
-            // A stopped broker cannot report its roles, but dedicated controllers have no reason to wait for it.
+            // A stopped broker cannot report its roles. A quorum of dedicated controllers does not need it as a
+            // voter, so do not wait for it.
             None if is_quorum_dedicated && is_broker(node) => VoterReadiness::Disabled,
             _ => VoterReadiness::NotReady,
         };

@@ -23,8 +23,8 @@ pub(crate) enum CoordinatorNotReady {
 /// The coordinator of one partition, with its pending requests and writes.
 pub(crate) struct CoordinatorHost<M: CoordinatorMachine> {
     pub(crate) key: PartitionKey,
-    /// The leader epoch in which this coordinator is valid. In a later epoch the log may hold records
-    /// that it never saw.
+    /// The leader epoch in which this coordinator is valid. In a later epoch, the log may hold records that this
+    /// coordinator never saw.
     pub(crate) epoch: LeaderEpoch,
     /// `None` while the coordinator is loading and after it has stopped.
     pub(super) coordinator: RefCell<Option<M>>,

@@ -21,7 +21,8 @@ const REPAIR_POLL: Duration = Duration::from_millis(200);
 pub(crate) enum CoordinatorAppendFailure {
     /// The append was rejected, or the leadership was lost before it was committed.
     Refused(CoordinatorWriteError),
-    /// The shard went offline after accepting the records. It retries the write until this ticket is durable.
+    /// The shard went offline after accepting the records, so the outcome is unknown. The shard keeps retrying the
+    /// write, and the ticket shows when the records are durable.
     InDoubt(Ticket),
 }
 
@@ -55,7 +56,7 @@ fn replay<M: CoordinatorMachine>(
                     "skipped a {} coordinator record written by a newer broker version", M::KIND
                 );
             }
-            // One undecodable record must not make the whole partition unavailable.
+            // Skip an undecodable record, so that it does not make the whole partition unavailable.
             Err(error) => {
                 let offset = record.offset.0;
                 tracing::error!(
@@ -116,7 +117,8 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
         attempt: impl Fn() -> Result<Appended, AppendError>,
     ) -> Result<(), CoordinatorAppendFailure> {
         loop {
-            // A newer coordinator may have loaded the log while this append waited for buffer space.
+            // Check the epoch on every attempt, because a newer coordinator may have loaded the log while this append
+            // waited for buffer space.
             if self.shard.table().leader_epoch(key) > Some(epoch) {
                 return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator));
             }
@@ -172,7 +174,8 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
     /// # Errors
     /// A description of why the partition could not be loaded.
     pub(super) async fn load(&self, key: PartitionKey) -> Result<M, String> {
-        // The previous coordinator may have acknowledged records that are still above the local high watermark.
+        // Wait until the whole log is committed. The previous coordinator may have acknowledged records that are
+        // still above the local high watermark.
         if !planted(Bug::LoadUnsettled) && !self.shard.replica_log().until_log_committed(key).await {
             return Err("this broker lost the leadership before the log was committed".to_owned());
         }
@@ -193,7 +196,8 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
         Ok(coordinator)
     }
 
-    /// Waits for the repair of corrupt ranges, because skipping them would rewind committed offsets and transaction states.
+    /// Reads the next batches of the log. It waits for the repair of corrupt ranges, because skipping them would
+    /// rewind committed offsets and transaction states.
     async fn next_batches(
         &self,
         key: PartitionKey,

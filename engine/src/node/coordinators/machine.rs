@@ -12,7 +12,7 @@ use crate::node::catalog::Catalog;
 /// A record's key and value. A value of `None` is a tombstone.
 pub(crate) type CoordinatorRecord = (Vec<u8>, Option<Vec<u8>>);
 
-/// Data that a coordinator appends to its partition.
+/// Data that a coordinator appends to its partition of the internal topic.
 pub(crate) enum CoordinatorWrite {
     /// Non-transactional records.
     Records(Vec<CoordinatorRecord>),
@@ -76,8 +76,8 @@ pub(crate) trait CoordinatorMachine: Sized + 'static {
 
     /// Creates a coordinator without state, ready for replay.
     fn empty(catalog: &Catalog) -> Self;
-    /// Applies the next record of the partition. `producer` is set for a transactional record. Returns the record's
-    /// version if it was skipped because a newer broker wrote it.
+    /// Applies the next record of the partition. `producer` is set for a transactional record. If the record was
+    /// written in a newer format, skips it and returns its format version.
     fn replay(
         &mut self,
         producer: Option<ProducerId>,

@@ -1,9 +1,10 @@
 //! Starts, runs and stops the coordinators of one core.
 //!
-//! A coordinator first replays its partition, and rejects requests as loading until then. Writes accumulate while the
-//! previous append is being committed, and are then appended as one batch. If the shard goes offline after an append,
-//! its outcome is unknown: pending requests fail, and a new coordinator reloads the log once the outcome is certain.
-//! The state machine makes all decisions; this module supplies timers and I/O.
+//! A coordinator first replays its partition, and rejects requests as loading until the replay is done. Writes
+//! accumulate while the previous append is being committed, and are then appended as one batch. If the shard goes
+//! offline after an append, the outcome of that append is unknown. Pending requests then fail, and a new coordinator
+//! reloads the log once the outcome is certain. The state machine makes all decisions; this module supplies timers
+//! and I/O.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -37,7 +38,8 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
     pub(in crate::node) fn reconcile(self: &Rc<Self>) {
         let catalog = self.context.catalog();
         let entry = catalog.topic(M::TOPIC);
-        // Check the shard's role too: until this broker registers, the metadata may describe its previous incarnation.
+        // Check the shard's role as well as the metadata. Until this broker has registered, the metadata may still
+        // list leaderships from before its restart.
         let is_led = |key, state: &Partition| self.replicas.leads(key, state);
         let mut hosts = self.hosts.borrow_mut();
         hosts.retain(|_, host| {

@@ -27,7 +27,8 @@ pub(in crate::node) struct CoordinatorRuntime<R: Runtime, M: CoordinatorMachine>
     pub(super) spawn_task: TaskSpawner<M>,
     pub(super) hosts: RefCell<BTreeMap<i32, Rc<CoordinatorHost<M>>>>,
     pub(super) hosts_changed: Signal,
-    /// When the timer task next wakes up. `earlier_deadline` is notified if a coordinator needs it sooner.
+    /// The time at which the timer task next wakes up. `earlier_deadline` is notified if a coordinator needs an
+    /// earlier wakeup.
     pub(super) next_wakeup: Cell<Instant>,
     pub(super) earlier_deadline: Signal,
 }
@@ -55,7 +56,7 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
 
     /// Asserts the invariants.
     pub(in crate::node) fn check(&self, turn: usize) {
-        // One coordinator per turn keeps the check cheap.
+        // Check only one coordinator per call, which keeps the check cheap.
         let hosts = self.hosts.borrow();
         if let Some(host) = hosts.values().nth(turn % hosts.len().max(1)) {
             let bytes: usize = host.appends.borrow().iter().map(|(_, write)| write.bytes()).sum();

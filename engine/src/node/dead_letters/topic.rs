@@ -42,13 +42,13 @@ pub(super) async fn find_or_create<R: Runtime>(
         Ok(replies) => replies.into_iter().find_map(Result::err).map(|refused| refused.to_string()),
         Err(error) => Some(error.to_string()),
     };
-    // Even if this attempt failed, the leader of another partition may have created the topic.
+    // Look the topic up even if creating it failed, because the leader of another partition may have created it.
     find(&context.catalog(), name)?.ok_or_else(|| {
         DeadLetterError::Retriable(failure.unwrap_or_else(|| "the topic is being created".to_owned()))
     })
 }
 
-/// Returns `None` if the topic is missing and may be created.
+/// Looks up and validates the dead-letter topic. Returns `None` if the topic is missing and may be created.
 fn find(catalog: &Catalog, name: &str) -> Result<Option<Rc<TopicEntry>>, DeadLetterError> {
     let settings = &catalog.broker().groups.share;
     let is_enabled = |entry: &TopicEntry| {

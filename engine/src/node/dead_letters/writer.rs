@@ -24,7 +24,8 @@ use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::sync::local_lock::LocalLock;
 
-/// A retry after this timeout may duplicate dead letters, so it is as long as a producer's request timeout.
+/// The timeout for appending dead letters. It is as long as a producer's request timeout, because a retry after the
+/// timeout may duplicate dead letters.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How much of the source partition one attempt reads.
@@ -41,9 +42,11 @@ pub(in crate::node) struct DeadLetterWriter<R: Runtime> {
     metadata: Rc<QuorumClient<R>>,
     replicas: Rc<ReplicaManager<R>>,
     repair: Rc<ReplicaRepair<R>>,
-    /// Each topic uses one of these, so that a stalled topic cannot hold them all.
+    /// Locks that limit the number of concurrent writes. Each dead-letter topic always uses the same lock, so that a
+    /// stalled topic cannot block all of them.
     writing: [LocalLock; WRITES_MAX],
-    /// Held while original records are in memory, because one batch can be very large once decompressed.
+    /// A lock that allows only one write at a time to hold original records in memory, because a batch can be very
+    /// large once decompressed.
     copying: LocalLock,
 }
 
@@ -210,7 +213,7 @@ impl<R: Runtime> DeadLetterWriter<R> {
         }
     }
 
-    /// Appends dead letters for another broker.
+    /// Appends the dead letters that another broker has forwarded.
     pub(in crate::node) async fn handle_append(
         self: Rc<Self>,
         from: PeerCore,
@@ -262,7 +265,8 @@ impl<R: Runtime> DeadLetterWriter<R> {
     }
 }
 
-/// Limits an attempt to the records that cannot be read, so that later ones still get their copies.
+/// Limits the pending ranges to the offsets below `end`, whose original records cannot be read. Later offsets are
+/// left for another attempt, so that their dead letters still include the original records.
 fn keep_below(pending: &mut [DeadLetterRange], end: Offset) {
     pending.iter_mut().for_each(|range| range.offsets.end = range.offsets.end.min(end));
 }

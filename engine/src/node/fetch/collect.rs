@@ -25,20 +25,22 @@ use crate::node::connection::leases::LeaseGuard;
 /// The number of partitions that one fetch reads from disk concurrently on one core.
 const CONCURRENT_READS_MAX: usize = 16;
 
-/// The number of bytes read from a partition before they are copied. A larger batch is still read whole.
+/// The number of bytes that a fetch reads from a partition on disk before it copies them out of the read buffers. A
+/// larger batch is still read whole.
 pub(crate) const STEP_BYTES: usize = 1024 * 1024;
 
-/// Slices with a smaller average size in bytes are copied, which is cheaper than sending many tiny slices.
+/// If the slices of a partition's records average fewer bytes than this, they are copied. That is cheaper than
+/// sending many tiny slices.
 pub(super) const SLICE_BYTES_MIN: usize = 2 * 1024;
 
 /// Options for reading the partitions of one core for a fetch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetchReadOptions {
-    /// The first partition returns at least one batch regardless of its size limit, provided that the batch is in
-    /// memory or `is_only_read` applies.
+    /// Whether the first partition returns at least one batch regardless of its size limit. This applies only if the
+    /// batch is in memory or `is_only_read` is set.
     pub(crate) at_least_one: bool,
-    /// The fetch reads no other partition before it sends the response or copies these records, so it can keep the disk
-    /// read buffers without risking a deadlock.
+    /// Whether this is the fetch's only read before it sends or copies the records. If so, the fetch can keep the
+    /// disk read buffers without risking a deadlock.
     pub(crate) is_only_read: bool,
 }
 
@@ -58,7 +60,7 @@ pub(crate) enum CollectedRecords<R: Runtime> {
     Copied(Vec<Vec<u8>>),
 }
 
-/// An upper bound on the bytes that the slices pin. Each slice keeps its whole read buffer alive.
+/// Returns an upper bound on the memory that the slices keep allocated. Each slice keeps its whole read buffer alive.
 pub(super) fn pinned_bytes<C>(slices: &[Slice<C>]) -> usize {
     slices.len() * IO_BYTES_MAX
 }
@@ -101,8 +103,8 @@ impl<R: Runtime> FetchPlanner<R> {
         results.into_iter().map(|read| read.expect("every partition was read")).collect()
     }
 
-    /// Makes an error retriable if another replica may have the records. Consumers stop or reset their offset if they
-    /// receive the original error.
+    /// Converts a read error into a retriable one if another replica may have the records. The original error would
+    /// make consumers stop or reset their offset.
     pub(in crate::node) fn consumer_error(
         &self,
         request: &PartitionReadRequest,
@@ -142,7 +144,7 @@ impl<R: Runtime> FetchPlanner<R> {
             Ok((MemoryRead::NotInMemory(_), _)) => return None,
             Ok((MemoryRead::Served { bounds, bytes, .. }, aborted)) => (bounds, bytes, aborted),
         };
-        // No memory was reserved for copying a batch that exceeds the partition's limit.
+        // Never copy a batch that exceeds the partition's size limit, because no memory was reserved for such a copy.
         let keep = bytes > request.bytes_max
             || (bytes <= *allowed && bytes >= slices.len() * SLICE_BYTES_MIN)
             || slices.len() <= 1 && bytes <= *allowed;
@@ -156,9 +158,9 @@ impl<R: Runtime> FetchPlanner<R> {
         Some(Ok(CollectedPartition { bounds, records, aborted }))
     }
 
-    /// Reads a partition, starting on disk, up to its size limit or the end of the readable log. The records stay in
-    /// the read buffers if a single read returned them all and pins at most `pinned_max` bytes, or if the first batch
-    /// exceeds the size limit. Otherwise they are copied.
+    /// Reads a partition whose first records are on disk, up to its size limit or the end of the readable log. The
+    /// records stay in the read buffers in two cases: a single read returned them all and its buffers total at most
+    /// `pinned_max` bytes, or the first batch exceeds the size limit. Otherwise the records are copied.
     async fn collect_from_disk(
         &self,
         request: &PartitionReadRequest,
@@ -192,7 +194,8 @@ impl<R: Runtime> FetchPlanner<R> {
                 continue;
             }
             let from = std::mem::replace(&mut next, fetched.next);
-            // A transaction that began before this read also overlaps the previous read, which has already listed it.
+            // Skip aborted transactions that began before this read, because the previous read has already listed
+            // them.
             aborted
                 .extend(fetched.aborted.into_iter().filter(|more| copies.is_empty() || more.first >= from));
             remaining = remaining.saturating_sub(fetched.bytes);

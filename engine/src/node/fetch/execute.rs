@@ -1,4 +1,4 @@
-//! Executes a fetch: peeks at its partitions, waits for data, reserves memory and reads in rounds.
+//! Executes a fetch: checks how much data its partitions have, waits for more, reserves memory and reads in rounds.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -24,14 +24,14 @@ use crate::node::purgatory::fetch::DelayedFetch;
 /// The upper limit on a request's `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The polling interval of a fetch that has too many partitions to watch them all.
+/// The polling interval of a delayed fetch that has too many partitions to register for notifications on all of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The largest response that is assembled synchronously, without yielding, in bytes.
 const FAST_PATH_BYTES_MAX: usize = 1024 * 1024;
 
-/// Another round of partitions is read while at least `1 / EXTRA_ROUND_DIVISOR` of the reservation is unused. Space
-/// can be left over because partition sizes are only estimates until they are read.
+/// A fetch reads another round of partitions while at least `1 / EXTRA_ROUND_DIVISOR` of its reserved memory is
+/// unused. Memory can be left over because partition sizes are only estimates until they are read.
 const EXTRA_ROUND_DIVISOR: usize = 4;
 
 fn bytes_available(targets: &[FetchTarget]) -> u64 {
@@ -75,8 +75,8 @@ impl<R: Runtime> FetchPlanner<R> {
             return None;
         }
         let mut lease = self.leases.charge(estimate);
-        // Start from the response limit instead of the estimate, so that an oversized first batch does not use up the
-        // shares of the other partitions.
+        // Divide the response size limit among the partitions, not the estimated size. Otherwise an oversized first
+        // batch would use up the bytes of the other partitions.
         let budget = ByteBudget::new(response_limit, scratch.choose_first(mode).unwrap_or(0));
         let FetchScratch { targets, pieces, .. } = scratch;
         let mut is_first = true;
@@ -97,7 +97,8 @@ impl<R: Runtime> FetchPlanner<R> {
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
         let deadline = self.context.monotonic().after(wait);
         let enough = self.bytes_min(request);
-        // The fast path has already peeked if all partitions are on this core.
+        // Look up the partitions' offsets, unless the fast path has already done so because all partitions are on
+        // this core.
         if targets.iter().any(|t| t.bounds.is_none()) {
             self.peek(targets, |_| true).await;
         }
@@ -119,14 +120,16 @@ impl<R: Runtime> FetchPlanner<R> {
             if remaining.is_zero() {
                 break;
             }
-            // Asking every core after each change would take a quadratic number of messages to reach `min_bytes`.
+            // Query only the cores that reported a change. Querying every core after each change would take a
+            // quadratic number of messages to reach `min_bytes`.
             let changed = delayed.changed_cores(remaining.min(pause_max)).await;
             self.peek(targets, |core| !all_watched || changed.is_empty() || changed.contains(&core)).await;
         }
         true
     }
 
-    /// Reads the available records. Returns the response's leases and whether any read went to this core's disk.
+    /// Reads the available records. Returns the response's charges against the memory budgets, and whether any read
+    /// went to this core's disk.
     pub(in crate::node) async fn read(
         self: &Rc<Self>,
         request: &Request<'_>,
@@ -166,16 +169,16 @@ impl<R: Runtime> FetchPlanner<R> {
                 self.copy_and_unpin(pieces, &mut log).await;
             }
         }
-        // When read together with others, the first partition returns nothing if its first batch exceeds its limit. Read
-        // it again on its own, because it must return at least one batch.
+        // In a read of several partitions, the first partition returns nothing if its first batch exceeds the size
+        // limit. Read that partition again on its own, because it must return at least one batch.
         if targets[first_index].bytes == 0 && targets[first_index].is_readable() {
             let options = FetchReadOptions { at_least_one: true, is_only_read: true };
             for (index, result) in self.read_round(targets, &[(first_index, 0)], options, &mut log).await {
                 targets[index].apply_read_into(pieces, result);
             }
         }
-        // An oversized batch would pin buffers that other reads need until this client has received it, so copy it if the
-        // budget allows.
+        // Copy an oversized batch if the budget allows. Otherwise it would hold buffers that other reads need until
+        // this client has received it.
         if targets[first_index].bytes > first_limit
             && let kept = pieces.iter().map(|piece| piece.bytes().len()).sum()
             && self.copy_budget.try_reserve(kept).is_some_and(|more| more.bytes() == kept)

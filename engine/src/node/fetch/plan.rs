@@ -73,7 +73,8 @@ impl<R: Runtime> FetchScratch<R> {
     }
 }
 
-/// The bytes that a response may still take. Synchronous and asynchronous reads both draw on it.
+/// The number of record bytes that may still be added to a response. Both the synchronous and the asynchronous read
+/// path use it.
 #[derive(Clone, Copy)]
 pub(super) struct ByteBudget {
     remaining: usize,
@@ -94,8 +95,8 @@ impl ByteBudget {
         self.remaining = self.remaining.saturating_sub(bytes);
     }
 
-    /// Offers each readable partition its byte limit, in read order, until the budget is spent. `take` returns the
-    /// bytes that the partition uses. The first partition gets its offer even if the budget is zero.
+    /// Calls `take` with each readable partition and its byte limit, in read order, until the budget is spent. `take`
+    /// returns the bytes that the partition uses. The first partition is included even if the budget is zero.
     pub(super) fn distribute(
         mut self,
         targets: &mut [FetchTarget],

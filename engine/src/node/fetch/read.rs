@@ -1,4 +1,5 @@
-//! Runs a fetch's reads on the core that hosts the partitions. Another core lends its buffers instead of copying them.
+//! Runs a fetch's reads on the core that hosts the partitions. If that is another core, it lends its buffers to the
+//! fetch instead of copying the records.
 
 use std::rc::Rc;
 
@@ -38,7 +39,7 @@ enum RemoteRecords {
 pub(crate) struct CoreReadResults<R: Runtime> {
     /// One result for each requested partition, in request order.
     pub(crate) reads: Vec<Result<PartitionReadResult<R>, FetchError>>,
-    /// The lease for the calling core's log buffers that the results pin.
+    /// The memory budget charge for the calling core's log buffers that the results keep allocated.
     pub(crate) lease: LeaseGuard,
 }
 
@@ -70,9 +71,9 @@ impl<R: Runtime> FetchPlanner<R> {
         }
     }
 
-    /// Reads partitions on core `at`, each up to its own limit. Records that are not copied stay in the
-    /// log's buffers. Local buffers are charged to the returned lease, and another core's buffers are on
-    /// loan until the pieces are dropped.
+    /// Reads partitions on core `at`, each up to its own limit. Records that are not copied stay in the log's
+    /// buffers. This core's buffers are charged to the returned lease. Another core's buffers stay borrowed until the
+    /// returned record bytes are dropped.
     pub(super) async fn read_on_core(
         self: &Rc<Self>,
         at: CoreId,

@@ -16,7 +16,8 @@ use crate::node::mailbox::message::CoreMessage;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum BatchSource {
     Memory,
-    /// A disk read that other reads may follow. Holding its buffers while waiting for more could deadlock.
+    /// A disk read that more reads may follow. The response must not keep its buffers, because holding them while
+    /// waiting for more buffers could deadlock.
     Disk,
     /// The last disk read of a fetch.
     FinalDiskRead,
@@ -25,7 +26,7 @@ pub(crate) enum BatchSource {
 /// The record bytes that one core contributes to a response.
 pub(crate) struct SelectedRecords<R: Runtime> {
     pub(crate) pieces: Vec<RecordBytes<R>>,
-    /// The charge for the log buffers that the pieces pin.
+    /// The memory budget charge for the log buffers that the selected records keep allocated.
     pub(crate) lease: LeaseGuard,
 }
 
@@ -34,7 +35,7 @@ pub(crate) struct LentRecords<R: Runtime> {
     lender: CoreId,
     loan: Option<usize>,
     slices: Vec<LentSlice<R>>,
-    /// For each piece, its copy, or `None` for the next of `slices`.
+    /// One entry per run of record bytes: a heap copy, or `None` if the bytes are the next element of `slices`.
     copies: Vec<Option<Vec<u8>>>,
 }
 
@@ -68,7 +69,7 @@ impl<R: Runtime> FetchPlanner<R> {
             BatchSource::FinalDiskRead => (pinned_bytes(&slices), self.leases.allowance_from_disk()),
         };
         let is_fragmented = slices.len() > 1 && bytes < slices.len() * SLICE_BYTES_MIN;
-        // No memory is reserved for copying a batch that is larger than any response.
+        // Never copy a batch that exceeds the largest response size, because no memory is reserved for such a copy.
         let is_oversized = source != BatchSource::Disk && bytes > self.copy_budget.response_bytes_max();
         if is_oversized || pinned <= allowed && !is_fragmented {
             selected.lease.grow(pinned);
@@ -98,7 +99,8 @@ impl<R: Runtime> FetchPlanner<R> {
         LentRecords { lender: self.context.id, loan, slices, copies }
     }
 
-    /// Adds another core's records to a response. Dropping the pieces ends the loan.
+    /// Adds records that another core has lent to a response. The buffers return to that core when the records are
+    /// dropped.
     pub(in crate::node) fn borrow_records(&self, lent: LentRecords<R>, selected: &mut SelectedRecords<R>) {
         let LentRecords { lender, loan, slices, copies } = lent;
         let loan = loan.map(|id| {

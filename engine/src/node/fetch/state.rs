@@ -59,7 +59,8 @@ impl<R: Runtime> FetchPlanner<R> {
         );
     }
 
-    /// Whether a consumer should wait for a corrupt range, because another replica may have its records.
+    /// Returns whether a consumer should wait for the repair of a corrupt range, because another replica may have the
+    /// records.
     pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &CorruptRange) -> bool {
         self.repair.expects_repair(key, range)
     }

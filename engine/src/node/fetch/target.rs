@@ -24,8 +24,8 @@ pub(crate) struct FetchTarget {
     pub(crate) isolation: Isolation,
     /// The partition's error. If it is set, no offsets or records are returned.
     pub(crate) error: Option<ErrorCode>,
-    /// The partition is unknown, unauthorized or a duplicate. As in Kafka, this error does not stop the fetch from
-    /// waiting for the other partitions.
+    /// Whether the partition is unknown, unauthorized or a duplicate. As in Kafka, such an error does not stop the
+    /// fetch from waiting for the other partitions.
     pub(crate) is_skipped: bool,
     /// The current leader, returned as a hint to a client with stale metadata.
     pub(crate) leader: LeaderIdAndEpoch,
@@ -38,7 +38,7 @@ pub(crate) struct FetchTarget {
     pub(crate) preferred_replica: Option<NodeId>,
     /// An estimate of the bytes available, which is never too low.
     pub(crate) available: u64,
-    /// Whether the available data was in memory at the last peek.
+    /// Whether the available data was in memory when the fetch last checked the partition.
     pub(crate) is_hot: bool,
     /// Whether the partition has been included in a read round of this fetch.
     pub(crate) is_planned: bool,

@@ -26,7 +26,7 @@ pub(crate) struct PartitionReadRequest {
 pub(crate) struct LocalMemoryRead {
     /// The partition's offset bounds at the time of the read.
     pub(crate) bounds: LogBounds,
-    /// The indexes of the records in the caller's list of pieces.
+    /// The range of indexes that these records occupy in the caller's list of record bytes.
     pub(crate) pieces: Range<usize>,
     /// The size of the records in bytes.
     pub(crate) bytes: usize,

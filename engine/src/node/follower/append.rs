@@ -17,7 +17,8 @@ use storage::shard::{AppendPurpose, SegmentCopyError, Ticket, TruncateError};
 use super::state::{Follower, FollowerInbox, LeaderOffsets, PendingReplicateResponse};
 use crate::node::peers::queues::PeerCore;
 
-/// How long a request with an unknown leader epoch waits for the metadata. It blocks later requests meanwhile.
+/// How long a replication request with an unknown leader epoch waits for newer metadata. Later requests are blocked
+/// during the wait.
 const METADATA_WAIT: Duration = Duration::from_millis(100);
 
 impl<R: Runtime> Follower<R> {
@@ -119,8 +120,8 @@ impl<R: Runtime> Follower<R> {
         self.context.end_work(work).await;
     }
 
-    /// Validates one partition entry, truncates if required and appends its batches. Returns the result for the leader
-    /// and the ticket that must be durable before the result is sent.
+    /// Validates one partition entry, truncates the log if required and appends the entry's batches. Returns the
+    /// result for the leader, and a ticket for the journal write that must be durable before the result is sent.
     async fn append_from_leader(
         self: &Rc<Self>,
         peer: PeerCore,
@@ -128,7 +129,8 @@ impl<R: Runtime> Follower<R> {
     ) -> (ReplicateResult, Option<Ticket>) {
         const REFUSED: (ReplicateResult, Option<Ticket>) = (ReplicateResult::Refused, None);
         let ReplicatePartition { key, epoch, from, .. } = *request;
-        // A broker can run with a failed log directory indefinitely, so each retry must not log a failed append.
+        // Refuse the request without attempting an append. A broker can run with a failed log directory indefinitely,
+        // and each retry by the leader would otherwise log an error.
         let is_directory_offline = self.shard.is_offline() && self.context.node.log_dirs.len() > 1;
         if is_directory_offline || self.context.node.is_diverged.load(Ordering::Relaxed) {
             return REFUSED;
@@ -159,7 +161,8 @@ impl<R: Runtime> Follower<R> {
             ReplicateMode::ClosedSegment(until) if self.shard.copier().may_copy_closed(key) => Some(until),
             _ => None,
         };
-        // A partly received segment is not part of the log yet, so the request continues that segment instead.
+        // A closed segment that is still being copied is not part of the log yet. A request that continues the copy
+        // therefore starts at the end of the copied data, not at the log end.
         let continues_segment = closed.is_some() && self.shard.copier().copied_end(key, epoch) == Some(from);
         // Rare paths are boxed. Otherwise their 6 KiB of future state would be copied for every request.
         if !continues_segment
@@ -200,7 +203,8 @@ impl<R: Runtime> Follower<R> {
             }
             self.log_truncated_commits(key, before);
         }
-        // After a file failure, refuse probes too. Otherwise this replica would rejoin the ISR until the next append.
+        // After a log file has failed, also refuse requests without records (probes). Otherwise this replica would
+        // rejoin the ISR until the next append fails.
         let Some(ends) = self
             .shard
             .replica_log()
@@ -209,7 +213,8 @@ impl<R: Runtime> Follower<R> {
         else {
             return REFUSED;
         };
-        // The leader does not know the epochs of records below its log start offset.
+        // Compare leader epochs only above the leader's log start offset, because the leader does not know the epochs
+        // of earlier records.
         let is_compared =
             ends.log_start < ends.log_end && from > request.log_start && !planted(Bug::CompareEndsAlone);
         let is_same = ends.log_end == from && (!is_compared || ends.last_epoch == request.previous_epoch);
@@ -278,7 +283,8 @@ impl<R: Runtime> Follower<R> {
         match last {
             _ if closed.is_some() && rest.is_empty() => (ReplicateResult::Appended(end), None),
             None if !request.records.is_empty() => REFUSED,
-            // The response to a probe covers all earlier appends, so it must wait until they are durable.
+            // The response to a request without records confirms all earlier appends, so it must wait until they are
+            // durable.
             None if ends.durable < end => (
                 ReplicateResult::Appended(end),
                 Some(self.shard.journal().last_ticket_in(self.shard.table().lane(key))),
@@ -352,7 +358,8 @@ impl<R: Runtime> Follower<R> {
                 return true;
             }
             let now = self.context.monotonic();
-            // Wait only once per metadata index, not per partition, in case this broker cannot reach the quorum.
+            // After one timeout, do not wait again until the metadata changes. If this broker cannot reach the
+            // quorum, every partition would otherwise wait in turn.
             if now >= deadline || timed_out_index.get() == image.position().index {
                 timed_out_index.set(image.position().index);
                 return false;

@@ -8,13 +8,14 @@ use storage::shard::ReplicaOffsets;
 use super::state::Follower;
 
 impl<R: Runtime> Follower<R> {
-    /// On a follower: the offset from which the leader lacks committed records, if `request` would truncate any.
+    /// Returns the offset from which the leader lacks committed records, if `request` would make this follower
+    /// truncate any.
     pub(super) fn committed_divergence(&self, request: &ReplicatePartition) -> Option<Offset> {
         let ReplicatePartition { key, from, previous_epoch, .. } = *request;
         let (ends, committed) =
             (self.shard.replica_log().replica_offsets(key)?, self.shard.replica_log().committed_end(key));
-        // An unclean election resets the high watermark to the log start, which may itself be beyond the
-        // new leader's log.
+        // Allow the truncation. An unclean election resets the high watermark to the log start offset, which may
+        // itself be beyond the end of the new leader's log.
         if committed == ends.log_start && self.had_unclean_election(key) {
             return None;
         }
@@ -32,9 +33,9 @@ impl<R: Runtime> Follower<R> {
         (to < committed && !is_resent).then_some(to)
     }
 
-    /// On a follower: logs a truncation of records that predate an unclean election. All of them count as committed,
-    /// because the local high watermark lags behind the acknowledgements. `before` holds the replica's offsets before
-    /// the truncation.
+    /// Logs an error if this follower has truncated records that were written before an unclean election. All such
+    /// records count as committed, because the follower's high watermark lags behind the acknowledgements. `before`
+    /// holds the replica's offsets before the truncation.
     pub(super) fn log_truncated_commits(&self, key: PartitionKey, before: ReplicaOffsets) {
         let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
         let unclean_epoch =
@@ -51,8 +52,9 @@ impl<R: Runtime> Follower<R> {
         }
     }
 
-    /// Whether to refuse a probe until the leader's log is verified: it would truncate committed records of a compacted
-    /// log, or a check is pending. Refusing such probes makes the leader back off instead of resending batches.
+    /// Returns whether to refuse a request without records (a probe) until the leader's log has been checked for
+    /// corruption. That applies if the probe would truncate committed records of a compacted log, or if a check is
+    /// already pending. The refusal makes the leader back off instead of resending batches.
     pub(super) fn awaits_leader_check(&self, request: &ReplicatePartition) -> bool {
         let ReplicatePartition { key, epoch, previous_epoch, from, .. } = *request;
         if !request.records.is_empty() {
@@ -68,13 +70,14 @@ impl<R: Runtime> Follower<R> {
     }
 }
 
-/// Whether the logs only seem to diverge below `committed`, so that the leader has the truncated records
-/// and resends them.
+/// Returns whether a divergence below `committed` is only apparent, which means that the leader has the records to be
+/// truncated and will resend them.
 ///
-/// Earlier releases compacted away the batches at epoch boundaries. A replica that copies such a log labels each gap
-/// with the epoch before it, and a gap at the log start with the epoch after it.
+/// In earlier releases, compaction removed the batches at leader epoch boundaries. A replica that copies such a log
+/// assigns each gap to the epoch before it, and a gap at the log start to the epoch after it.
 fn is_resent(request: &ReplicatePartition, committed: Offset, is_compacted: bool) -> bool {
-    // Without gaps the epochs are exact, so the leader has different records unless it has deleted them all.
+    // An uncompacted log has exact leader epochs, so the divergence is real unless the leader has already deleted all
+    // the affected records.
     if !is_compacted {
         return request.log_start >= committed;
     }
@@ -89,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn epochs_that_compaction_removed_are_not_taken_for_lost_records() {
+    fn leader_epochs_removed_by_compaction_are_not_mistaken_for_lost_records() {
         for (from, high_watermark, tombstones, is_compacted, expected) in [
             (0, 80, Tombstones::MayBeMissing, true, true),
             (20, 80, Tombstones::MayBeMissing, true, true),

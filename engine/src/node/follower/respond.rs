@@ -45,7 +45,8 @@ impl<R: Runtime> Follower<R> {
         peer: PeerCore,
         PendingReplicateResponse { response, ticket, leader_offsets }: PendingReplicateResponse,
     ) {
-        // A shutdown renumbers the relaxed lane, so only the durable lane can be compared.
+        // Check only the journal for durable topics, because a shutdown changes the sequence numbers of the journal
+        // for relaxed topics.
         assert!(
             self.shard.durable().sequence(Lane::Durable) >= ticket.sequence(Lane::Durable)
                 || planted(Bug::CountUnflushed),
@@ -60,8 +61,8 @@ impl<R: Runtime> Follower<R> {
         }
     }
 
-    /// Adopts the leader's high watermark, and returns the deletion needed to reach the leader's log start offset. The
-    /// deletion is capped at the local high watermark.
+    /// Adopts the leader's high watermark. Returns the record deletion that would advance the local log start offset
+    /// to the leader's, capped at the local high watermark.
     fn apply_leader_offsets(&self, offsets: &LeaderOffsets) -> Option<DeleteRecords> {
         let key = offsets.key;
         self.shard.replica_log().raise_high_watermark(key, offsets.high_watermark);
@@ -91,8 +92,8 @@ impl<R: Runtime> Follower<R> {
 
     fn send_replicate_response(self: &Rc<Self>, peer: PeerCore, mut response: ReplicateResponse) {
         for entry in response.partitions.iter_mut().filter(|_| !planted(Bug::CountUnflushed)) {
-            // Never report more than this request covered, even if more is durable by now: the leader's
-            // log may differ there.
+            // Never report an offset beyond the end of this request, even if more is durable by now. The leader's log
+            // may differ beyond that point.
             let durable =
                 self.shard.replica_log().replica_offsets(entry.key).map_or(Offset::ZERO, |ends| ends.durable);
             if let ReplicateResult::Appended(end) = &mut entry.result {
@@ -123,7 +124,8 @@ impl<R: Runtime> Follower<R> {
     async fn retry_replicate_response(self: Rc<Self>, peer: PeerCore, bytes: Bytes) {
         let deadline = self.context.monotonic().after(SEND_TIMEOUT);
         loop {
-            // No connection was opened if the leader's broker was missing from the metadata when its request arrived.
+            // Try to connect first. No connection exists if the leader was missing from the local metadata when its
+            // request arrived.
             self.peers.connect_to_peer(peer);
             self.context.runtime.sleep(RETRY_INTERVAL).await;
             if self.peers.send_to(peer, bytes.clone()).is_ok() || self.context.monotonic() >= deadline {

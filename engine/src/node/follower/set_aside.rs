@@ -1,4 +1,5 @@
-//! Holds back a truncation until the records that may have been acknowledged are set aside.
+//! Delays a follower's truncation until any records that may have been acknowledged are copied to the `set-aside/`
+//! directory.
 //!
 //! The copy runs in its own task, so that other partitions keep replicating. The leader retries meanwhile.
 
@@ -14,7 +15,8 @@ use storage::shard::{QuiesceError, SetAsideError};
 use super::state::{Follower, TailAtRisk, TailCopy};
 
 impl<R: Runtime> Follower<R> {
-    /// Whether the truncation that `request` demands may proceed. If not, a copy is running.
+    /// Returns whether the truncation that `request` demands may proceed. If it may not, a background task is still
+    /// saving the records to be truncated.
     pub(super) fn is_tail_safe(self: &Rc<Self>, request: &ReplicatePartition) -> bool {
         if let Some(TailCopy::Running) = self.tail_copies.borrow().get(&request.key) {
             return false;
@@ -44,7 +46,8 @@ impl<R: Runtime> Follower<R> {
             ReplicateMode::Reset => log.first,
             _ => self.shard.replica_log().follower_truncation_offset(key, previous_epoch, from),
         };
-        // After an unclean election, the leader's retention may have deleted other records at the same offsets.
+        // After an unclean election, ignore the leader's log start offset. The leader's retention may have deleted
+        // different records at the same offsets.
         let is_unclean = state.unclean_epoch > Some(log.last_epoch);
         let first = kept_end.max(if is_unclean { state.log_start } else { request.log_start });
         let has_unrecovered = is_unclean && self.shard.replica_log().is_quarantined(key);

@@ -29,9 +29,9 @@ pub(in crate::node) struct Follower<R: Runtime> {
     pub(super) pending_responses: RefCell<TicketQueue<(PeerCore, PendingReplicateResponse)>>,
     /// The leader's high watermark for each local follower whose log ends below it.
     pub(super) lagging: RefCell<FxHashMap<PartitionKey, Offset>>,
-    /// The logs whose truncation waits for a copy of their last records.
+    /// The partitions whose truncation waits until the affected records have been copied to `set-aside/`.
     pub(super) tail_copies: RefCell<FxHashMap<PartitionKey, TailCopy>>,
-    /// The metadata index at which a wait for a newer leader epoch last timed out.
+    /// The metadata log index at the last time that a wait for a newer leader epoch timed out.
     pub(super) timed_out_index: Cell<u64>,
 }
 
@@ -84,8 +84,8 @@ impl<R: Runtime> Follower<R> {
 pub(super) struct FollowerInbox {
     pub(super) waiting: RefCell<VecDeque<ReplicateRequest>>,
     pub(super) changed: Signal,
-    /// Request entries that involve closed segments. They wait for disk I/O, so a separate task applies them without
-    /// blocking other partitions.
+    /// The entries of replication requests that copy closed segments. These entries wait for disk I/O, so a separate
+    /// task applies them without blocking other partitions.
     pub(super) deferred: RefCell<VecDeque<(PendingReplicateResponse, Vec<ReplicatePartition>)>>,
     /// The number of deferred entries of each partition, including one being applied. Later entries of these partitions
     /// are deferred too, which preserves their order.
@@ -96,7 +96,7 @@ pub(super) struct FollowerInbox {
 /// A replication response that is still being assembled or waits for a journal commit.
 pub(super) struct PendingReplicateResponse {
     pub(super) response: ReplicateResponse,
-    /// The response is sent once this ticket is durable.
+    /// Identifies the journal write that must be durable before the response is sent.
     pub(super) ticket: Ticket,
     pub(super) leader_offsets: Vec<LeaderOffsets>,
 }
@@ -108,7 +108,7 @@ pub(super) struct LeaderOffsets {
     pub(super) high_watermark: Offset,
 }
 
-/// The progress of saving the end of one log.
+/// The progress of saving the records that a truncation will remove from one log.
 pub(super) enum TailCopy {
     Running,
     Complete(TailAtRisk),
@@ -119,6 +119,7 @@ pub(super) enum TailCopy {
 pub(super) struct TailAtRisk {
     /// The truncated records. The range may be empty.
     pub(super) records: SetAsideManifest,
-    /// Whether the segments of a quarantined log may have further records that the leader lacks.
+    /// Whether the log is quarantined as corrupt, so that its segments may hold further records that the leader
+    /// lacks.
     pub(super) has_unrecovered: bool,
 }

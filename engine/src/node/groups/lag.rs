@@ -60,7 +60,8 @@ impl<R: Runtime> Groups<R> {
         report
     }
 
-    /// Finds the readable offsets from each given offset on. `None` means that no in-sync replica could be queried.
+    /// Returns, for each partition and offset, the range of readable offsets that starts there. An entry is `None` if
+    /// no in-sync replica could be queried.
     pub(in crate::node) async fn offsets_after(
         self: &Rc<Self>,
         offsets: &[(PartitionKey, Offset)],
@@ -69,7 +70,8 @@ impl<R: Runtime> Groups<R> {
         let mut by_leader: BTreeMap<NodeId, Vec<(LagQuery, usize)>> = BTreeMap::new();
         for (row, &(key, offset)) in offsets.iter().enumerate() {
             let leader = catalog.image().partition(key).and_then(|state| state.leader);
-            // The timestamp is not needed, and a cached one spares the leader a read.
+            // The timestamp is not needed here. Pass a dummy cached value, so that the leader does not read it from
+            // the log.
             let query =
                 LagQuery { key, committed: offset.0, cached: Some(FirstUnread { offset, timestamp_ms: 0 }) };
             by_leader.entry(leader.unwrap_or(self.context.node.id)).or_default().push((query, row));
@@ -83,7 +85,7 @@ impl<R: Runtime> Groups<R> {
         readable
     }
 
-    /// Responds to a coordinator on another broker.
+    /// Responds to the lag queries of a group coordinator on another broker.
     pub(in crate::node) async fn handle_lag_queries(
         self: Rc<Self>,
         from: PeerCore,
@@ -101,7 +103,7 @@ impl<R: Runtime> Groups<R> {
         let (catalog, now) = (self.context.catalog(), self.context.runtime.now().wall);
         for host in self.coordinators.partitions() {
             let work = self.context.begin_work();
-            // A coordinator that is still loading is reported in a later scrape.
+            // Ignore the error of a coordinator that is still loading. A later scrape reports its groups.
             let _ = self.coordinators.inspect(host, |coordinator| {
                 let shares = coordinator.share_snapshots().filter_map(|(group, key, snapshot)| {
                     let topic = catalog.image().topic_by_id(key.topic)?.name.as_str();
@@ -151,7 +153,8 @@ impl<R: Runtime> Groups<R> {
         by_leader
     }
 
-    /// Returns one result per query. A leader that fails to respond is not asked again, so it costs one timeout.
+    /// Sends lag queries to a leader, and returns one result per query. After one request times out, the leader is
+    /// not asked again, so an unresponsive leader costs only one timeout.
     async fn query_leader<T>(self: &Rc<Self>, leader: NodeId, queries: &[(LagQuery, T)]) -> Vec<LagResult> {
         let mut asks_leader = leader != self.context.node.id;
         let mut all = Vec::with_capacity(queries.len());

@@ -10,7 +10,8 @@ pub struct CommitLag {
     pub partition: i32,
     /// The offset of the next record that the group reads, or a share group's start offset.
     pub committed: i64,
-    /// A share group's state, until the lag is computed. Finished records do not count as lag.
+    /// A share group's state for the partition, which is kept until the lag is computed. Acknowledged and archived
+    /// records do not count as lag.
     pub share_state: Option<Box<ShareSnapshot>>,
     /// The number of unread offsets, or `None` if no in-sync replica could be queried.
     pub lag: Option<i64>,
@@ -31,7 +32,7 @@ impl CommitLag {
 pub struct TopicLag {
     /// The group.
     pub group: String,
-    /// How much the group is in use.
+    /// How active the group is. More active groups take precedence when the report reaches its size limit.
     pub activity: GroupActivity,
     /// The topic.
     pub topic: String,
@@ -55,7 +56,8 @@ impl TopicLag {
     /// The greatest known age of an unread record at `now_ms`.
     #[must_use]
     pub fn age_ms(&self, now_ms: i64) -> Option<i64> {
-        // Partitions without lag must not hide that the age of the others is unknown.
+        // Ignore the partitions without lag. Their age of zero would otherwise be reported when the ages of all
+        // lagging partitions are unknown.
         let mut lagging = self.commits.iter().filter(|commit| commit.lag != Some(0)).peekable();
         if lagging.peek().is_none() {
             return Some(0);
@@ -71,6 +73,6 @@ pub struct GroupLag {
     pub topics: Vec<TopicLag>,
     /// The number of committed offsets omitted because of the [limits](crate::node::limits::LAG_OFFSETS_MAX).
     pub omitted: u64,
-    /// Those of `omitted` that belong to groups with members.
+    /// How many of the `omitted` offsets belong to groups that have members.
     pub omitted_live: u64,
 }

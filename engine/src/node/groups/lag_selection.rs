@@ -53,7 +53,8 @@ impl LagSelection {
         }
     }
 
-    /// The most active groups come first, so they also get the limited disk reads for lag in seconds.
+    /// Returns the selected offsets, with the most active groups first. Those groups therefore get the limited number
+    /// of disk reads that finding a record's age may need.
     pub(super) fn finish(self) -> GroupLag {
         GroupLag {
             topics: self.topics.into_values().flatten().collect(),

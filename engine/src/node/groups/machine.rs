@@ -25,7 +25,8 @@ impl CoordinatorMachine for Coordinator {
 
     fn empty(catalog: &Catalog) -> Coordinator {
         let mut coordinator = Coordinator::new(catalog.broker().groups.clone());
-        // Loading needs the leader epochs and each group's own session timeout.
+        // Apply the metadata before replaying the log, because the replay needs the leader epochs and each group's
+        // own session timeout.
         coordinator.update_metadata(catalog);
         coordinator
     }

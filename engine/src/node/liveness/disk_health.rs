@@ -104,7 +104,8 @@ pub(super) struct DirectoryProbe {
 
 impl<R: Runtime> BrokerLiveness<R> {
     pub(super) fn slow_disk_detector(&self) -> SlowDiskDetector {
-        // A slow follower leaves the ISR at once, which must not undercut the lag that the operator allows.
+        // A follower with a slow disk leaves the ISR immediately. If the operator has configured a longer replica
+        // lag, use that as the threshold, so that the follower does not leave too early.
         let liveness = self.context.node.settings.liveness;
         let slow_after =
             if liveness.is_replica_lag_set { liveness.replica_lag_max.max(SLOW_AFTER) } else { SLOW_AFTER };
@@ -130,7 +131,7 @@ impl<R: Runtime> BrokerLiveness<R> {
     pub(in crate::node) async fn report_disk_health(self: Rc<Self>) {
         let broadcast = |is_slow: bool| {
             for other in self.peers.connected() {
-                // A lost report is repeated with the next check.
+                // Ignore a send error, because the report is repeated with the next check.
                 let _ = self.peers.send(other, RpcMessage::DiskProblem { is_slow }.encode());
             }
         };
@@ -165,7 +166,8 @@ impl<R: Runtime> BrokerLiveness<R> {
                 self.record_failed_disk(self.context.node.id, self.context.node.incarnation);
                 broadcast(false);
             } else if has_reported && !self.has_failed_disk(self.context.node.id) {
-                // Register again only now that the failure report has expired, or this broker would be fenced again.
+                // Wake the registration task only now that the disk failure report has expired. An earlier
+                // registration would be fenced again.
                 has_reported = false;
                 self.context.metadata_applied.notify();
             }
@@ -262,13 +264,13 @@ impl<R: Runtime> BrokerLiveness<R> {
         let others = self.peers.connected();
         if !self.has_full_disk(self.context.node.id) && others.iter().any(|other| !self.has_full_disk(*other))
         {
-            // The metadata log shares the disk.
+            // Resign as active controller, because the metadata log is on the full disk too.
             self.resign_as_controller();
         }
         self.record_full_disk(self.context.node.id);
         for other in others {
             if self.peers.protocol_to((other, CoreId(0))) >= ProtocolVersions::REPLICA_RECOVERY {
-                // A lost report is repeated with the next check.
+                // Ignore a send error, because the report is repeated with the next check.
                 let _ = self.peers.send(other, RpcMessage::DiskFull.encode());
             }
         }

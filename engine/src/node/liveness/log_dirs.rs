@@ -12,12 +12,14 @@ use super::state::BrokerLiveness;
 use crate::node::quorum::change_log::ChangeCause;
 
 impl<R: Runtime> BrokerLiveness<R> {
-    /// The next directory changes that must be committed before this incarnation's session.
+    /// Returns the next metadata records for this broker's log directories. They must be committed before this broker
+    /// process registers.
     pub(super) fn startup_directory_records(&self, image: &Image) -> Vec<MetadataRecord> {
         self.next_directory_records(image, &self.context.node.log_dirs.registration(), false)
     }
 
-    /// Runs on core 0 once the broker has registered, for as long as it has replicas in several directories.
+    /// Publishes changes in the health of this broker's log directories. Runs on core 0 once the broker has
+    /// registered, for as long as the broker has replicas in several directories.
     pub(in crate::node) async fn watch_log_dirs(self: Rc<Self>) {
         let node = &self.context.node;
         for intent in &node.abandoned_moves {

@@ -11,14 +11,17 @@ use metadata::Image;
 use super::state::BrokerLiveness;
 use crate::node::quorum::change_log::ChangeCause;
 
-/// Polling is needed because the availability of a successor can change without a metadata change.
+/// How often the active controller checks the brokers in maintenance mode. Polling is needed because a new leader can
+/// become available without a metadata change.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A failed transfer of the quorum leadership blocks metadata changes for an election timeout, so retries are rare.
+/// The minimum time between attempts to transfer the quorum leadership. It is long because a failed transfer blocks
+/// metadata changes for an election timeout.
 const TRANSFER_BACKOFF: Duration = Duration::from_secs(10);
 
 impl<R: Runtime> BrokerLiveness<R> {
-    /// Runs on core 0 until the task is stopped.
+    /// Moves leadership off brokers in maintenance mode while this broker is the active controller. Runs on core 0
+    /// until the task is stopped.
     pub(in crate::node) async fn run_maintenance(self: Rc<Self>) {
         let mut next_transfer = self.context.monotonic();
         loop {

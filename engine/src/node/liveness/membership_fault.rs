@@ -1,5 +1,5 @@
-//! Whether this node takes full part in its cluster. Its metadata cannot show that alone, because an isolated node never
-//! receives the records that fence it and shrink its ISRs.
+//! Determines whether this node is a fully working member of its cluster. The node's own metadata is not enough for
+//! that, because an isolated node never receives the records that fence it and shrink its ISRs.
 
 use std::sync::atomic::Ordering;
 
@@ -8,7 +8,7 @@ use metadata::VoterSet;
 
 use super::state::BrokerLiveness;
 
-/// The reason that the cluster cannot count on this node.
+/// The reason why this node is not a fully working member of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MembershipFault {
     /// The node is isolated, or the quorum has no leader.
@@ -16,10 +16,10 @@ pub enum MembershipFault {
         "this node has no contact with an active controller: check the network and that most voters are running"
     )]
     NoController,
-    /// The node is fenced, or has a failure for which it will be.
+    /// The node is fenced, or has a failure that will get it fenced.
     #[error("this node is fenced or cannot apply the cluster's metadata: see the broker log")]
     Fenced,
-    /// The quorum still counts the vote of the node's previous metadata directory.
+    /// The node's metadata directory was replaced, and the voter set still lists the previous directory.
     #[error("this node does not vote with its new metadata directory yet: see `ringlog cluster status`")]
     VotePending,
 }

@@ -1,5 +1,6 @@
-//! A broker that the voters cannot connect to never receives the record that fences it. It has to infer that, or its
-//! stale Metadata responses would keep clients away from the new leaders.
+//! Detects that the voters cannot connect to this broker. Such a broker never receives the record that fences it, so
+//! it must infer that it is fenced. Otherwise its stale Metadata responses would keep clients away from the new
+//! leaders.
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -19,7 +20,8 @@ impl<R: Runtime> BrokerLiveness<R> {
             self.context.runtime.sleep(CHECK_INTERVAL).await;
             let (voters, outgoing, incoming) =
                 (self.quorum.voter_nodes(), self.peers.connected(), self.peers.incoming_brokers());
-            // Voters without any connection may be down. Then no other leader is elected, and clients are best served here.
+            // Count only the voters that this broker can reach but that cannot reach it. Voters with no connection at
+            // all may be down, in which case no other leader is elected and this broker should keep serving clients.
             let one_way =
                 voters.iter().filter(|&voter| outgoing.contains(voter) && !incoming.contains(voter)).count();
             let now = self.context.monotonic();

@@ -1,4 +1,4 @@
-//! The steps that tie a registration to the directory on which the broker runs.
+//! Links a broker's registration to its metadata directory, so that a replaced or restored directory is detected.
 
 use base::io::Runtime;
 use base::{Bug, planted};
@@ -9,8 +9,9 @@ use super::sessions::RETRY_BACKOFF;
 use super::state::BrokerLiveness;
 
 impl<R: Runtime> BrokerLiveness<R> {
-    /// Waits until `meta/starts` lists this incarnation or, if the disk is full, is gone. A file without the registered
-    /// incarnation would pass for an older copy at the next start, and take the unreplicated partitions offline.
+    /// Waits until `meta/starts` lists this incarnation, or has been removed because the disk is full. If the file
+    /// lacked the registered incarnation, the next start would mistake the directory for an older backup and take the
+    /// unreplicated partitions offline.
     pub(super) async fn until_start_is_recorded(&self) {
         let starts = &self.context.node.starts;
         if StartHistory::read(&self.disk).await.as_ref() == Some(starts) {
@@ -34,7 +35,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
-    /// Logs the local partitions that have no candidate for leader left.
+    /// Logs the local partitions in which no replica is eligible to become the leader.
     pub(super) fn log_partitions_without_candidate(&self, image: &Image) {
         let node = &self.context.node;
         let mut offline = image.unsettled_topics().flat_map(|topic| {

@@ -41,8 +41,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// would stall producers repeatedly.
 const STABLE_AFTER: Duration = Duration::from_secs(30);
 
-/// Brokers whose disks turn slow at the same moment all report it within this time. Waiting for it avoids moving
-/// leadership from one slow broker to another.
+/// How long the controller waits before it moves leadership off a broker with a slow disk. If several disks turn slow
+/// at the same moment, all their brokers report within this time, so leadership does not move from one slow broker to
+/// another.
 const SLOW_DISK_GRACE: Duration = DISK_CHECK_INTERVAL.saturating_add(POLL_INTERVAL.saturating_mul(2));
 
 /// The interval between preferred leader elections.
@@ -63,7 +64,8 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
         self.is_shutting_down.set(true);
         let liveness = self.clone();
-        // The work may hold the voter and cannot be cancelled, so it runs in a task that can outlive the timeout.
+        // The shutdown steps may have exclusive use of the Raft voter and cannot be cancelled, so they run in a
+        // separate task that can outlive the timeout.
         let done = Rc::new((Cell::new(false), Signal::new()));
         let shared = done.clone();
         self.context.runtime.spawn(async move {
@@ -101,7 +103,8 @@ impl<R: Runtime> BrokerLiveness<R> {
             );
         }
         let mut was_relaxed = read_unflushed(&self.disk).await.unwrap_or_default();
-        // A topic may have been made durable while this broker was down.
+        // Use the metadata from before this start, because a topic may have been made durable while this broker was
+        // down.
         let relaxed = stored.topics().filter(|entry| entry.settings.is_relaxed());
         was_relaxed.extend(relaxed.map(|entry| entry.topic.id));
         drop(stored);
@@ -124,7 +127,8 @@ impl<R: Runtime> BrokerLiveness<R> {
                         return offline;
                     }
                     directories = self.startup_directory_records(catalog.image());
-                    // A new broker's directories are instead committed together with its registration.
+                    // A known broker commits its log directory changes first. A new broker commits them together with
+                    // its registration.
                     if !directories.is_empty() && catalog.image().broker(registration.node).is_some() {
                         return directories;
                     }
@@ -191,11 +195,12 @@ impl<R: Runtime> BrokerLiveness<R> {
     /// On the active controller: fences failed brokers, moves leadership off degraded ones and restores preferred
     /// leaders. Runs until the task is stopped.
     pub(in crate::node) async fn watch_brokers(self: Rc<Self>) {
-        // For each unfenced incarnation: since when it has been healthy, and when it was last seen.
+        // For each unfenced broker incarnation, the time since which it has been healthy and the time when it was
+        // last seen.
         let mut sessions: BTreeMap<(NodeId, Uuid), (Instant, Instant)> = BTreeMap::new();
         let mut rebalanced_at = self.context.monotonic();
         let mut checked_at = self.context.monotonic();
-        // When each degraded disk was first noticed.
+        // For each broker with a slow or full disk, the time when the problem was first noticed.
         let mut slow: BTreeMap<NodeId, Instant> = BTreeMap::new();
         loop {
             self.context.runtime.sleep_until_tick(POLL_INTERVAL).await;
@@ -208,7 +213,8 @@ impl<R: Runtime> BrokerLiveness<R> {
             let now = self.context.monotonic();
             let catalog = self.context.catalog();
             let unfenced = catalog.image().sessions().filter(|(_, session)| !session.is_fenced);
-            // Time in which this task was stalled does not count against any broker.
+            // Exclude the time in which this task was stalled, so that a stall does not make brokers look
+            // unavailable.
             let seen = |(since, last): (Instant, Instant)| (since, last.after(stalled).min(now));
             let known = |id| sessions.get(&id).copied().map_or((now, now), seen);
             sessions = unfenced.map(|(node, s)| (node, s.incarnation)).map(|id| (id, known(id))).collect();
@@ -221,7 +227,8 @@ impl<R: Runtime> BrokerLiveness<R> {
             for (&(node, _), (since, _)) in
                 sessions.iter_mut().filter(|((node, _), _)| self.is_degraded(*node))
             {
-                // After recovering, the broker must stay healthy as long as a restarted one.
+                // Restart the stability timer. After its disk recovers, the broker must stay healthy for as long as a
+                // restarted broker before it regains leadership.
                 *since = now;
                 if now.since(*slow.entry(node).or_insert(now)) < SLOW_DISK_GRACE {
                     continue;
@@ -277,14 +284,16 @@ impl<R: Runtime> BrokerLiveness<R> {
         let session = self.context.catalog().image().session(node).copied();
         let is_connected =
             || session.is_none_or(|session| self.peers.is_connected_both_ways(node, session.incarnation));
-        // Until this process registers, the ISRs that name this broker describe the log of the previous one.
+        // This broker counts as available only once the current process has registered. Until then, its ISR
+        // memberships refer to the log from before the restart.
         let is_self = node == self.context.node.id
             && session.is_none_or(|session| session.incarnation == self.context.node.incarnation);
         !self.has_failed_disk(node) && (is_self || is_connected())
     }
 
-    /// Fences an incarnation of a broker. It stops after the final change instead of checking the metadata, because the
-    /// broker may already have registered again by then.
+    /// Fences an incarnation of a broker, which may take several metadata changes. The loop ends with the final
+    /// change instead of checking that the broker is fenced, because the broker may already have registered again by
+    /// then.
     async fn fence_broker(self: &Rc<Self>, node: NodeId, incarnation: Uuid) {
         let is_shutdown = node == self.context.node.id && self.is_shutting_down.get();
         let cause = if is_shutdown { ChangeCause::Shutdown(node) } else { ChangeCause::Fenced(node) };

@@ -1,7 +1,7 @@
-//! Records the topics that can lose acknowledged records in a power failure.
+//! Records on disk which topics can lose acknowledged records in a power failure.
 //!
-//! The settings at the next start do not show that: a topic becomes durable in the metadata before its records are
-//! flushed, and the configuration file can change while the broker is down.
+//! The next start cannot derive this from the settings. A topic becomes durable in the metadata before its records
+//! are flushed, and the configuration file can change while the broker is down.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -17,7 +17,8 @@ use crate::node::catalog::Catalog;
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 impl<R: Runtime> BrokerLiveness<R> {
-    /// Keeps `meta/unflushed` current. Runs on core 0, once startup has used the previous contents.
+    /// Keeps the list of topics in `meta/unflushed` up to date. Runs on core 0, after startup has read the previous
+    /// list.
     pub(in crate::node) async fn track_unflushed(self: &Rc<Self>) {
         let mut stored = read_unflushed(&self.disk).await.unwrap_or_default();
         let (mut topics, mut scanned): (_, Option<Rc<Catalog>>) = (stored.clone(), None);

@@ -30,7 +30,7 @@ pub struct CrossCoreAppend {
     pub key: PartitionKey,
     /// One complete, validated record batch.
     pub batch: Bytes,
-    /// Proof that the partition belongs to the producer's transaction, for a transactional batch.
+    /// For a transactional batch, the proof that the partition was added to the producer's transaction.
     pub verification: Option<Verification>,
 }
 
@@ -41,8 +41,8 @@ pub(crate) type CoreTask = Box<dyn FnOnce(&ComponentRegistry) + Send>;
 pub enum CoreMessage {
     /// Asks the receiver to append a batch.
     Append(CrossCoreAppend),
-    /// Returns this many bytes to the sender's in-flight budget, because the batches are appended. Their
-    /// acknowledgements follow separately.
+    /// Reports that batches of this total size have been appended, so that the core that sent them can release the
+    /// bytes from its in-flight budget. The results of the appends follow in separate messages.
     Credit(usize),
     /// The final result of an append: the batch can be acknowledged, or was rejected.
     Appended {
@@ -50,18 +50,19 @@ pub enum CoreMessage {
         op: usize,
         /// The index of the batch within the request.
         part: u32,
-        /// The size of the batch, or 0 if a [`CoreMessage::Credit`] has already covered it.
+        /// The bytes to release from the requesting core's in-flight budget: the size of the batch, or 0 if a
+        /// [`CoreMessage::Credit`] has already released them.
         bytes: usize,
         /// The offsets of the batch, or the error.
         result: Result<Appended, AppendError>,
-        /// The replication guarantee that the partition failed to meet, if any.
+        /// Why the appended batch cannot be acknowledged, such as a replication timeout. Empty if it can be.
         lacks: AckErrors,
     },
-    /// Releases the buffers of the loan with this id.
+    /// Notifies a core that the record buffers that it lent under this id are no longer in use and can be released.
     Release(usize),
     /// Runs a closure on the receiving core.
     Run(CoreTask),
-    /// The result of the call with this id.
+    /// The result of the cross-core call with this id.
     Return(usize, Box<dyn Any + Send>),
 }
 
@@ -78,7 +79,8 @@ pub struct Mailbox {
 struct CoreChannel {
     queue: RefCell<Vec<CoreMessage>>,
     filled: Signal,
-    /// The bytes of batches and counted tasks that the other core has not acknowledged.
+    /// The bytes that were sent to the other core and that it has not acknowledged. They include batches and the
+    /// tasks sent with `send_counted`.
     in_flight_bytes: Cell<usize>,
     credited: Signal,
 }
@@ -114,8 +116,8 @@ impl Mailbox {
         peer.filled.notify();
     }
 
-    /// Sends a task that is charged to the in-flight budget like a batch of `bytes`. The task must return them with a
-    /// [`CoreMessage::Credit`].
+    /// Sends a task to another core, and charges `bytes` to the in-flight budget for that core. The task must release
+    /// those bytes by sending back a [`CoreMessage::Credit`].
     pub(crate) fn send_counted(&self, to: CoreId, bytes: usize, task: CoreTask) {
         let peer = &self.peers[usize::from(to.0)];
         peer.in_flight_bytes.set(peer.in_flight_bytes.get() + bytes);
@@ -143,8 +145,8 @@ impl Mailbox {
         }
     }
 
-    /// Waits until the in-flight budget for a core allows more batches. A core whose journal is full applies
-    /// backpressure by withholding its acknowledgements.
+    /// Waits until the unacknowledged bytes sent to core `to` are below the limit. A core whose journal is full
+    /// applies backpressure by withholding its acknowledgements.
     pub async fn until_space(&self, to: CoreId) {
         let peer = &self.peers[usize::from(to.0)];
         while peer.in_flight_bytes.get() >= CROSS_CORE_BYTES_MAX {
@@ -187,7 +189,8 @@ impl Mailbox {
         }
     }
 
-    /// Registers a request that expects `parts` append results. Returns the id to use in its messages.
+    /// Registers a produce request that expects `parts` append results. Returns the id that identifies the request in
+    /// cross-core messages.
     pub fn register_request(&self, sink: Rc<dyn AppendSink>, parts: u32) -> usize {
         self.sinks.borrow_mut().insert((sink, parts))
     }
@@ -224,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_use_the_budget_until_acknowledged() {
+    fn cross_core_batches_count_as_in_flight_until_acknowledged() {
         let (mailbox, other) = (Mailbox::new(CoreId(0), 2, Rc::default()), CoreId(1));
         let batch = Bytes::from(vec![0; CROSS_CORE_BYTES_MAX]);
         let (acks, key) = (Acks::Leader, PartitionKey::default());
@@ -235,7 +238,7 @@ mod tests {
         let mut space = pin!(mailbox.until_space(other));
         let mut poll = || space.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         assert_eq!(poll(), Poll::Pending);
-        // The batch was transferred, but is blocked on the other core.
+        // Simulate a batch that has reached the other core but has not been appended there yet.
         mailbox.peers[1].queue.borrow_mut().clear();
         assert_eq!(poll(), Poll::Pending);
         mailbox.credit(other, CROSS_CORE_BYTES_MAX);
@@ -243,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn counted_tasks_use_the_budget_until_credited() {
+    fn bytes_charged_for_a_task_count_as_in_flight_until_a_credit_message_arrives() {
         let (mailbox, other) = (Mailbox::new(CoreId(0), 2, Rc::default()), CoreId(1));
         (0..2).for_each(|_| mailbox.send_counted(other, CROSS_CORE_BYTES_MAX / 2, Box::new(|_| ())));
         let mut space = pin!(mailbox.until_space(other));

@@ -1,4 +1,4 @@
-//! Finds the component that a cross-core task addresses.
+//! Looks up, by type, the component on which a task from another core must run.
 
 use std::any::{Any, TypeId};
 use std::cell::RefCell;

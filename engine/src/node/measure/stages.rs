@@ -36,7 +36,8 @@ const NANOS_MAX: u64 = 60_000_000_000;
 /// Frame sizes and counts are clamped to this value.
 const SIZE_MAX: u64 = 1 << 30;
 
-/// With two significant digits, a bucket is at most 1% or 8 ns wide, and a histogram takes about 27 KiB.
+/// The number of significant digits in the histograms. With two, a bucket is at most 1% or 8 ns wide, and a histogram
+/// takes about 27 KiB.
 const DIGITS: u8 = 2;
 
 /// A stage of request processing. The module documentation defines each one.
@@ -100,7 +101,8 @@ pub struct Histograms {
     pub stages: [Histogram<u64>; Stage::COUNT],
     /// Bytes of each flushed journal frame.
     pub flush_bytes: Histogram<u64>,
-    /// The number of requests completed by each durable frame. Frames that completed none are omitted.
+    /// The number of produce requests that each journal flush completed. Flushes that completed no request are
+    /// omitted.
     pub acks_per_flush: Histogram<u64>,
 }
 

@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 pub struct ClientTraffic {
     /// Records appended for producers, without duplicates.
     pub produced_records: u64,
-    /// The size of their batches.
+    /// The total size of the batches appended for producers.
     pub produced_bytes: u64,
     /// Bytes of batches returned to consumers.
     pub fetched_bytes: u64,

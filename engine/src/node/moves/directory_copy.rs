@@ -24,7 +24,8 @@ const RATE_SETTING: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// Why an attempt to move a replica ended. The replica is still in its source directory.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MoveError {
-    /// The request, the partition or the destination changed. This does not count as a failure.
+    /// The requested move, the partition or the destination directory changed during the attempt. This does not count
+    /// as a failed attempt.
     #[error("the move was interrupted")]
     Interrupted,
     #[error("{0}")]
@@ -46,7 +47,7 @@ impl From<DiskError> for MoveError {
     }
 }
 
-/// The two ends of a move.
+/// The source and destination of a replica's move between log directories.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MoveRoute {
     pub(super) key: PartitionKey,
@@ -56,7 +57,7 @@ pub(super) struct MoveRoute {
     pub(super) directory: Uuid,
 }
 
-/// A copy in progress.
+/// The state of copying one replica's files to another log directory.
 pub(super) struct ReplicaCopy<'a, R: Runtime> {
     context: &'a Rc<CoreContext<R>>,
     queue: &'a DirectoryMoveQueue<R::Disk>,
@@ -80,7 +81,7 @@ impl<'a, R: Runtime> ReplicaCopy<'a, R> {
         Ok(ReplicaCopy { context, queue, route, version, copied: FileLengths::new() })
     }
 
-    /// Durably copies what the destination lacks, and returns its size in bytes.
+    /// Durably copies the data that the destination directory still lacks. Returns the number of bytes copied.
     pub(super) async fn run_pass(&mut self, phase: CopyPhase) -> Result<u64, MoveError> {
         let (MoveRoute { key, source, target, .. }, version) = (self.route, self.version);
         self.check_requested()?;
@@ -96,7 +97,8 @@ impl<'a, R: Runtime> ReplicaCopy<'a, R> {
             let is_log = matches!(SegmentFile::parse(name.base()), Some((_, SegmentFile::Log)));
             let copied = self.copied.get(name).copied();
             if copied != Some(len) {
-                // Segments only grow, but an index may have been rebuilt.
+                // A segment only grows, so its copy resumes where it stopped. An index may have been rebuilt, so it
+                // is copied from the start.
                 let start = copied.filter(|_| is_log).map_or(0, |copied| whole_blocks(copied.min(len)));
                 self.copy_range(name, start..len, phase, earlier_log_bytes).await?;
                 bytes += len - start;
@@ -110,7 +112,8 @@ impl<'a, R: Runtime> ReplicaCopy<'a, R> {
         Ok(bytes)
     }
 
-    /// Stops early if retention deletes the file. The next pass then removes its copy.
+    /// Copies a byte range of one file. Stops early if retention deletes the source file; the next pass then removes
+    /// the partial copy.
     async fn copy_range(
         &mut self,
         name: &FileName,
@@ -140,7 +143,7 @@ impl<'a, R: Runtime> ReplicaCopy<'a, R> {
         }
     }
 
-    /// Returns false if the source no longer has the range.
+    /// Copies one chunk of a file to the destination. Returns false if the source file no longer contains `range`.
     async fn copy_step(&self, name: &FileName, range: Range<u64>) -> Result<bool, FileCopyError> {
         let (from, to, at, len) = (name.clone(), name.clone(), range.start, range.end - range.start);
         let read = self.context.call_shard(self.route.source, move |shard| async move {
@@ -159,7 +162,7 @@ impl<'a, R: Runtime> ReplicaCopy<'a, R> {
         Ok(true)
     }
 
-    /// Waits until the throttle allows a step, and returns the step's size.
+    /// Waits until the move's throttle allows more data to be copied. Returns the number of bytes to copy next.
     async fn wait_for_quota(&self, remaining: u64) -> Result<u64, MoveError> {
         let began = self.context.monotonic();
         loop {

@@ -33,7 +33,7 @@ use crate::node::context::CoreContext;
 use crate::node::quorum::change_log::ChangeCause;
 use crate::node::quorum::client::QuorumClient;
 
-/// The replica is quiesced after a pass that copied no more than this.
+/// Once a copy pass transfers no more than this many bytes, appends to the replica are paused for the final pass.
 const CAUGHT_UP_BYTES: u64 = 32 << 20;
 
 /// A move is abandoned after this many failed attempts.
@@ -42,10 +42,10 @@ const FAILURES_MAX: u32 = 5;
 /// The pause between attempts.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The pause between retries while the replica is quiesced.
+/// The delay before retrying the commit of a move. Appends to the replica are paused meanwhile.
 const COMMIT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Runs the broker's moves between log directories. Only core 0 has one.
+/// Runs the broker's replica moves between log directories. It exists only on core 0.
 pub(in crate::node) struct DirectoryMover<R: Runtime> {
     context: Rc<CoreContext<R>>,
     disk: R::Disk,
@@ -78,7 +78,8 @@ impl<R: Runtime> DirectoryMover<R> {
         })
     }
 
-    /// Durably queues moves, each given as a partition and a directory ID. A replica's current directory cancels its move.
+    /// Durably queues moves, each given as a partition and a destination directory ID. Requesting the directory that
+    /// a replica is already in cancels that replica's pending move.
     pub(in crate::node) async fn request(&self, moves: Vec<(PartitionKey, Uuid)>) -> DiskResult<()> {
         self.queue.add(moves).await
     }
@@ -88,7 +89,7 @@ impl<R: Runtime> DirectoryMover<R> {
         self.queue.all()
     }
 
-    /// Runs until the broker stops.
+    /// Executes the queued moves, one at a time, until the broker stops.
     pub(in crate::node) async fn run(self: Rc<Self>) {
         if let Err(error) = self.queue.load().await {
             tracing::warn!(%error, "failed to resume the moves between log directories; request them again");
@@ -110,7 +111,7 @@ impl<R: Runtime> DirectoryMover<R> {
         }
     }
 
-    /// Records and logs an unsuccessful attempt.
+    /// Records and logs an unsuccessful attempt to move a replica. Returns whether the move should be retried.
     fn should_retry(&self, key: PartitionKey, future: FutureReplica, error: &MoveError) -> bool {
         let is_failure = matches!(error, MoveError::Failed(_)) && !self.context.is_stopping();
         let (directory, failures) = (future.directory, future.failures + u32::from(is_failure));
@@ -131,14 +132,15 @@ impl<R: Runtime> DirectoryMover<R> {
         failures < FAILURES_MAX
     }
 
-    /// The core of the local replica, or `None` if there is no replica outside `directory`.
+    /// Returns the core that hosts this broker's replica. Returns `None` if the broker has no replica, or if the
+    /// replica is already in `directory`.
     fn source_core(&self, key: PartitionKey, directory: Uuid) -> Option<CoreId> {
         let (catalog, node) = (self.context.catalog(), &self.context.node);
         let state = catalog.image().partition(key)?;
         (node.has_replica(state) && node.directory_of(state) != directory).then(|| node.core_of(state))
     }
 
-    /// Succeeds if the replica has moved or there is nothing to move.
+    /// Makes one attempt to move a replica to `directory`. Also succeeds if there is nothing to move.
     async fn attempt(&self, key: PartitionKey, directory: Uuid) -> Result<(), MoveError> {
         let Some(source) = self.source_core(key, directory) else { return Ok(()) };
         let log_dirs = &self.context.node.log_dirs;
@@ -188,7 +190,8 @@ impl<R: Runtime> DirectoryMover<R> {
         Ok(())
     }
 
-    /// Runs steps 1 to 4. After an error, the metadata change can no longer be committed.
+    /// Copies the replica and assigns it to the destination in the metadata (steps 1 to 4 in the module
+    /// documentation). An error guarantees that the assignment was not committed and never will be.
     async fn transfer(&self, route: MoveRoute, held: &mut AttemptResources) -> Result<(), MoveError> {
         let MoveRoute { key, source, target, .. } = route;
         let mut copy = ReplicaCopy::begin(&self.context, &self.queue, route).await?;
@@ -216,7 +219,8 @@ impl<R: Runtime> DirectoryMover<R> {
         self.commit_assignment(route, intent, epoch).await
     }
 
-    /// Copies until little remains and the quorum responds, so that the replica is quiesced only briefly.
+    /// Runs copy passes until little data remains and the metadata quorum is reachable, so that appends are paused
+    /// only briefly afterwards.
     async fn catch_up(&self, copy: &mut ReplicaCopy<'_, R>) -> Result<(), MoveError> {
         loop {
             while copy.run_pass(CopyPhase::Online).await? > CAUGHT_UP_BYTES {}
@@ -232,7 +236,8 @@ impl<R: Runtime> DirectoryMover<R> {
         }
     }
 
-    /// Retries until every core has applied the assignment, or the active controller has confirmed its refusal.
+    /// Commits the replica's new log directory to the metadata. Retries until every core has applied the change, or
+    /// the active controller has confirmed that the change is refused.
     async fn commit_assignment(
         &self,
         route: MoveRoute,
@@ -242,7 +247,8 @@ impl<R: Runtime> DirectoryMover<R> {
         let (MoveRoute { key, directory, target, .. }, node) = (route, self.context.node.clone());
         let decide = move |catalog: &Catalog| {
             let image = catalog.image();
-            // An election may have invalidated the high watermark that the destination has received.
+            // Abort the move if the leader epoch has changed, because an election may have invalidated the high
+            // watermark that was handed to the destination core.
             let is_unchanged = image.partition(key).is_some_and(|state| {
                 state.leader_epoch == epoch && node.log_dirs.core_in(directory, state.core) == Some(target)
             });
@@ -273,7 +279,8 @@ impl<R: Runtime> DirectoryMover<R> {
         self.context.runtime.sleep(COMMIT_BACKOFF).await;
     }
 
-    /// Runs steps 5 to 7.
+    /// Finishes a move that the metadata has committed: resumes appends at the destination and removes the source's
+    /// copy (steps 5 to 7 in the module documentation).
     async fn complete(&self, MoveRoute { key, source, target, .. }: MoveRoute, held: AttemptResources) {
         while let Some(intent) = held.intent
             && let Err(error) = intent.remove(&self.disk).await
@@ -282,7 +289,8 @@ impl<R: Runtime> DirectoryMover<R> {
         }
         self.end_reservation(target, key, held.target, true).await;
         let checkpoint = move |mover: Rc<PartitionMover<R>>| async move {
-            // The journal has the state, so a failure loses nothing. The shard reports it.
+            // A failed checkpoint can be ignored: the replica's state is already in the journal, and the shard
+            // reports the error.
             if !mover.context.is_stopping() {
                 let _ = mover.shard.checkpointer().checkpoint_both().await;
             }
@@ -295,7 +303,8 @@ impl<R: Runtime> DirectoryMover<R> {
         self.end_reservation(source, key, held.source, true).await;
         self.end_reservation(target, key, held.target, false).await;
         if let Some(intent) = held.intent {
-            // An intent that the metadata does not name has no effect, and the next start removes it.
+            // A failure to remove the intent file is harmless. The file has no effect unless the metadata refers to
+            // this move, and the next startup removes it.
             let _ = intent.remove(&self.disk).await;
         }
     }

@@ -11,10 +11,11 @@ use uuid::Uuid;
 
 use crate::node::sync::local_lock::LocalLock;
 
-/// Has the text line `<topic ID> <partition> <destination directory ID>` for each move.
+/// The file that stores the pending moves. It has the text line `<topic ID> <partition> <destination directory ID>`
+/// for each move.
 const FILE: &str = "pending-moves";
 
-/// Enough for more replicas than a broker can host.
+/// The size limit of the pending moves file. It is enough for more replicas than a broker can host.
 const FILE_BYTES_MAX: usize = 256 << 20;
 
 /// A replica's incomplete copy in another log directory.
@@ -51,7 +52,7 @@ impl<D: Disk> DirectoryMoveQueue<D> {
         }
     }
 
-    /// Reads the stored moves, unless that has been done.
+    /// Loads the pending moves from disk, unless they are already loaded.
     pub(super) async fn load(&self) -> DiskResult<()> {
         if !self.is_loaded.get() {
             let bytes = self.disk.read_small(&FileName::new(FILE), FILE_BYTES_MAX).await?;
@@ -85,7 +86,8 @@ impl<D: Disk> DirectoryMoveQueue<D> {
             return Ok(());
         }
         let has_failed = self.moves.borrow_mut().remove(&key).is_some_and(|future| future.failures > 0);
-        // Resuming a completed move does nothing, so the file is rewritten only when the queue has halved.
+        // A completed move may stay in the file, because repeating it after a restart does nothing. To save writes,
+        // rewrite the file only each time the queue has halved.
         let remaining = self.moves.borrow().len();
         if !has_failed && remaining > 0 && !remaining.is_power_of_two() {
             return Ok(());
@@ -97,7 +99,7 @@ impl<D: Disk> DirectoryMoveQueue<D> {
         self.moves.borrow().get(&key).is_some_and(|future| future.directory == directory)
     }
 
-    /// Records the progress of a move, unless it was replaced.
+    /// Records the progress of a move, unless a request for another destination has replaced that move.
     pub(super) fn update(&self, key: PartitionKey, directory: Uuid, change: impl FnOnce(&mut FutureReplica)) {
         if let Some(future) =
             self.moves.borrow_mut().get_mut(&key).filter(|future| future.directory == directory)
@@ -106,7 +108,8 @@ impl<D: Disk> DirectoryMoveQueue<D> {
         }
     }
 
-    /// The move after `previous` in round-robin order, so that one that keeps failing does not block the others.
+    /// Returns the move after `previous` in round-robin order, so that a move that keeps failing does not block the
+    /// others.
     pub(super) fn next_after(&self, previous: Option<PartitionKey>) -> Option<(PartitionKey, FutureReplica)> {
         let moves = self.moves.borrow();
         let later = moves.range((previous.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
@@ -130,7 +133,7 @@ fn encode(destinations: &BTreeMap<PartitionKey, Uuid>) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Skips corrupt lines. Their replicas stay where they are.
+/// Parses the pending moves file. Corrupt lines are skipped, so the replicas that they name are not moved.
 fn decode(bytes: &[u8]) -> Moves {
     let parse = |line: &str| {
         let mut fields = line.split(' ');

@@ -9,7 +9,8 @@ use storage::shard::QuiescedPartition;
 use super::state::PartitionMover;
 
 impl<R: Runtime> PartitionMover<R> {
-    /// Whether this core's directory is free of files of the partition. If not, their removal is started.
+    /// Returns whether this core's log directory has no files of the partition, and so can receive a copy. Starts
+    /// removing any leftover files.
     pub(super) async fn clear_destination(self: &Rc<Self>, key: PartitionKey) -> DiskResult<bool> {
         let has_files = self.shard.host().partitions_with_files(key.topic).await?.contains(&key);
         if has_files && self.is_stray(key) {
@@ -18,13 +19,14 @@ impl<R: Runtime> PartitionMover<R> {
         Ok(!has_files && !self.is_being_removed(key) && self.is_stray(key))
     }
 
-    /// Keeps this core from creating the partition or treating its files as stray, until [`Self::end_reservation`].
+    /// Reserves the partition for a move between log directories. Until [`Self::end_reservation`], this core neither
+    /// creates the partition nor deletes its files as leftovers.
     pub(super) fn reserve(&self, key: PartitionKey) {
         self.reserved.borrow_mut().insert(key);
     }
 
-    /// Stops serving a replica that the metadata assigns to another log directory from `epoch` on. The source of a move
-    /// keeps its records until the move is complete.
+    /// Stops serving a replica that the metadata assigns to another log directory from `epoch` on. If a move is in
+    /// progress, the replica's files are kept until the move is complete.
     pub(in crate::node) fn leave_directory(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch) {
         if self.reserved.borrow().contains(&key) {
             self.replicas.step_down(key, epoch);
@@ -33,7 +35,8 @@ impl<R: Runtime> PartitionMover<R> {
         }
     }
 
-    /// Resumes this core's copy of the replica if it `is_current` and still assigned here. Otherwise removes the copy.
+    /// Ends this core's part in a move between log directories. Resumes this core's copy of the replica if
+    /// `is_current` is set and the replica is still assigned here. Otherwise removes the copy.
     pub(super) fn end_reservation(
         self: &Rc<Self>,
         key: PartitionKey,
@@ -46,9 +49,10 @@ impl<R: Runtime> PartitionMover<R> {
         let state = catalog.image().partition(key).filter(|state| self.is_in_this_directory(state));
         let must_remove = match state.map(|state| node.core_of(state)) {
             None => true,
-            // The removal ends by creating a replica that was assigned here during the reservation.
+            // If the replica was assigned to this core during the move but does not exist here yet, start a removal
+            // too: its last step creates the replica.
             Some(owner) if owner == self.context.id => !is_current || self.shard.bounds(key).is_err(),
-            // Another core of this directory now owns the files.
+            // Another core of this log directory now owns the files, so they must not be removed.
             Some(_) => false,
         };
         if must_remove {

@@ -33,7 +33,7 @@ impl<R: Runtime> PartitionMover<R> {
     /// Starts removing a replica that the committed metadata no longer assigns to this log directory.
     pub(in crate::node) fn start_replica_removal(self: &Rc<Self>, key: PartitionKey) {
         self.replicas.stop_leading(key);
-        // A replica that is being set aside is removed afterwards.
+        // If the replica's files are being set aside, that task starts the removal when it has finished.
         if self.replicas.is_retiring(key) || planted(Bug::KeepMoved) {
             return;
         }

@@ -1,4 +1,5 @@
-//! Sets aside a replica that the metadata has stopped assigning to this broker, unless the others have its records.
+//! Handles a replica that the metadata no longer assigns to this broker. Its files are set aside instead of deleted
+//! if the other replicas may lack some of its records.
 //!
 //! The shard hosts the replica until its files have moved, so after a crash recovery finds it and sets it aside.
 
@@ -28,8 +29,8 @@ impl<R: Runtime> PartitionMover<R> {
     fn reason_to_keep(&self, key: PartitionKey, old: &Image, new: &Image) -> Option<SetAsideReason> {
         let (before, log) = (old.partition(key)?, self.shard.replica_log().replica_offsets(key)?);
         let Some(after) = new.partition(key) else { return Some(SetAsideReason::Orphaned) };
-        // The log of a replica that was following the leader is a prefix of the leader's log, however old its last
-        // record is.
+        // A replica that was following the leader is safe to delete however old its last record is, because its log
+        // is a prefix of the leader's log.
         let node = self.context.node.id;
         let was_following = (before.isr.contains(&node) || before.adding().contains(&node))
             && before.last_risky_election() == after.last_risky_election();
@@ -78,8 +79,9 @@ impl<R: Runtime> PartitionMover<R> {
         Ok(Some(quiesced))
     }
 
-    /// Starts removing files that no checkpoint describes. They are normally left over from a removal or an interrupted
-    /// move, but are set aside if the replica was reassigned and the partition may ever have lost records.
+    /// Starts removing partition files that no checkpoint describes, which are normally left over from a removal or
+    /// an interrupted move. The files are set aside instead if the replica was reassigned to another broker and the
+    /// partition may ever have lost records.
     pub(super) fn retire_leftovers(self: &Rc<Self>, key: PartitionKey) {
         let is_at_risk = self.context.catalog().image().partition(key).is_some_and(|state| {
             !state.replicas.contains(&self.context.node.id) && leader_may_lack(state, UNKNOWN_EPOCH)

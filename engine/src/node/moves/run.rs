@@ -104,7 +104,8 @@ impl<R: Runtime> PartitionMover<R> {
             if self.shard.bounds(key).is_ok()
                 && self.context.catalog().image().partition(key).is_some_and(is_assigned)
             {
-                // The change was committed despite the error. The partition is unavailable until it has moved.
+                // The metadata already assigns the partition to the new core, although the move failed. Retry,
+                // because the partition is unavailable until it has moved.
                 self.context.runtime.sleep(RETRY_BACKOFF).await;
             } else if self.is_pending(key, to) {
                 self.cancel_move(key);
@@ -113,7 +114,8 @@ impl<R: Runtime> PartitionMover<R> {
         self.is_running.set(false);
     }
 
-    /// Runs steps 1 to 5. On failure the partition resumes on this core, and the error describes the cause.
+    /// Moves a partition to core `to` (steps 1 to 5 in the module documentation). On failure the partition resumes on
+    /// this core, and the error describes the cause.
     async fn transfer_partition(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
         // Validate first, so that a rejected move never blocks appends.
         let is_assigned = decide(&self.context.catalog(), self.context.node.cores, key, to)?.is_none();
@@ -129,7 +131,8 @@ impl<R: Runtime> PartitionMover<R> {
         };
         match (assigned, target) {
             (Ok(()), Ok(target)) => {
-                // Otherwise this core dropped the partition when it applied the metadata change.
+                // If the metadata already named the new core, no change was applied, so drop the partition here. In
+                // all other cases, applying the metadata change has dropped it.
                 if is_assigned {
                     let has_left = self.shard.host().complete_move_out(key);
                     assert!(has_left, "{key} must be quiesced during its move");
@@ -174,7 +177,8 @@ impl<R: Runtime> PartitionMover<R> {
             Err(refused) => (Vec::new(), Err(refused)),
         });
         change.await.map_err(|error| error.to_string())??;
-        // In a cluster, the change may be committed but not yet applied here. Applying it restarts the move.
+        // In a cluster, the change may be committed but not yet applied on this broker. Fail in that case; the move
+        // starts again when the change is applied.
         let catalog = self.context.catalog();
         let is_applied =
             catalog.image().partition(key).is_some_and(|state| self.context.node.core_of(state) == to);
@@ -183,7 +187,8 @@ impl<R: Runtime> PartitionMover<R> {
             .ok_or_else(|| "the metadata change has not reached this broker yet".to_owned())
     }
 
-    /// Runs step 6 for all moves since the last call. After a failure, the next move or restart completes the step.
+    /// Writes both checkpoints on every core that has received a partition since the last call (step 6 in the module
+    /// documentation). After a failure, the next move or restart completes this step.
     async fn checkpoint_moves(self: &Rc<Self>) {
         let targets = self.unconfirmed_targets.borrow().clone();
         for core in targets {

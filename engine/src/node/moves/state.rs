@@ -66,7 +66,7 @@ impl<R: Runtime> PartitionMover<R> {
         }
     }
 
-    /// Whether the move of a partition to this core is still pending.
+    /// Whether a move of the partition to core `to` is still pending.
     pub(super) fn is_pending(&self, key: PartitionKey, to: CoreId) -> bool {
         self.pending.borrow().get(&key) == Some(&to)
     }

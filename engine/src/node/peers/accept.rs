@@ -1,4 +1,5 @@
-//! Accepts connections from other brokers, runs the handshake and moves each connection to the core that it requests.
+//! Accepts connections from other brokers, runs the handshake and passes each connection to the core that the peer
+//! asked for.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -99,7 +100,8 @@ impl<R: Runtime> PeerRpc<R> {
                 );
                 let own = (&local, &setup.secret);
                 let screen = async |&peer: &ConnectingBroker| {
-                    // Only core 0 has a connection from every running broker.
+                    // Check the peer's broker id for conflicts on core 0, because only that core has a connection
+                    // from every running broker.
                     peers
                         .context
                         .call(&peers, CoreId(0), move |peers| async move {

@@ -20,8 +20,8 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
 const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// The pause after a refusal as a duplicate. It lets a restarted broker replace its predecessor before the predecessor
-/// is fenced.
+/// The reconnect delay after a peer has refused this process as a duplicate of a broker that is still connected. It
+/// is short so that a restarted broker can replace its previous incarnation before that incarnation is fenced.
 const DUPLICATE_RETRY: Duration = Duration::from_millis(250);
 
 impl<R: Runtime> PeerRpc<R> {

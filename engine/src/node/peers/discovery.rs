@@ -1,8 +1,8 @@
-//! The addresses of other brokers: from `controller.quorum.voters`, from the broker itself when it connects, and from
-//! the metadata.
+//! Finds the addresses of other brokers. An address comes from `controller.quorum.voters`, from the other broker's
+//! own announcement when it connects, or from the metadata.
 //!
-//! The stored address of a configured voter is never dialled. In a copy of a data directory it leads to the original
-//! cluster.
+//! For a voter listed in the configuration, the address in the metadata is never used. If the data directory is a
+//! copy, that address would lead to the original cluster.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -43,7 +43,8 @@ impl<R: Runtime> PeerRpc<R> {
         addresses
     }
 
-    /// Records on all cores the address that a broker announced or responded at, and connects to it. Call it on core 0.
+    /// Records a broker's address on all cores and connects to that broker. The address is one that the broker
+    /// announced or was reached at. Call this on core 0.
     pub(in crate::node) fn record_peer_address(&self, node: NodeId, address: Address) {
         for other in (1..self.context.node.cores).map(CoreId) {
             let address = address.clone();

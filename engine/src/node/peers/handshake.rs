@@ -27,7 +27,8 @@ pub(crate) async fn initiate_handshake<N: Network>(
 ) -> Result<(N::Link, AcceptingBroker), PeerConnectError> {
     let link = network.dial(address).await?;
     let check_frame = |frame: Result<Vec<u8>, LinkError>| match frame {
-        // This is how a listener for another protocol reacts.
+        // A listener that speaks another protocol typically closes the connection, or sends bytes that look like an
+        // oversized frame.
         Err(LinkError::Ended | LinkError::TooLong(_)) => {
             Err(PeerConnectError::Handshake(HandshakeError::NotABroker))
         }

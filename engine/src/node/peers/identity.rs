@@ -1,5 +1,5 @@
-//! Conflicts over a broker id. Cluster id and directory id are copied and lost with the disk, so those two ids alone
-//! cannot resolve a conflict.
+//! Detects two processes that use the same broker id. The cluster id and the directory id alone cannot resolve such a
+//! conflict, because copying a disk duplicates them and losing a disk erases them.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use metadata::Image;
 use super::queues::PeerRpc;
 use crate::node::process::Node;
 
-/// After this many refusals as a duplicate, about 15 s, the other process is certainly alive. The connection of a
-/// crashed predecessor is closed within 2 s.
+/// After being refused as a duplicate this many times (about 15 s), this process can be sure that another process is
+/// running with its broker id. The connection of a crashed process would have been closed within 2 s.
 const DUPLICATE_REFUSALS_MAX: u32 = 60;
 
 /// Checks an authenticated peer against the registered and connected brokers. Runs on core 0.
@@ -40,7 +40,9 @@ pub(super) fn screen(
     })
 }
 
-/// A broker that lost its disk while the rest of its cluster was down has created a cluster of its own. Clients of the
+/// Takes this broker offline if a peer shows that it has split off from its original cluster.
+///
+/// A broker that lost its disk while the rest of its cluster was down creates a cluster of its own. Clients of the
 /// original cluster still use its address, so it must stop accepting their records. Its data is kept. The same
 /// applies to dedicated controllers that no broker has joined.
 fn go_offline_if_split(peer: &ConnectingBroker, node: &Node, image: &Image) {
@@ -60,8 +62,9 @@ fn go_offline_if_split(peer: &ConnectingBroker, node: &Node, image: &Image) {
     node.directory_status.mark_lost(reason);
 }
 
-/// Addresses that refused this process as a duplicate. A copy that kept dialling would replace the original at its next
-/// restart.
+/// Counts, per peer address, how often this process was refused as a duplicate of a running broker. The process
+/// eventually stops connecting, because otherwise it would take the place of the original broker when that broker
+/// restarts.
 #[derive(Default)]
 pub(super) struct DuplicateRefusals(BTreeMap<Address, u32>);
 

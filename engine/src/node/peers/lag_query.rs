@@ -28,7 +28,8 @@ pub(crate) struct FirstUnread {
 pub struct LagQuery {
     pub(crate) key: PartitionKey,
     pub(crate) committed: i64,
-    /// The previous result for this offset, which saves the leader a read.
+    /// The first unread record that an earlier query found for this committed offset. It saves the leader from
+    /// reading that record again.
     pub(crate) cached: Option<FirstUnread>,
 }
 
@@ -43,7 +44,7 @@ pub struct LagResult {
 }
 
 impl LagResult {
-    /// The offsets that the lag counts.
+    /// Returns the range of offsets that the group has not consumed, or `None` if the lag is unknown.
     pub(crate) fn offsets(&self) -> Option<Range<Offset>> {
         Some(self.from..Offset(self.from.0.saturating_add(self.lag?)))
     }

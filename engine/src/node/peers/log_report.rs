@@ -1,5 +1,6 @@
-//! The encoding of log reports: a list of {topic uuid, i32 partition, i32 leader epoch, i32 epoch of the last record,
-//! i64 log end, i64 high watermark, u8 is writable}.
+//! Encodes the reports in which a broker describes the logs of its replicas, for example before a leader election.
+//! The format is a list of {topic uuid, i32 partition, i32 leader epoch, i32 epoch of the last record, i64 log end,
+//! i64 high watermark, u8 is writable}.
 
 use base::{LeaderEpoch, PartitionKey};
 use cluster::controller::LogReport;
@@ -8,7 +9,7 @@ use metadata::bytes::{Malformed, Reader, put_list};
 
 const REPORT_BYTES: usize = 20 + 4 + 4 + 8 + 8 + 1;
 
-/// One broker's reports.
+/// The log state of one broker's replicas, by partition.
 pub(crate) type LogReports = Vec<(PartitionKey, LogReport)>;
 
 pub(super) fn put_reports(out: &mut Vec<u8>, reports: &[(PartitionKey, LogReport)]) {

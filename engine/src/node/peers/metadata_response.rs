@@ -19,7 +19,8 @@ pub(super) const FETCH_METADATA_RESPONSE: u8 = 11;
 /// The encoded leader id when no active controller is known.
 pub(super) const NO_LEADER: i32 = -1;
 
-/// Smaller buffers are copied, so that each part of a message consists of only a few slices.
+/// Buffers smaller than this are copied instead of shared, so that each part of a message consists of only a few
+/// slices.
 const SHARED_BYTES_MIN: usize = 64 * 1024;
 
 /// An encoded metadata fetch response, as a sequence of buffers.
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn large_entries_are_not_copied_and_round_trip() {
+    fn large_metadata_entries_round_trip_and_are_encoded_without_copying() {
         let entry = |(index, bytes)| EncodedEntry { position: at(index), records: vec![7; bytes].into() };
         let entries = [(1, 10), (2, SHARED_BYTES_MIN), (3, 10), (4, 1 << 20)].map(entry);
         let committed = CommittedMetadata::Entries(entries.to_vec());

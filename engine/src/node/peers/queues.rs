@@ -28,11 +28,12 @@ pub struct PeerSetup {
     pub brokers: Vec<(NodeId, Address)>,
     /// Whether `controller.quorum.voters` lists this broker.
     pub is_listed_voter: bool,
-    /// `controller.quorum.bootstrap.servers`. It contains `address` only if the listed brokers are the initial voters.
+    /// The value of `controller.quorum.bootstrap.servers`. It includes this broker's own `address` only if the listed
+    /// brokers are the initial voters.
     pub bootstrap: Vec<Address>,
     /// This broker's advertised inter-broker address.
     pub address: Address,
-    /// Receives the reason while startup waits for other nodes.
+    /// Where startup publishes the reason that it is waiting for other nodes.
     pub status: StartupStatus,
 }
 
@@ -111,7 +112,8 @@ pub struct PeerRpc<R: Runtime> {
     /// The first message on every connection from core 0 to another broker's core 0. It announces this broker's
     /// address.
     pub(super) address_message: OnceCell<Bytes>,
-    /// The second message on such a connection: the metadata progress that the other broker last reported.
+    /// For each broker, the metadata progress that it last reported. The report is echoed to that broker on every new
+    /// connection from core 0, right after `address_message`.
     pub(super) progress_messages: RefCell<BTreeMap<NodeId, Bytes>>,
     pub(super) requests: PendingRequests,
 }
@@ -145,7 +147,7 @@ impl<R: Runtime> PeerRpc<R> {
         let _ = self.address_message.set(message);
     }
 
-    /// Sets the progress report that `node` receives on each new connection.
+    /// Sets the metadata progress report that is sent to `node` on each new connection.
     pub(in crate::node) fn set_progress_message(&self, node: NodeId, message: Bytes) {
         self.progress_messages.borrow_mut().insert(node, message);
     }
@@ -176,8 +178,8 @@ impl<R: Runtime> PeerRpc<R> {
         Ok(())
     }
 
-    /// Waits for the next message from another broker. A message counts against its sender's window until it is
-    /// returned here.
+    /// Waits for the next message from another broker. A message counts against its sender's flow control window
+    /// until this method returns it.
     pub async fn receive(&self) -> PeerMessage {
         loop {
             let changed = self.changed.wait();
@@ -197,7 +199,8 @@ impl<R: Runtime> PeerRpc<R> {
         Some(PeerMessage { from, core, incarnation, bytes })
     }
 
-    /// The brokers to whose core 0 this core has an open connection, sorted by id.
+    /// Returns the brokers that this core has an open connection to, sorted by id. Only connections to a broker's
+    /// core 0 count.
     #[must_use]
     pub fn connected(&self) -> Vec<NodeId> {
         let outgoing = self.outgoing.borrow();
@@ -219,15 +222,15 @@ impl<R: Runtime> PeerRpc<R> {
         self.incoming.borrow().get(&(node, CoreId(0))).map(|incoming| incoming.peer.protocols.last)
     }
 
-    /// Whether this incarnation of a broker is connected to this core, and this core to that broker. Each connection
-    /// carries messages in one direction, so a broker with only one of them can neither replicate nor follow the
-    /// metadata.
+    /// Returns whether connections are open in both directions between this core and the given incarnation of a
+    /// broker. Each connection carries messages in only one direction, so a broker with only one connection can
+    /// neither replicate nor follow the metadata.
     pub(crate) fn is_connected_both_ways(&self, node: NodeId, incarnation: Uuid) -> bool {
         self.connection((node, CoreId(0))) > 0
             && self.find_incoming(node, |peer| peer.incarnation == incarnation).is_some()
     }
 
-    /// A connection from any core of a broker that matches `predicate`.
+    /// Returns an incoming connection that comes from any core of broker `node` and matches `predicate`.
     pub(crate) fn find_incoming(
         &self,
         node: NodeId,

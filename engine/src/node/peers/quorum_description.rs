@@ -24,11 +24,12 @@ pub struct QuorumDescription {
     pub(crate) voters: Vec<(ReplicaKey, u64)>,
     /// Each observer, with the index of its last entry.
     pub(crate) observers: Vec<(NodeId, u64)>,
-    /// `None` if either side of the connection is older than protocol version 8.
+    /// The controller's last contact with each node. `None` if the sender or the receiver is older than inter-broker
+    /// protocol version 8.
     pub(crate) contact: Option<QuorumContact>,
 }
 
-/// The active controller's contact with the other nodes.
+/// When the active controller last heard from the other nodes, and which nodes are unavailable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct QuorumContact {
     pub(crate) times: Vec<(NodeId, FetchTimes)>,
@@ -36,7 +37,8 @@ pub(crate) struct QuorumContact {
     pub(crate) unavailable: Vec<NodeId>,
 }
 
-/// A replica's progress in Unix milliseconds on the active controller's clock, or −1 if unknown.
+/// When a voter or observer last fetched metadata and was last caught up. Both are Unix milliseconds on the active
+/// controller's clock, or −1 if unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FetchTimes {
     pub(crate) fetched_ms: i64,

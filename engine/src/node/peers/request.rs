@@ -27,7 +27,8 @@ impl<R: Runtime> PeerRpc<R> {
         self.requests.begin()
     }
 
-    /// Sends the request that `build` creates from its id to core 0 of a broker. Returns `None` if it cannot be sent.
+    /// Sends a request to core 0 of another broker. `build` creates the request from its request id. Returns `None`
+    /// if the request cannot be sent.
     pub(in crate::node) fn send_request(
         &self,
         to: NodeId,
@@ -57,8 +58,9 @@ impl<R: Runtime> PeerRpc<R> {
         self.context.call(self, CoreId(0), relay).await
     }
 
-    /// Sends a monitoring or share group request like [`Self::request`]. Also returns `None` if the broker is too old for
-    /// monitoring queries. The metadata version ensures that it understands share groups.
+    /// Like [`Self::request`], for monitoring and share group requests. Also returns `None` if the other broker is
+    /// too old to support monitoring queries. Share group requests need no further check, because the metadata
+    /// version guarantees that every broker supports them.
     pub(in crate::node) async fn query(
         &self,
         to: NodeId,
@@ -96,7 +98,8 @@ impl<R: Runtime> PeerRpc<R> {
     ) -> Option<RpcMessage> {
         let (connection, request) = (self.connection(peer), self.begin_request());
         let message = build(request.id()).encode();
-        // The first send on a reopened connection only reports the earlier disconnect.
+        // Retry once, because the first send after a reconnect always fails in order to report the earlier
+        // disconnect.
         self.send_to(peer, message.clone()).or_else(|_| self.send_to(peer, message)).ok()?;
         let deadline = self.context.monotonic().after(timeout);
         while self.context.monotonic() < deadline
@@ -118,7 +121,7 @@ impl<R: Runtime> PeerRpc<R> {
         }
     }
 
-    /// Passes a response to its request, if that is still in flight.
+    /// Passes a response to the task that sent the request, if that task is still waiting.
     pub(in crate::node) fn complete_request(&self, request_id: u64, response: RpcMessage) {
         self.requests.complete(request_id, response);
     }

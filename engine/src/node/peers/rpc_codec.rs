@@ -395,7 +395,7 @@ fn put_payload(out: &mut Vec<u8>, payload: &[u8]) {
     out.extend_from_slice(payload);
 }
 
-/// Reads the rest of `message`.
+/// Reads a length-prefixed payload, which must be the last field of `message`.
 fn take_payload(message: &Bytes, mut r: Reader<'_>) -> Result<Bytes, Malformed> {
     let len = r.u32()? as usize;
     let payload = message.slice_ref(r.bytes(len)?);

@@ -77,7 +77,8 @@ pub enum ProposalResult {
 pub enum RpcMessage {
     /// A Raft message between voters.
     Quorum(RaftMessage),
-    /// Proposes records that may only be committed directly after `base`, the position they were decided on.
+    /// Asks the active controller to commit metadata records. They are committed only if the log still ends at
+    /// `base`, the position of the metadata from which they were computed.
     Propose { request_id: u64, base: Position, records: Vec<MetadataRecord> },
     /// The result of a `Propose`.
     ProposeResponse { request_id: u64, verdict: ProposalResult },
@@ -93,7 +94,7 @@ pub enum RpcMessage {
     Repair(RepairRequest),
     /// Some or all of the records requested by a `Repair`.
     RepairResponse(RepairResponse),
-    /// A corrupt replica asks whether the receiver's replica is intact.
+    /// Sent by a broker with a corrupt replica, to ask whether the receiver's replica is intact.
     VerifyLog(VerifyLogRequest),
     /// The response to a `VerifyLog`.
     LogVerified(VerifyLogResponse),
@@ -113,7 +114,8 @@ pub enum RpcMessage {
     Candidacy { may_vote: bool, end: u64 },
     /// Reports the sender's durable metadata index, or echoes the index that the receiver last reported.
     Progress(MetadataProgress),
-    /// The active controller's response to a `FetchMetadata` whose position contradicts its log.
+    /// Reports that the receiver's committed metadata contradicts the active controller's log. The controller sends
+    /// it in response to a `FetchMetadata`.
     Diverged { index: u64 },
     /// Asks the active controller for the state of the quorum.
     DescribeQuorum { request_id: u64 },
@@ -141,7 +143,8 @@ pub enum RpcMessage {
     QueryStatus { request_id: u64, query: Bytes },
     /// The response to a `QueryStatus`. It is empty if the sender is starting or busy.
     StatusReport { request_id: u64, report: Bytes },
-    /// Claims or writes share state at the coordinator of a `__consumer_offsets` partition.
+    /// Asks the group coordinator of a `__consumer_offsets` partition to store share group state, or to make the
+    /// sender the only writer of that state and return it.
     ShareState { request_id: u64, partition: i32, requests: Vec<ShareStateRequest> },
     /// The results of a `ShareState` in request order, or none if the coordinator is unavailable.
     ShareStateResponse { request_id: u64, results: Vec<ShareStateResult> },

@@ -11,7 +11,7 @@ use futures_util::future::select;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The most peer errors that a reason lists.
+/// The maximum number of peer errors included in the startup status message.
 const LISTED_PEERS_MAX: usize = 16;
 
 /// Why a node has not finished starting. Clones share their state, and any thread may read it.
@@ -38,7 +38,8 @@ impl StartupStatus {
         self.lock().get_or_insert_default().summary = summary.into();
     }
 
-    /// Records a peer's error during a wait, and returns whether the error is new.
+    /// Records the latest error for a peer while startup is waiting for other nodes. Returns whether it differs from
+    /// that peer's previous error.
     pub(in crate::node) fn set_peer_error(&self, address: &Address, error: &impl Display) -> bool {
         self.lock().as_mut().is_some_and(|wait| {
             let error = error.to_string();
@@ -52,7 +53,7 @@ impl StartupStatus {
         }
     }
 
-    /// Logs the reason periodically while `work` runs, and clears it afterwards.
+    /// Runs `work`, and meanwhile logs periodically why startup is waiting. Clears the status afterwards.
     pub(in crate::node) async fn report_during<T>(
         &self,
         runtime: &impl Runtime,

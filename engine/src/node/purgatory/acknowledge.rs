@@ -50,7 +50,8 @@ impl<R: Runtime> Purgatory<R> {
         };
         match ready.map(|(waiting, errors)| (waiting.completion, errors)) {
             None => {}
-            // The caller flushes the connection, together with its other responses.
+            // Only queue the response. The caller writes it to the socket together with the connection's other
+            // responses.
             Some((ProduceCompletion::Reply(outbox, slot, mut reply), errors)) => {
                 self.write_ack_errors(&mut reply, &errors);
                 outbox.complete(slot, reply);
@@ -71,7 +72,8 @@ impl<R: Runtime> Purgatory<R> {
         self.shard.bounds(key).ok().map(|bounds| bounds.high_watermark)
     }
 
-    /// Applies the shard's partition changes to the delayed requests, and reports each changed partition.
+    /// Notifies the delayed requests of the partitions that have changed in the shard, and calls `on_change` for each
+    /// of those partitions.
     pub(in crate::node) fn apply_partition_changes(self: &Rc<Self>, mut on_change: impl FnMut(PartitionKey)) {
         let mut watchers = self.watchers.borrow_mut();
         self.shard.table().take_changes(|key, high_watermark| {
@@ -128,7 +130,8 @@ impl<R: Runtime> Purgatory<R> {
         true
     }
 
-    /// Counts one acknowledgement against the journal frame of `ticket`, and returns the frame's timestamps.
+    /// Counts one acknowledged request for the latency metrics of the journal frame that `ticket` identifies. Returns
+    /// that frame's timestamps.
     fn count_frame_ack(&self, ticket: Ticket) -> Option<FrameTimes> {
         let mut frame = self.frame.get().filter(|frame| frame.ticket == ticket);
         if frame.is_none() {
@@ -206,7 +209,8 @@ impl<R: Runtime> Purgatory<R> {
         }
     }
 
-    /// Schedules the connection's outbox to be flushed after the current burst of completions.
+    /// Schedules the connection's responses to be written to its socket once the current group of produce requests
+    /// has been completed.
     fn defer_outbox_flush(&self, outbox: Rc<Outbox<RecordBytes<R>>>) {
         let mut outboxes = self.outboxes_to_flush.borrow_mut();
         // Consecutive requests usually come from the same connection.

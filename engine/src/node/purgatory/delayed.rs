@@ -21,14 +21,14 @@ pub(crate) type FetchId = (CoreId, u64);
 pub(crate) struct WatchLists<P> {
     partitions: FxHashMap<PartitionKey, PartitionWatchers>,
     produces: Slab<DelayedProduce<P>>,
-    /// The sequence number and slab key of each completed produce.
+    /// The sequence number and slab key of each produce request that has completed but has not been collected yet.
     completed: VecDeque<(u64, usize)>,
-    /// No produce times out before this time.
+    /// A lower bound on the deadlines of all waiting produce requests.
     earliest_deadline: Instant,
     /// The sequence number of the latest produce. Completed produces are returned in arrival order.
     last_sequence: u64,
     fetches: FxHashMap<FetchId, DelayedFetch>,
-    /// Fetches with a changed partition that have not been notified yet.
+    /// Fetches that still have to be notified that one of their partitions has changed.
     woken: VecDeque<FetchId>,
 }
 
@@ -36,7 +36,8 @@ pub(crate) struct WatchLists<P> {
 struct PartitionWatchers {
     /// The most recently reported high watermark.
     high_watermark: Offset,
-    /// The required offset, response position and slab key of each waiting produce, sorted by offset.
+    /// The produce requests that wait for this partition, sorted by offset. Each entry holds the high watermark to
+    /// wait for, the byte position of the partition's result in the response, and the request's slab key.
     produces: VecDeque<(Offset, u32, u32)>,
     /// Fetches in arrival order. Ended fetches are removed lazily.
     fetches: Vec<FetchId>,
@@ -95,8 +96,8 @@ impl<P> WatchLists<P> {
         let (mut remaining, mut errors) = (0, AckErrors::new());
         for &AppendedPartition { key, end, epoch, position } in appended {
             let known = lookup(key);
-            // While the request waited for buffer space for one partition, another of its partitions may have changed
-            // leader. A different batch may now be at these offsets.
+            // Fail the partition if its leader epoch has changed since the append, because a different batch may now
+            // be at these offsets. That can happen while the request waits for buffer space for another partition.
             if known.is_some_and(|(newest, _)| newest != epoch) {
                 errors.push((position, AckError::NotLeader));
                 continue;
@@ -105,7 +106,8 @@ impl<P> WatchLists<P> {
             if end <= watchers.high_watermark {
                 continue;
             }
-            // Search from the back: only a retried duplicate of an earlier batch belongs anywhere else.
+            // Keep the queue sorted by offset. Search from the back, because only a retried duplicate of an earlier
+            // batch does not belong at the end.
             let after = watchers.produces.iter().rev().take_while(|(other, ..)| *other > end).count();
             watchers.produces.insert(watchers.produces.len() - after, (end, position, slot as u32));
             remaining += 1;
@@ -203,7 +205,7 @@ impl<P> WatchLists<P> {
         }
     }
 
-    /// Removes and returns all waiting produces, for when their batches can no longer be made durable.
+    /// Removes and returns all waiting produce requests. Call this when their batches can no longer be made durable.
     pub(crate) fn fail_all(&mut self) -> Vec<P> {
         self.partitions.values_mut().for_each(|watchers| watchers.produces.clear());
         let mut waiting: Vec<(u64, usize)> = self
@@ -340,8 +342,8 @@ mod tests {
         Some((EPOCH, Offset::ZERO))
     }
 
-    /// Delays a produce with these end offsets, using their indexes as response positions. Returns its errors if it
-    /// completes immediately.
+    /// Delays a produce request whose batches end at the given offsets. Each partition's index in `ends` serves as
+    /// its position in the response. Returns the request's errors if it completes immediately.
     fn delay(
         purgatory: &mut WatchLists<u32>,
         ends: &[(PartitionKey, Offset)],
@@ -370,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_batch_waits_only_for_the_original() {
+    fn a_duplicate_batch_is_acknowledged_once_the_original_batch_is_committed() {
         let mut purgatory = WatchLists::default();
         for (end, number) in [(5, 1), (9, 2), (5, 3)] {
             assert_eq!(delay(&mut purgatory, &[(key(0), Offset(end))], number, at_zero), None);
@@ -393,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_a_partition_releases_its_waiters() {
+    fn removing_a_partition_releases_the_requests_that_wait_for_it() {
         let mut purgatory = WatchLists::default();
         let fetch = (CoreId(1), 7);
         purgatory.delay_fetch(fetch, vec![key(0), key(1)], |_| Some(Offset::ZERO));
@@ -405,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn losing_leadership_fails_only_that_partition() {
+    fn losing_leadership_of_one_partition_does_not_fail_the_others_in_a_produce() {
         let mut purgatory = WatchLists::default();
         let all_of = |keys: &[i32]| keys.iter().map(|&index| (key(index), Offset(5))).collect::<Vec<_>>();
         for (number, keys) in [(1, vec![0, 1]), (2, vec![1]), (3, vec![0])] {

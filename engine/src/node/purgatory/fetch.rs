@@ -39,8 +39,9 @@ impl<R: Runtime> DelayedFetch<R> {
         self.waker.changed_cores.take()
     }
 
-    /// Watches up to [`WATCHED_PARTITIONS_MAX`] partitions on core `at`, each given with the bounds that the fetch last
-    /// saw. The core reports a change at once if they are outdated. Call this at most once per core.
+    /// Watches up to [`WATCHED_PARTITIONS_MAX`] partitions on core `at`. Each partition comes with the log offsets
+    /// that the fetch last saw, and the core reports a change at once if those offsets are outdated. Call this at
+    /// most once per core.
     pub(crate) fn watch(
         &mut self,
         at: CoreId,
@@ -96,7 +97,7 @@ impl<R: Runtime> Purgatory<R> {
         }
     }
 
-    /// Wakes a fetch on any core, and reports this core to it as changed.
+    /// Wakes a delayed fetch, which may be on any core, and notifies it that a partition on this core has changed.
     pub(in crate::node) fn wake_fetch(self: &Rc<Self>, (at, sequence): FetchId) {
         let changed = self.context.id;
         self.run_at(at, move |purgatory| purgatory.fetches.wake(sequence, changed));

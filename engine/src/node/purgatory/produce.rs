@@ -78,7 +78,7 @@ pub(crate) struct AppendedPartition {
 pub(crate) struct ProduceAppends {
     acks: Acks,
     ticket: Option<Ticket>,
-    /// Filled only for `acks=all`.
+    /// The batches whose replication the request waits for. Empty unless the request uses `acks=all`.
     appended: SmallVec<[AppendedPartition; 2]>,
 }
 
@@ -107,7 +107,7 @@ impl ProduceAppends {
         self.acks
     }
 
-    /// The ticket that covers all the batches.
+    /// Returns the journal position that must be durable before all the batches can be acknowledged.
     pub(crate) fn ticket(&self) -> Ticket {
         self.ticket.unwrap_or_default()
     }
@@ -137,7 +137,8 @@ pub(crate) enum ProduceCompletion<R: Runtime> {
         op: usize,
         /// The index of this part within the request.
         part: u32,
-        /// The batch size to release from that core's in-flight budget, or zero if it was already released.
+        /// The bytes to release from the in-flight budget of core `to`: the size of the batch, or zero if they were
+        /// already released.
         bytes: usize,
         /// The result of the append.
         appended: Appended,
@@ -146,7 +147,7 @@ pub(crate) enum ProduceCompletion<R: Runtime> {
 
 /// A produce request that awaits acknowledgement.
 pub(crate) struct UnackedProduce<R: Runtime> {
-    /// The ticket that covers all the request's batches.
+    /// The journal position that must be durable before the request's batches can be acknowledged.
     pub(super) ticket: Ticket,
     /// When the batches were appended.
     pub(super) appended_at: Instant,

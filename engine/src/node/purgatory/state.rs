@@ -28,7 +28,7 @@ pub struct Purgatory<R: Runtime> {
     pub(super) queue: RefCell<TicketQueue<UnackedProduce<R>>>,
     pub(super) outboxes_to_flush: RefCell<Vec<Rc<Outbox<RecordBytes<R>>>>>,
     pub(super) frame: Cell<Option<AckedFrame>>,
-    /// The ticket of the last frame recorded in the flush metrics.
+    /// The journal position of the last frame that was recorded in the flush metrics.
     pub(super) last_counted_ticket: Cell<Ticket>,
 }
 

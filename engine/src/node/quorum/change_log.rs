@@ -1,4 +1,4 @@
-//! Logs each leader or ISR change with its cause, on the broker that decided it.
+//! Logs each leader or ISR change with its cause. The broker that initiated a change logs it.
 
 use base::NodeId;
 use metadata::{Image, MetadataRecord};

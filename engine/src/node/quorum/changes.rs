@@ -26,19 +26,23 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 /// seconds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A live broker tries to connect to every other broker at least once within this time.
+/// How long a metadata change waits for a live broker to connect and reveal its protocol version. A live broker tries
+/// to connect to every other broker at least once within this time.
 const PEER_CONNECT_WAIT: Duration = Duration::from_millis(1500);
 
 /// The guarantee that a successful metadata change gives its caller.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ChangeGuarantee {
-    /// Any records are committed. A decision to change nothing may be based on stale metadata.
+    /// The records of the change, if there are any, are committed. If there are none, the decision to change nothing
+    /// may have been based on stale metadata.
     Committed,
-    /// This broker's metadata reflects the decision, whether or not it produced records.
+    /// This broker has applied the records of the change. If there are none, the active controller has confirmed that
+    /// this broker's metadata was current.
     Confirmed,
 }
 
-/// Converts decided records to the form in which they are written to the metadata log.
+/// Completes the records of a change before they are written to the metadata log: prunes the eligible leader replicas
+/// and assigns log directories.
 pub(super) fn normalize(catalog: &Catalog, records: &mut [MetadataRecord]) {
     let min_isr = |id| catalog.topic_by_id(id).map_or(1, |entry| entry.settings.min_insync_replicas.into());
     prune_elr(catalog.image(), records, min_isr);
@@ -77,7 +81,8 @@ impl<R: Runtime> MetadataQuorum<R> {
             match required_upgrade(catalog.image(), &records, version_of) {
                 Ok(None) => {}
                 Ok(Some(raised)) => records.insert(0, raised),
-                // A broker that has just started may not have connected yet, so its version is unknown.
+                // A broker that has just started may not have connected yet, so its protocol version is unknown. Wait
+                // for it instead of failing the change.
                 Err(node)
                     if version_of(node).is_none()
                         && catalog.image().is_live(node)
@@ -90,7 +95,8 @@ impl<R: Runtime> MetadataQuorum<R> {
             }
             let is_change = !records.is_empty();
             if !is_change && guarantee == ChangeGuarantee::Committed {
-                // Only the active controller knows whether the decision was based on the latest metadata.
+                // No change seems necessary, but this broker's metadata may be stale. Send an empty proposal, so that
+                // the active controller checks that.
                 match self.propose(catalog.image().position(), records).await {
                     Err(ProposalError::Stale(newest))
                         if self.wait_for_metadata_index(newest, deadline).await =>
@@ -104,7 +110,8 @@ impl<R: Runtime> MetadataQuorum<R> {
                 return Err(ControlError::ReadOnly);
             }
             let result = self.propose(catalog.image().position(), records.clone()).await;
-            // Writes to an open file still succeed after the data directory is deleted.
+            // Check explicitly that the data directory still exists, because writes to an open file succeed even
+            // after the directory is deleted.
             if let Some(lost) = self.context.node.directory_status.lost_reason().filter(|_| is_change) {
                 return Err(ControlError::DirectoryLost(lost.to_owned()));
             }

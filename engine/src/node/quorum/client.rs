@@ -93,7 +93,7 @@ impl<R: Runtime> QuorumClient<R> {
         self.context.call(self, CoreId(0), submit).await
     }
 
-    /// Creates the users that were queued for this start.
+    /// Creates the initial SCRAM users that `ringlog cluster init` specified.
     ///
     /// # Errors
     /// The errors of [`Self::change_metadata`], and [`ControlError::InDoubt`] if the outcome is unknown.
@@ -139,7 +139,8 @@ impl<R: Runtime> QuorumClient<R> {
                         })
                         .await?;
                     let ProducerIds { first, next } = block.expect("2^63 producer ids are never used up");
-                    // A concurrent request may also have reserved a block. Its remaining ids are skipped, never reused.
+                    // A concurrent request may also have reserved a block of producer ids. The unused ids of that
+                    // block are skipped and never allocated.
                     ids.set((first.0, next.0));
                 }
             })

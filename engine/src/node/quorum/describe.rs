@@ -1,5 +1,5 @@
-//! Describes the progress of the quorum's voters and observers. Only the active controller tracks it, so other brokers
-//! forward the request.
+//! Describes the replication progress of the quorum's voters and observers. Only the active controller tracks this
+//! progress, so other brokers forward the request to it.
 
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use super::state::MetadataQuorum;
 use crate::node::peers::quorum_description::{FetchTimes, QuorumContact, QuorumDescription};
 use crate::node::peers::rpc_message::RpcMessage;
 
-/// A controller that has not responded by then is down, or too old to support the request.
+/// How long to wait for the active controller's description of the quorum. A controller that takes longer is down, or
+/// too old to support the request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> MetadataQuorum<R> {
@@ -48,7 +49,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         if self.peers.protocol_to((from, CoreId(0))) < ProtocolVersions::SAFE_RECOVERY {
             quorum.contact = None;
         }
-        // The requester times out if the connection is down.
+        // Ignore a failed send. The requester times out if the connection is down.
         let _ = self.peers.send(from, RpcMessage::DescribeQuorumResponse { request_id, quorum }.encode());
     }
 

@@ -29,7 +29,7 @@ pub enum ControlError {
         "the outcome of the metadata change is unknown: the active controller changed or did not respond"
     )]
     InDoubt,
-    /// The request's timeout expired first.
+    /// The request's timeout expired before the change was confirmed as committed.
     #[error(
         "the metadata quorum did not commit the change in time, but may still do so: check that most voters are running"
     )]

@@ -12,10 +12,10 @@ use crate::node::peers::quorum_description::QuorumDescription;
 /// How long a check waits for the voters to respond, and for this broker to apply the committed metadata.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Half of the Raft heartbeat interval.
+/// The delay between two checks of the quorum. It is half of the Raft heartbeat interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A reason not to stop another node.
+/// A problem with the metadata quorum that makes it unsafe to stop another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(in crate::node) enum QuorumProblem {
     #[error("broker {} has stale metadata: see its log, or ask another broker", .0.0)]
@@ -33,11 +33,12 @@ pub(in crate::node) enum QuorumProblem {
 }
 
 impl<R: Runtime> MetadataQuorum<R> {
-    /// Checks the quorum, starting from the description that `leader` has just given. Each voter must respond after that,
-    /// because one that was isolated a moment ago still looks connected.
+    /// Returns the problems of the metadata quorum, starting from the description that `leader` has just returned.
+    /// Each voter must respond to the leader again after that description, because a voter that was isolated a moment
+    /// ago still looks connected.
     ///
-    /// It also waits for the committed metadata, so that the client's next Metadata request cannot show a replica in an
-    /// ISR that it has already left.
+    /// Also waits until this broker has applied the committed metadata, so that the client's next Metadata request
+    /// cannot show a replica in an ISR that the replica has already left.
     pub(in crate::node) async fn check_health(
         &self,
         leader: NodeId,
@@ -80,7 +81,8 @@ fn find_problems(
     for (voter, end) in quorum.voters.iter().filter(|(voter, _)| voter.node != leader) {
         let is_caught_up = match started_ms {
             Some(ms) => quorum.times_of(voter.node).is_some_and(|times| times.caught_up_ms > ms),
-            // The active controller runs a release that reports no times.
+            // The active controller runs an older release that reports no catch-up times, so compare log positions
+            // instead.
             None => *end >= quorum.committed,
         };
         if image.session(voter.node).is_some_and(|session| session.directory != voter.directory) {

@@ -13,7 +13,7 @@ use cluster::controller::IsrChange;
 use super::error::ControlError;
 use crate::node::sync::local_lock::LocalLock;
 
-/// Requests are combined up to this many changes, which keeps the metadata log entry small.
+/// The maximum number of ISR changes that are combined into one commit. It keeps the metadata log entry small.
 const CHANGES_MAX: usize = 1024;
 
 #[derive(Default)]
@@ -24,7 +24,8 @@ struct IsrBatch {
 }
 
 impl IsrBatch {
-    /// A second change to a partition needs another batch, so that it is validated against the first.
+    /// Returns whether the ISR changes in `more` can join this batch. A second change to the same partition must go
+    /// into a later batch, so that it is validated against the result of the first.
     fn accepts(&self, more: &[IsrChange]) -> bool {
         let changes = self.changes.borrow();
         changes.len() + more.len() <= CHANGES_MAX
@@ -36,7 +37,7 @@ impl IsrBatch {
     }
 }
 
-/// Commits one batch at a time. Requests that arrive meanwhile share the next batch.
+/// Commits ISR changes one batch at a time. Changes that are requested during a commit share the next batch.
 #[derive(Default)]
 pub(super) struct IsrBatcher {
     next: RefCell<Option<Rc<IsrBatch>>>,
@@ -44,8 +45,8 @@ pub(super) struct IsrBatcher {
 }
 
 impl IsrBatcher {
-    /// Returns the result of the batch that contains `changes`. The first request in a batch runs `commit` for all of
-    /// them, so this future must not be cancelled.
+    /// Adds `changes` to a batch of ISR changes, and returns the result of committing that batch. The first caller in
+    /// a batch runs `commit` for the whole batch, so this future must not be cancelled.
     pub(super) async fn submit(
         &self,
         changes: Vec<IsrChange>,

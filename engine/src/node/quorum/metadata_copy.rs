@@ -1,6 +1,7 @@
 //! Transfers the metadata to a broker whose own files are corrupt or out of date.
 //!
-//! That broker has not booted, so it uses a probe connection (number 0) and plain frames after the handshake:
+//! The requesting broker has not finished starting, so it uses a probe connection (connection number 0) and plain
+//! frames after the handshake:
 //!
 //! | u8 kind | frame | fields |
 //! |---|---|---|
@@ -9,7 +10,7 @@
 //! | 30 | copy | u32 length of the snapshot · the bytes of `meta/quorum`. The snapshot follows in further frames |
 //! | 31 | request for any committed metadata beyond an index | u64 index |
 //!
-//! A broker that can do neither closes the connection.
+//! A broker that can send neither a copy nor a redirect closes the connection.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,13 +32,16 @@ const REQUEST_NEWER: u8 = 31;
 /// Limit for sending or receiving one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Limit for committing the entry that confirms the controller's leadership.
+/// How long the active controller waits to commit the empty entry that confirms its leadership, before it sends a
+/// copy of the metadata.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// In response to [`request_copy`], metadata that contains every entry committed before it was requested.
+/// A copy of another broker's metadata. If it is the response to [`request_copy`], it contains every entry that was
+/// committed before the request.
 pub(in crate::node) struct MetadataCopy {
     pub(in crate::node) image: Image,
-    /// The sender's term, with a vote for the sender, so that the receiver cannot vote twice in that term.
+    /// The Raft term and vote that the receiver must store: the sender's term, with a vote for the sender. This keeps
+    /// the receiver from voting twice in that term.
     pub(in crate::node) ballot: Ballot,
     pub(in crate::node) voters: Vec<ReplicaKey>,
 }
@@ -47,12 +51,14 @@ pub(in crate::node) enum CopyResponse {
     Redirect(Address),
 }
 
-/// Requests a copy over a probe connection; `None` if the other broker cannot help now.
+/// Requests a copy of the metadata over a probe connection. Returns `None` if the other broker can currently send
+/// neither a copy nor a redirect.
 pub(in crate::node) async fn request_copy(runtime: &impl Runtime, link: &impl Link) -> Option<CopyResponse> {
     exchange(runtime, link, &[&[REQUEST]]).await
 }
 
-/// The other broker's committed metadata, if it goes beyond `index`. That metadata need not be the cluster's latest.
+/// Requests the other broker's committed metadata, which it sends only if that metadata extends beyond `index`. The
+/// result need not be the cluster's latest metadata.
 pub(in crate::node) async fn request_newer(
     runtime: &impl Runtime,
     link: &impl Link,
@@ -86,7 +92,8 @@ async fn exchange(runtime: &impl Runtime, link: &impl Link, request: &[&[u8]]) -
 }
 
 impl<R: Runtime> MetadataQuorum<R> {
-    /// Serves a probe connection. Most probes close it right after the handshake, without a request.
+    /// Serves a starting broker's request for a copy of the metadata. Most probe connections send no request, and
+    /// close right after the handshake.
     pub(in crate::node) async fn serve_metadata_copy(
         self: &Rc<Self>,
         peer: &ConnectingBroker,
@@ -127,16 +134,18 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.context.runtime.run_with_timeout(FRAME_TIMEOUT, link.receive(0)).await.map(drop)
     }
 
-    /// `None` unless this broker can prove that it has every committed entry.
+    /// Returns a copy of the metadata for `requester`, or `None` if this broker cannot prove that it has every
+    /// committed entry.
     async fn metadata_copy(self: &Rc<Self>, requester: ReplicaKey) -> Option<MetadataCopy> {
         let own = self.context.node.replica_key();
         let voters = self.voter_status().1;
-        // One of two voters cannot commit, but its log has every committed entry and is the only log left.
+        // If the requester is one of only two voters, this broker cannot commit an entry without it. No commit is
+        // needed then: this broker's log has every committed entry and is the only log left.
         let has_only_log = voters.len() == 2 && voters.contains(&requester);
         let mut barrier = None;
         if !has_only_log {
-            // An entry that commits without the requester supersedes every vote and acknowledgement that the requester
-            // forgot.
+            // Commit an empty entry without the requester's help. That entry supersedes every vote and
+            // acknowledgement that the requester lost with its metadata.
             let (proposed, settled) = self.with_voter(|voter| voter.propose(&[])).await?;
             self.log_voter_error(settled);
             let position = proposed.ok()?;

@@ -24,10 +24,11 @@ use crate::node::peers::rpc_message::RpcMessage;
 /// How long a fetch waits for new metadata before it gets an empty response.
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// A broker that has not responded by then is down, or cannot reach this broker.
+/// How long to wait for the response to a metadata fetch. A broker that takes longer is down, or cannot reach this
+/// broker.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A voter starts fetching after this long without a leader.
+/// A voter that has known no quorum leader for this long starts fetching metadata like an observer.
 const LEADERLESS_MAX: Duration = ELECTION_TIMEOUT_MAX.saturating_mul(2);
 
 /// How often a broker logs that the quorum has no leader.
@@ -139,7 +140,8 @@ impl<R: Runtime> MetadataQuorum<R> {
             }
             QuorumMember::Observer(observer) => {
                 let applied = observer.apply_committed(response.committed).await;
-                // Track the stall, because a broker that cannot persist metadata never learns of new leaderships.
+                // Record since when storing the metadata has been failing. Such a broker never learns that it has
+                // become the leader of further partitions.
                 let since = applied
                     .is_err()
                     .then(|| self.stalled_since.get().unwrap_or_else(|| self.context.monotonic()));
@@ -187,10 +189,12 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
         if self.with_member(|member| member.contradicts(after)).await {
             if self.leader() == Some(to) {
-                // The controller cannot see the contradiction itself while its log is the shorter one.
+                // The requester is the active controller, so this broker's metadata is the side that has diverged.
+                // The controller cannot detect that itself while its log is the shorter one.
                 self.handle_diverged(to, self.applied_index.get());
             }
-            // A snapshot would silently replace the entries that the requester has committed.
+            // The requester's committed metadata contradicts this log. Do not send a snapshot, because it would
+            // silently replace the requester's committed entries.
             return self.notify_diverged(to, after.index);
         }
         let missing = |member: &QuorumMember<R::Disk>| match member.committed_after(after) {
@@ -201,7 +205,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         let response =
             EncodedMetadataResponse::new(request_id, self.leader(), &self.voter_nodes(), &committed)
                 .into_message();
-        // The connection to a new broker may not be open yet. If this times out, that broker fetches elsewhere.
+        // Retry for a while, because the connection to a new broker may not be open yet. If this times out, the
+        // requester fetches from another broker.
         let deadline = self.context.monotonic().after(FETCH_WAIT_MAX);
         while self.peers.send_to((to, CoreId(0)), response.clone()).is_err()
             && self.context.monotonic() < deadline
@@ -243,7 +248,7 @@ mod tests {
     use super::no_quorum_remedy;
 
     #[test]
-    fn a_leaderless_majority_names_the_missing_voter() {
+    fn report_of_a_leaderless_quorum_names_the_missing_voter() {
         assert!(no_quorum_remedy(1, &[1, 2, 3], &[3]).contains("Start the missing voters [2]"));
         assert!(no_quorum_remedy(1, &[1, 2, 3], &[4]).starts_with("start a majority"));
         assert!(no_quorum_remedy(1, &[1, 2, 3], &[2, 3]).starts_with("all voters are reachable"));

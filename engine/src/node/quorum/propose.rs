@@ -20,11 +20,12 @@ use crate::node::peers::rpc_message::{ProposalResult, RpcMessage};
 /// How long a proposal waits for its commit or response. A controller election takes one or two seconds.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the active controller delays its own changes so that another broker can retry. A retry takes one round trip
-/// and one flush.
+/// How long the active controller delays its own metadata changes so that another broker can retry a stale proposal.
+/// A retry takes one round trip and one flush.
 const PRIORITY_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A sole voter waits as long as its disk takes, because no other broker can commit a conflicting change.
+/// The commit timeout of a quorum with a single voter. It is practically unlimited, because no other broker can
+/// commit a conflicting change while the voter waits for its disk.
 const SOLE_VOTER_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// How often sending a response is retried while the connection is not open.
@@ -33,9 +34,10 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(20);
 /// The reason that a proposal did not complete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::node) enum ProposalError {
-    /// The log has later entries, up to this index. The caller should catch up and decide again.
+    /// The proposal was based on stale metadata, and the log now ends at this index. The caller should catch up and
+    /// compute its change again.
     Stale(u64),
-    /// No active controller accepted the proposal. The caller should decide again.
+    /// No active controller accepted the proposal. The caller should compute its change again and retry.
     NoLeader,
     /// The proposal is committed, but this broker has not applied it yet.
     NotYetApplied,
@@ -44,8 +46,8 @@ pub(in crate::node) enum ProposalError {
 }
 
 impl<R: Runtime> MetadataQuorum<R> {
-    /// Commits records that were decided on the metadata at `base`. On success, every core of this broker has applied
-    /// them. A proposal without records only checks that `base` is the latest position.
+    /// Commits records that were computed from the metadata at log position `base`. On success, every core of this
+    /// broker has applied them. A proposal without records only checks that `base` is the latest position.
     pub(super) async fn propose(
         self: &Rc<Self>,
         base: Position,
@@ -100,7 +102,8 @@ impl<R: Runtime> MetadataQuorum<R> {
             .await;
         let Some((proposed, settled)) = proposed else { return Err(ProposalError::NoLeader) };
         let Some(position) = proposed? else { return Ok(base) };
-        // Other voters may commit the entry even if the local write failed.
+        // A failed local write does not mean that the proposal failed, because other voters may still commit the
+        // entry.
         let is_sole_voter = self.voter_status().1.len() == 1;
         let outcome = match settled {
             Err(_) if is_sole_voter => None,
@@ -146,8 +149,8 @@ impl<R: Runtime> MetadataQuorum<R> {
     ) -> Result<u64, ProposalError> {
         let propose = |request_id| RpcMessage::Propose { request_id, base, records };
         let request = self.peers.send_request(leader, propose).ok_or(ProposalError::NoLeader)?;
-        // A deposed, disconnected controller will not respond. Waiting for it would block other changes, including
-        // the one that fences it.
+        // Stop waiting if the controller is disconnected and no longer the leader, because it will not respond.
+        // Waiting would block other metadata changes, including the change that fences that controller.
         let is_lost = || self.leader() != Some(leader) && self.peers.connection((leader, CoreId(0))) == 0;
         self.wait_until(self.context.monotonic().after(COMMIT_TIMEOUT), || {
             request.has_response() || is_lost()
@@ -176,8 +179,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         base: Position,
         records: Vec<MetadataRecord>,
     ) {
-        // A broker that was fenced because it is unreachable must not register again, or evict its followers from the
-        // ISR.
+        // Refuse proposals from a broker that this controller cannot connect to. A broker that was fenced for being
+        // unreachable must not register again, or evict its followers from the ISR.
         let is_reachable = self.peers.connection((from, CoreId(0))) > 0;
         let proposed = if is_reachable && self.is_confirmed() {
             self.propose_locally(base, &records).await
@@ -203,7 +206,8 @@ impl<R: Runtime> MetadataQuorum<R> {
                 ProposalResult::Refused
             }
         };
-        // The connection to a broker that has just started may not be open yet.
+        // Retry the response for a while, because the connection to a broker that has just started may not be open
+        // yet.
         let (response, deadline) = (
             RpcMessage::ProposeResponse { request_id, verdict }.encode(),
             self.context.monotonic().after(COMMIT_TIMEOUT),

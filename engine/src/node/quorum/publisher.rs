@@ -10,7 +10,7 @@ pub(in crate::node) trait MetadataListener {
     fn on_image(self: Rc<Self>, image: Image);
 }
 
-/// One core's subscription to committed metadata. The listener owns the quorum, so the reference is weak.
+/// Passes committed metadata to one core's listener. The reference is weak because the listener owns the quorum.
 #[derive(Default)]
 pub(in crate::node) struct MetadataPublisher(OnceCell<Weak<dyn MetadataListener>>);
 

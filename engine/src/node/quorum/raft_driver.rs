@@ -60,8 +60,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         settled
     }
 
-    /// Releases the voter or observer to other tasks. It first switches roles if the voter set has changed, and
-    /// afterwards publishes the committed metadata.
+    /// Makes the voter or observer available to other tasks again. Before that, switches between voter and observer
+    /// if the voter set has changed. Afterwards, publishes the committed metadata.
     pub(super) async fn release_member(self: &Rc<Self>, member: QuorumMember<R::Disk>) {
         let was_voter = matches!(member, QuorumMember::Voter(_));
         let (member, changed) = member.update_role(self.context.node.replica_key()).await;
@@ -94,7 +94,8 @@ impl<R: Runtime> MetadataQuorum<R> {
             return;
         }
         self.publisher.publish(image.clone());
-        // The cores apply it concurrently: each visits every changed partition, and a failover changes thousands.
+        // Apply the image on the other cores concurrently. Each core visits every changed partition, and a failover
+        // changes thousands of partitions.
         let apply = |other| {
             let image = image.clone();
             self.context.call(&self.publisher, CoreId(other), move |publisher| async move {
@@ -102,7 +103,8 @@ impl<R: Runtime> MetadataQuorum<R> {
             })
         };
         join_all((1..self.context.node.cores).map(apply)).await;
-        // A diverged log advances only when a quorum continues its history, or after a quorum recovery.
+        // Newly committed metadata ends any divergence. A diverged log advances only when the quorum continues this
+        // broker's history, or after a quorum recovery.
         self.context.node.is_diverged.store(false, Ordering::Relaxed);
         self.applied_index.set(self.applied_index.get().max(index));
         self.changed.notify();
@@ -127,7 +129,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         loop {
             let (from, message) = self.raft_inbox.next().await;
             if message.to != self.context.node.replica_key().voter() {
-                // The message is addressed to this broker's previous data directory.
+                // Drop the message, because it is addressed to the voter id of this broker's previous data directory.
                 continue;
             }
             self.record_voter_id(from, message.from);
@@ -162,7 +164,8 @@ impl<R: Runtime> MetadataQuorum<R> {
     fn passes_election_gate(&self, voter: &mut Voter<R::Disk>, from: NodeId, message: &RaftMessage) -> bool {
         let (node, now) = (&self.context.node, self.context.monotonic());
         let registered = voter.image().session(node.id).map(|session| session.incarnation);
-        // The entry that registers this incarnation follows everything that earlier ones acknowledged.
+        // A broker whose log contains its current registration may take part in elections. That entry comes after
+        // every entry that its earlier incarnations acknowledged, so none of those was lost.
         if registered == Some(node.incarnation) || node.starts.is_first_start() {
             return true;
         }
@@ -187,7 +190,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         {
             voter.skip_terms(count);
         }
-        // Raft rejects a request with a stale term, and the candidate learns the current term from that.
+        // Always admit a vote request with a stale term. Raft rejects it, and the rejection gives the candidate the
+        // current term.
         is_admitted || is_request && message.term < voter.status().term
     }
 

@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 use base::{NodeId, Signal};
 use cluster::quorum::RaftMessage;
 
-/// The queue size at which backpressure starts. Each broker can have as many bytes again in flight.
+/// The queue size at which backpressure starts. In addition to the queue, each sending broker can have this many
+/// bytes in flight.
 const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Incoming Raft messages, in arrival order.

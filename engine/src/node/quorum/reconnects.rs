@@ -7,15 +7,18 @@ use std::collections::BTreeMap;
 
 use base::NodeId;
 
-/// Requests per connection. The response needs the reverse connection, which may take a second longer to open.
+/// The maximum number of metadata fetches per new connection. Several may be needed, because the response uses the
+/// reverse connection, which may take a second longer to open.
 const ATTEMPTS_MAX: u8 = 4;
 
-/// For each broker: the number of the connection to it, and the requests sent over that connection.
+/// For each broker, the sequence number of the connection to it and the count of metadata fetches sent over that
+/// connection.
 #[derive(Default)]
 pub(super) struct Reconnects(BTreeMap<NodeId, (u64, u8)>);
 
 impl Reconnects {
-    /// The next broker to fetch from, given the open connections. Voters go first, because elections wait for them.
+    /// Returns the next broker to fetch metadata from, given the open connections. Voters come first, because
+    /// elections wait for their responses.
     pub(super) fn next(
         &mut self,
         open: impl Iterator<Item = (NodeId, u64)>,
@@ -33,7 +36,8 @@ impl Reconnects {
         Some(*node)
     }
 
-    /// Records that a broker has responded.
+    /// Records that a broker has responded to a metadata fetch, so that no more fetches are sent over the current
+    /// connection.
     pub(super) fn complete(&mut self, node: NodeId) {
         self.0.entry(node).and_modify(|(_, attempts)| *attempts = ATTEMPTS_MAX);
     }

@@ -1,4 +1,5 @@
-//! When a voter or observer last reported its log end, and when it last had all committed metadata (KIP-836).
+//! Tracks when each voter or observer last reported its log end, and when it last had all committed metadata
+//! (KIP-836).
 
 use base::Instant;
 
@@ -14,8 +15,10 @@ pub(super) struct ReplicaProgress {
 }
 
 impl ReplicaProgress {
-    /// The progress after a report. Under constant changes a replica may never reach the commit index, so reaching that of
-    /// the `previous` report counts as caught up at that time.
+    /// Returns the progress of a replica that reports the log end `end` at time `at`.
+    ///
+    /// Under constant changes a replica may never reach the current commit index. If it has reached the commit index
+    /// of its `previous` report, it counts as caught up at the time of that report.
     pub(super) fn after(previous: Option<&Self>, end: u64, at: Instant, committed: u64) -> Self {
         let caught_up_at = match previous {
             _ if end >= committed => Some(at),

@@ -18,7 +18,7 @@ use super::error::ControlError;
 use super::state::MetadataQuorum;
 use crate::node::catalog::Catalog;
 
-/// The pause between attempts, in which other changes get their turn.
+/// The delay between attempts to commit a change. Other metadata changes can run meanwhile.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The upper limit on a request's timeout, because a waiting request holds its connection and its memory.
@@ -35,7 +35,8 @@ impl ChangeTimeout {
     /// For topics that are created as a side effect of another request, which the client retries.
     pub(crate) const AUTO_CREATE: ChangeTimeout = ChangeTimeout(Duration::from_secs(5));
 
-    /// The `timeout_ms` of a request. Clients that send zero or less still expect the change to be made.
+    /// Converts the `timeout_ms` of a request. Zero or less selects the default timeout, because clients that send
+    /// such a value still expect the change to be made.
     pub(crate) fn from_millis(timeout_ms: i32) -> ChangeTimeout {
         match u64::try_from(timeout_ms) {
             Ok(millis @ 1..) => ChangeTimeout(Duration::from_millis(millis).min(TIMEOUT_MAX)),
@@ -44,7 +45,7 @@ impl ChangeTimeout {
     }
 }
 
-/// A decision, and the metadata position it was made on.
+/// A proposed metadata change, and the log position of the metadata from which it was computed.
 struct Proposal<T> {
     base: Position,
     records: Vec<MetadataRecord>,
@@ -65,7 +66,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         let outcome = Rc::new((RefCell::new(None), Signal::new()));
         let finished = outcome.1.wait();
         let (change, shared) = (change(deadline), outcome.clone());
-        // An attempt may hold the voter and cannot be cancelled, so it runs in a task of its own.
+        // Run the change in its own task, so that a timeout does not cancel it. It may have exclusive use of the Raft
+        // voter, which cancelling would lose.
         self.context.runtime.spawn(async move {
             let result = change.await;
             shared.0.replace(Some(result));
@@ -130,8 +132,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         Err(ControlError::TimedOut)
     }
 
-    /// Whether the committed entry after the proposal's base holds its records. Fails if a snapshot has replaced that
-    /// entry.
+    /// Returns whether the proposal was committed, by comparing its records with the log entry that follows its base
+    /// position. Fails if a snapshot has replaced that entry.
     async fn is_committed<T>(&self, proposal: &Proposal<T>) -> Result<bool, ControlError> {
         let entries = self.with_member(|member| member.committed_after(proposal.base)).await;
         let entry =

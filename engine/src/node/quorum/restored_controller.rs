@@ -1,8 +1,9 @@
-//! Lets the only dedicated controller adopt later metadata from its brokers, however long after it they start.
+//! Lets a cluster's only dedicated controller adopt newer metadata from its brokers, no matter how late they start.
 //!
-//! The controller cannot wait for them at startup, because they may be started only once it is ready. It runs, but
-//! withholds its metadata until it has compared it with theirs. A broker with an entry beyond the log that the
-//! controller found at startup proves a rollback. No broker has seen the entries written since, so they are discarded.
+//! The controller cannot wait for the brokers at startup, because they may be started only once it is ready. It
+//! therefore runs, but serves no metadata until it has compared its metadata with theirs. If a broker has an entry
+//! beyond the log that the controller found at startup, the controller's directory was rolled back. The entries that
+//! the controller has written since startup are then discarded, since no broker has seen them.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -22,12 +23,14 @@ use crate::node::peers::rpc_message::RpcMessage;
 pub(in crate::node) const PEER_WAIT: std::time::Duration = std::time::Duration::from_secs(3);
 
 impl<R: Runtime> MetadataQuorum<R> {
-    /// Whether other nodes may read and change the metadata.
+    /// Returns whether other nodes may read and change the metadata. This is false while a cluster's only dedicated
+    /// controller has not yet compared its metadata with that of its brokers.
     pub(super) fn is_confirmed(&self) -> bool {
         self.unconfirmed.borrow().is_none()
     }
 
-    /// Waits for the first broker, and adopts the latest metadata among the brokers that respond around that time.
+    /// Compares this controller's metadata with that of its brokers, and adopts the latest. Waits until one broker
+    /// responds, and then briefly for the others.
     pub(super) async fn confirm_metadata(self: &Rc<Self>) {
         let Some(stored) = self.unconfirmed.borrow().clone() else { return };
         let (mut latest, mut deadline) = (stored.clone(), None);
@@ -39,7 +42,8 @@ impl<R: Runtime> MetadataQuorum<R> {
                 responded.insert(node);
                 latest = std::cmp::max_by_key(latest, image, Image::position);
             }
-            // A broker whose metadata contradicts the stored log sends fetches, but does not respond to them.
+            // A broker that has only sent fetches also counts as present. If its metadata contradicts the stored log,
+            // it never responds to this controller's fetches.
             if responded.len() > 1 || !self.observers.borrow().is_empty() {
                 let now = self.context.monotonic();
                 if now >= *deadline.get_or_insert(now.after(PEER_WAIT))
@@ -50,7 +54,8 @@ impl<R: Runtime> MetadataQuorum<R> {
             }
             self.context.runtime.sleep(RETRY_BACKOFF).await;
         }
-        // Under another voter set, this node must not write entries alone. It catches up like any other voter.
+        // Adopt the newer metadata only if it has the same voter set. With different voters, this node must not write
+        // entries alone, and catches up like any other voter.
         if latest.position() > stored.position() && latest.voters() == stored.voters() {
             tracing::warn!(
                 local_index = stored.position().index,
@@ -65,7 +70,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.changed.notify();
     }
 
-    /// Applies to `image` all that `node` has committed after it. Returns `None` if that broker does not respond.
+    /// Fetches the metadata that `node` has committed beyond `image`, and returns the updated image. Returns `None`
+    /// if that broker does not respond.
     async fn fetch_continuation(&self, node: NodeId, mut image: Image) -> Option<(NodeId, Image)> {
         loop {
             let after = image.position();
@@ -93,7 +99,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
     }
 
-    /// Installs `image` at a position after both histories. Returns `false` if the disk fails.
+    /// Replaces this controller's metadata with `image`, at a log position beyond both the image and the local log.
+    /// Returns `false` if the disk fails.
     async fn adopt(self: &Rc<Self>, mut image: Image) -> bool {
         let mut member = self.take_member().await;
         let mut installed = Ok(());

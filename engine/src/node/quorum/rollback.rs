@@ -1,12 +1,13 @@
-//! Detects a directory that was restored from a snapshot of a running broker, and contains a rollback that went
-//! undetected.
+//! Detects a data directory that was restored from a snapshot of a running broker, and limits the harm of a rollback
+//! that went undetected.
 //!
-//! A short metadata log proves nothing, because a broker that crashed lags too. Each broker therefore reports its
-//! durable commit index to its peers. They store the report and return it at the start of every connection, so a
-//! restarted broker has checked it before it sees a vote or an entry from that peer.
+//! A short metadata log does not prove a rollback, because a broker that crashed lags too. Each broker therefore
+//! reports its durable commit index to its peers. They store the report and echo it at the start of every connection,
+//! so a restarted broker checks the report before it sees a vote or an entry from that peer.
 //!
-//! If no such peer was reachable, the quorum may have overwritten committed entries. A broker that still has them has
-//! diverged: it refuses metadata snapshots and replication, which would destroy the only copy of the lost history.
+//! If no peer with a report was reachable, the quorum may have overwritten committed entries. A broker that still has
+//! those entries has diverged: it refuses metadata snapshots and replication, which would destroy the only copy of
+//! the lost history.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -43,14 +44,15 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.peers.set_progress_message(report.node, RpcMessage::Progress(report).encode());
     }
 
-    /// Reports each new commit index, until the task is stopped. Observers report only to voters, which keeps the traffic
-    /// linear.
+    /// Reports each new metadata commit index to the other brokers, until the task is stopped. Observers report only
+    /// to voters, so that the traffic grows linearly with the number of brokers.
     pub(in crate::node) async fn report_progress(self: Rc<Self>) {
         let (node, incarnation) = (self.context.node.id, self.context.node.incarnation);
         let mut sent = BTreeMap::new();
         loop {
             let changed = self.changed.wait();
-            // Until this incarnation registers, the peers must keep the report of the previous one.
+            // Send no report until this incarnation has registered, because the peers must keep the report of the
+            // previous incarnation until then.
             if self.context.catalog().image().incarnation(node) == Some(incarnation) {
                 let report = MetadataProgress { node, incarnation, index: self.applied_index.get() };
                 let peers = if self.is_voter() { self.peers.connected() } else { self.voter_nodes() };
@@ -118,7 +120,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
     }
 
-    /// Records that the active controller contradicts the metadata that is committed here through `index`.
+    /// Records that this broker's committed metadata, which ends at `index`, contradicts the active controller's log.
     pub(in crate::node) fn handle_diverged(&self, controller: NodeId, index: u64) {
         if index != self.applied_index.get() {
             return;
@@ -162,8 +164,9 @@ impl<R: Runtime> MetadataQuorum<R> {
         Some(reason)
     }
 
-    /// Whether a metadata snapshot may replace the local log. An operator who recovers the quorum has accepted the
-    /// loss. `position` returns the position of the snapshot's last entry.
+    /// Returns whether a metadata snapshot may replace the local log. A diverged broker accepts only a snapshot from
+    /// a quorum recovery, because the operator has then accepted the loss. `position` returns the position of the
+    /// snapshot's last entry.
     pub(super) fn accepts_snapshot(&self, position: impl FnOnce() -> Option<Position>) -> bool {
         !self.context.node.is_diverged.load(Ordering::Relaxed)
             || position().is_some_and(|position| is_quorum_recovery(self.applied_index.get(), position.index))

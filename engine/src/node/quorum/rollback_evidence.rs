@@ -22,12 +22,13 @@ pub(in crate::node) struct RollbackEvidence {
 }
 
 impl RollbackEvidence {
-    /// Starts from the file that was read at boot.
+    /// Initializes the stored progress reports from the `meta/progress` file that was read at startup.
     pub(super) fn load(&self, file: ProgressFile) {
         self.file.replace(file);
     }
 
-    /// Checks a peer's record of this broker. Returns whether it is new proof of a rollback.
+    /// Checks the metadata progress that a peer has stored for this broker. Returns whether it is new proof that this
+    /// broker's data directory was rolled back.
     pub(super) fn check(&self, starts: &StartHistory, seen: MetadataProgress) -> bool {
         let known = self.reported_index(seen.incarnation);
         self.reported.borrow_mut().insert(seen.incarnation, known.max(seen.index));
@@ -38,7 +39,8 @@ impl RollbackEvidence {
         self.reported.borrow().get(&incarnation).copied().unwrap_or(0)
     }
 
-    /// Whether the directory lacks some or all of what the `registered` incarnation wrote.
+    /// Returns whether the data directory lacks some or all of the metadata that this broker's `registered`
+    /// incarnation wrote.
     pub(super) fn is_rolled_back(&self, starts: &StartHistory, registered: Option<Uuid>) -> bool {
         registered.is_some_and(|id| starts.log_end(id) < Some(self.reported_index(id)))
     }
@@ -50,7 +52,7 @@ impl RollbackEvidence {
         self.changed.notify();
     }
 
-    /// Waits until there is something to flush.
+    /// Waits until `meta/progress` has changes that are not on disk yet.
     pub(super) async fn until_dirty(&self) {
         while !self.is_dirty.get() {
             self.changed.wait().await;

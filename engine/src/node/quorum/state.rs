@@ -41,7 +41,8 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     member: RefCell<Option<QuorumMember<R::Disk>>>,
     /// The voter set. It is empty while this broker is an observer.
     voters: RefCell<Vec<ReplicaKey>>,
-    /// The voter id that each broker used in Raft messages. It covers voters that the local log does not list yet.
+    /// The Raft voter id that each broker has used in its messages. This also identifies voters that the local
+    /// metadata log does not list yet.
     voter_ids_seen: RefCell<BTreeMap<NodeId, VoterId>>,
     member_released: Signal,
     /// The voter's status after its last step, or `None` on an observer.
@@ -53,12 +54,13 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     pub(super) observers: RefCell<BTreeMap<NodeId, ReplicaProgress>>,
     /// The voters that have responded to this broker as their leader.
     pub(super) followers: RefCell<BTreeMap<VoterId, ReplicaProgress>>,
-    /// The snapshot for observers that lag beyond the retained entries.
+    /// The cached metadata snapshot for observers that need entries that the log no longer retains.
     pub(super) snapshot: SharedSnapshot,
     pub(super) producer_ids: Cell<(i64, i64)>,
-    /// Serializes the metadata changes that this broker decides.
+    /// Serializes the metadata changes that this broker initiates.
     pub(super) change_lock: LocalLock,
-    /// Client requests queue here before `change_lock`, and leave the queue when they time out.
+    /// Changes that clients request acquire this lock before `change_lock`. They stop waiting for it when their
+    /// request times out.
     pub(super) client_change_lock: LocalLock,
     /// The metadata index that every core of this broker has applied.
     pub(super) applied_index: Cell<u64>,
@@ -69,11 +71,13 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     /// Restricts elections until this broker has registered.
     pub(super) election_gate: RefCell<ElectionGate>,
     pub(super) rollback: RollbackEvidence,
-    /// The metadata that a sole dedicated controller found at startup, until it has been compared with the brokers'.
+    /// The metadata that a cluster's only dedicated controller found at startup. It is cleared once it has been
+    /// compared with the metadata of the brokers.
     pub(super) unconfirmed: RefCell<Option<Image>>,
     /// Raft messages that the voter has not processed yet.
     pub(super) raft_inbox: RaftInbox,
-    /// A broker whose proposal was stale. It may retry before this broker makes its next change.
+    /// Another broker whose proposal was rejected as stale. This broker delays its own next change so that the other
+    /// broker can retry first.
     pub(super) priority_proposer: Cell<Option<NodeId>>,
     /// Since when this broker has been unable to persist, and therefore to apply, committed metadata.
     pub(super) stalled_since: Cell<Option<Instant>>,
@@ -226,7 +230,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.voter_ids_seen.borrow_mut().insert(node, voter);
     }
 
-    /// Reads the voter or observer, after waiting until no other task holds it.
+    /// Calls `read` with this broker's voter or observer, after waiting until no other task is using it.
     pub(super) async fn with_member<T>(&self, read: impl FnOnce(&QuorumMember<R::Disk>) -> T) -> T {
         loop {
             let wait = self.member_released.wait();
@@ -269,7 +273,8 @@ impl<R: Runtime> MetadataQuorum<R> {
     }
 }
 
-/// The metadata at startup, if this node must compare it with that of its brokers.
+/// Returns the metadata found at startup if this node is the cluster's only dedicated controller, and must therefore
+/// compare it with the metadata of its brokers.
 fn unconfirmed_image<D: Disk>(node: &Node, member: &QuorumMember<D>) -> Option<Image> {
     let QuorumMember::Voter(voter) = member else { return None };
     let image = voter.durable_image();

@@ -1,4 +1,5 @@
-//! Repairs corrupt ranges in place with the same batches from another replica. If that stalls, `rebuild` takes over.
+//! Repairs corrupt ranges in place, by fetching the same batches from another replica. If that makes no progress, the
+//! `rebuild` module replaces the whole replica.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::state::ReplicaRepair;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
 
-/// How often a core requests its corrupt ranges from other replicas.
+/// How often a core asks other replicas for intact copies of its corrupt ranges.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The maximum number of ranges requested in one round.
@@ -40,7 +41,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
     }
 
-    /// Asks one peer for one range. Successive attempts go through every combination of peer and range.
+    /// Asks one other replica for an intact copy of one corrupt range. Successive attempts go through every
+    /// combination of replica and range.
     fn attempt_repair(&self, key: PartitionKey, ranges: &[CorruptRange]) {
         let catalog = self.context.catalog();
         let image = catalog.image();
@@ -48,7 +50,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         let live = state.replicas.iter().filter(|&&node| node != self.context.node.id && image.is_live(node));
         let mut peers: Vec<PeerCore> = live.map(|&node| (node, image.core_on(node, state))).collect();
         peers.iter().for_each(|&peer| self.peers.connect_to_peer(peer));
-        // An attempt that cannot be sent must not count towards a rebuild.
+        // Skip disconnected peers. A request that cannot be sent must not count as a failed repair attempt, because
+        // failed attempts lead to a full rebuild.
         peers.retain(|&peer| self.peers.connection(peer) != 0);
         if peers.is_empty() {
             return;
@@ -68,8 +71,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         );
     }
 
-    /// Whether another replica may still have a corrupt range, so that readers should wait for it. A
-    /// replica that is down counts.
+    /// Returns whether another replica may still have an intact copy of a corrupt range, in which case readers should
+    /// wait for the repair. A replica that is down is assumed to have a copy.
     pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &CorruptRange) -> bool {
         let (catalog, repairs) = (self.context.catalog(), self.repairs.borrow());
         let may_have =
@@ -78,13 +81,15 @@ impl<R: Runtime> ReplicaRepair<R> {
             && catalog.image().partition(key).is_some_and(|state| state.replicas.iter().any(may_have))
     }
 
-    /// Sends a peer the leading batches of the range that it requested. Sends nothing if they cannot be read here.
+    /// Responds to a peer's repair request with the first batches of the requested range. Sends nothing if this
+    /// replica cannot read them either.
     pub(in crate::node) async fn handle_repair_request(
         self: Rc<Self>,
         peer: PeerCore,
         request: RepairRequest,
     ) {
-        // Limit memory use: batches may be large, and many requests may arrive at once.
+        // Serve one large request at a time to limit memory use. Batches may be large, and many repair requests may
+        // arrive at once.
         let _permit = self.large_requests.lock().await;
         let Ok(fetched) =
             self.shard.replica_log().read_for_replica(request.key, request.first, RESPONSE_BYTES_MAX).await
@@ -134,7 +139,8 @@ impl<R: Runtime> ReplicaRepair<R> {
                 }
             }
             Ok(Some(rest)) => self.request_range(peer, key, &rest),
-            // Unflushed blocks cannot be patched, and an idle core may not take a checkpoint for hours.
+            // Blocks that have not been flushed cannot be repaired. Flush them now, because an idle core may not take
+            // a checkpoint for hours.
             Err(RepairError::Busy) => {
                 if let Err(error) = self.shard.files().flush_written().await {
                     tracing::warn!(

@@ -39,7 +39,8 @@ enum RebuildCause {
 }
 
 impl<R: Runtime> ReplicaRepair<R> {
-    /// Prepares the log for a request's batches. The error is the response to the leader if they must not be appended.
+    /// Prepares a follower's log for the batches of a replication request. If they must not be appended, the error is
+    /// the result to send to the leader.
     pub(in crate::node) async fn prepare_append(
         self: &Rc<Self>,
         request: &ReplicatePartition,
@@ -53,7 +54,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         match Continuity::of(request, || self.shard.replica_log().is_copied_from(key, epoch)) {
             Continuity::Append => Ok(()),
             Continuity::RestartAt(base) => {
-                // Boxed because it is rare, and its state would be copied for every message.
+                // Box the future of this rare path. Its state would otherwise be copied for every replication
+                // message.
                 if let Err(error) = Box::pin(self.shard.truncator().reset_log(key, base, epoch)).await {
                     tracing::warn!(
                         topic = self.context.topic_name(key),
@@ -79,7 +81,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
     }
 
-    /// Replaces a replica that lacks files, once no election can choose it and the leader is known to be intact.
+    /// Starts rebuilding a replica that lacks files, once the replica can no longer be elected leader and the
+    /// leader's log is known to be intact.
     pub(in crate::node) fn rebuild_incomplete(self: &Rc<Self>, request: &ReplicatePartition) {
         let ReplicatePartition { key, epoch, log_start, .. } = *request;
         let catalog = self.context.catalog();
@@ -90,7 +93,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
     }
 
-    /// Whether the leader has read its whole log and found it intact. If not, requests that verification.
+    /// Returns whether the leader has read its whole log and found it intact. If the leader has not confirmed that
+    /// yet, asks it to verify its log.
     pub(in crate::node) fn ensure_leader_intact(&self, request: &ReplicatePartition) -> bool {
         let ReplicatePartition { key, epoch, log_start, .. } = *request;
         if self.repairs.borrow_mut().take_verification(key, epoch) {
@@ -118,8 +122,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         false
     }
 
-    /// Asks the peers that could be the source of a rebuild to check their logs. A leader asks all of them, because it
-    /// also needs to know whether any replica has the range.
+    /// Asks the replicas from which this corrupt replica could be rebuilt to verify their logs. A leader asks all
+    /// replicas, because it also needs to know whether any of them has an intact copy of the corrupt range.
     pub(super) fn find_rebuild_source(&self, key: PartitionKey, corrupt_offset: Offset, peers: &[PeerCore]) {
         let catalog = self.context.catalog();
         let Some(state) = catalog.image().partition(key) else {
@@ -146,7 +150,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         self.send_verification_message(peer, &RpcMessage::VerifyLog(request));
     }
 
-    /// A lost message only delays the rebuild, because the request is repeated.
+    /// Sends a log verification request or response to a peer. A lost message only delays the rebuild, because the
+    /// request is repeated.
     fn send_verification_message(&self, peer: PeerCore, message: &RpcMessage) {
         self.peers.connect_to_peer(peer);
         if self.peers.protocol_to(peer) >= ProtocolVersions::REPLICA_RECOVERY {
@@ -174,7 +179,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
     }
 
-    /// `None` if the condition cannot be determined now.
+    /// Checks whether the local log is intact or, failing that, still has the range that the requester lost. Returns
+    /// `None` if that cannot be determined now.
     async fn log_condition(&self, request: &VerifyLogRequest) -> Option<LogCondition> {
         let VerifyLogRequest { key, epoch, corrupt_offset, high_watermark } = *request;
         let is_in_sync = self.context.catalog().image().partition(key)?.isr.contains(&self.context.node.id);
@@ -196,8 +202,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
     }
 
-    /// If the peer is intact, a corrupt replica is rebuilt now, and a stale one on the leader's next
-    /// attempt to replicate.
+    /// Handles the result of a peer's log verification. If the peer's log is intact, a corrupt local replica is
+    /// rebuilt now, and a stale replica is rebuilt when the leader next tries to replicate to it.
     pub(in crate::node) fn handle_log_verified(
         self: &Rc<Self>,
         source: NodeId,
@@ -219,8 +225,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
     }
 
-    /// Runs steps 2 and 3 in a task, so that other partitions keep replicating. The leader of `epoch`
-    /// supplies the new log.
+    /// Starts discarding the replica so that it is replicated again from the leader of `epoch` (steps 2 and 3 in the
+    /// module documentation). This runs in its own task, so that other partitions keep replicating.
     fn start_rebuild(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch, cause: RebuildCause) {
         if !self.repairs.borrow_mut().begin_discard(key, epoch) {
             return;
@@ -239,7 +245,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         });
     }
 
-    /// The records of an out-of-sync replica that even an intact leader may lack.
+    /// Returns the records of an out-of-sync replica that even an intact leader may lack. They must be set aside
+    /// before the replica is discarded.
     fn records_at_risk(&self, key: PartitionKey) -> Option<SetAsideManifest> {
         let catalog = self.context.catalog();
         let state =
@@ -260,7 +267,8 @@ impl<R: Runtime> ReplicaRepair<R> {
         epoch: LeaderEpoch,
         cause: RebuildCause,
     ) -> Result<(), String> {
-        // The leader has already compared a stale log with its own.
+        // A stale replica has no records to set aside, because the leader has already compared that replica's log
+        // with its own.
         if let Some(records) =
             self.records_at_risk(key).filter(|_| !matches!(cause, RebuildCause::Stale { .. }))
         {

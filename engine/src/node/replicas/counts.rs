@@ -17,7 +17,7 @@ pub struct PartitionCounts {
     pub under_min_isr: u64,
     /// Partitions on this core that have a leader and whose local replica is outside the ISR.
     pub out_of_sync: u64,
-    /// Those of `out_of_sync` that a reassignment is adding.
+    /// The partitions counted in `out_of_sync` whose local replica is being added by a reassignment.
     pub adding: u64,
     /// Replicas in a log directory that this broker has not opened. Core 0 counts them.
     pub unopened: u64,

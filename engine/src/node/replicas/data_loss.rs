@@ -15,7 +15,8 @@ use super::state::ReplicaManager;
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 
-/// A partition, the epoch in which this broker leads it, and the missing records that a follower reported.
+/// A partition whose leader, this broker, lacks committed records. The tuple holds the partition, the leader epoch,
+/// and the missing records that a follower reported.
 pub(super) type ShortLog = (PartitionKey, LeaderEpoch, MissingRecords);
 
 impl<R: Runtime> ReplicaManager<R> {
@@ -88,7 +89,8 @@ fn resolution(catalog: &Catalog, &(key, epoch, missing): &ShortLog) -> Option<Me
         return resign_record(catalog.image(), key, epoch, missing.follower);
     }
     let settings = &catalog.topic_by_id(key.topic)?.settings;
-    // A relaxed topic accepts the loss of unflushed records when its whole ISR loses power.
+    // A topic with relaxed durability accepts the data loss even without unclean elections, because it may lose
+    // unflushed records when its whole ISR loses power.
     accept_loss_record(catalog.image(), key, epoch)
         .filter(|_| settings.elects_unclean || settings.is_relaxed())
 }

@@ -1,5 +1,5 @@
-//! DeleteRecords on a replicated partition. It succeeds once the ISR has deleted the records and the metadata has
-//! recorded that for the other replicas.
+//! DeleteRecords on a replicated partition. It succeeds once the ISR has deleted the records and the new log start
+//! offset is in the metadata, where the other replicas find it.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -17,7 +17,8 @@ use crate::node::quorum::requested_change::ChangeTimeout;
 /// How often a deletion checks the progress of the followers.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Keeps one metadata change well below the size limit of an append.
+/// The maximum number of DeleteRecords operations in one metadata change. It keeps the change well below the size
+/// limit of a metadata log entry.
 const DELETIONS_PER_CHANGE: usize = 1000;
 
 /// A partition's new log start offset, and the leader epoch in which the deletion began.
@@ -80,7 +81,8 @@ impl<R: Runtime> ReplicaManager<R> {
         let decide = move |catalog: &Catalog| {
             let (mut records, mut failures) = (Vec::new(), Vec::new());
             for &(key, (log_start, epoch)) in &owned {
-                // A later leader may have other records at these offsets.
+                // Record the deletion only if the leader epoch is unchanged, because a later leader may have other
+                // records at these offsets.
                 if leader_epoch(catalog, key) == epoch {
                     records.extend(deletion_record(catalog.image(), key, log_start));
                 } else {

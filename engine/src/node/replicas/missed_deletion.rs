@@ -1,4 +1,4 @@
-//! A replica that is elected after missing a DeleteRecords applies the deletion before it leads.
+//! Makes a newly elected leader apply any DeleteRecords that it missed before it serves the partition.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,11 +13,12 @@ use super::state::ReplicaManager;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl<R: Runtime> ReplicaManager<R> {
-    /// If a new leader has missed a deletion, hides its log, starts the deletion and returns true.
+    /// Returns whether this newly elected leader missed a DeleteRecords. If so, hides the log from consumers and
+    /// starts the deletion.
     pub(super) fn awaits_deletion(self: &Rc<Self>, key: PartitionKey, state: &Partition) -> bool {
         let log = self.shard.replica_log();
         let has_missed = log.replica_offsets(key).is_some_and(|ends| ends.log_start < state.log_start);
-        // The role is applied again when a quarantine ends.
+        // A quarantined replica can be skipped, because this check runs again when its quarantine ends.
         if !has_missed || !self.context.node.leads(state) || log.is_quarantined(key) {
             return false;
         }

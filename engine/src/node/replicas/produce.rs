@@ -25,7 +25,8 @@ impl<R: Runtime> ReplicaManager<R> {
         verification: Option<Verification>,
     ) -> Result<Appended, AppendError> {
         let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
-        // Check again, because a transaction that was open at admission may have ended since.
+        // Check again whether the batch needs verification, because its transaction may have ended since the request
+        // was first checked.
         let appended =
             match (header.and_then(|header| self.shard.appender().verification(key, header)), verification) {
                 (None, _) => self.shard.append(now, key, batch),
@@ -59,8 +60,8 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    /// Fails the partitions that are below `min.insync.replicas`. The ISR may have shrunk after the append but before
-    /// the request entered the purgatory, and that event is not repeated.
+    /// Fails the request's partitions whose ISR is below `min.insync.replicas`. If the ISR shrank after the append
+    /// but before the request entered the purgatory, the purgatory would otherwise never learn of it.
     fn fail_if_under_min_isr(&self, appends: &ProduceAppends) {
         if self.has_followers() {
             let keys = appends.appended().iter().map(|appended| appended.key);
@@ -81,7 +82,7 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    /// The core that has taken over this broker's replica of a partition, if it is no longer on this one.
+    /// Returns the core that now hosts this broker's replica of a partition, or `None` if no other core hosts it.
     pub(in crate::node) fn new_owner(&self, key: PartitionKey) -> Option<CoreId> {
         let (catalog, node) = (self.context.catalog(), &self.context.node);
         let state = catalog.image().partition(key).filter(|state| node.has_replica(state))?;
@@ -95,8 +96,8 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    /// If the partition has moved, notifies its new core that this batch will be retried. That core would otherwise
-    /// accept the next batch of a new producer as its first.
+    /// If the partition has moved to another core, notifies that core that this batch was rejected and will be
+    /// retried. Otherwise that core would accept a new producer's next batch ahead of the retry.
     fn forward_rejection(&self, append: &CrossCoreAppend) {
         let key = append.key;
         if let Some(&header) = BatchHeader::peek(&append.batch).filter(|header| header.producer_id() >= 0)
@@ -118,8 +119,9 @@ impl<R: Runtime> ReplicaManager<R> {
         match self.append_produced(now, append.key, &append.batch, append.verification) {
             Ok(appended) => {
                 let mut bytes = append.batch.len();
-                // Followers may be down for hours. Release the sender's budget now, so that writes to other partitions
-                // of this core do not wait for them.
+                // Release the batch's bytes from the sending core's in-flight budget now, instead of after
+                // replication. Followers may be down for hours, and appends to this core's other partitions must not
+                // wait for them.
                 if append.acks != Acks::Leader && self.leads_followers(append.key) {
                     self.context.mailbox.send(from, CoreMessage::Credit(std::mem::take(&mut bytes)));
                 }
@@ -131,7 +133,8 @@ impl<R: Runtime> ReplicaManager<R> {
                     appended,
                 };
                 let mut taken = ProduceAppends::new(append.acks);
-                // The sending core tracks the position of the result in its response.
+                // The response position is 0 because it is unused here. The sending core knows where the result goes
+                // in its response.
                 taken.add(append.key, &appended, 0);
                 self.acknowledge(&taken, now.mono, then);
                 Ok(())

@@ -48,7 +48,8 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    /// Whether missing files keep a replica from leading. A read-only broker serves what remains of it.
+    /// Returns whether a replica must not lead because files are missing. This is false on a read-only broker, which
+    /// serves the records that remain.
     fn is_held_offline(&self, key: PartitionKey) -> bool {
         !self.context.node.read_only && self.shard.replica_log().is_incomplete(key)
     }
@@ -204,8 +205,8 @@ impl<R: Runtime> ReplicaManager<R> {
                             leader.epoch(),
                             leader.replicated_end(),
                         );
-                        // Set before the tick, so that no follower joins the ISR with records that were
-                        // deleted since the last one.
+                        // Update the log start offset before the ISR check, so that no follower joins the ISR while
+                        // it still has records that were deleted since the last check.
                         leader.set_log_start(ends.log_start);
                         let lag_max = self.context.node.settings.liveness.replica_lag_max;
                         let proposal = leader.tick(now, lag_max, |node| self.is_slow(node, now));
@@ -235,7 +236,8 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 
     async fn propose_isr_changes(self: &Rc<Self>, proposals: Vec<IsrChange>) {
-        // A joining follower holds back the high watermark until the quorum confirms that it is not in the ISR.
+        // The outcome must be confirmed by the quorum. A follower that was proposed for the ISR holds back the high
+        // watermark until the leader knows for certain that it was not added.
         let changed = self.metadata.change_isrs(proposals.clone()).await;
         if let Err(error) = &changed {
             tracing::warn!("failed to update the ISR of {} partitions; retrying: {error}", proposals.len());
@@ -247,7 +249,8 @@ impl<R: Runtime> ReplicaManager<R> {
             else {
                 continue;
             };
-            // A request that was granted, or overtaken by another change, needs no backoff.
+            // Back off only if the ISR change was rejected, and not if it was applied or superseded by another
+            // change.
             if changed.is_ok() && !change.is_stale(catalog.image()) {
                 leader.reject_proposal(self.context.monotonic());
             } else {
@@ -266,7 +269,7 @@ impl<R: Runtime> ReplicaManager<R> {
             && matches!(self.shard.checkpointer().checkpoint_both().await, Ok(true))
     }
 
-    /// This core's replicas that may have lost records to corruption or with missing files.
+    /// Returns this core's replicas that may have lost records, because of corruption or missing files.
     pub(in crate::node) fn incomplete_partitions(&self) -> Vec<PartitionKey> {
         let may_be_incomplete = |key: &PartitionKey| {
             self.may_have_lost_records.get()
@@ -283,7 +286,8 @@ impl<R: Runtime> ReplicaManager<R> {
         self.stop_leading(key);
     }
 
-    /// Takes a replica out of service while it is set aside. Returns false if that has already begun.
+    /// Takes a replica out of service while its files are being set aside. Returns false if they are already being
+    /// set aside.
     pub(in crate::node) fn begin_retirement(self: &Rc<Self>, key: PartitionKey) -> bool {
         self.step_down(key, self.shard.table().leader_epoch(key).unwrap_or_default());
         self.retiring.borrow_mut().insert(key)
@@ -304,7 +308,7 @@ impl<R: Runtime> ReplicaManager<R> {
             && !self.has_stepped_down(key, state.leader_epoch)
     }
 
-    /// Whether the local replica does not act as the leader of `epoch`, whatever the metadata says.
+    /// Returns whether the local replica acts as a follower in `epoch`, even if the metadata names it as the leader.
     pub(in crate::node) fn has_stepped_down(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         self.shard.replica_log().follows(key, epoch)
     }

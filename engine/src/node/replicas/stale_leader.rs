@@ -3,11 +3,11 @@
 //! An isolated leader cannot commit records, but it could still reject valid requests. The new leader may have the
 //! batches that look like a producer's sequence gap, or the offsets that look out of range for a consumer. Clients
 //! treat these errors as final: librdkafka's producer fails permanently, and a consumer applies `auto.offset.reset`.
-//! They are therefore told to look up the leader again instead.
+//! Clients therefore get an error that makes them look up the leader again instead.
 //!
-//! A new leader comes from the ISR and is elected only after this broker was unreachable. By then the connection to the
-//! new leader has closed or timed out, and on a new connection the new leader refuses replication. A leader that was
-//! not replaced is uncertain only until that follower responds or leaves the ISR.
+//! A new leader comes from the ISR and is elected only after this broker was unreachable. By then the connection to
+//! the new leader has closed or timed out, and on a new connection the new leader refuses replication. A leader that
+//! was not replaced is uncertain only until the disconnected follower responds or leaves the ISR.
 
 use base::io::Runtime;
 use base::{LeaderEpoch, PartitionKey};
@@ -22,13 +22,15 @@ impl<R: Runtime> ReplicaManager<R> {
         self.leaders.borrow().get(&key).is_some_and(|leader| !leader.is_leadership_confirmed())
     }
 
-    /// Replaces a sequence-gap error with `NotLeader` if this leader may be stale.
+    /// Replaces a producer's out-of-order sequence error with `NotLeader` if another broker may have replaced this
+    /// leader.
     pub(super) fn client_append_error(&self, key: PartitionKey, error: AppendError) -> AppendError {
         let is_gap = matches!(error, AppendError::Producer(ProducerError::OutOfOrder { .. }));
         if is_gap && self.may_be_stale_leader(key) { AppendError::NotLeader } else { error }
     }
 
-    /// Makes the error for a deletion above the high watermark retriable if this leader may be stale.
+    /// Makes the error for a DeleteRecords above the high watermark retriable if another broker may have replaced
+    /// this leader.
     pub(super) fn client_delete_error(
         &self,
         key: PartitionKey,
@@ -38,8 +40,8 @@ impl<R: Runtime> ReplicaManager<R> {
         if is_ahead && self.may_be_stale_leader(key) { DeleteRecordsError::Moved } else { error }
     }
 
-    /// Peeks at a partition for a consumer. Divergence or an offset beyond the log end becomes a retriable error if
-    /// another broker may have those records.
+    /// Checks how much data a consumer can fetch from a partition, without reading it. A diverging epoch or an offset
+    /// beyond the log end becomes a retriable error if another broker may have those records.
     pub(in crate::node) fn peek_for_consumer(
         &self,
         position: PeekPosition,
@@ -53,8 +55,9 @@ impl<R: Runtime> ReplicaManager<R> {
         if is_ahead && self.may_lack_log_end(position.key) { Err(FetchError::Moved) } else { peek }
     }
 
-    /// Whether an offset beyond this log may be valid on another broker. A fetch that began on the leader can still be
-    /// waiting when this replica has become a follower and discarded its log.
+    /// Returns whether an offset beyond the local log end may be valid on another broker. This includes followers,
+    /// because a fetch that began on the leader can still be waiting after the replica has become a follower and
+    /// discarded its log.
     pub(in crate::node) fn may_lack_log_end(&self, key: PartitionKey) -> bool {
         let is_follower = self
             .shard

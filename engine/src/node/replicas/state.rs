@@ -19,18 +19,19 @@ use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::purgatory::state::Purgatory;
 use crate::node::quorum::client::QuorumClient;
 
-/// How often quiesced partitions are checked too. Retention may have advanced a log start offset, or a broker's disk
-/// may have become slow, and neither event wakes a partition.
+/// How often the leader also checks its idle (quiesced) partitions. Retention may have advanced a log start offset,
+/// or a broker's disk may have become slow, and neither event reactivates a partition.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The limit on unacknowledged request bytes in one stream. Catch-up traffic stops at half of it.
+/// The limit on unacknowledged request bytes in one replication stream. Requests for followers outside the ISR are
+/// sent only while less than half of it is in use.
 pub(super) const IN_FLIGHT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The number of closed segments that one stream transfers concurrently. The follower keeps files open for each.
 /// Partitions that need no closed segment are not limited by this.
 const SEGMENT_TRANSFERS_MAX: usize = 8;
 
-/// A partition loses its segment transfer slot after sending nothing for this long.
+/// A partition that has sent nothing for this long stops counting towards the limit on concurrent segment transfers.
 const TRANSFER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Decides the role of each of this core's replicas. As the leader it appends produced batches, streams them to the
@@ -43,12 +44,12 @@ pub struct ReplicaManager<R: Runtime> {
     pub(super) purgatory: Rc<Purgatory<R>>,
     /// The state of each partition that this core leads and that has followers.
     pub(super) leaders: RefCell<FxHashMap<PartitionKey, LeaderState>>,
-    /// The partitions in `leaders` that are not quiesced.
+    /// The partitions in `leaders` that are checked on every tick. The others are idle (quiesced).
     active: RefCell<Vec<PartitionKey>>,
-    /// When the quiesced partitions are next checked.
+    /// When the idle (quiesced) partitions are next checked.
     next_full_scan: Cell<Instant>,
     pub(super) streams: RefCell<BTreeMap<PeerCore, Rc<ReplicationStream>>>,
-    /// The pool buffers held by replication requests to all followers.
+    /// Counts the buffer pool buffers that the replication requests to all followers are using.
     pub(super) lent: LentBuffers,
     replicated_bytes: Cell<ReplicatedBytes>,
     /// Recovery found journal corruption, so any partition on this core may have lost records.
@@ -57,12 +58,13 @@ pub struct ReplicaManager<R: Runtime> {
     slow_brokers: RefCell<BTreeMap<NodeId, Instant>>,
     /// Cached partition counts, or `None` until they are first requested.
     pub(super) counts: Cell<Option<PartitionCounts>>,
-    /// Elected replicas that are applying a deletion before they lead.
+    /// Partitions that this broker was elected to lead, but that must first apply a DeleteRecords that they missed.
     pub(super) missed_deletions: RefCell<FxHashSet<PartitionKey>>,
-    /// Replicas that are being set aside. They neither lead nor follow, even if they are assigned here again.
+    /// Replicas whose files are being set aside. They act as neither leader nor follower, even if the metadata
+    /// assigns them to this broker again.
     pub(super) retiring: RefCell<FxHashSet<PartitionKey>>,
     pub(super) throttles: Throttles,
-    /// Indexed by the sending core.
+    /// The appends from other cores that wait because of backpressure, indexed by the sending core.
     pub(super) blocked_appends: Vec<BlockedAppends>,
 }
 
@@ -124,8 +126,8 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    /// Takes the partitions to check in this tick. Quiesced partitions, of which there may be ten thousand, are
-    /// included only once per [`FULL_SCAN_INTERVAL`].
+    /// Takes the partitions whose followers must be checked in this tick. Idle (quiesced) partitions, of which there
+    /// may be ten thousand, are included only once per [`FULL_SCAN_INTERVAL`].
     pub(super) fn take_due_partitions(&self, now: Instant) -> Vec<PartitionKey> {
         let active = self.active.take();
         if now < self.next_full_scan.get() {
@@ -139,7 +141,8 @@ impl<R: Runtime> ReplicaManager<R> {
         self.leaders.borrow_mut().iter_mut().map(wake).collect()
     }
 
-    /// Quiesces a partition after its check, or queues it for the next tick if it still has pending work.
+    /// After a partition's periodic check, marks the partition as idle, or queues it for the next tick if it still
+    /// has pending work.
     pub(super) fn quiesce_or_requeue(&self, key: PartitionKey) {
         if self.leaders.borrow_mut().get_mut(&key).is_some_and(|leader| !leader.try_quiesce()) {
             self.active.borrow_mut().push(key);
@@ -188,14 +191,15 @@ impl<R: Runtime> ReplicaManager<R> {
 /// The leader's state for the replication requests to one core of another broker.
 #[derive(Default)]
 pub(super) struct ReplicationStream {
-    /// Partitions with a pending request whose follower is in the ISR or joining it. Producers wait for these.
+    /// Partitions with a replication request to send to a follower that is in the ISR or joining it. Producers wait
+    /// for these requests.
     pub(super) in_sync: PartitionQueue,
-    /// Partitions with a pending request whose follower is catching up outside the ISR.
+    /// Partitions with a replication request to send to a follower that is catching up outside the ISR.
     pub(super) catching_up: PartitionQueue,
     pub(super) changed: Signal,
     /// The partitions that are transferring closed segments, each with the time of its last request.
     segment_transfers: RefCell<BTreeMap<PartitionKey, Instant>>,
-    /// The pool buffers held by this stream's requests.
+    /// Counts the buffer pool buffers that this stream's requests are using.
     pub(super) lent: LentBuffers,
     /// The size in bytes of each unacknowledged request, by request ID.
     pub(super) in_flight: RefCell<BTreeMap<u64, usize>>,
@@ -290,7 +294,8 @@ pub(super) struct Throttles {
     /// For each throttle, the earliest time of the next send and the rate used to compute it. Changing the rate cancels
     /// the wait.
     pub(super) next_send: RefCell<BTreeMap<ThrottleSide, (Instant, u64)>>,
-    /// The number of cores that share each throttle, cached for one metadata position.
+    /// The number of cores among which each throttle's rate is divided, and the metadata position for which this was
+    /// computed.
     pub(super) shares: RefCell<(Position, BTreeMap<ThrottleSide, usize>)>,
 }
 

@@ -51,8 +51,8 @@ impl<R: Runtime> ReplicaManager<R> {
         counts
     }
 
-    /// A replica that lacks files must not win an election. It responds only where the other candidates would otherwise
-    /// wait for it indefinitely.
+    /// Returns the election report of a replica that lacks files. Such a replica must not win an election, so it
+    /// reports only if the election would otherwise wait for it indefinitely.
     fn report_incomplete_log(&self, key: PartitionKey) -> Option<LogReport> {
         let catalog = self.context.catalog();
         let state = catalog.image().partition(key).filter(|state| state.eligible().next().is_none())?;

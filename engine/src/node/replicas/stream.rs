@@ -1,4 +1,5 @@
-//! The leader side of replication. One stream to each peer core serves all partitions that it follows, round-robin.
+//! The leader side of replication. There is one stream to each core of another broker, and it serves all partitions
+//! that this remote core follows, round-robin.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -67,7 +68,8 @@ impl<R: Runtime> ReplicaManager<R> {
                 self.reprobe_followers(peer, &stream);
             }
             if connection == 0 {
-                // No connection was opened if the broker was missing from the metadata when the stream started.
+                // Request the connection again, because none was opened if the broker was missing from the metadata
+                // when the stream started.
                 self.peers.connect_to_peer(peer);
             }
             if connection == 0 || stream.in_flight_bytes.get() >= IN_FLIGHT_BYTES_MAX {
@@ -99,7 +101,8 @@ impl<R: Runtime> ReplicaManager<R> {
                 stream.in_flight.borrow_mut().insert(request_id, bytes);
                 stream.in_flight_bytes.set(stream.in_flight_bytes.get() + bytes);
             } else {
-                // The entries already count as sent. Simulate a reconnect, so that their followers are probed again.
+                // The request was not sent, but its batches are already recorded as sent. Simulate a reconnect, so
+                // that the leader asks those followers for their log end offsets again.
                 stream.connections.set((0, 0));
                 self.context.runtime.sleep(RETRY_INTERVAL).await;
             }
@@ -126,7 +129,7 @@ impl<R: Runtime> ReplicaManager<R> {
         }
     }
 
-    /// Probes every follower on a peer core again after the in-flight requests were lost.
+    /// Asks every follower on a remote core for its log end offset again, after the in-flight requests were lost.
     fn reprobe_followers(&self, peer: PeerCore, stream: &ReplicationStream) {
         let now = self.context.monotonic();
         for (key, leader) in self.leaders.borrow_mut().iter_mut() {
@@ -176,7 +179,8 @@ impl<R: Runtime> ReplicaManager<R> {
             let closed = (sends_closed && plan.has_batches)
                 .then(|| self.shard.copier().copyable_segment_end(key, plan.from))
                 .flatten();
-            // The next ISR maintenance tick queues a skipped partition again.
+            // Skip the partition if it is throttled or cannot start a segment transfer. The next ISR maintenance tick
+            // queues it again.
             if plan.has_batches && !is_in_sync && self.is_throttled(peer.0, key)
                 || !stream.try_admit(key, closed.is_some(), self.context.monotonic())
             {
@@ -218,7 +222,8 @@ impl<R: Runtime> ReplicaManager<R> {
                 ),
                 _ => None,
             };
-            // Compaction may have removed all records at the end of a segment.
+            // If the rest of a closed segment is empty, fall back to a normal read. Compaction may have removed all
+            // records at the end of the segment.
             let read = match closed.filter(|read| !read.as_ref().is_ok_and(|fetched| fetched.bytes == 0)) {
                 Some(read) => read,
                 None => {
@@ -227,10 +232,11 @@ impl<R: Runtime> ReplicaManager<R> {
                 }
             };
             match read {
-                // The partition is queued again when its log grows.
+                // There is nothing to send. The partition is queued again when its log grows.
                 Ok(fetched) if fetched.bytes == 0 => return None,
                 Ok(fetched) => (next, records) = (fetched.next, fetched.slices),
-                // Retention has deleted the follower's next offset. A probe moves it to the new log start offset.
+                // Retention has deleted the follower's next offset. Probe the follower again, which moves it to the
+                // new log start offset.
                 Err(FetchError::OutOfRange(_)) => {
                     if let Some(leader) = self.leaders.borrow_mut().get_mut(&key) {
                         self.wake(key, leader, || self.context.monotonic());
@@ -294,8 +300,8 @@ impl<R: Runtime> ReplicaManager<R> {
                 self.wake(entry.key, leader, || now);
                 let common = |last, end| self.shard.replica_log().common_end(entry.key, last, end);
                 leader.handle_response(peer.0, (entry.attempt, entry.result), common, ends.log_start, now);
-                // If the follower may have lost ground, update the replicated end offset at once. Progress can wait
-                // for the periodic check.
+                // After any result other than a successful append, the follower may have fewer records than before,
+                // so update the replicated end offset at once. An increase can wait for the periodic check.
                 if !matches!(entry.result, ReplicateResult::Appended(_)) {
                     self.shard.replica_log().set_replicated_end(
                         entry.key,

@@ -92,7 +92,8 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 }
 
-/// A follower's dynamically configured rate. The leader cannot see a rate in the follower's configuration file.
+/// Returns the replication throttle rate of a follower from its dynamic configuration. The leader cannot see a rate
+/// that is set in the follower's configuration file.
 fn follower_rate(image: &Image, node: NodeId) -> Option<u64> {
     let set = |resource| image.configs(resource)?.get("follower.replication.throttled.rate");
     set(ConfigResource::Broker(node)).or_else(|| set(ConfigResource::AllBrokers))?.parse().ok()

@@ -70,7 +70,7 @@ impl<R: Runtime> Clone for RequestHandler<R> {
     }
 }
 
-/// Returns whether the response to this API can be delayed until other clients act.
+/// Returns whether the response to this API may have to wait for other clients, as in a long poll or a rebalance.
 fn waits_for_others(key: ApiKey) -> bool {
     matches!(
         key,
@@ -134,7 +134,7 @@ impl<R: Runtime> RequestHandler<R> {
             return Err(DecodeError::ApiKey(call.header.api_key.code()).into());
         }
         let large = frame.len() > SMALL_REQUEST_BYTES_MAX && !waits_for_others(call.header.api_key);
-        // Apart from Produce, handlers that can wait are boxed, so that their state does not enlarge every
+        // Box every handler that can wait, except Produce, so that the handlers' state does not enlarge every
         // connection's future.
         Box::pin(async move {
             let _exclusive = if large { Some(core.large_requests.lock().await) } else { None };

@@ -7,8 +7,8 @@ use cluster::controller::has_share_groups;
 use metadata::Image;
 use wire::ApiKey;
 
-/// Returns whether requests with this key are handled. Some write records or send inter-broker messages that
-/// an older broker cannot read, so they are unavailable until a rolling upgrade has finished.
+/// Returns whether the broker handles requests with this API key. Some APIs write records or send inter-broker
+/// messages that an older broker cannot read, so they are unavailable until a rolling upgrade has finished.
 pub(super) fn is_enabled(image: &Image, key: ApiKey) -> bool {
     match key {
         ApiKey::ShareGroupHeartbeat

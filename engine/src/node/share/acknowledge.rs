@@ -1,4 +1,4 @@
-//! Applies acknowledgements and releases locks on the cores that lead the partitions.
+//! Applies share group acknowledgements and releases record locks, on the cores that lead the partitions.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) type PartitionAcks = (PartitionKey, Vec<Acknowledgement>);
 /// The outcome of the acknowledgements for each partition. An error's message may be empty.
 pub(crate) type AckResults = Vec<(PartitionKey, Result<(), ApiError>)>;
 
-/// A change that has been applied in memory.
+/// A change to a share partition that has been applied in memory but may not be durable yet.
 struct AppliedChange {
     partition: Rc<LoadedPartition>,
     version: u64,
@@ -86,7 +86,8 @@ impl<R: Runtime> ShareLeader<R> {
         Ok(AppliedChange { partition, version })
     }
 
-    /// Distinguishes a lock that was lost from a record that cannot have been delivered.
+    /// Converts a rejected acknowledgement to the client's error. An offset at or above the high watermark cannot
+    /// have been delivered, so it gets INVALID_REQUEST instead of the error for a lost record lock.
     fn refusal(&self, key: PartitionKey, error: AcknowledgeError) -> ApiError {
         if let AcknowledgeError::NotAcquired(offset) = error
             && self.shard.replica_log().high_watermark_reached_epoch_start(key)
@@ -122,10 +123,12 @@ impl<R: Runtime> ShareLeader<R> {
         self.context.wait_at_most(SHARE_STATE_TIMEOUT, all_decided).await;
     }
 
-    /// Closes a session, ends its long poll and releases its locks. The releases are stored in the background.
+    /// Closes a share session, ends its waiting fetch and releases its record locks. The resulting state is stored in
+    /// the background.
     pub(in crate::node) async fn close_session(self: &Rc<Self>, session: &Arc<ShareSession>) {
         if self.context.node.share_sessions.close(session) {
-            // The session may hold locks in partitions that it has since removed, so every core is asked.
+            // Release the locks on every core, because the session may still hold record locks in partitions that it
+            // no longer fetches.
             let cores = (0..self.context.node.cores).map(|core| (CoreId(core), session.clone()));
             let release =
                 |leader: Rc<Self>, session: Arc<ShareSession>| async move { leader.release(&session) };

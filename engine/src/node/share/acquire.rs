@@ -15,8 +15,8 @@ use crate::node::fetch::selective::{BatchSource, SelectedRecords};
 use crate::node::fetch::types::PartitionReadRequest;
 use crate::node::share_sessions::ShareSession;
 
-/// How many reads of a partition may find only aborted or removed records before the next partition has its turn.
-/// Each covers twice as many offsets as the previous one.
+/// The maximum number of consecutive reads of one partition that find only aborted or compacted records, after which
+/// the fetch moves on to the next partition. Each read covers twice as many offsets as the previous one.
 const READS_MAX: u32 = 8;
 
 /// The remaining limits on the records that a share fetch may acquire.
@@ -24,7 +24,7 @@ const READS_MAX: u32 = 8;
 pub(crate) struct AcquireBudget {
     pub(crate) records: usize,
     pub(crate) bytes: usize,
-    /// Whether `records` applies even within a batch (KIP-1206).
+    /// Whether the `records` limit is strict, so that a fetch may acquire only part of a batch (KIP-1206).
     pub(crate) record_limit: bool,
     /// The preferred number of records in an acquired range, or 0 for any.
     pub(crate) batch_size: usize,
@@ -42,13 +42,14 @@ impl AcquireBudget {
 #[derive(Debug)]
 pub(crate) struct Acquired {
     pub(crate) ranges: Vec<AcquiredRange>,
-    /// The size of their batches.
+    /// The total size of the batches that contain the acquired records.
     pub(crate) bytes: usize,
-    /// The number of pieces that hold the batches.
+    /// The number of buffer slices that hold the batches.
     pub(crate) pieces: usize,
 }
 
-/// The result of a fetch for each partition that has records or an error, in the order of their pieces.
+/// The result of a share fetch for each partition that has records or an error, in the order in which their batches
+/// were selected.
 pub(crate) type PartitionResults = Vec<(PartitionKey, Result<Acquired, ErrorCode>)>;
 
 /// Newly locked records and their batches.
@@ -56,7 +57,8 @@ struct LockedBatches<C> {
     ranges: Vec<AcquiredRange>,
     slices: Vec<Slice<C>>,
     is_from_disk: bool,
-    /// The only record is on its last delivery attempt, so no other record may share its response.
+    /// Whether a single record was locked for its last delivery attempt. No other record may be sent in the same
+    /// response.
     is_last_attempt: bool,
 }
 
@@ -115,7 +117,8 @@ impl<R: Runtime> ShareLeader<R> {
         let source = if !is_from_disk {
             BatchSource::Memory
         } else if is_last || budget.is_spent() || budget.records <= records as usize {
-            // Filling a smaller remainder is not worth copying these records.
+            // End the fetch here. Reading further partitions would require copying these records out of the buffer
+            // pool, which is not worthwhile for a remaining record budget that is no larger than this read.
             budget.records = 0;
             BatchSource::FinalDiskRead
         } else {
@@ -126,7 +129,7 @@ impl<R: Runtime> ShareLeader<R> {
         Acquired { ranges, bytes, pieces: selected.pieces.len() - before }
     }
 
-    /// Locks the records of the first read that has any to deliver.
+    /// Reads the partition until it finds records that can be delivered, and locks them for the session.
     async fn read_and_lock(
         &self,
         partition: &LoadedPartition,
@@ -137,7 +140,8 @@ impl<R: Runtime> ShareLeader<R> {
         let config = &partition.config();
         for attempt in 0..READS_MAX {
             let Some(from) = self.next_offset(partition, config) else { break };
-            // Sessions rotate their partitions, so this one comes first in a later fetch.
+            // A record on its last delivery attempt must be alone in its response, so skip it if the response already
+            // has records. Sessions rotate their partitions, so this partition comes first in a later fetch.
             if !budget.is_first && partition.records.borrow().is_last_attempt(from, config) {
                 break;
             }
@@ -149,7 +153,8 @@ impl<R: Runtime> ShareLeader<R> {
                 PartitionReadRequest { key: partition.key, from, bytes_max, isolation: isolation(config) };
             let fetched = match self.read(request, budget.is_first).await {
                 Err(FetchError::OutOfRange(bounds)) if from < bounds.log_start => continue,
-                // Only a follower truncates its log.
+                // The offset is beyond the log end, so the log was truncated. Only followers truncate, so this broker
+                // has lost the leadership.
                 Err(FetchError::OutOfRange(_)) => return Err(FetchError::Moved),
                 read => read?,
             };
@@ -158,7 +163,8 @@ impl<R: Runtime> ShareLeader<R> {
                 break;
             }
             if fetched.next <= from {
-                // Without an error, a fetch that has no other records would repeat this read until its deadline.
+                // The read made no progress. If the response has no records yet, return an error, because the fetch
+                // would otherwise repeat this read until its deadline.
                 return if budget.is_first { Err(FetchError::HighWatermarkUnknown) } else { Ok(None) };
             }
             let work = self.context.begin_work();
@@ -185,7 +191,7 @@ impl<R: Runtime> ShareLeader<R> {
         at_least_one: bool,
     ) -> Result<FetchedBatches<Chunk<R>>, FetchError> {
         let PartitionReadRequest { key, from, bytes_max, isolation } = request;
-        // The futures are large, and would otherwise be copied with the state of every request.
+        // Box the read futures. They are large, and would otherwise be copied with the state of every request.
         let read = match isolation {
             Isolation::ReadUncommitted => Box::pin(self.shard.read(key, from, bytes_max, at_least_one)).await,
             Isolation::ReadCommitted => {

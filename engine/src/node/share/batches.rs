@@ -1,4 +1,5 @@
-//! Classifies the batches of a read, and selects the bytes of those that contain acquired records.
+//! Finds the aborted batches among those read for a share fetch, and selects the batches that contain acquired
+//! records.
 
 use std::ops::{Deref, Range};
 
@@ -9,7 +10,7 @@ use coordinator::share::{AcquiredRange, LogBatch};
 use storage::log::index::AbortedTxn;
 use storage::log::scan::{CorruptBatch, HeaderScanner, Step};
 
-/// A batch and its position within a read.
+/// A record batch and its byte position in the data that was read.
 pub(super) struct ReadBatch {
     pub(super) batch: LogBatch,
     bytes: Range<usize>,
@@ -33,7 +34,7 @@ pub(super) fn scan<S: Deref<Target = [u8]>>(
     Ok(batches)
 }
 
-/// `aborted` must be sorted by producer and offset.
+/// Returns whether a batch belongs to one of the `aborted` transactions, which must be sorted by producer and offset.
 fn is_aborted(header: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
     let (producer, offset) = (header.producer_id(), header.base_offset());
     let next = aborted.get(aborted.partition_point(|txn| (txn.producer, txn.last) < (producer, offset)));
@@ -63,7 +64,8 @@ pub(super) fn acquired_slices<C: Clone + Deref<Target = [u8]>>(
     selected
 }
 
-/// Splits ranges at the first batch boundary after every `batch_size` records, unless that is 0.
+/// Splits ranges of acquired records at the first batch boundary after every `batch_size` records. A `batch_size` of
+/// 0 disables splitting.
 pub(super) fn split_ranges(
     ranges: Vec<AcquiredRange>,
     batches: &[ReadBatch],

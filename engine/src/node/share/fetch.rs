@@ -22,12 +22,13 @@ use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::purgatory::delayed::FetchId;
 use crate::node::share_sessions::{SessionPartition, ShareSession};
 
-/// The longest wait of a fetch that has a failed partition. Returning at once would make its client spin.
+/// The longest time that a share fetch waits for records if one of its partitions has an error. Responding at once
+/// would make the client retry in a tight loop.
 const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The fetch half of a ShareFetch request.
+/// The part of a ShareFetch request that fetches records, without its acknowledgements.
 pub(crate) struct ShareFetch {
-    /// The partitions that this broker leads and their cores, in read order.
+    /// The session's partitions that this broker leads, each with its core, in the order in which they are read.
     pub(crate) partitions: Vec<(CoreId, SessionPartition)>,
     pub(crate) wait: Duration,
     pub(crate) bytes_min: u64,
@@ -38,7 +39,7 @@ pub(crate) struct ShareFetch {
 pub(crate) struct FetchedRecords<R: Runtime> {
     pub(crate) partitions: PartitionResults,
     pub(crate) selected: SelectedRecords<R>,
-    /// The charge for the pieces that were copied.
+    /// The memory reserved for the records that were copied into the response. Dropping it releases the reservation.
     pub(crate) copies: Option<LeaseGuard>,
 }
 
@@ -68,7 +69,7 @@ pub(super) fn by_core<T>(items: Vec<(CoreId, T)>) -> Vec<(CoreId, Vec<T>)> {
     cores
 }
 
-/// Returns the available bytes, and how much longer the fetch may wait for more.
+/// Returns the total bytes available to a share fetch on all cores, and how much longer the fetch may wait for more.
 fn summarize(cores: &[CoreTargets]) -> (u64, Duration) {
     cores.iter().flat_map(|core| &core.states).fold((0, Duration::MAX), |(sum, wait), state| match state {
         Availability::Bytes(bytes) => (sum + bytes, wait),
@@ -77,7 +78,8 @@ fn summarize(cores: &[CoreTargets]) -> (u64, Duration) {
     })
 }
 
-/// Lists the partitions that have records by core, starting with the first in read order.
+/// Returns the partitions that have records available, grouped by core. The core of the first such partition in
+/// `order` comes first.
 fn ready_partitions(
     order: &[(CoreId, SessionPartition)],
     cores: &[CoreTargets],
@@ -91,7 +93,8 @@ fn ready_partitions(
 }
 
 impl<R: Runtime> ShareLeader<R> {
-    /// Acquires records for a session. It waits until there are any, the time is up or the session is closed.
+    /// Acquires records for a share session. Waits until records are available, the fetch times out or the session is
+    /// closed.
     pub(in crate::node) async fn fetch(
         self: &Rc<Self>,
         session: &Arc<ShareSession>,

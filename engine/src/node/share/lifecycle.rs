@@ -1,5 +1,6 @@
-//! The task of a share partition. It claims and loads the state, stores changes, expires locks and writes dead letters,
-//! until the partition is idle, fenced or no longer led here.
+//! The background task of a share partition. It loads the state from the group coordinator and becomes its only
+//! writer. It then stores changes, expires record locks and writes dead letters, until the partition is idle, fenced
+//! or no longer led by this core.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ use crate::node::limits::SHARE_PARTITIONS_PER_CORE_MAX;
 /// The delay before retrying the coordinator, or checking again whether the followers accept this leader.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The longest time between two checks of a share partition. No lock is shorter, so taking one need not set a timer.
+/// The longest time between two checks of a share partition for expired record locks. No lock duration is shorter
+/// than this, so acquiring a lock need not set a timer.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a share partition stays loaded without requests. Loading it again costs two writes.
@@ -56,7 +58,8 @@ impl<R: Runtime> ShareLeader<R> {
         Ok(partition)
     }
 
-    /// Logs a refused load, and returns an error that share consumers retry.
+    /// Logs that a share partition was not loaded because a limit was reached. Returns an error after which share
+    /// consumers retry.
     fn limit_reached(&self, group: &str, key: PartitionKey, limited_by: &str) -> ErrorCode {
         if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
             let (topic, partition) = (self.context.topic_name(key), key.index);
@@ -101,7 +104,8 @@ impl<R: Runtime> ShareLeader<R> {
             .await
     }
 
-    /// Claims and restores the state. Returns the owner ID for its writes.
+    /// Loads a share partition's state from the group coordinator, and registers this leader as its only writer.
+    /// Returns the owner ID that later writes must carry.
     async fn load(&self, partition: &LoadedPartition) -> Result<Uuid, ErrorCode> {
         let (owner, stored) = self.claim(partition).await?;
         let snapshot = match stored {
@@ -124,13 +128,15 @@ impl<R: Runtime> ShareLeader<R> {
     ) -> Result<(Uuid, Option<StoredShareState>), ErrorCode> {
         let LoadedPartition { key, leader_epoch, .. } = *partition;
         while self.is_current(partition) {
-            // The state is compared with the log, whose end is uncertain until the followers have accepted it.
+            // Load the state only once the followers have accepted this leader. The state is compared with the log
+            // end offset, which is uncertain until then.
             if !self.replicas.may_be_stale_leader(key) {
                 let owner = self.context.runtime.random_id();
                 match self.send(partition, owner, ShareStateOperation::Claim { leader_epoch }).await {
                     Ok(stored) => return Ok((owner, stored)),
                     Err(ShareStateError::StaleLeaderEpoch) => break,
-                    // As in Kafka. Clients would treat a group error for a partition as fatal.
+                    // Return UNKNOWN_SERVER_ERROR, as Kafka does. Clients would treat a group error in a partition's
+                    // result as fatal.
                     Err(ShareStateError::UnknownGroup) => return Err(ErrorCode::UnknownServerError),
                     Err(ShareStateError::Full) => {
                         return Err(self.limit_reached(&partition.group, key, "group coordinator"));
@@ -151,7 +157,8 @@ impl<R: Runtime> ShareLeader<R> {
     ) -> Result<ShareSnapshot, FetchError> {
         let StoredShareState { mut snapshot, leader_epoch } = stored;
         let current = self.shard.bounds(key)?.leader_epoch;
-        // After a restore from a backup, the stored epoch can be ahead. The state is then limited to the log end.
+        // After a restore from a backup, the stored leader epoch can be newer than the log's. The share state is then
+        // truncated to the log end offset.
         let epoch = leader_epoch.map_or(current, |epoch| epoch.min(current));
         if let Some(epoch_end) = self.shard.reader().epoch_end(key, epoch)? {
             snapshot.truncate(epoch_end.end);
@@ -169,7 +176,7 @@ impl<R: Runtime> ShareLeader<R> {
         Some((found.epoch, found.end))
     }
 
-    /// Applies `share.auto.offset.reset`.
+    /// Returns the start offset for a share partition without stored state, according to `share.auto.offset.reset`.
     async fn initial_offset(&self, partition: &LoadedPartition) -> Result<Offset, FetchError> {
         let key = partition.key;
         while !self.shard.replica_log().high_watermark_reached_epoch_start(key) && self.is_current(partition)
@@ -195,7 +202,8 @@ impl<R: Runtime> ShareLeader<R> {
         repair.map_or(Ok(offset), |range| Err(FetchError::Repairing(range)))
     }
 
-    /// Writes one snapshot at a time, each with all changes so far. Returns when the state is fenced or unloaded.
+    /// Writes the share partition's state to the group coordinator, one snapshot at a time, each with all changes so
+    /// far. Returns when the coordinator fences this writer or the partition is unloaded.
     async fn store_changes(self: &Rc<Self>, partition: &Rc<LoadedPartition>, owner: Uuid) {
         loop {
             let is_final = partition.is_unloaded.get();
@@ -238,7 +246,8 @@ impl<R: Runtime> ShareLeader<R> {
         Ok(())
     }
 
-    /// Writes the dead letters of the durable state. A crash can therefore duplicate one, but never lose it.
+    /// Writes records to the dead-letter topic, but only after the stored share state lists them as pending dead
+    /// letters. A crash can therefore duplicate a dead letter, but never lose one.
     async fn write_dead_letters(self: Rc<Self>, partition: Rc<LoadedPartition>) {
         while self.is_current(&partition) && !partition.dead_letters.borrow().is_empty() {
             let pending = partition.dead_letters.borrow().clone();
@@ -248,14 +257,16 @@ impl<R: Runtime> ShareLeader<R> {
             }
             written.into_iter().for_each(|offsets| partition.records.borrow_mut().archive(offsets));
             self.publish_changes(&partition);
-            // Earlier snapshots still list the records that were just written.
+            // Wait for the next snapshot before continuing, because the stored one still lists the dead letters that
+            // were just written.
             let version = partition.records.borrow().version();
             partition.until_decided(version).await;
         }
         partition.is_archiving.set(false);
     }
 
-    /// Reacts to appends and expired locks. It is the only task that an append wakes for this group.
+    /// Wakes share fetches after appends, and expires record locks. An append wakes only this task, instead of every
+    /// waiting fetch of the group.
     async fn maintain(&self, partition: &LoadedPartition) {
         let mut log = self.purgatory.delay_fetch();
         log.watch(self.context.id, std::iter::once((partition.key, None)));

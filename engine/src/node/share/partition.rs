@@ -1,4 +1,4 @@
-//! One share partition in the memory of its leader.
+//! The in-memory state of one share partition on the partition's leader.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -16,28 +16,31 @@ use crate::node::sync::local_lock::LocalLock;
 /// The assumed size of a record until the partition has been read.
 const INITIAL_BYTES_PER_OFFSET: usize = 1024;
 
-/// The progress of a share partition's writes to the group coordinator. They are numbered from 1.
+/// The progress of writing a share partition's state to the group coordinator. The writes are numbered from 1.
 #[derive(Debug, Default)]
 pub(super) struct WriteProgress {
     pub(super) started: u64,
     pub(super) durable: u64,
-    /// A write with this number is needed even if no record has changed.
+    /// The number of the last write that must take place even if no record's state has changed.
     pub(super) required: u64,
-    /// The version of the records in the latest durable write.
+    /// The version of the in-memory record state that the latest durable write contained.
     pub(super) durable_version: u64,
-    /// No more writes will complete.
+    /// Set once the partition has stopped writing its state, so that pending changes will never become durable.
     pub(super) has_ended: bool,
 }
 
-/// A session's use of a share partition.
+/// The registration of a share session with a share partition.
 #[derive(Debug)]
 struct Attachment {
     added_by: u64,
-    /// The write that proves that this leader still owned the state after the session added the partition.
+    /// The number of the state write that must be durable before the session gets records. That write starts after
+    /// the session added the partition, so its success proves that the coordinator had not fenced this leader by
+    /// then.
     write: u64,
 }
 
-/// A group's state in one partition, for one claim by one leader.
+/// A share group's state for one partition, as the partition's leader loaded it from the group coordinator. Loading
+/// the state again creates a new instance.
 #[derive(Debug)]
 pub(super) struct LoadedPartition {
     pub(super) group: Arc<str>,
@@ -45,24 +48,24 @@ pub(super) struct LoadedPartition {
     pub(super) leader_epoch: LeaderEpoch,
     /// The group's settings, as of the latest metadata.
     pub(super) config: RefCell<Rc<ShareGroupConfig>>,
-    /// Empty until the claim has succeeded.
+    /// The delivery state of the records. Empty until it has been loaded from the group coordinator.
     pub(super) records: RefCell<SharePartition>,
     pub(super) writes: RefCell<WriteProgress>,
     /// Notified when a write may be needed, or the partition is unloaded.
     pub(super) changed: Signal,
     /// Notified when a write has become durable, or the partition is unloaded.
     pub(super) stored: Signal,
-    /// The pending dead letters in the latest durable write.
+    /// The records that the latest durable state lists as waiting to be written to the dead-letter topic.
     pub(super) dead_letters: RefCell<Vec<DeadLetterRange>>,
-    /// Whether a task is writing them.
+    /// Whether a task is writing the pending records to the dead-letter topic.
     pub(super) is_archiving: Cell<bool>,
     pub(super) is_unloaded: Cell<bool>,
-    /// The error for the fetches that waited for a failed load.
+    /// If loading the state failed, the error to return to the fetches that waited for it.
     pub(super) load_error: Cell<Option<ErrorCode>>,
     pub(super) waiters: RefCell<Waiters>,
     /// Keeps several members from reading the same records from disk.
     pub(super) reading: LocalLock,
-    /// The average over the latest read, which determines the size of the next disk read.
+    /// The average bytes per offset in the latest read. It determines the size of the next disk read.
     pub(super) bytes_per_offset: Cell<usize>,
     pub(super) last_used: Cell<Instant>,
     sessions: RefCell<FxHashMap<u64, Attachment>>,
@@ -101,7 +104,7 @@ impl LoadedPartition {
         self.config.borrow().clone()
     }
 
-    /// Returns the number of locks that have expired, and when the next one will.
+    /// Expires the record locks that are due. Returns how many expired, and when the next lock expires.
     pub(super) fn expire_locks(&self, now: Instant) -> (u64, Option<Instant>) {
         let mut records = self.records.borrow_mut();
         match records.next_expiry() {
@@ -112,7 +115,8 @@ impl LoadedPartition {
         }
     }
 
-    /// Whether unloading would lose no lock, change or work in progress.
+    /// Returns whether the share partition can be unloaded without losing a record lock, an unstored change or work
+    /// in progress.
     pub(super) fn is_idle(&self) -> bool {
         let records = self.records.borrow();
         records.next_expiry().is_none()
@@ -126,7 +130,8 @@ impl LoadedPartition {
         writes.required > writes.durable || self.records.borrow().version() > writes.durable_version
     }
 
-    /// Registers a session, and requests a write if the session has just added the partition.
+    /// Registers a share session. If the session has just added this partition, also requests the state write that
+    /// must complete before the session gets records.
     pub(super) fn attach(&self, session: u64, added_by: u64) {
         let mut sessions = self.sessions.borrow_mut();
         if sessions.get(&session).is_none_or(|attachment| attachment.added_by < added_by) {
@@ -148,7 +153,7 @@ impl LoadedPartition {
         !self.is_unloaded.get() && self.sessions.borrow().get(&session).is_some_and(is_confirmed)
     }
 
-    /// Waits until the session may acquire records, or never will.
+    /// Waits until the session may acquire records, or until it is unregistered or the partition is unloaded.
     pub(super) async fn until_serving(&self, session: u64) {
         while !self.serves(session)
             && !self.is_unloaded.get()
@@ -158,14 +163,14 @@ impl LoadedPartition {
         }
     }
 
-    /// Waits until `version` of the records is durable, or never will be.
+    /// Waits until the given version of the record state is durable, or is known never to become durable.
     pub(super) async fn until_decided(&self, version: u64) {
         while self.is_durable(version).is_none() {
             self.stored.wait().await;
         }
     }
 
-    /// Whether `version` of the records is durable, or `None` while that is undecided.
+    /// Returns whether the given version of the record state is durable, or `None` if it may still become durable.
     pub(super) fn is_durable(&self, version: u64) -> Option<bool> {
         let writes = self.writes.borrow();
         if writes.durable_version >= version || planted(Bug::ConfirmUnstoredAck) {

@@ -18,8 +18,8 @@ use crate::node::share_sessions::{SessionPartition, ShareSession};
 pub(super) enum Availability {
     /// Up to this many bytes can be acquired. The fetch is registered for changes.
     Bytes(u64),
-    /// The group coordinator did not respond in time. Clients accept no coordinator errors here, so the fetch ends
-    /// without an error.
+    /// The group coordinator did not return the share partition's state in time. Clients accept no coordinator errors
+    /// in a ShareFetch response, so the fetch ends without an error.
     Loading,
     Failed(ErrorCode),
 }
@@ -35,7 +35,8 @@ impl<R: Runtime> ShareLeader<R> {
         let deadline = self.context.monotonic().after(SHARE_STATE_TIMEOUT);
         let mut states = vec![Availability::Loading; targets.len()];
         while states.contains(&Availability::Loading) && self.context.monotonic() < deadline {
-            // All loads start before the first is awaited, so that they share their requests to the coordinator.
+            // Start loading all share partitions before awaiting any, so that their requests to the coordinator are
+            // batched.
             let mut loading = Vec::new();
             let mut work = self.context.begin_work();
             for (index, target) in targets.iter().enumerate() {
@@ -99,7 +100,8 @@ impl<R: Runtime> ShareLeader<R> {
         Availability::Bytes(available)
     }
 
-    /// Unregisters a fetch, and passes any records that it left to the next one.
+    /// Unregisters a fetch from its share partitions, and wakes the next waiting fetch if records are still
+    /// available.
     pub(super) fn end_poll(&self, group: &str, targets: &[SessionPartition], fetch: FetchId) {
         let now = self.context.monotonic();
         for partition in targets.iter().filter_map(|target| self.find(group, target.key)) {

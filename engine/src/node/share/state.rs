@@ -94,7 +94,8 @@ impl<R: Runtime> ShareLeader<R> {
         self.shard.table().leader_epoch(key).filter(|_| leads).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Whether the partition is still loaded, and led in the epoch in which it was claimed.
+    /// Returns whether the share partition is still loaded, and this core still leads it in the leader epoch in which
+    /// it was loaded.
     pub(super) fn is_current(&self, partition: &LoadedPartition) -> bool {
         !partition.is_unloaded.get() && self.leader_epoch(partition.key) == Ok(partition.leader_epoch)
     }
@@ -103,7 +104,8 @@ impl<R: Runtime> ShareLeader<R> {
         self.groups.borrow().get(group)?.get(&key).cloned()
     }
 
-    /// Stops serving a share partition, which voids its locks. Its task makes a last attempt to store any changes.
+    /// Stops serving a share partition, which invalidates its record locks. The partition's task makes a last attempt
+    /// to store any changes.
     pub(super) fn unload(&self, partition: &LoadedPartition) {
         if partition.is_unloaded.replace(true) {
             return;
@@ -119,7 +121,8 @@ impl<R: Runtime> ShareLeader<R> {
         partition.stored.notify();
     }
 
-    /// The offset from which records can be acquired now, if any. It first discards the state of deleted records.
+    /// Returns the offset from which records can be acquired now, if any. First discards the delivery state of
+    /// records that were deleted from the log.
     pub(super) fn next_offset(
         &self,
         partition: &LoadedPartition,
@@ -143,11 +146,13 @@ impl<R: Runtime> ShareLeader<R> {
             last_epoch: LeaderEpoch(-1),
             isolation: isolation(config),
         };
-        // The read reports any error, and skips offsets that have no batches.
+        // Report at least one byte, so that the fetch attempts a read. That read reports any error, and skips offsets
+        // that have no batches.
         self.shard.reader().peek(position).map_or(1, |peeked| peeked.bytes.max(1))
     }
 
-    /// Wakes the next waiting fetch and starts a write, as needed. Call this after any change to a share partition.
+    /// Wakes the next waiting fetch if records are available, and starts writing the state to the coordinator if
+    /// needed. Call this after any change to a share partition.
     pub(super) fn publish_changes(&self, partition: &LoadedPartition) {
         let mut waiters = partition.waiters.borrow_mut();
         if waiters.can_wake()

@@ -12,14 +12,14 @@ use crate::node::purgatory::delayed::FetchId;
 pub(super) struct Waiter {
     pub(super) fetch: FetchId,
     pub(super) session: u64,
-    /// The available bytes from which the fetch is worth waking.
+    /// The fetch is woken once at least this many bytes are available.
     pub(super) bytes_min: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     queue: VecDeque<Waiter>,
-    /// The fetch that is expected to acquire the available records.
+    /// The fetch that is expected to acquire the available records. No other fetch is woken while this is set.
     turn: Option<FetchId>,
 }
 
@@ -28,14 +28,17 @@ impl Waiters {
         self.queue.is_empty()
     }
 
-    /// Whether available records would wake a fetch.
+    /// Returns whether a fetch could be woken now: one is waiting, and no other fetch is about to acquire the
+    /// records.
     pub(super) fn can_wake(&self) -> bool {
         self.turn.is_none() && !self.queue.is_empty()
     }
 
-    /// Records that a fetch has seen `available` bytes. It keeps its position if it is already queued.
+    /// Queues a fetch that has found `available` bytes in this partition. The fetch keeps its position if it is
+    /// already queued.
     pub(super) fn register(&mut self, waiter: Waiter, available: u64) {
-        // Several partitions can add up to `min_bytes`, so any growth is worth another check.
+        // Wake the fetch as soon as any more bytes are available here, because several partitions together may reach
+        // its `min_bytes`.
         let entry = Waiter { bytes_min: waiter.bytes_min.min(available + 1), ..waiter };
         match self.queue.iter_mut().find(|queued| queued.fetch == waiter.fetch) {
             Some(queued) => *queued = entry,
@@ -53,7 +56,7 @@ impl Waiters {
         self.turn.take_if(|turn| *turn == fetch);
     }
 
-    /// Returns the fetch to wake, if any, and gives it the turn.
+    /// Returns the next fetch to wake, if any. No other fetch is woken until that fetch ends or waits again.
     pub(super) fn next(&mut self, available: u64) -> Option<FetchId> {
         if self.turn.is_some() {
             return None;
@@ -90,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_below_its_min_bytes_passes_the_turn_on() {
+    fn a_fetch_below_its_min_bytes_does_not_block_the_next_waiting_fetch() {
         let (mut waiters, [large, small]) = (Waiters::default(), [waiter(1, 1000), waiter(2, 1)]);
         waiters.register(large, 0);
         waiters.register(small, 0);

@@ -1,4 +1,4 @@
-//! Batches share state requests by coordinator, and routes them to its broker and core.
+//! Batches share state requests by group coordinator, and routes each batch to that coordinator's broker and core.
 //!
 //! A batch takes the requests of all tasks that are ready to run, and never waits for a timer or an earlier batch.
 //! The coordinator combines concurrent batches into one append, and its fencing makes reordering harmless.
@@ -24,25 +24,25 @@ use crate::node::peers::rpc_message::RpcMessage;
 /// Kafka's default for `share.coordinator.write.timeout.ms`.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A batch is closed at either limit. The count bounds the response to claims, and the size keeps the coordinator's
-/// append below the smallest segment size.
+/// The maximum number of requests in a batch. It bounds the size of the response, which can hold one stored state per
+/// request. `BATCH_BYTES` also ends a batch, and keeps the coordinator's append below the smallest segment size.
 const BATCH_REQUESTS_MAX: usize = 128;
 const BATCH_BYTES: usize = 256 << 10;
 
 #[derive(Default)]
 struct Batch {
     requests: RefCell<Vec<ShareStateRequest>>,
-    /// In request order, or empty if the coordinator was unavailable.
+    /// The coordinator's results in request order. Empty if the coordinator was unavailable.
     results: RefCell<Vec<ShareStateResult>>,
     completed: Signal,
 }
 
-/// Claims and writes share state for the partitions of one core.
+/// Loads share group state from the group coordinators and writes it back, for the partitions that one core leads.
 pub(in crate::node) struct ShareStateClient<R: Runtime> {
     context: Rc<CoreContext<R>>,
     peers: Rc<PeerRpc<R>>,
     coordinators: Rc<CoordinatorRuntime<R, Coordinator>>,
-    /// The batch that still accepts requests, and its size, by `__consumer_offsets` partition.
+    /// For each `__consumer_offsets` partition, the batch that still accepts requests and its size in bytes.
     open: RefCell<BTreeMap<i32, (Rc<Batch>, usize)>>,
 }
 
@@ -60,9 +60,10 @@ impl<R: Runtime> ShareStateClient<R> {
         })
     }
 
-    /// Makes one attempt at a request. Dropping the future does not cancel it.
+    /// Sends a share state request to the group's coordinator, without retrying. Dropping the future does not cancel
+    /// the request.
     pub(in crate::node) async fn call(self: &Rc<Self>, request: ShareStateRequest) -> ShareStateResult {
-        // Such a group ID can be neither stored nor sent.
+        // A group ID longer than a protocol string can be neither stored nor sent.
         if request.group.len() > i16::MAX as usize {
             return Err(ShareStateError::UnknownGroup);
         }
@@ -97,7 +98,7 @@ impl<R: Runtime> ShareStateClient<R> {
     }
 
     async fn send(self: Rc<Self>, partition: i32, batch: Rc<Batch>) {
-        // If this closes a newer batch, that one is still sent by its own task.
+        // Stop adding requests to the open batch. If that is already a newer batch, its own task still sends it.
         self.open.borrow_mut().remove(&partition);
         let results = self.route(partition, batch.requests.take()).await;
         batch.results.replace(results.unwrap_or_default());
@@ -121,7 +122,7 @@ impl<R: Runtime> ShareStateClient<R> {
         }
     }
 
-    /// Serves a batch from another broker.
+    /// Serves a batch of share state requests from another broker.
     pub(in crate::node) async fn handle_requests(
         self: Rc<Self>,
         from: PeerCore,

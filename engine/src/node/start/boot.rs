@@ -35,7 +35,7 @@ const RECORDS_PER_APPEND: usize = 8192;
 
 /// The result of [`boot_broker`](crate::node::boot_broker), from which the cores are opened.
 pub struct Booted<D: Disk> {
-    /// One seed per core, in core order.
+    /// The data that each core needs in order to open, in core order.
     pub seeds: Vec<CoreSeed>,
     /// This broker's registration, unless it runs standalone.
     pub registration: Option<BrokerRegistration>,
@@ -75,7 +75,8 @@ pub(super) async fn boot<D: Disk>(
         if membership.is_standalone() && (has_others || is_fenced) {
             return Err(OpenError::HasOthers.into());
         }
-        // Starting with empty metadata would drop every partition from the checkpoints.
+        // Fail if the metadata is missing although the log directories have been used. Starting with empty metadata
+        // would drop every partition from the checkpoints.
         if voter.image().cluster().is_none() && directories.required_metadata().must_exist {
             return Err(OpenError::Missing.into());
         }
@@ -183,7 +184,7 @@ async fn prepare_directories<D: Disk>(
     Ok(all)
 }
 
-/// Records a standalone broker's log directories. A cluster member does that when it registers.
+/// Records a standalone broker's log directories in the metadata. A cluster member records them when it registers.
 async fn register_directories<D: Disk>(node: &Node, voter: &mut Voter<D>) -> Result<(), BootError> {
     let report = DirectoryReport {
         node: node.id,
@@ -201,7 +202,8 @@ async fn register_directories<D: Disk>(node: &Node, voter: &mut Voter<D>) -> Res
     }
 }
 
-/// Opens the metadata of a cluster member that serves its replicas without the other brokers.
+/// Opens the metadata of a cluster member in read-only mode, in which it serves its replicas without the other
+/// brokers.
 async fn open_read_only<D: Disk>(
     setup: &Setup,
     disk: &D,
@@ -221,7 +223,7 @@ async fn open_read_only<D: Disk>(
     Ok(member.into_read_only(image))
 }
 
-/// Adds this start to the directory's history.
+/// Adds this run of the broker to the history of incarnations in the data directory.
 async fn record_start<D: Disk>(
     disk: &D,
     member: &QuorumMember<D>,
@@ -243,7 +245,7 @@ async fn record_start<D: Disk>(
     history
 }
 
-/// Writes the startup records of a cluster's only broker. No other broker has partitions that they could move.
+/// Writes the metadata records for the startup of a cluster's only broker.
 ///
 /// The records that move partitions between cores are returned instead, to be written after recovery. If recovery
 /// refuses the moves, the broker can then still start with its previous number of cores.
@@ -285,7 +287,8 @@ fn effective_settings(broker: &BrokerSettings, image: &Image) -> BrokerSettings 
     broker.with_stored(all, this).0
 }
 
-/// A cluster member starts despite lost records, so that its replicated partitions can be restored from other brokers.
+/// Returns how recovery handles lost records. A standalone broker refuses to start. A cluster member starts anyway,
+/// so that its replicated partitions can be restored from other brokers.
 fn loss_policy(node: &Node, image: &Image) -> LossPolicy {
     let mut hosted =
         image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| node.has_replica(state));

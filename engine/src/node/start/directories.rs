@@ -9,7 +9,7 @@ use super::setup::Setup;
 use crate::node::bootstrap::metadata_repair::RequiredMetadata;
 use crate::node::log_dirs::{LogDir, LogDirFailure};
 
-/// The open log directories, none of which is older than another.
+/// The open log directories, after checking that none was restored from an older copy than the others.
 pub(super) struct CheckedDirectories {
     dirs: Vec<LogDir>,
     counters: StartCounters,
@@ -19,7 +19,8 @@ pub(super) struct CheckedDirectories {
 }
 
 impl CheckedDirectories {
-    /// Compares the start counters. It only reads.
+    /// Compares the start counters of the log directories, to detect a directory that was restored from an older
+    /// copy. Modifies nothing on disk.
     pub(super) async fn check<D: Disk>(setup: &Setup, disks: &[D]) -> Result<CheckedDirectories, BootError> {
         let dirs: Vec<LogDir> = setup.log_dirs().iter().filter(|dir| dir.cores > 0).cloned().collect();
         let ids = std::iter::once(setup.directory).chain(dirs[1..].iter().map(|dir| dir.id));
@@ -46,7 +47,8 @@ impl CheckedDirectories {
         RequiredMetadata { must_exist: self.has_journals, index: self.counters.metadata_index() }
     }
 
-    /// Refuses metadata with which recovery would drop replicas from the checkpoints.
+    /// Fails if the metadata is older than the log directories or does not belong to them, because recovery would
+    /// then drop replicas from the checkpoints.
     pub(super) fn check_metadata(&self, setup: &Setup, image: &Image) -> Result<(), BootError> {
         match self.counters.stale_metadata(image.position().index) {
             Some(_) if image.cluster().is_none() => return Err(OpenError::Missing.into()),
@@ -65,7 +67,7 @@ impl CheckedDirectories {
         }
     }
 
-    /// The state from which this run advances the start counter.
+    /// Returns the initial value of the start counter for this run of the broker.
     pub(super) fn start_counter(&self) -> StartCounter {
         self.counters.resume()
     }

@@ -16,7 +16,7 @@ use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::log_dirs::LogDirFailure;
 
-/// How long a stopping core waits for other cores to release the buffers that it lent.
+/// How long a stopping core waits for other cores to release the record buffers that they borrowed from it.
 const LOANS_WAIT: Duration = Duration::from_secs(2);
 
 /// The reason that a core failed to open.
@@ -36,7 +36,7 @@ pub enum CoreError {
     /// The free-space check failed.
     #[error("failed to check free space in the data directory: {0}")]
     Space(DiskError),
-    /// Any of the above, in a directory other than the metadata directory.
+    /// Any other `CoreError` that occurred in a log directory other than the metadata directory.
     #[error(transparent)]
     LogDir(LogDirFailure),
 }
@@ -123,15 +123,17 @@ impl<R: Runtime> Core<R> {
         closed
     }
 
-    /// Makes every copy of a log directory from this run recognizable as stale. Call it after the clients are drained
-    /// and before any core shuts down. It does nothing except on core 0.
+    /// Advances the start counter, so that any copy of a log directory taken during this run is later detected as
+    /// stale. Call this after the clients are drained and before any core shuts down. It has an effect only on core
+    /// 0.
     pub async fn record_shutdown(&self) {
         if let Some(control) = &self.control {
             control.start_counter.advance_now().await;
         }
     }
 
-    /// Hands this broker's leaderships to other brokers before it stops. It does nothing except on core 0.
+    /// Transfers the partitions that this broker leads to other brokers before it stops. It has an effect only on
+    /// core 0.
     pub async fn controlled_shutdown(&self) {
         if let Some(control) = &self.control {
             control.liveness.controlled_shutdown().await;

@@ -4,14 +4,14 @@ use base::CoreId;
 use metadata::Image;
 use storage::shard::RecoveryReport;
 
-/// A lost journal can quarantine thousands of partitions.
+/// The maximum number of partitions that the recovery log lists. A lost journal can quarantine thousands.
 const PARTITIONS_LOGGED_MAX: usize = 20;
 
-/// Logs the recovery of one core, or with `None` the joint recovery of all cores.
+/// Logs the recovery result of one core, or of all cores together if `core` is `None`.
 pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport, image: &Image) {
     let core = core.map(|core| core.0);
     if report.frames > 0 {
-        // `perf/recovery` finds this record by its exact message.
+        // Do not reword this log message, because `perf/recovery` searches for its exact text.
         tracing::info!(
             core,
             journals = report.journals,

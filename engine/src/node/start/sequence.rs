@@ -54,8 +54,8 @@ pub struct ClusterArgs<'a, N> {
     pub registration: BrokerRegistration,
 }
 
-/// Finds the cluster, unless `cluster` is `None`, and opens the metadata. `disks` has one entry per
-/// [log directory](Setup::log_dirs) that has cores, in the same order.
+/// Creates or joins the cluster, unless `cluster` is `None`, and opens the metadata. `disks` has one entry per [log
+/// directory](Setup::log_dirs) that has cores, in the same order.
 ///
 /// # Errors
 /// Fails if the data directory is unusable, or if `stopped` completes during the wait for other brokers.
@@ -151,8 +151,8 @@ pub async fn start_cores<R: Runtime, N: Network>(
         );
     }
     for core in cores.iter().filter(|core| core.node.log_dirs.len() > 1 && !setup.read_only) {
-        // Both tasks below need current metadata. They are not cancelled at shutdown, because a move holds locks
-        // across awaits.
+        // Start the two tasks below only now, because they need current metadata. They are not cancelled at shutdown,
+        // because a replica move holds locks across awaits.
         core.runtime.spawn(core.mover.clone().remove_stray_replicas());
         if core.id == CoreId(0) {
             core.runtime.spawn(core.directory_mover().clone().run());

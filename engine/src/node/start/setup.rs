@@ -50,9 +50,10 @@ pub struct Setup {
     pub last_write: LastWrite,
     /// How many cores are short of memory for reads.
     pub tight_cores: ReadMemoryPressure,
-    /// The order in which cores backfill on a nearly full disk.
+    /// Makes the cores take turns copying deferred data from the journal to segments when the disk is nearly full.
     pub space_turns: SpaceTurns,
-    /// The log directories besides the data directory, which holds the metadata and gets the remaining cores.
+    /// The log directories other than `data_dir`. `data_dir` holds the metadata, and gets the cores that these
+    /// directories do not use.
     pub extra_dirs: Vec<LogDir>,
     /// Whether the data directory is a `metadata.log.dir` outside `log.dirs`, which gets no new replicas.
     pub is_metadata_only: bool,
@@ -75,7 +76,8 @@ pub struct CoreSizes {
     pub copy_bytes: usize,
     /// The memory limit for compaction's key maps, across all cores.
     pub dedupe_bytes_max: u64,
-    /// The smallest closed segment that a follower stores directly. Smaller ones go through its journal.
+    /// The size from which a follower writes a closed segment from the leader directly to segment files. Smaller
+    /// segments go through the follower's journal.
     pub adopted_bytes_min: u32,
 }
 

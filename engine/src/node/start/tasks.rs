@@ -43,7 +43,8 @@ impl<R: Runtime> Core<R> {
             self.runtime.start(self.repair.clone().run_replica_repair()),
             self.runtime.start(self.clone().resolve_quarantine(registration.session)),
         ];
-        // With several log directories, `start_cores` starts this after the registration.
+        // With several log directories, `start_cores` starts the removal of leftover replicas instead, once the
+        // broker has registered.
         if self.node.log_dirs.len() == 1 {
             tasks.push(self.runtime.start(self.mover.clone().remove_stray_replicas()));
         }

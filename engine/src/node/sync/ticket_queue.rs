@@ -1,12 +1,12 @@
-//! Holds items until the journal has acknowledged their tickets.
+//! A queue of items that wait until the journal is durable up to a given position (their ticket).
 
 use std::collections::VecDeque;
 
 use storage::journal::{Lane, PerLane};
 use storage::shard::Ticket;
 
-/// One sorted queue for each journal lane, so that an item never waits for a lane that it did not write to. An item
-/// with entries in both lanes passes through both queues.
+/// Items that wait for journal commits, in one sorted queue per journal lane (durable and relaxed). An item thus
+/// never waits for a lane that it did not write to. An item with entries in both lanes passes through both queues.
 pub(crate) struct TicketQueue<T>(PerLane<VecDeque<(Ticket, T)>>);
 
 impl<T> Default for TicketQueue<T> {
@@ -26,7 +26,8 @@ impl<T> TicketQueue<T> {
             .all(|lane| self.0[lane].iter().is_sorted_by_key(|(ticket, _)| ticket.sequence(lane)))
     }
 
-    /// Queues `item`, or returns it if `durable` already covers its ticket.
+    /// Queues `item` until the journal is durable up to `ticket`. Returns the item instead if the journal's `durable`
+    /// position has already reached that ticket.
     pub(crate) fn push(&mut self, ticket: Ticket, item: T, durable: Ticket) -> Option<T> {
         let Some(lane) = durable.lane_behind(ticket) else { return Some(item) };
         let queue = &mut self.0[lane];
@@ -36,7 +37,7 @@ impl<T> TicketQueue<T> {
         None
     }
 
-    /// Removes an item whose ticket `durable` covers.
+    /// Removes and returns an item whose ticket the journal's `durable` position has reached.
     pub(crate) fn pop(&mut self, durable: Ticket) -> Option<T> {
         for lane in Lane::ALL {
             while let Some((ticket, item)) =
@@ -60,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_waits_for_exactly_the_lanes_in_its_ticket() {
+    fn an_item_waits_only_for_the_journal_lanes_that_it_wrote_to() {
         let mut queue = TicketQueue::default();
         for (durable, relaxed) in [(2, 0), (1, 2), (1, 0), (0, 1)] {
             assert_eq!(queue.push(ticket(durable, relaxed), (durable, relaxed), ticket(0, 0)), None);

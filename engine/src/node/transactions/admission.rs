@@ -22,10 +22,12 @@ const VERSION_WITH_IMPLICIT_ADD: i16 = 12;
 /// The first Produce version whose clients understand TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 11;
 
-/// The coordinator's verdict on a batch: its verification, if it needs one, or the error for its producer.
+/// The result of checking a transactional batch with its coordinator: the proof of verification, if the append needs
+/// one, or the error for the producer.
 type Admission = Result<Option<Verification>, ErrorCode>;
 
-/// The verdicts for one request. It may name a partition more than once, so each is bound to a producer id and epoch.
+/// The transaction verification results for one Produce request. They are keyed by partition, producer id and epoch,
+/// because a request may name a partition more than once.
 #[derive(Default)]
 pub(crate) struct Admissions(BTreeMap<(PartitionKey, i64, i16), Admission>);
 
@@ -34,7 +36,7 @@ impl Admissions {
         self.0.insert(Self::key(write.key, &write.header), admission);
     }
 
-    /// The verdict on a batch for this partition, if it is transactional.
+    /// Returns the transaction verification result for a batch in partition `key`, if the batch is transactional.
     pub(crate) fn get(&self, key: PartitionKey, batch: &[u8]) -> Option<&Admission> {
         self.0.get(&Self::key(key, BatchHeader::peek(batch)?))
     }
@@ -110,8 +112,9 @@ impl<R: Runtime> Transactions<R> {
                 }
             };
             for (write, code) in writes.into_iter().zip(confirmed.codes) {
-                // The previous transaction's marker may have arrived meanwhile, because newer clients do
-                // not wait for it.
+                // If the batch implicitly adds its partition, verify it by producer epoch alone. Such clients do not
+                // wait for the previous transaction's marker, so that marker may have arrived during the coordinator
+                // call.
                 let verification = match adds {
                     true => Some(Verification::ByEpoch),
                     false => write.verification.map(|pending| pending.by(confirmed.coordinator_epoch)),
@@ -195,7 +198,8 @@ impl<R: Runtime> Transactions<R> {
                 let attest =
                     TxnRequest { transactional_id: id.clone(), operation: TxnOperation::ConfirmCoordinator };
                 match self.call_txn_coordinator(attest).await {
-                    // Any other error means that the coordinator could not commit that write.
+                    // These results prove that the coordinator is current. Any other error means that it could not
+                    // commit the confirming write.
                     Ok(_)
                     | Err(TxnCoordinatorError::Transaction(
                         TransactionError::InvalidProducerIdMapping | TransactionError::InvalidRequest,

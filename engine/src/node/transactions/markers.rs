@@ -25,8 +25,9 @@ use crate::node::peers::rpc_message::{MarkerResults, RpcMessage};
 /// The delay before failed marker writes are retried. A leader election may be in progress.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long after its request a marker may still be appended. It must expire before the coordinator times out and
-/// resends it: a late duplicate could end the next transaction of a producer that keeps its epoch.
+/// How long after a marker was requested it may still be appended. This time must end before the coordinator times
+/// out and resends the marker, because a late duplicate could end the next transaction of a producer that keeps its
+/// epoch.
 const APPEND_DELAY_MAX: Duration = Duration::from_millis(RPC_TIMEOUT.as_millis() as u64 / 2);
 
 /// Writes transaction markers. It is separate from `Transactions` because the coordinators call it.
@@ -179,8 +180,9 @@ impl<R: Runtime> MarkerWriter<R> {
         let offsets = self.context.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
         let (offset_keys, data_keys): (Vec<_>, Vec<_>) =
             keys.into_iter().partition(|key| Some(key.topic) == offsets);
-        // The group coordinator must see the marker to apply or discard the transaction's offset commits. It appends
-        // in order, so a resent marker cannot overtake one that is already queued.
+        // Markers for `__consumer_offsets` go through the group coordinator, which must apply or discard the
+        // transaction's offset commits. The coordinator appends in order, so a resent marker cannot overtake one that
+        // is already queued.
         let to_groups = join_all(offset_keys.into_iter().map(|key| async move {
             if self.context.monotonic() >= deadline {
                 return (key, errors::from_append_error(&AppendError::Backpressure));
@@ -193,7 +195,8 @@ impl<R: Runtime> MarkerWriter<R> {
         results
     }
 
-    /// Appends all markers before it waits for any, so that they share a journal commit.
+    /// Writes the marker to partitions of ordinary topics. Appends all markers before waiting for any, so that they
+    /// share a journal commit.
     async fn append_data_markers(
         &self,
         marker: Marker,

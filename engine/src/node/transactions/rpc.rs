@@ -11,7 +11,8 @@ use super::run::Transactions;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::{RpcMessage, VerifyTxnRequest, VerifyTxnResponse};
 
-/// A broker that has not responded after this long is down or does not support the request.
+/// The timeout for transaction requests to another broker. A broker that takes longer is down or does not support the
+/// request.
 pub(super) const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<R: Runtime> Transactions<R> {

@@ -109,8 +109,9 @@ impl<R: Runtime> Transactions<R> {
             let (partition, at) = self.coordinator_of_transaction(&request.transactional_id)?;
             let attempt = request.clone();
             let work = move |transactions: Rc<Self>| async move {
-                // Another broker may learn of a new topic first. If its partition were added now, this broker would
-                // treat it as deleted and skip its marker.
+                // Make the client retry if this broker does not know a partition yet, since another broker may have
+                // learned of a new topic first. If the partition were added now, this broker would treat it as
+                // deleted and skip its marker.
                 if let TxnOperation::AddPartitions { partitions, .. } = &attempt.operation
                     && !transactions.all_partitions_exist(partitions)
                 {

@@ -22,7 +22,7 @@ pub struct NoMemory;
 /// Describes one entry of a frame, so that the shard can update the partition once the frame is durable.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameEntry {
-    /// The partition's slot in its shard.
+    /// The index of the partition in its shard's partition table.
     pub slot: u32,
     /// The batch's first offset.
     pub base_offset: Offset,
@@ -34,7 +34,8 @@ pub struct FrameEntry {
     pub segment: Offset,
     /// The batch's byte position in the segment.
     pub position: u64,
-    /// The batch's byte position in the frame. For an extent, the position of its head.
+    /// The batch's byte position in the frame. If the batch's full blocks are written directly to its segment, this
+    /// is the position of the bytes that precede those blocks.
     pub start: u32,
     /// The batch's length in bytes, or 0 for an entry without a batch.
     pub bytes: u32,
@@ -47,14 +48,16 @@ pub struct FrameEntry {
 pub enum BatchStorage {
     /// The whole batch is in the frame.
     Frame,
-    /// The full blocks are in [`SealedFrame::extents`] at this index. The head and tail are in the frame.
+    /// The batch's full blocks are written directly to its segment, from [`SealedFrame::extents`] at this index. The
+    /// partial blocks at both ends are in the frame.
     Extent(u32),
 }
 
-/// An open frame over buffers of at most [`IO_BYTES_MAX`] each. A batch may span buffers.
+/// The journal frame that is being filled. It is stored in buffers of at most [`IO_BYTES_MAX`] each, and a batch may
+/// span buffers.
 ///
-/// Call the `push_*` methods any number of times, then `seal`, which resets the builder for the next frame. Its lists
-/// stop allocating once they have grown to fit the load.
+/// Call the `push_*` methods any number of times, then `seal`, which resets the builder for the next frame. The
+/// builder's vectors are reused, so they stop allocating once they have grown to fit the load.
 pub struct FrameBuilder<B> {
     buffers: SmallVec<[B; 8]>,
     /// The frame's length so far, including the header. Zero while the frame is empty.
@@ -62,13 +65,14 @@ pub struct FrameBuilder<B> {
     /// The total size of `buffers` in bytes.
     capacity: usize,
     entries: Vec<FrameEntry>,
-    /// The number of entries that list many partitions. They are written to disk but are not in `entries`.
+    /// The number of log end and high watermark entries, each of which covers many partitions. They are written to
+    /// disk but are not in `entries`.
     lists: u32,
     entries_crc: u32,
     needs_flush: bool,
     relaxed_mark: u64,
     extents: Vec<Extent<B>>,
-    /// The number of batch bytes that are stored only in extents.
+    /// The number of batch bytes that are written directly to segments (as extents) instead of into the frame.
     extent_bytes: usize,
     /// The sizes of the last two frames. The smaller one predicts the size of the next.
     recent: [usize; 2],
@@ -124,7 +128,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.relaxed_mark = sequence;
     }
 
-    /// Returns the number of bytes added so far, including extents.
+    /// Returns the number of bytes added so far, including those that are written directly to segments.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes + self.extent_bytes
@@ -430,7 +434,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         mut allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
         let start = self.bytes.max(FRAME_HEADER_BYTES);
-        // The tail of the last block is padded, so capacity in whole blocks is enough.
+        // The padding at the end of the frame needs no extra space, because buffers are always whole blocks.
         let need = start + additional;
         while self.capacity < need {
             let missing = (need - self.capacity).next_power_of_two();

@@ -55,7 +55,8 @@ pub struct BlockSplit {
 }
 
 impl BlockSplit {
-    /// Splits a batch of length `bytes` at segment `position`. A batch that covers no full block is all head.
+    /// Splits a batch of length `bytes` at segment `position`. If the batch covers no full block, all its bytes count
+    /// as `head`.
     #[must_use]
     pub fn of(position: u64, bytes: usize) -> BlockSplit {
         let head = (position.wrapping_neg() % BLOCK as u64) as usize;
@@ -75,19 +76,19 @@ impl BlockSplit {
 
 /// The full blocks of consecutive batches, written to their segment as part of a frame's commit.
 pub struct Extent<B> {
-    /// The partition's slot in its shard.
+    /// The index of the partition in its shard's partition table.
     pub slot: u32,
     /// The block-aligned position in the segment.
     pub at: u64,
     /// Each buffer with the number of bytes to write, a multiple of the block size.
     pub buffers: SmallVec<[(B, usize); 4]>,
     segment: Offset,
-    /// The byte range of the last batch's tail in the frame.
+    /// The byte range in the journal frame that holds the last batch's trailing partial block.
     pub(super) tail: Range<usize>,
 }
 
 impl<B: DerefMut<Target = [u8]>> Extent<B> {
-    /// Creates an empty extent for the batch at `place`.
+    /// Creates an empty extent that starts at the first block boundary of the batch at `place`.
     pub(super) fn new(slot: u32, place: &BatchPlacement) -> Extent<B> {
         let at = place.position.next_multiple_of(BLOCK as u64);
         Extent { slot, at, buffers: SmallVec::new(), segment: place.segment, tail: 0..0 }
@@ -142,13 +143,13 @@ impl<B: DerefMut<Target = [u8]>> Extent<B> {
 pub struct ExtentView<'a> {
     /// The batch's header.
     pub header: &'a BatchHeader,
-    /// The batch's bytes before the middle.
+    /// The batch's bytes before its first full block.
     pub head: &'a [u8],
-    /// The segment position at which the middle starts.
+    /// The segment position of the batch's first full block.
     pub at: u64,
-    /// The length of the middle in bytes.
+    /// The total size of the batch's full blocks in bytes. They are stored in the segment.
     pub middle: usize,
-    /// The batch's bytes after the middle.
+    /// The batch's bytes after its last full block.
     pub tail: &'a [u8],
 }
 
@@ -169,8 +170,9 @@ impl<'a> ExtentView<'a> {
         is_valid.then_some(ExtentView { header, head, at, middle: shape.middle, tail })
     }
 
-    /// Whether `middle`, joined with the head and tail, forms a valid batch with the expected header. This rejects
-    /// stale data from an earlier use of the file.
+    /// Returns whether `middle`, the full blocks read from the segment, forms a valid batch with the expected header
+    /// when joined with the head and tail from the journal. This rejects stale data from an earlier use of the
+    /// segment file.
     #[must_use]
     pub fn matches_middle(&self, middle: &[u8]) -> bool {
         if middle.len() != self.middle {

@@ -1,11 +1,14 @@
-//! The two lanes of a core's journal. `shard::journal` describes how they work together.
+//! The two lanes of a core's journal: separate sequences of files for flushed (durable) and unflushed (relaxed)
+//! writes. `shard::journal` describes how they work together.
 
 use std::ops::{Index, IndexMut};
 
-/// The files of the relaxed lane are numbered from here, above every eight-digit number, so that numbers are unique.
+/// The first file number of the journal's relaxed lane. It is above every eight-digit number, so that the two lanes
+/// never share a file number.
 const RELAXED_FILES_FROM: u32 = 100_000_000;
 
-/// The incarnations of the relaxed lane start here, so that a misdirected frame is never valid in the other lane.
+/// The first file incarnation of the journal's relaxed lane. The lanes use disjoint incarnations, so that a frame
+/// misdirected to the other lane's file is never valid there.
 const RELAXED_INCARNATIONS_FROM: u64 = 1 << 62;
 
 /// A sequence of journal frames with its own files.
@@ -47,7 +50,7 @@ impl Lane {
     }
 }
 
-/// One value for each lane, in the order of [`Lane::ALL`].
+/// One value for each journal lane (durable and relaxed), in the order of [`Lane::ALL`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PerLane<T>(pub [T; 2]);
 
@@ -72,7 +75,7 @@ impl<T> IndexMut<Lane> for PerLane<T> {
     }
 }
 
-/// The position of one lane, as stored in a checkpoint.
+/// The write position of one journal lane (durable or relaxed), as stored in a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LanePosition {
     /// The sequence number of the last frame that the checkpoint covers.

@@ -79,7 +79,7 @@ pub const ENTRY_BYTES: usize = 80;
 pub const FRAME_BYTES_MAX: usize = 132 * 1024 * 1024;
 
 const FILE_MAGIC: [u8; 8] = *b"RLJRNL01";
-/// The magic of a file that may contain state entries.
+/// The magic of a journal file that may contain state entries, which are snapshots of a partition.
 const FILE_MAGIC_STATES: [u8; 8] = *b"RLJRNL02";
 /// The position of the version digits in the magic.
 const FILE_VERSION_AT: usize = 6;
@@ -102,10 +102,10 @@ const FILE_CRC_AT: usize = 28;
 /// The number of low bits of an incarnation that hold the core number.
 const CORE_BITS: u32 = 16;
 
-/// Returns the incarnation for a core's next file, given the `highest` one seen on any core.
+/// Returns the incarnation number for a core's next journal file, given the `highest` incarnation seen on any core.
 ///
-/// All cores start from the same numbers. Including the core ensures that a misdirected write of another core's frame
-/// is not accepted as valid.
+/// All cores count from the same numbers, so the incarnation includes the core number. A frame that a misdirected
+/// write puts in another core's file is then not accepted as valid.
 #[must_use]
 pub fn next_incarnation(highest: u64, core: u16) -> u64 {
     ((highest >> CORE_BITS) + 1) << CORE_BITS | u64::from(core)
@@ -140,7 +140,8 @@ impl FileHeader {
         header
     }
 
-    /// Marks the file as one that may contain state entries.
+    /// Marks the file as one that may contain state entries (partition snapshots), so that releases without support
+    /// for them reject the file.
     #[must_use]
     pub fn with_states(mut self) -> FileHeader {
         self.magic = FILE_MAGIC_STATES;
@@ -169,8 +170,8 @@ impl FileHeader {
             && block[FILE_VERSION_AT..].iter().take(2).all(u8::is_ascii_digit)
     }
 
-    /// Whether the checksum matches once a known version is substituted. If so, the version bytes are corrupt and the
-    /// file is not from a newer release.
+    /// Returns whether the header's checksum matches when its version is replaced by a known one. If so, the version
+    /// bytes are corrupt and the file is not from a newer release.
     pub(crate) fn has_corrupt_version(block: &[u8]) -> bool {
         let rest = block.get(FILE_MAGIC.len()..).unwrap_or_default();
         [FILE_MAGIC, FILE_MAGIC_STATES]
@@ -178,13 +179,13 @@ impl FileHeader {
             .any(|magic| FileHeader::read(&[&magic[..], rest].concat()).is_some())
     }
 
-    /// The file's incarnation.
+    /// The file's incarnation, which increases each time a journal file is reused.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.incarnation.get()
     }
 
-    /// Returns whether the file may contain state entries.
+    /// Returns whether the file may contain state entries, which are snapshots of a partition.
     #[must_use]
     pub fn may_hold_states(&self) -> bool {
         self.magic == FILE_MAGIC_STATES
@@ -322,7 +323,8 @@ pub enum EntryKind {
     Batch,
     /// A new log start offset. Recovery must not restore records below it.
     LogStart,
-    /// The header, head and tail of a record batch whose full blocks are in its segment.
+    /// A record batch whose full blocks were written directly to its segment. The entry holds the batch header and
+    /// the partial blocks at both ends.
     Extent,
     /// A snapshot of a partition's state, which supersedes the partition's earlier entries.
     State,
@@ -371,7 +373,8 @@ const _: () = assert!(size_of::<EntryHeader>() == ENTRY_BYTES);
 pub struct BatchPlacement {
     /// The partition.
     pub key: PartitionKey,
-    /// The partition's ownership generation.
+    /// The partition's ownership generation. Entries of an earlier generation are obsolete, for example after a
+    /// truncation or a move to another core.
     pub generation: u32,
     /// The leader epoch written into the batch.
     pub leader_epoch: LeaderEpoch,
@@ -495,8 +498,9 @@ impl EntryHeader {
     }
 }
 
-/// The name of a file that exists while a core has a relaxed lane. Releases without lanes would ignore that lane's
-/// records, but they take this file for a journal file in a newer format and refuse to start.
+/// The name of a guard file that exists while a core has journal files for relaxed topics (the relaxed lane). Older
+/// releases would ignore the records in those files. They take the guard for a journal file in a newer format, and so
+/// refuse to start.
 pub const LANE_GUARD_NAME: &str = "journal-99999999";
 
 /// Returns the contents of the file named [`LANE_GUARD_NAME`].

@@ -25,8 +25,8 @@ use base::{Offset, PartitionKey, TopicId};
 use zerocopy::byteorder::little_endian::{I32, I64, U32};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Bytes reserved in each frame for the list. This suffices because the previous frame has either at most 2 MiB of
-/// entries or only a few large ones.
+/// The bytes reserved in each frame for the list of log end offsets. This suffices because the previous frame has
+/// either at most 2 MiB of entries or only a few large ones.
 pub(super) const LOG_ENDS_BYTES_MAX: usize = 1024 * 1024;
 
 /// A partition's log end offset as stored in the journal.
@@ -57,7 +57,8 @@ impl LogEnd {
         PartitionKey { topic: TopicId(uuid::Uuid::from_bytes(self.topic)), index: self.partition.get() }
     }
 
-    /// The partition's ownership generation when the record was written.
+    /// The partition's ownership generation when the record was written. A truncation or a move to another core
+    /// raises it.
     #[must_use]
     pub fn generation(&self) -> u32 {
         self.generation.get()

@@ -8,8 +8,9 @@ use super::layout::{ENTRY_BYTES, EntryHeader, EntryKind, FRAME_HEADER_BYTES, Fra
 
 /// Re-encodes `frame` for a file with the given incarnation, padded to full blocks.
 ///
-/// The sequence number and entries are preserved. If `extent_blocks(i)` returns the full blocks of the frame's `i`-th
-/// extent entry, counting from 0, that entry is converted to an ordinary batch entry.
+/// The sequence number and entries are preserved. `extent_blocks(i)` may return the segment blocks of the frame's
+/// `i`-th extent entry, counting from 0. That entry is then converted to an ordinary entry that contains the whole
+/// batch.
 ///
 /// # Panics
 /// If `frame` is not a valid sealed frame, or `extent_blocks` returns the wrong number of bytes.
@@ -91,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn reframing_preserves_entries_and_can_inline_extents() {
+    fn reencoding_a_frame_preserves_entries_and_can_convert_extents_to_whole_batches() {
         let mut builder = FrameBuilder::new();
         let allocate = |bytes: usize| Some(vec![0xEE_u8; bytes.next_multiple_of(BLOCK)]);
         let (small, large) = (batch(100), batch(50_000));

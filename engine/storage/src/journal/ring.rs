@@ -35,14 +35,16 @@ pub struct JournalLocation {
     pub position: u64,
 }
 
-/// The state of a file that holds the only copy of some batches.
+/// The state of a journal file that must be kept because it has the only copy of batches that are not in their
+/// segments yet.
 #[derive(Clone, Copy, Debug)]
 enum HeldFile {
-    /// No checkpoint covers all its frames yet.
+    /// The file still has frames that no checkpoint covers.
     InUse,
-    /// The file has left the ring, and can return to it.
+    /// A checkpoint covers the file's frames, so it is no longer part of the ring. It can be reused once its batches
+    /// are no longer needed.
     Retained(JournalFile),
-    /// The file has left the ring after an I/O error.
+    /// The file was removed from the ring after an I/O error. It is deleted once its batches are no longer needed.
     Failed(JournalFile),
 }
 
@@ -134,7 +136,7 @@ impl JournalRing {
         self.active.map(|used| used.file)
     }
 
-    /// Prevents reuse of the file that [`JournalRing::advance`] has just sealed. The pin lasts until
+    /// Prevents reuse of the file that [`JournalRing::advance`] has just sealed. The file stays pinned until
     /// [`JournalRing::unpin`], or until the active file has failed and a checkpoint covers the failed file.
     ///
     /// Returns false if another file is still pinned or there is no file to pin.
@@ -146,13 +148,14 @@ impl JournalRing {
         true
     }
 
-    /// Releases the pinned file. Call this once the header of its successor is durable.
+    /// Allows the file that was pinned by `pin_previous` to be reused again. Call this once the header of the next
+    /// file is durable.
     pub fn unpin(&mut self) {
         self.pinned = None;
     }
 
-    /// Records the write position at the start of a checkpoint. The next trim counts the frames before that position as
-    /// covered.
+    /// Records the write position at the start of a checkpoint. The next call to `trim` treats the frames before that
+    /// position as included in the checkpoint.
     pub fn mark_checkpoint_start(&mut self) {
         self.mark = self.active.map(|used| (used.file.number, used.end));
     }
@@ -167,7 +170,8 @@ impl JournalRing {
         self.free.push_back(file);
     }
 
-    /// Adds a file whose frames a checkpoint covers. Unless it is held, it becomes free or, without `reuse`, deletable.
+    /// Adds an existing file whose frames are all covered by a checkpoint. The file becomes free if `reuse` is set,
+    /// and deletable otherwise. A file that `hold` protects is retained instead.
     pub fn adopt(&mut self, file: JournalFile, reuse: bool) {
         match self.held.get_mut(&file.number) {
             Some(held) => *held = HeldFile::Retained(file),
@@ -176,8 +180,8 @@ impl JournalRing {
         }
     }
 
-    /// Keeps a file from being reused or deleted. Once a checkpoint covers its frames it is *retained*: it leaves the
-    /// ring and no longer counts as one of its files.
+    /// Keeps a file from being reused or deleted, because it has the only copy of some batches. Once a checkpoint
+    /// covers its frames, the file is *retained*: it stays on disk but no longer counts as one of the ring's files.
     pub fn hold(&mut self, number: u32) {
         debug_assert!(
             self.free.iter().all(|file| file.number != number),
@@ -186,7 +190,8 @@ impl JournalRing {
         self.held.entry(number).or_insert(HeldFile::InUse);
     }
 
-    /// Ends [`JournalRing::hold`]. A retained file becomes free or, without `reuse` or after an I/O error, deletable.
+    /// Ends the protection that [`JournalRing::hold`] gave a file. A file that has already left the ring becomes free
+    /// if `reuse` is set and it had no I/O error, and deletable otherwise.
     pub fn release(&mut self, number: u32, reuse: bool) {
         match self.held.remove(&number) {
             Some(HeldFile::Retained(file)) if reuse => self.free.push_back(file),
@@ -201,13 +206,13 @@ impl JournalRing {
         self.active.iter().chain(&self.sealed).chain(&self.failed).any(|used| used.file.number == number)
     }
 
-    /// Whether any file is held.
+    /// Returns whether `hold` protects any file from reuse and deletion.
     #[must_use]
     pub fn has_held(&self) -> bool {
         !self.held.is_empty()
     }
 
-    /// Returns a held file once it has left the ring.
+    /// Returns the file with this number if it has left the ring and is kept only because `hold` protects it.
     #[must_use]
     pub fn retained(&self, number: u32) -> Option<JournalFile> {
         match self.held.get(&number)? {
@@ -216,7 +221,8 @@ impl JournalRing {
         }
     }
 
-    /// Whether the only file with frames is the active one and is held, so that no checkpoint can free a file.
+    /// Returns whether a checkpoint could not free any file, because the active file is the only one with frames and
+    /// `hold` protects it from reuse.
     #[must_use]
     pub fn is_blocked_by_hold(&self) -> bool {
         self.sealed.is_empty() && self.active.is_some_and(|used| self.held.contains_key(&used.file.number))
@@ -284,7 +290,8 @@ impl JournalRing {
         self.active.iter().chain(&self.sealed).map(|used| used.file).chain(self.free.iter().copied())
     }
 
-    /// The held files that have left the ring and have not failed.
+    /// Returns the files that have left the ring and are kept only because `hold` protects them, except those that
+    /// had an I/O error.
     pub fn retained_files(&self) -> impl Iterator<Item = JournalFile> {
         self.held.values().filter_map(|held| match held {
             HeldFile::Retained(file) => Some(*file),
@@ -292,7 +299,8 @@ impl JournalRing {
         })
     }
 
-    /// Treats a member or a retained file as failed. Returns false for any other file.
+    /// Marks an active, sealed, free or retained file as failed, so that it is never written again. Returns false for
+    /// any other file.
     pub fn abandon(&mut self, file: JournalFile) -> bool {
         if self.active() == Some(file) {
             self.fail_active();
@@ -318,8 +326,9 @@ impl JournalRing {
         self.deletable.extend(self.active.take().map(|used| used.file));
     }
 
-    /// Whether a checkpoint of the frames up to sequence number `durable` would make a failed file deletable. That
-    /// requires the file's last frames to have been rewritten to another file and acknowledged.
+    /// Returns whether a checkpoint of the frames up to sequence number `durable` would allow a file that had an I/O
+    /// error to be deleted. The last frames of that file must first have been rewritten to another file and
+    /// acknowledged.
     #[must_use]
     pub fn would_release_failed(&self, durable: u64) -> bool {
         self.failed.iter().any(|used| used.last_sequence <= durable)
@@ -337,8 +346,9 @@ impl JournalRing {
         std::mem::take(&mut self.deletable)
     }
 
-    /// Like [`Self::take_deletable`], but leaves one file on disk until there is another. Without a current inventory,
-    /// startup cannot tell a shard without journal files from one that lost them.
+    /// Like [`Self::take_deletable`], but keeps the shard's last journal file until a new one exists. Without an
+    /// up-to-date inventory of the directory, startup cannot distinguish a shard that has no journal files from a
+    /// shard that lost them.
     pub fn take_deletable_except_last(&mut self) -> Vec<JournalFile> {
         let mut files = self.take_deletable();
         if self.members().next().is_none() && self.failed.is_empty() && self.held.is_empty() {

@@ -210,7 +210,7 @@ fn is_batch_valid(entry: &JournalEntry<'_>) -> bool {
 pub struct ScanEnd {
     /// The first sequence number without a valid frame.
     pub missing: u64,
-    /// The highest flush mark found in any frame or checkpoint of the core.
+    /// The highest sequence number that any frame or checkpoint of the core records as flushed.
     pub flush_mark: u64,
 }
 
@@ -223,7 +223,8 @@ pub enum ScanVerdict {
     Corrupt,
 }
 
-/// Classifies an invalid frame: corrupt if it is at or below the highest flush mark, otherwise torn.
+/// Classifies an invalid frame. It is corrupt if it is known to have been flushed, which means at or below the
+/// highest flush mark. Otherwise it is a torn write.
 #[must_use]
 pub fn classify_scan_end(end: ScanEnd) -> ScanVerdict {
     if planted(Bug::TearIsDamage) {

@@ -16,8 +16,8 @@ use base::{Offset, WallMs};
 use super::Malformed;
 use super::cursor::Cursor;
 
-/// The maximum number of ranges tracked per partition. Further corruption still fails reads, but has to be detected
-/// again each time.
+/// The maximum number of corrupt ranges tracked per partition. Corruption beyond this limit still fails reads, but is
+/// not remembered and has to be detected by each read.
 pub const CORRUPT_RANGES_MAX: usize = 1024;
 
 const RANGE_ENCODED_BYTES: usize = 41;

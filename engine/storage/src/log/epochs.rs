@@ -25,7 +25,7 @@ pub const EPOCHS_MAX: usize = 16 * 1024;
 pub struct EpochStart {
     /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// Its first offset.
+    /// The offset of the epoch's first record.
     pub start: Offset,
 }
 
@@ -35,7 +35,7 @@ pub struct EpochEnd {
     /// The largest known epoch that does not exceed the requested one, or the requested epoch if all known epochs are
     /// larger.
     pub epoch: LeaderEpoch,
-    /// The offset after its last record.
+    /// The offset after the last record of `epoch`.
     pub end: Offset,
 }
 

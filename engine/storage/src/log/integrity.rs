@@ -20,8 +20,8 @@ use super::scan::{CorruptBatch, HeaderScanner, ScannedBatch, Step};
 pub struct Expectation<'a> {
     /// The expected base offset of the first batch. Later batches must continue from it.
     pub next: Offset,
-    /// The exclusive upper bound on offsets. If gaps are allowed, only this bound detects a batch from a later
-    /// segment.
+    /// The exclusive upper bound on offsets. If offset gaps are allowed, this bound is the only check that detects a
+    /// batch from a later segment.
     pub below: Offset,
     /// Whether offset gaps between batches are allowed, as in a compacted log.
     pub gaps: bool,
@@ -34,7 +34,8 @@ pub struct Expectation<'a> {
 pub enum IntegrityStop {
     /// The end of the segment's data, or the byte limit, was reached.
     End,
-    /// The slices end within the next batch. Continuing needs this many bytes, counted from the start position.
+    /// The supplied data ends in the middle of the next batch. Verification can continue once this many bytes are
+    /// available, counted from the start position.
     More(usize),
     /// The next batch is corrupt.
     Flaw(CorruptionCause),
@@ -61,7 +62,7 @@ pub fn check<S: Deref<Target = [u8]>>(
 ) -> VerifiedPrefix {
     let there: usize = slices.iter().map(|s| s.len()).sum();
     let mut checked = VerifiedPrefix { bytes: 0, next: expectation.next, stop: IntegrityStop::End };
-    // Offsets are validated below, so the scanner only needs them to increase.
+    // Pass offset 0 as the scanner's lower bound, because the loop below validates the exact offsets.
     let mut walk = HeaderScanner::new(slices, position, end, Offset::ZERO);
     while checked.bytes < limit {
         let found = match walk.next() {
@@ -97,14 +98,14 @@ pub fn check<S: Deref<Target = [u8]>>(
     checked
 }
 
-/// Verifies the batch that crosses into the disk block of the batch at `found`, if `slices`, which start at
-/// `position`, contain such a batch.
+/// Verifies the earlier batch that extends into the disk block in which the batch at position `found` starts. Does
+/// nothing if `slices`, which start at `position`, contain no such batch.
 ///
-/// A misdirected block from another partition can hold a valid batch at exactly the expected position. The CRC of the
-/// batch that crosses into the block exposes it.
+/// A misdirected block from another partition can hold a valid batch at exactly the expected position. The batch that
+/// extends into that block then fails its CRC check.
 ///
 /// # Errors
-/// [`CorruptBatch`] with the crossing batch's position, if its CRC is wrong.
+/// [`CorruptBatch`] with the earlier batch's position, if its CRC is wrong.
 pub fn check_crossing_batch<S: Deref<Target = [u8]>>(
     slices: &[S],
     position: u64,
@@ -128,7 +129,8 @@ pub fn check_crossing_batch<S: Deref<Target = [u8]>>(
 pub fn header_flaw(header: &BatchHeader, expectation: Expectation<'_>) -> Option<CorruptionCause> {
     let (next, base) = (expectation.next, header.base_offset());
     let begins = base == next || (expectation.gaps && base > next);
-    // Skip the epoch check if retention or the cache's size limit has dropped the entry.
+    // Skip the leader epoch check if the epoch cache no longer has an entry for this offset, because of retention or
+    // the cache's size limit.
     let epoch = expectation.epochs.epoch_of(base).is_none_or(|epoch| epoch == header.leader_epoch());
     (!begins || !epoch || header.last_offset() >= expectation.below).then_some(CorruptionCause::Misplaced)
 }

@@ -13,15 +13,15 @@ use super::integrity::{self, Expectation, IntegrityStop};
 /// The reason that a piece of repair data is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RepairMismatch {
-    /// The piece contains a batch that is invalid or does not belong at its position.
+    /// The repair data contains a batch that is invalid or does not belong at its position.
     #[error("invalid batch at byte {at} of the repair data: {}", .cause.name())]
     Batch {
-        /// The batch's byte position in the piece.
+        /// The batch's byte position in the repair data.
         at: usize,
         /// The check that failed.
         cause: CorruptionCause,
     },
-    /// The piece ends within a batch, or is empty.
+    /// The repair data ends in the middle of a batch, or is empty.
     #[error("the repair data ends within a batch")]
     Short,
     /// The batches are valid, but are not the originals: their end offset or position does not match the range.
@@ -30,11 +30,11 @@ pub enum RepairMismatch {
          offset {end} (byte {end_position})"
     )]
     End {
-        /// The offset after the piece.
+        /// The offset after the last batch of the repair data.
         next: Offset,
-        /// The segment position at which the piece would end.
+        /// The segment position at which the repair data would end.
         position: u64,
-        /// The offset after the range.
+        /// The offset after the corrupt range.
         end: Offset,
         /// The segment position at which the range ends.
         end_position: u64,
@@ -44,18 +44,18 @@ pub enum RepairMismatch {
 /// A validated piece of repair data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Patch {
-    /// The segment position at which to write the piece.
+    /// The segment position at which to write the repair data.
     pub position: u64,
-    /// The segment position after the piece.
+    /// The segment position after the repair data.
     pub end_position: u64,
-    /// The offset after the piece.
+    /// The offset after the last batch of the repair data.
     pub next: Offset,
     /// The part of the range that is still corrupt, or `None` if the repair is complete.
     pub rest: Option<CorruptRange>,
 }
 
-/// Checks that `piece` can replace the start of `range`. Set `gaps` for a compacted log, where offsets may be
-/// missing, also at the end of the range.
+/// Checks that the repair data in `piece` can replace the start of the corrupt `range`. Set `gaps` for a compacted
+/// log, in which offsets may be missing, including at the end of the range.
 ///
 /// # Errors
 /// See [`RepairMismatch`].
@@ -68,7 +68,8 @@ pub fn fit(
     let (position, range_end) = (u64::from(range.position), u64::from(range.end_position));
     let piece_end = position + piece.len() as u64;
     let expectation = Expectation { next: range.first, below: Offset(i64::MAX), gaps, epochs };
-    // Let the check run past the range's end. An overlong piece is rejected below, with a more specific error.
+    // Verify all the repair data, even beyond the end of the corrupt range. Data that is too long is rejected below,
+    // with a more specific error.
     let checked = integrity::check(&[piece], position, piece_end.max(range_end), piece.len(), expectation);
     match checked.stop {
         IntegrityStop::Flaw(cause) => return Err(RepairMismatch::Batch { at: checked.bytes, cause }),

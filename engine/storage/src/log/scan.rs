@@ -49,14 +49,14 @@ pub struct ScannedBatch {
 /// The result of one step of a header scan.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
-    /// The next batch. Its body may extend beyond the slices, but never beyond `end`.
+    /// The next batch. Its body may extend beyond the data that was read, but never beyond the end of the segment.
     Batch(ScannedBatch),
-    /// The slices end before the next header is complete. The caller must read more data.
+    /// The data that was read ends before the next header is complete. The caller must read more data.
     More {
         /// The next header's position.
         position: u64,
     },
-    /// The scan reached exactly `end`.
+    /// The scan reached exactly the end of the segment's data.
     End,
 }
 
@@ -142,7 +142,7 @@ impl<'a, S: Deref<Target = [u8]>> HeaderScanner<'a, S> {
 pub enum ExpectedBatch {
     /// The batch starts at this offset, or later if offset gaps are allowed.
     From(Offset),
-    /// The batch's last offset is this one, according to an index entry.
+    /// The batch must have this last offset, which comes from an index entry.
     To(Offset),
 }
 
@@ -158,16 +158,16 @@ impl ExpectedBatch {
 /// The result of searching for the first batch at or after a target offset.
 #[derive(Clone, Copy, Debug)]
 pub enum Located {
-    /// The batch was found. Its body may extend beyond the slices.
+    /// The batch was found. Its body may extend beyond the data that was read.
     At(ScannedBatch),
-    /// The batch is not in these slices. The caller must read more data and continue.
+    /// The batch is not in the data that was read. The caller must read more data and continue.
     More {
         /// The next header's position.
         position: u64,
         /// The expected offset of the batch at `position`.
         due: ExpectedBatch,
     },
-    /// All batches before `end` are below the target.
+    /// All remaining batches of the segment are below the target offset.
     Above,
 }
 
@@ -209,13 +209,13 @@ pub struct Budget {
 /// The consecutive whole batches that a read returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchRun {
-    /// The total size of the batches, which are all within the slices.
+    /// The total size of the batches, all of which are complete in the data that was read.
     pub bytes: usize,
     /// The offset after the last batch, or `None` if the run is empty.
     pub next_offset: Option<Offset>,
-    /// Set if the run ended only because the slices did. It is the number of bytes, from the start of the scan, that
-    /// covers the next batch, or just its header if that is incomplete. The caller must read that much if the run is
-    /// empty and `at_least_one` is set.
+    /// Set if the scan stopped only because it reached the end of the data that was read. The value is the number of
+    /// bytes, from the start of the scan, needed to include the next batch, or just its header if the header is
+    /// incomplete. The caller must read that much if no batch was found and `at_least_one` is set.
     pub wants: Option<usize>,
     /// Whether another batch follows that does not fit in the byte budget.
     pub full: bool,
@@ -238,7 +238,7 @@ pub fn whole_batches<S: Deref<Target = [u8]>>(
             Ok(Step::Batch(found)) => found,
             Ok(Step::End) => return Ok(run),
             Ok(Step::More { position }) => {
-                // Do not request a header that would already exceed the budget.
+                // Do not ask the caller to read the next header if that header alone would exceed the byte budget.
                 let wants = (position - start) as usize + HEADER_BYTES;
                 let first = run.bytes == 0 && budget.at_least_one;
                 run.full = !first && wants > budget.max_bytes;
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn run_is_limited_by_bytes_offset_and_available_data() {
+    fn read_is_limited_by_max_bytes_end_offset_and_available_data() {
         let bytes = segment();
         let check = |there: usize, budget: Budget, expected: (usize, Option<i64>, Option<usize>)| {
             let slices = cut(&bytes[..there], 33);

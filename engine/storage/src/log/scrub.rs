@@ -27,7 +27,7 @@ pub struct ScrubPosition {
     pub key: PartitionKey,
     /// The segment's base offset. If it no longer exists, the scrubber continues with the next segment.
     pub segment: Offset,
-    /// The byte position in the segment. It applies only if exactly that segment still exists.
+    /// The byte position in the segment. It is ignored unless a segment with exactly this base offset still exists.
     pub position: u64,
     /// The expected offset of the batch at that position.
     pub next: Offset,

@@ -1,4 +1,4 @@
-//! The layout of `set-aside/`, where a log directory keeps records that may be their last copy.
+//! The layout of `set-aside/`, where a log directory keeps removed records that may have no other copy.
 //!
 //! Each entry is a flat directory with segment files and a text file named `manifest`:
 //!
@@ -17,16 +17,17 @@
 use base::io::FileName;
 use base::{LeaderEpoch, Offset, PartitionKey, TopicId};
 
-/// The directory of all entries, relative to the log directory.
+/// The directory that holds all set-aside records, relative to the log directory.
 pub const SET_ASIDE_DIR: &str = "set-aside";
 
-/// The file that describes an entry.
+/// The file that describes the records in one subdirectory of `set-aside/`.
 pub const MANIFEST_FILE: &str = "manifest";
 
 /// Why records were set aside.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SetAsideReason {
-    /// A follower truncated them after an unclean or doubtful election.
+    /// A follower truncated the records after a leader election that may have lost acknowledged records, such as an
+    /// unclean election.
     Truncated,
     /// The metadata assigns the replica to another broker or log directory.
     Reassigned,
@@ -51,16 +52,16 @@ impl SetAsideReason {
     }
 }
 
-/// Describes the records of one entry.
+/// Describes the records in one subdirectory of `set-aside/`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SetAsideManifest {
-    /// Why they were set aside.
+    /// Why the records were set aside.
     pub reason: SetAsideReason,
     /// The topic's name, or a placeholder if the metadata no longer had it.
     pub topic: String,
     /// The partition.
     pub key: PartitionKey,
-    /// The first offset. The files may begin earlier.
+    /// The offset of the first record that was set aside. The segment files may also contain earlier records.
     pub first: Offset,
     /// The offset after the last record.
     pub end: Offset,
@@ -69,7 +70,8 @@ pub struct SetAsideManifest {
 }
 
 impl SetAsideManifest {
-    /// The entry's directory. The same records get the same name, so a retry creates no second entry.
+    /// Returns the subdirectory of `set-aside/` for these records. The same records always get the same name, so a
+    /// retry does not create a second copy.
     #[must_use]
     pub fn directory(&self) -> FileName {
         let Self { reason, key, first, end, last_epoch, .. } = self;
@@ -89,7 +91,7 @@ impl SetAsideManifest {
         .into_bytes()
     }
 
-    /// Returns `None` if a field is missing or malformed.
+    /// Parses a manifest file. Returns `None` if a field is missing or malformed.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;

@@ -90,7 +90,8 @@ pub fn first_of_max(batch: &[u8], from: Offset, inflate_bytes_max: usize) -> Opt
         let exact = first(batch, header, inflate_bytes_max, |found| found.timestamp == max).ok().flatten();
         return Some(exact.unwrap_or(last));
     }
-    // The header's maximum may belong to a record below `from`, so compare all remaining records.
+    // The maximum timestamp in the batch header may belong to a record below `from`, so compare all remaining
+    // records.
     let mut best: Option<TimedOffset> = None;
     let read = first(batch, header, inflate_bytes_max, |found| {
         let better = found.timestamp > best.map_or(NO_TIMESTAMP, |best| best.timestamp);

@@ -31,7 +31,8 @@ impl<D: Disk> Partition<D> {
         self.key
     }
 
-    /// The ownership generation. See [`super::PartitionState::generation`].
+    /// The ownership generation, which a truncation or a move to another core raises. See
+    /// [`super::PartitionState::generation`].
     pub(crate) fn generation(&self) -> u32 {
         self.generation
     }
@@ -48,7 +49,8 @@ impl<D: Disk> Partition<D> {
         &self.settings
     }
 
-    /// The current settings, for a task that needs them beyond its borrow of the partition.
+    /// Returns a shared reference to the topic's current settings, for a task that needs them after it has stopped
+    /// borrowing the partition.
     pub(crate) fn shared_settings(&self) -> Rc<TopicSettings> {
         Rc::clone(&self.settings)
     }
@@ -62,12 +64,14 @@ impl<D: Disk> Partition<D> {
         self.offsets.log_end()
     }
 
-    /// The segments up to the log end offset, including unwritten batches. Determines where the next batch goes.
+    /// The segment list including the batches that are not yet written to segment files. It determines where the next
+    /// batch goes.
     pub(crate) fn head(&self) -> &Segments {
         &self.head
     }
 
-    /// The segments up to the written offset. Used by reads, retention and checkpoints.
+    /// The segment list including only the batches that are written to segment files. Reads, retention and
+    /// checkpoints use it.
     pub(crate) fn written(&self) -> &Segments {
         &self.written
     }
@@ -98,7 +102,8 @@ impl<D: Disk> Partition<D> {
         &self.aborted
     }
 
-    /// The ranges of the written segments whose bytes are still in journal files.
+    /// The byte ranges of segments whose data is still only in journal files, because the copy to the segment file
+    /// was deferred.
     pub(crate) fn deferred(&self) -> &DeferredRanges {
         &self.deferred
     }
@@ -117,8 +122,8 @@ impl<D: Disk> Partition<D> {
         &self.appends
     }
 
-    /// Changes when compaction starts or finishes replacing segment files. A read of a closed segment must be discarded
-    /// if the revision changed while it ran.
+    /// Returns a number that changes when compaction starts or finishes replacing segment files. A read of a closed
+    /// segment must be discarded if this number changed during the read.
     pub(crate) fn revision(&self) -> u64 {
         self.files.number()
     }
@@ -143,18 +148,19 @@ impl<D: Disk> Partition<D> {
         self.quiescence.since().is_some()
     }
 
-    /// Whether compaction must give way to a quiesce or to a copy of the files.
+    /// Returns whether compaction must pause, because the partition is being quiesced or its files are being copied.
     pub(crate) fn pauses_compaction(&self) -> bool {
         !self.quiescence.is_active() || self.files.is_being_copied()
     }
 
-    /// Whether a checkpoint that covers the journal frames up to `included` must wait for this partition to be written.
+    /// Returns whether this partition's batches must be written to its segments before a checkpoint can cover the
+    /// journal frames up to sequence number `included`.
     pub(crate) fn blocks_checkpoint(&self, included: u64) -> bool {
         self.health.needs_rewrite() || self.tail.oldest_unwritten().is_some_and(|oldest| oldest <= included)
     }
 }
 
-/// The parts that protect their own invariants.
+/// Accessors for the fields whose types enforce their own invariants, so that other modules may change them directly.
 impl<D: Disk> Partition<D> {
     pub(crate) fn locks(&self) -> &PartitionLocks {
         &self.locks
@@ -225,7 +231,7 @@ impl<D: Disk> Partition<D> {
         &mut self.write_queues
     }
 
-    /// Limits the extra reads that follow a read error.
+    /// Returns the rate limiter for the extra disk reads that follow a read error.
     pub(crate) fn probes_mut(&mut self) -> &mut ProbeBudget {
         &mut self.probes
     }

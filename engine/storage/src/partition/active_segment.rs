@@ -1,6 +1,7 @@
-//! The life of a partition's active segment: it is opened, preallocated, flushed, sealed and rolled.
+//! The state changes of a partition's active segment as it is opened, preallocated, flushed, sealed and rolled.
 //!
-//! The caller holds the write lock or is recovery, except for the two flush methods, which a checkpoint calls.
+//! Callers must hold the partition's write lock or be part of recovery. The exceptions are the two flush methods,
+//! which a checkpoint calls.
 
 use std::rc::Rc;
 
@@ -13,7 +14,8 @@ use super::segment_writer::ActiveSegment;
 use crate::log::segments::BatchLocation;
 
 impl<D: Disk> Partition<D> {
-    /// Remembers the open log file. The first call also records its length, and how much of it was recycled.
+    /// Stores the handle of the active segment's open log file. The first call also records the file's length, and
+    /// how many of its bytes are left over from a deleted segment whose file was reused.
     pub(crate) fn on_segment_opened(&mut self, file: &SegmentHandle<D>, bytes: u64, recycled_bytes: u64) {
         let segment = &mut self.segment;
         segment.file = Rc::downgrade(file);
@@ -35,24 +37,27 @@ impl<D: Disk> Partition<D> {
         self.segment.reserved = bytes;
     }
 
-    /// Withdraws the request of [`Self::segment_growth`], so that the next write asks again.
+    /// Undoes the preallocation that [`Self::segment_growth`] planned, so that the next write tries to preallocate
+    /// again.
     pub(crate) fn cancel_preallocation(&mut self) {
         self.segment.allocated = self.segment.reserved;
     }
 
-    /// Notes how much of the segment the flush that is about to start covers.
+    /// Records the segment's written size just before a flush starts, which is the size that the flush will make
+    /// durable.
     pub(crate) fn begin_flush(&mut self) {
         self.segment.flushing = self.segment.aligned;
     }
 
-    /// Records the success of that flush. It proves nothing while an earlier failure still requires a rewrite.
+    /// Records that the flush started with `begin_flush` has succeeded. The success is ignored if an earlier flush
+    /// failed and its data has not been rewritten yet.
     pub(crate) fn complete_flush(&mut self) {
         if !self.health.needs_rewrite() {
             self.segment.flushed = self.segment.flushed.max(self.segment.flushing);
         }
     }
 
-    /// Adds the index entries that a sealed segment ends with.
+    /// Adds the final time index entry, before the active segment is sealed.
     pub(crate) fn finish_indexes(&mut self) {
         self.segment.index.finish();
     }
@@ -72,17 +77,19 @@ impl<D: Disk> Partition<D> {
         self.segment.sealed = true;
     }
 
-    /// Forgets what is known about the files of the empty active segment, because a copied segment replaces them.
+    /// Resets the state of the empty active segment's files, because a segment copied from the leader replaces them.
     pub(crate) fn forget_segment_files(&mut self, base: Offset) {
         self.segment = ActiveSegment::new(base);
     }
 
-    /// Directs later appends to a new segment. [`Self::roll_written`] follows once the current one is sealed.
+    /// Directs later appends to a new segment. Call [`Self::roll_written`] afterwards, once the current segment's
+    /// files are complete.
     pub(crate) fn roll_head(&mut self, now: Now) {
         self.head.roll(now);
     }
 
-    /// Starts the segment of the next unwritten batch, and returns its base offset.
+    /// Rolls the active segment, because the next unwritten batch belongs to a new one. Returns the new segment's
+    /// base offset.
     pub(crate) fn roll_to_next_batch(&mut self, now: Now) -> Offset {
         let next = self.tail.unwritten().next().expect("a batch follows every roll").segment;
         self.roll_written(now);
@@ -96,7 +103,8 @@ impl<D: Disk> Partition<D> {
 
     /// Starts a new active segment. The current one must be completely written.
     pub(crate) fn roll_written(&mut self, now: Now) {
-        // Roll the segment list and the writer together, since a checkpoint may run before the next write.
+        // Roll the segment list and the active segment's write state together, since a checkpoint may run before the
+        // next write.
         self.written.roll(now);
         let index = &self.segment.index;
         if !planted(Bug::ForgetAborted) {

@@ -1,4 +1,5 @@
-//! How a batch changes a partition: it is planned, appended, offered to followers, made durable and evicted.
+//! The changes to a partition over the lifetime of a batch, which is planned, appended, made available to followers,
+//! made durable and evicted from memory.
 
 use base::io::Disk;
 use base::record::{BatchHeader, EndMarker};
@@ -51,7 +52,8 @@ impl<D: Disk> Partition<D> {
         self.journal.needs_flush(records, self.settings.flush_messages)
     }
 
-    /// Asks the segment writer to prepare segments for extents of `bytes` bytes.
+    /// Records that batches of `bytes` bytes may be written directly to the segment (as extents), so that the segment
+    /// writer preallocates enough space.
     pub(crate) fn expect_extents_of(&mut self, bytes: u32) {
         self.appends.largest_extent_bytes = self.appends.largest_extent_bytes.max(bytes);
     }
@@ -82,18 +84,20 @@ impl<D: Disk> Partition<D> {
         self.count_appended(bytes as u64, records);
     }
 
-    /// Adds to the totals that the metrics report. [`Self::on_appended`] does this for its batch.
+    /// Adds to the appended byte and record totals in the metrics. [`Self::on_appended`] already calls this for each
+    /// batch that it is given.
     pub(crate) fn count_appended(&mut self, bytes: u64, records: u64) {
         self.appends.totals.0 += bytes;
         self.appends.totals.1 += records;
     }
 
-    /// Offers a batch to followers while its journal write is in flight.
+    /// Makes a batch available for replication while its journal write is in flight.
     pub(crate) fn on_in_flight(&mut self, batch: InFlightBatch<D::Chunk>) {
         self.in_flight.push(self.offsets.durable(), batch);
     }
 
-    /// Moves a batch that became durable into the tail. With a single replica, this also advances the high watermark.
+    /// Adds a batch that has become durable to the newest batches kept in memory. With a single replica, this also
+    /// advances the high watermark.
     pub(crate) fn on_durable(&mut self, batch: TailBatch<D::Chunk>) {
         assert!(batch.base_offset == self.offsets.durable(), "{}: gap before a durable batch", self.key);
         self.offsets.make_durable_to(batch.last_offset.plus(1));
@@ -104,7 +108,8 @@ impl<D: Disk> Partition<D> {
         self.tail.push(batch);
     }
 
-    /// Evicts the written batches of commits up to `sequence` from memory. Returns false if an unwritten one remains.
+    /// Evicts the batches of the journal frames up to `sequence` from memory. Returns false if one of them must stay
+    /// because it has not been written to its segment yet.
     pub(crate) fn evict_tail(&mut self, sequence: u64) -> bool {
         self.tail.evict(sequence)
     }

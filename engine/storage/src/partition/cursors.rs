@@ -10,10 +10,12 @@ use base::{Instant, Offset};
 /// Maximum number of cursors per partition.
 const CURSORS_MAX: usize = 8;
 
-/// After this long without a disk read, earlier reads no longer make a read count as repeated.
+/// How long a partition remembers its disk reads. After this long without one, reading the same offsets again no
+/// longer counts as a repeated read that is worth caching.
 const READ_HISTORY_TTL: Duration = Duration::from_secs(600);
 
-/// Read-ahead covers what the consumer fetches in this time, because a busy disk can take that long for one read.
+/// The read-ahead is sized to hold the data that the consumer fetches in this time, because a busy disk can take this
+/// long for one read.
 const READ_AHEAD_TIME: Duration = Duration::from_millis(10);
 
 /// Maximum read-ahead, in fetch responses. More would evict the pages of other consumers.

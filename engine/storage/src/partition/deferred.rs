@@ -1,4 +1,5 @@
-//! The segment ranges whose bytes are still in journal files.
+//! Tracks the segment ranges whose data is still only in journal files, because the copy to the segment file was
+//! deferred.
 
 use std::ops::Range;
 
@@ -11,7 +12,7 @@ use crate::log::Segments;
 
 const BLOCK_BYTES: u64 = BLOCK as u64;
 
-/// A segment with this many ranges starts no further one, which bounds memory and the size of checkpoints.
+/// The maximum number of deferred ranges per segment. It bounds memory and the size of checkpoints.
 const RANGES_PER_SEGMENT_MAX: usize = 256;
 
 /// The location of a batch in a core's journal. Later batches have higher addresses.
@@ -23,7 +24,7 @@ pub struct JournalAddress {
     pub position: u64,
 }
 
-/// Whole blocks of a segment that have not been written to its file.
+/// A block-aligned range of a segment whose data is still only in the journal, and not yet in the segment file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DeferredRange {
     /// The base offset of the segment.
@@ -32,13 +33,13 @@ pub struct DeferredRange {
     pub start: u64,
     /// The position after the last block.
     pub end: u64,
-    /// No batch of the range has a lower address.
+    /// A lower bound on the journal locations of the range's batches.
     pub first: JournalAddress,
-    /// No batch of the range has a higher address.
+    /// An upper bound on the journal locations of the range's batches.
     pub last: JournalAddress,
 }
 
-/// A partition's deferred ranges, in log order. None is empty.
+/// The ranges of a partition's segments whose data is still only in the journal, in log order. No range is empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeferredRanges(Vec<DeferredRange>);
 
@@ -49,7 +50,7 @@ impl DeferredRanges {
         &self.0
     }
 
-    /// Whether the segment files are complete.
+    /// Returns whether no range is deferred, so that the segment files contain all their data.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -68,7 +69,8 @@ impl DeferredRanges {
         &rest[..rest.partition_point(|r| (r.segment, r.start) < (segment, positions.end))]
     }
 
-    /// The parts of `positions` that are in the segment's file.
+    /// Returns the parts of the byte range `positions` that are already in the segment file, and not only in the
+    /// journal.
     pub(crate) fn written_parts(&self, segment: Offset, positions: Range<u64>) -> Vec<Range<u64>> {
         let (mut parts, mut at) = (Vec::new(), positions.start);
         for range in self.overlapping(segment, positions.clone()) {
@@ -80,7 +82,7 @@ impl DeferredRanges {
         parts
     }
 
-    /// The ranges that begin in the same journal file as the first one.
+    /// Returns the ranges that begin in the same journal file as the oldest range.
     pub(crate) fn in_oldest_file(&self) -> &[DeferredRange] {
         self.0.chunk_by(|a, b| a.first.incarnation == b.first.incarnation).next().unwrap_or_default()
     }
@@ -102,13 +104,15 @@ impl DeferredRanges {
             && self.0.last().is_none_or(|last| (last.segment, last.end) <= (range.segment, range.start))
     }
 
-    /// Extends the last range to position `end` and the batch at `last`.
+    /// Extends the last range to segment position `end`. `last` is the journal location of the range's new last
+    /// batch.
     pub(crate) fn extend(&mut self, end: u64, last: JournalAddress) {
         let range = self.0.last_mut().expect("only an existing range is extended");
         (range.end, range.last) = (end, last);
     }
 
-    /// Records that the first range is written up to `start`, and that its remainder begins at `first`.
+    /// Records that the oldest range has been copied to its segment up to position `start`. `first` is the journal
+    /// location at which the rest of the range begins.
     pub(crate) fn advance(&mut self, start: u64, first: JournalAddress) {
         (self.0[0].start, self.0[0].first) = (start, first);
         if start >= self.0[0].end {
@@ -121,14 +125,16 @@ impl DeferredRanges {
         self.0.retain(|range| !bases.contains(&range.segment));
     }
 
-    /// Drops the ranges that precede `segments`, and returns their size in bytes.
+    /// Drops the ranges of deleted segments, which precede the first segment in `segments`. Returns their size in
+    /// bytes.
     pub(crate) fn remove_expired(&mut self, segments: &Segments) -> u64 {
         let Some(first) = segments.iter().next() else { return 0 };
         let expired = self.0.partition_point(|range| range.segment < first.base);
         self.0.drain(..expired).map(|range| range.end - range.start).sum()
     }
 
-    /// Restricts the ranges to the whole blocks of `segments`, which may have been truncated.
+    /// Shortens or drops the ranges that extend beyond the last full block of their segment in `segments`, as after a
+    /// truncation.
     pub(crate) fn clip(&mut self, segments: &Segments) {
         self.0.retain_mut(|range| {
             let segment = segments.find(range.segment).filter(|segment| segment.base == range.segment);
@@ -138,7 +144,8 @@ impl DeferredRanges {
         });
     }
 
-    /// Appends a 4-byte count and seven 8-byte integers per range, in the order of their declaration.
+    /// Appends the encoded ranges to `out`: a 4-byte count, then the fields of each range as seven 8-byte integers,
+    /// in declaration order.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.extend((self.0.len() as u32).to_be_bytes());
         for &DeferredRange { segment, start, end, first, last } in &self.0 {

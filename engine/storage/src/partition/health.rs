@@ -10,7 +10,7 @@
 //!
 //! Only the second and third are stages of one fault. The others occur in any combination.
 
-/// What is known about the active segment's unflushed data.
+/// Whether the active segment's unflushed data can be trusted after a failed flush. The possible transitions are:
 ///
 /// ```text
 ///   Sound ◀──▶ Suspect ──▶ Lost
@@ -40,7 +40,8 @@ impl ReplicaHealth {
         ReplicaHealth { is_quarantined, ..ReplicaHealth::default() }
     }
 
-    /// Continues the failure count of the partition state that this one replaces.
+    /// Copies the count of failed flushes from `replaced`, the health of the same replica before its state was
+    /// rebuilt.
     pub(super) fn succeed(&mut self, replaced: &ReplicaHealth) {
         self.flush_failures = replaced.flush_failures;
     }
@@ -73,8 +74,8 @@ impl ReplicaHealth {
         self.is_quarantined
     }
 
-    /// Whether files were missing or too short at startup. Nothing may change the replica until it is replaced. This is
-    /// not stored, so restoring the files is enough.
+    /// Whether files of the replica were missing or too short at startup. Nothing may modify the replica until it is
+    /// replaced. The flag is not persisted, so restoring the files and restarting clears it.
     #[inline]
     pub(crate) fn is_incomplete(&self) -> bool {
         self.is_incomplete
@@ -97,8 +98,9 @@ impl ReplicaHealth {
         self.flush_failures += 1;
     }
 
-    /// Ends a rewrite that began when the count was `flush_failures`. Returns false if another flush has failed since
-    /// then, because it may have dropped the data just written.
+    /// Records that the data of a failed flush has been rewritten. `flush_failures` is the count of failed flushes
+    /// when the rewrite began. Returns false if another flush has failed since then, because it may have dropped the
+    /// data just written.
     #[must_use]
     pub(crate) fn complete_rewrite(&mut self, flush_failures: u64) -> bool {
         if flush_failures != self.flush_failures {
@@ -124,7 +126,7 @@ impl ReplicaHealth {
         self.is_incomplete = true;
     }
 
-    /// Stops protecting an incomplete replica from changes, because it is about to be set aside.
+    /// Allows changes to a replica with missing files again, because its remaining files are about to be set aside.
     pub(crate) fn abandon_missing_files(&mut self) {
         self.is_incomplete = false;
     }
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_writes_outlast_later_failures_and_retries() {
+    fn lost_writes_stay_recorded_after_later_flush_failures_and_successful_retries() {
         let mut health = ReplicaHealth::default();
         health.on_flush_failed();
         health.on_writes_lost();
@@ -157,7 +159,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "rewrote data that is Lost")]
-    fn lost_writes_cannot_be_rewritten() {
+    fn completing_a_rewrite_panics_once_writes_are_lost() {
         let mut health = ReplicaHealth::default();
         health.on_flush_failed();
         health.on_writes_lost();
@@ -166,7 +168,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "only by a failed flush")]
-    fn writes_are_not_lost_without_a_failed_flush() {
+    fn recording_lost_writes_panics_without_a_failed_flush() {
         ReplicaHealth::default().on_writes_lost();
     }
 }

@@ -25,7 +25,7 @@ impl PersistedHighWatermark {
     }
 }
 
-/// How much of a replicated partition's high watermark is on disk.
+/// Tracks which value of a replicated partition's high watermark is on disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct HighWatermarkPersistence {
     /// The high watermark that an earlier incarnation of the broker persisted.

@@ -29,15 +29,16 @@ use crate::log::{CorruptRanges, LeaderEpochs, ProducerTable, Segments};
 
 /// A partition replica on the core that owns it: its log, producer state and background work.
 ///
-/// The fields of the log must agree with each other, so only this module's methods change them. The parts that
-/// protect their own invariants are lent out; see `access.rs`.
+/// The fields that describe the log must agree with each other, so only this module's methods change them. Fields
+/// whose types enforce their own invariants are accessible to other modules; see `access.rs`.
 pub(crate) struct Partition<D: Disk> {
     // Identity and assignment.
     pub(super) key: PartitionKey,
     pub(super) generation: u32,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) role: Role,
-    /// The log end offset when this broker became leader. An earlier leader may have exposed every record below it.
+    /// The log end offset when this broker became leader. An earlier leader may already have served every record
+    /// below it to consumers.
     pub(super) leader_start_offset: Offset,
     pub(super) settings: Rc<TopicSettings>,
 
@@ -59,7 +60,7 @@ pub(crate) struct Partition<D: Disk> {
     /// The high watermark or log start offset has advanced, and the change has not been reported yet.
     pub(super) has_unreported_change: bool,
 
-    // Parts that protect their own invariants.
+    // Fields whose types enforce their own invariants.
     pub(super) health: ReplicaHealth,
     pub(super) locks: PartitionLocks,
     pub(super) quiescence: Quiescence,
@@ -80,17 +81,18 @@ pub(crate) struct AppendHistory {
     pub(crate) totals: (u64, u64),
     /// The size of the most recently appended batch.
     pub(crate) last_batch_bytes: u32,
-    /// The size in bytes of the largest batch that was eligible to be an extent, or 0 if there was none. Segments are
-    /// preallocated to fit batches of this size.
+    /// The size in bytes of the largest batch that was eligible to be written directly to its segment (as an extent),
+    /// or 0 if there was none. Segments are preallocated to fit batches of this size.
     pub(crate) largest_extent_bytes: u32,
 }
 
-/// The state that a partition takes to another core in addition to its [`PartitionState`].
+/// The in-memory state that moves with a partition to another core, in addition to its persisted [`PartitionState`].
 #[derive(Debug)]
 pub(crate) struct UnstoredState {
     /// Bytes and records appended since the broker started.
     appended_totals: (u64, u64),
-    /// The current and the recovered high watermark, unless this is the only replica.
+    /// The current high watermark, and the one that was read from disk at startup. `None` if this is the only
+    /// replica.
     high_watermarks: Option<(Offset, PersistedHighWatermark)>,
 }
 
@@ -170,7 +172,8 @@ impl<D: Disk> Partition<D> {
             cursors: ReadCursors::default(),
             probes: ProbeBudget::default(),
         };
-        // The producer state may be older than the last compaction.
+        // The stored producer state may predate the last compaction, and so list aborted transactions that compaction
+        // has removed.
         partition.forget_compacted_aborts();
         partition.update_last_stable();
         partition
@@ -187,7 +190,7 @@ impl<D: Disk> Partition<D> {
         partition.appends.totals = unstored.appended_totals;
         partition.files = FileRevision::moved_in(partition.generation);
         if let Some((current, recovered)) = unstored.high_watermarks {
-            // The metadata assigns the real role once the move is committed.
+            // Start as a follower. The metadata assigns the actual role once the move is committed.
             (partition.role, partition.persisted_hw.recovered) = (Role::Follower, recovered);
             partition.reset_high_watermark();
             partition.advance_high_watermark(current);
@@ -209,7 +212,8 @@ impl<D: Disk> Partition<D> {
         }
     }
 
-    /// Continues under a later generation, which supersedes the partition's state on another core.
+    /// Raises the partition's ownership generation, so that recovery ignores the partition's older state in another
+    /// core's journal.
     pub(crate) fn begin_generation(&mut self, generation: u32) {
         self.generation = generation;
     }
@@ -226,7 +230,8 @@ impl<D: Disk> Partition<D> {
         self.head.roll(now);
     }
 
-    /// Rebuilds the partition from a new `state`. Its locks stay held, and the new revision invalidates reads in flight.
+    /// Rebuilds the partition from a new `state`. The partition's locks stay held, and reads that are in flight are
+    /// invalidated.
     pub(super) fn rebuild(&mut self, state: PartitionState) {
         let high_watermark = self.offsets.high_watermark();
         let mut rebuilt = Partition {
@@ -281,9 +286,9 @@ impl<D: Disk> Partition<D> {
         PartitionState {
             key: self.key,
             generation: self.generation,
-            // DeleteRecords can raise the log start above the written offset. Capping the log start loses nothing: the
-            // log start entry follows the deleted records in the journal, so no checkpoint covers that entry before
-            // those records are written to segments.
+            // DeleteRecords can raise the log start offset above the end of the written segments, so cap it. The
+            // deletion is not lost: its journal entry follows the deleted records, so no checkpoint covers that entry
+            // until those records are written to segments.
             log_start: self.offsets.log_start().min(end),
             segments: self.written.clone(),
             open,
@@ -319,7 +324,8 @@ impl<D: Disk> Partition<D> {
             self.offsets,
             self.head.end()
         );
-        // `LogOffsets` asserts the order of its own offsets, including that the written offset is durable.
+        // The order of the offsets is not checked here. `LogOffsets` asserts it, including that the written offset
+        // does not exceed the durable offset.
         assert!(
             self.offsets.written() == self.written.end(),
             "{}: {}, but the written segments end at {}",

@@ -8,7 +8,8 @@ use crate::log::{IndexTail, LeaderEpochs, ProducerTable, Segments};
 /// A partly received segment. It is not yet part of the partition's log.
 pub(crate) struct IncomingSegment<D: Disk> {
     pub(crate) key: PartitionKey,
-    /// The partition's slot, ownership generation and leader epoch when the transfer started.
+    /// The partition's index in the shard's partition table, its ownership generation and its leader epoch, all as of
+    /// the start of the transfer.
     pub(crate) started_under: (u32, u32, LeaderEpoch),
     /// The `.log`, `.index`, `.timeindex` and `.txnindex` files, under temporary names.
     pub(crate) files: Vec<(FileName, D::File)>,

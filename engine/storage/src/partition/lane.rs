@@ -1,17 +1,20 @@
-//! Where a partition's latest entries are in the journal, and when its next batch must be flushed.
+//! Tracks which journal lane (durable or relaxed) has a partition's latest entries, and when the partition's next
+//! batch must be flushed.
 
 use base::Instant;
 
 use crate::journal::Lane;
 
-/// A partition's journal lane and its last frame in that lane.
+/// The journal lane (durable or relaxed) that a partition currently writes to, and the partition's last frame in that
+/// lane.
 #[derive(Debug)]
 pub(crate) struct PartitionLane {
     lane: Lane,
     log_end_frame: u64,
     /// For a relaxed topic, the number of records appended since the last append that required a flush.
     relaxed_records: u64,
-    /// Until this time, a recent transaction keeps a relaxed partition in the durable lane.
+    /// After a transactional write, a partition of a relaxed topic uses the journal's durable (flushed) lane until
+    /// this time.
     durable_until: Instant,
 }
 
@@ -20,12 +23,13 @@ impl PartitionLane {
         PartitionLane { lane: Lane::Durable, log_end_frame: 0, relaxed_records: 0, durable_until: Instant(0) }
     }
 
-    /// The position after a truncation, which has flushed all earlier records.
+    /// Returns the state to use after a truncation. The count of unflushed records starts at 0, because the
+    /// truncation has flushed all earlier records.
     pub(super) fn rebuilt(&self) -> PartitionLane {
         PartitionLane { lane: self.lane, log_end_frame: self.log_end_frame, ..PartitionLane::new() }
     }
 
-    /// The journal lane of the most recent batches.
+    /// The journal lane (durable or relaxed) that has the partition's most recent batches.
     #[inline]
     pub(crate) fn lane(&self) -> Lane {
         self.lane
@@ -37,7 +41,8 @@ impl PartitionLane {
         self.log_end_frame
     }
 
-    /// Whether a recent transaction keeps a relaxed partition in the durable lane.
+    /// Returns whether a partition of a relaxed topic must stay in the journal's durable (flushed) lane because of a
+    /// recent transactional write.
     #[inline]
     pub(crate) fn is_kept_durable(&self, now: Instant) -> bool {
         now < self.durable_until
@@ -53,18 +58,19 @@ impl PartitionLane {
         self.durable_until = until;
     }
 
-    /// Moves to the other lane, in which the partition has no frame yet.
+    /// Switches the partition to the other journal lane, in which it has no frame yet.
     pub(crate) fn switch_to(&mut self, lane: Lane) {
         assert!(lane != self.lane, "the partition is already in the {lane:?} lane");
         (self.lane, self.log_end_frame) = (lane, 0);
     }
 
-    /// Records a state entry in frame `sequence` of the durable lane.
+    /// Records that a snapshot of the partition was written to frame `sequence` of the journal's durable lane.
     pub(crate) fn on_state_entry(&mut self, sequence: u64) {
         (self.lane, self.log_end_frame) = (Lane::Durable, sequence);
     }
 
-    /// Returns whether frame `sequence` of `lane` must record the log end offset, and assumes that it then does.
+    /// Returns whether frame `sequence` of journal lane `lane` still lacks this partition's log end offset. If so,
+    /// the caller must add that offset to the frame, because later calls assume that it has.
     #[inline]
     #[must_use]
     pub(crate) fn claim_log_end(&mut self, lane: Lane, sequence: u64) -> bool {
@@ -99,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn log_end_is_recorded_once_per_frame_of_the_current_lane() {
+    fn log_end_offset_is_journaled_once_per_frame_and_only_in_the_current_journal_lane() {
         let mut position = PartitionLane::new();
         position.on_appended(4, 1, true);
         assert!(!position.claim_log_end(Lane::Durable, 4), "the batch implies the log end");

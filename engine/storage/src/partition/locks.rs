@@ -21,7 +21,8 @@ enum WriteLockState {
     #[default]
     Free,
     Held,
-    /// The holder is backfilling, and may therefore be writing to a closed segment.
+    /// The lock's holder is copying deferred data from the journal to segments (backfill), and may therefore be
+    /// writing to a closed segment.
     Backfilling,
 }
 
@@ -79,7 +80,7 @@ impl PartitionLocks {
 pub(crate) struct WriteLock(Rc<LockStates>);
 
 impl WriteLock {
-    /// Announces writes to closed segments until the result is dropped.
+    /// Marks the lock's holder as possibly writing to closed segments, until the returned guard is dropped.
     pub(crate) fn begin_backfill(&self) -> BackfillGuard<'_> {
         self.0.change_write(WriteLockState::Held, WriteLockState::Backfilling);
         BackfillGuard(&self.0)
@@ -92,7 +93,8 @@ impl Drop for WriteLock {
     }
 }
 
-/// Marks the holder of a write lock as backfilling until it is dropped.
+/// Marks the holder of a write lock as copying deferred data from the journal to segments (backfill), until this
+/// guard is dropped.
 #[must_use]
 pub(crate) struct BackfillGuard<'a>(&'a LockStates);
 
@@ -115,7 +117,8 @@ impl Drop for MaintenanceLock {
 /// When dropped, releases a lock and then wakes the tasks that wait for it.
 #[must_use]
 pub(crate) struct WakingGuard<'a, L> {
-    // Fields are dropped in this order.
+    // Keep this field order. Fields are dropped in declaration order, so the lock is released before the waiters are
+    // woken.
     lock: L,
     wake: WakeOnDrop<'a>,
 }
@@ -177,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn guard_of_a_removed_partition_leaves_its_successor_locked() {
+    fn dropping_the_guard_of_a_removed_partition_does_not_unlock_its_replacement() {
         let mut hosted = PartitionLocks::default();
         let stale = hosted.try_lock_writes();
         let removed = std::mem::take(&mut hosted);

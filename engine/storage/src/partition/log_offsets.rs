@@ -102,7 +102,8 @@ impl LogOffsets {
         self.high_watermark > before
     }
 
-    /// Recomputes the last stable offset. `undecided` is the first offset of the earliest undecided transaction.
+    /// Recomputes the last stable offset. `undecided` is the first offset of the earliest transaction that is open,
+    /// or whose marker is not below the high watermark yet.
     pub(crate) fn update_last_stable(&mut self, undecided: Option<Offset>) {
         let undecided = undecided.filter(|_| !planted(Bug::ReadOpenTransactions));
         let stable = undecided.map_or(self.high_watermark, |first| first.min(self.high_watermark));

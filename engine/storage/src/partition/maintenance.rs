@@ -1,4 +1,5 @@
-//! How retention, compaction and backfill change a partition.
+//! The changes that retention, compaction and backfill (copying deferred data from the journal to segments) make to a
+//! partition.
 
 use std::ops::Range;
 
@@ -13,8 +14,8 @@ use super::revision::SwapState;
 use crate::log::Segment;
 
 impl<D: Disk> Partition<D> {
-    /// Tries to lock the closed segments. Fails if they are locked, or after an interrupted segment swap, which only
-    /// recovery can resolve.
+    /// Tries to lock the closed segments. Fails if they are already locked, or if compaction was interrupted while
+    /// replacing segments, which only recovery can resolve.
     pub(crate) fn try_lock_closed_segments(&self) -> Option<MaintenanceLock> {
         if self.files.swap() == SwapState::Idle { self.locks.try_lock_maintenance() } else { None }
     }
@@ -34,7 +35,8 @@ impl<D: Disk> Partition<D> {
         self.producers.forget_oldest()
     }
 
-    /// Forgets the segments that lie wholly below `log_start`. Returns them, and the base offset of the first that stays.
+    /// Removes the segments that lie entirely below `log_start` from the segment list. Returns the removed segments
+    /// and the base offset of the first remaining segment.
     pub(crate) fn drop_segments_below(&mut self, log_start: Offset) -> (Vec<Segment>, Offset) {
         // A segment is deleted if the next one starts at or below the log start offset.
         let first = self.written.find(log_start).map_or(log_start, |s| s.base);
@@ -46,7 +48,7 @@ impl<D: Disk> Partition<D> {
         (dropped, first)
     }
 
-    /// Records that the checkpoint of `generation` has captured the partition.
+    /// Records that the checkpoint with this `generation` number includes the partition's current segments.
     pub(crate) fn on_checkpoint_captured(&mut self, generation: u64) {
         self.schedule.on_checkpoint_captured(generation, self.written.active().base);
     }
@@ -56,7 +58,7 @@ impl<D: Disk> Partition<D> {
         let end = bases.end;
         // Records removed by compaction must not be served from memory either.
         self.tail.evict_below(end);
-        // The cursors are positions in the replaced files.
+        // Reset the read cursors, because they hold positions in the replaced files.
         self.cursors = ReadCursors::default();
         self.aborted.forget(bases.start, end);
         for segments in [&mut self.written, &mut self.head] {
@@ -70,9 +72,9 @@ impl<D: Disk> Partition<D> {
         self.cleaned = self.cleaned.max(to);
     }
 
-    /// Drops cached aborts whose segment has lost its transaction index to compaction. Their records are gone and their
-    /// markers will follow. A consumer that is sent an abort without its marker skips the producer's committed records
-    /// too.
+    /// Forgets the in-memory aborted transactions whose segment was compacted and no longer has a transaction index.
+    /// Compaction has removed their records and will remove their markers. A consumer that is sent an aborted
+    /// transaction but never reads its marker would skip the producer's committed records too.
     pub(super) fn forget_compacted_aborts(&mut self) {
         if planted(Bug::RememberCompactedAborts) {
             return;
@@ -84,7 +86,8 @@ impl<D: Disk> Partition<D> {
         });
     }
 
-    /// Records that the first deferred range is in its segment up to position `end`, and continues at `next`.
+    /// Records that the oldest deferred range has been copied from the journal to its segment up to position `end`.
+    /// The rest of the range begins at journal location `next`.
     pub(crate) fn on_backfilled(&mut self, end: u64, next: JournalAddress) {
         self.deferred.advance(end, next);
     }

@@ -27,15 +27,17 @@ const ALLOCATE_STEP_MIN: u64 = 256 * 1024;
 /// Maximum preallocation step, in bytes.
 const ALLOCATE_STEP_MAX: u64 = 64 * 1024 * 1024;
 
-/// Bytes to keep allocated beyond the log end of a partition that uses extents, which can only be written to allocated
-/// blocks. A smaller segment gets its own size instead, and very large batches always get space for one more.
+/// Bytes to preallocate beyond the log end of a partition that uses extents, because an extent can only be written to
+/// allocated blocks. A segment smaller than this preallocates only its current size. After a very large batch, space
+/// for another batch of that size is always preallocated.
 const EXTENT_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The data that a worker has gathered for one segment write.
 pub(crate) struct GatheredWrite<C> {
     /// The bytes to write after `open`.
     pub(crate) slices: Vec<Slice<C>>,
-    /// The number of bytes after `slices` that an extent has already written, excluding blocks shared by two batches.
+    /// The number of bytes after `slices` that are already in the segment file because they were written as an
+    /// extent. Blocks shared by two batches are not counted.
     pub(crate) extent_bytes: usize,
     /// The bytes after the extent. They become the new partial last block.
     pub(crate) last: SmallVec<[Slice<C>; 2]>,
@@ -153,7 +155,8 @@ impl<D: Disk> Partition<D> {
             let batch_bytes = batch.bytes as usize;
             let can_gather = match write.extent_bytes {
                 0 => batch.segment == base && (bytes == 0 || bytes + batch_bytes <= GATHER_BYTES),
-                // After an extent, only batches of the same extent are contiguous with the gathered data.
+                // Once an extent has been gathered, only further batches of that extent are contiguous with the
+                // gathered data.
                 _ => batch.layout == TailBatchLayout::JoinedExtent,
             };
             if !can_gather {
@@ -186,14 +189,16 @@ impl<D: Disk> Partition<D> {
         SegmentWriteStep::Write { file, at: self.segment.aligned }
     }
 
-    /// Whether the last deferred range ends at the open block, and its batches cover that block.
+    /// Whether the next deferred blocks can extend the last deferred range: the range ends where the partial last
+    /// block starts, and the range's batches include all bytes of that block.
     fn continues_deferred_range(&self) -> bool {
         let (segment, last) = (&self.segment, self.deferred.as_slice().last());
         segment.deferred_to == segment.size()
             && last.is_some_and(|range| (range.segment, range.end) == (segment.index.base(), segment.aligned))
     }
 
-    /// Returns the position of the first gathered block that can be deferred, if there is one.
+    /// Returns the segment position of the first block in `write` that can stay in the journal instead of being
+    /// written now, or `None` if there is no such block.
     pub(crate) fn deferral_start(&self, write: &GatheredWrite<D::Chunk>) -> Option<u64> {
         let (segment, continues) = (&self.segment, self.continues_deferred_range());
         let start = match continues || planted(Bug::DeferSharedBlock) {
@@ -204,7 +209,8 @@ impl<D: Disk> Partition<D> {
         (has_block && (continues || self.deferred.has_capacity(segment.index.base()))).then_some(start)
     }
 
-    /// Records the gathered blocks from `start` on as deferred, and returns their size in bytes.
+    /// Records that the blocks of `write` from segment position `start` on stay in the journal as a deferred range.
+    /// Returns their size in bytes.
     pub(crate) fn defer(&mut self, write: &GatheredWrite<D::Chunk>, start: u64) -> u64 {
         let [first, last] = [0, write.sources.len() - 1].map(|index| {
             let JournalLocation { incarnation, position, .. } = write.sources[index].0;
@@ -236,7 +242,8 @@ impl<D: Disk> Partition<D> {
         grows.then_some(bytes)
     }
 
-    /// Returns the position up to which extents need allocated blocks, given that the next write ends at `end`.
+    /// Returns the position up to which the segment file must be preallocated for future extents, given that the next
+    /// write ends at `end`.
     fn extents_end(&self, end: u64) -> u64 {
         let head = self.head.end_place();
         let is_same_segment = head.segment == self.segment.index.base();

@@ -17,8 +17,8 @@ enum QuiesceState {
     /// The partition operates normally.
     #[default]
     Active,
-    /// A quiesce is waiting for the task that holds the closed segments. Compaction stops early so that the quiesce can
-    /// proceed.
+    /// A task wants to quiesce the partition and is waiting for the maintenance lock on its closed segments.
+    /// Compaction stops early to release that lock.
     Requested,
     /// Appends and changes of the log start offset wait until the partition resumes.
     Quiesced {
@@ -102,7 +102,8 @@ impl Drop for AppendPause {
     }
 }
 
-/// Everything that is held on a quiesced partition, in the order of release.
+/// The append pause and the locks that a quiesced partition holds. The fields are in the order in which they must be
+/// released.
 #[must_use]
 pub(crate) struct QuiesceLocks {
     pub(crate) pause: AppendPause,

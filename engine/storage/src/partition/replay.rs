@@ -20,8 +20,8 @@ impl<D: Disk> Partition<D> {
         self.rebuild(state);
     }
 
-    /// Extends the log by a journaled batch, unless it is already there. For a new batch, the caller continues with
-    /// [`Self::replay_producer_and_epoch`] and [`Self::on_durable`].
+    /// Adds a batch from the journal to the end of the log, unless the log already contains the batch. If the batch
+    /// is new, the caller must then call [`Self::replay_producer_and_epoch`] and [`Self::on_durable`].
     pub(crate) fn replay_batch(
         &mut self,
         header: &BatchHeader,
@@ -50,7 +50,8 @@ impl<D: Disk> Partition<D> {
         }
     }
 
-    /// Continues with an empty log at `start`, beyond the log end, after deleted records were lost unflushed.
+    /// Restarts the log empty at `start`, which is beyond the log end offset. Recovery calls this if a crash lost
+    /// unflushed records that had already been deleted.
     pub(crate) fn skip_to(&mut self, start: Offset, now: Now) {
         self.offsets.reset_to(start);
         self.head.skip_to(start, now);
@@ -73,7 +74,8 @@ impl<D: Disk> Partition<D> {
         self.deferred.clip(&self.written);
     }
 
-    /// Forgets the deferred ranges, which recovery backfills from the journal of the partition's old core.
+    /// Drops the deferred ranges of a partition that changes cores. Recovery instead copies those ranges to the
+    /// segments from the old core's journal.
     pub(crate) fn give_up_deferred_ranges(&mut self) {
         self.deferred = DeferredRanges::default();
     }

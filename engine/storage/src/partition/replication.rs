@@ -11,7 +11,7 @@ use super::hosted::Partition;
 use crate::journal::HighWatermarkEntry;
 
 impl<D: Disk> Partition<D> {
-    /// Takes a role under `epoch`. The caller must have rejected a stale epoch.
+    /// Sets this replica's role and leader epoch. The caller must have rejected a stale epoch.
     pub(crate) fn assume_role(&mut self, role: Role, epoch: LeaderEpoch) {
         let is_new = (self.role, self.leader_epoch) != (role, epoch);
         self.raise_leader_epoch(epoch);
@@ -64,8 +64,8 @@ impl<D: Disk> Partition<D> {
         self.offsets.update_last_stable(undecided);
     }
 
-    /// Records that the high watermark or log start offset may have advanced. Returns whether the caller must queue the
-    /// partition for a report.
+    /// Records that the high watermark or log start offset may have advanced. Returns true if the caller must add the
+    /// partition to the queue of unreported changes, because it is not queued yet.
     #[must_use]
     pub(crate) fn mark_unreported(&mut self) -> bool {
         !std::mem::replace(&mut self.has_unreported_change, true)
@@ -92,18 +92,20 @@ impl<D: Disk> Partition<D> {
         if has_changed { self.high_watermark_entry() } else { None }
     }
 
-    /// The part of the high watermark from before the restart that is still valid.
+    /// Returns the high watermark from before the restart, capped at the end of its leader epoch and at the log end
+    /// offset.
     pub(crate) fn recovered_high_watermark(&self) -> Offset {
         self.persisted_hw.recovered.valid_end(&self.epochs, self.log_end())
     }
 
     /// Returns the high watermark to persist: the current one, or the recovered one while that is higher.
     pub(crate) fn hw_to_persist(&self) -> PersistedHighWatermark {
-        // A high watermark at the log start adds nothing, and after an unclean election the log start can move back.
+        // Do not persist a high watermark that equals the log start offset. It covers no records, and an unclean
+        // election can move the log start offset back.
         let end = Some(self.offsets.high_watermark()).filter(|end| *end > self.offsets.log_start());
         let current = PersistedHighWatermark { epoch: self.leader_epoch, end: end.unwrap_or(Offset::ZERO) };
         let recovered = self.recovered_high_watermark();
-        // With a single replica, the log end offset implies the high watermark.
+        // A sole replica needs no new value, because its high watermark follows from its log end offset.
         if self.role == Role::SoleReplica || current.end < recovered {
             self.persisted_hw.recovered
         } else {

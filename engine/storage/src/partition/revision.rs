@@ -1,4 +1,5 @@
-//! Tells readers and copies whether a partition's segment files were replaced while they used them.
+//! Lets reads and directory moves detect that a partition's segment files were replaced while they were being read or
+//! copied.
 
 /// The progress of renaming files to replace closed segments.
 ///
@@ -17,7 +18,8 @@ pub(crate) enum SwapState {
     Failed,
 }
 
-/// The revision of a partition's files, and the operations in progress that affect it.
+/// A counter that increases whenever a partition's segment files may have been replaced, and the state of the segment
+/// swap or file copy in progress.
 #[derive(Debug, Default)]
 pub(crate) struct FileRevision {
     number: u64,
@@ -26,12 +28,14 @@ pub(crate) struct FileRevision {
 }
 
 impl FileRevision {
-    /// The revision after a move. It invalidates any data that was read while this core hosted the partition earlier.
+    /// Returns the revision for a partition that has moved to this core. The new revision invalidates any data that
+    /// was read while this core hosted the partition earlier.
     pub(super) fn moved_in(generation: u32) -> FileRevision {
         FileRevision { number: u64::from(generation) << u32::BITS, ..FileRevision::default() }
     }
 
-    /// The revision after a truncation. It invalidates the reads and the copy in flight.
+    /// Returns the revision after a truncation. The new revision invalidates reads in flight and any copy to another
+    /// log directory.
     pub(super) fn rebuilt(&self) -> FileRevision {
         assert!(self.swap == SwapState::Idle, "cannot rebuild a partition whose swap is {:?}", self.swap);
         FileRevision { number: self.number + 1, ..FileRevision::default() }
@@ -63,12 +67,14 @@ impl FileRevision {
         self.is_being_copied = true;
     }
 
-    /// Ends the copy, if one began and no truncation has ended it already.
+    /// Records that the files are no longer being copied to another log directory. Does nothing if no copy began or a
+    /// truncation has already ended it.
     pub(crate) fn end_copy(&mut self) {
         self.is_being_copied = false;
     }
 
-    /// Records a repair attempt. A copy in progress may have the corrupt bytes, so it must start again.
+    /// Records an attempt to repair corruption. A copy to another log directory may already contain the corrupt
+    /// bytes, so a copy in progress must start again.
     pub(crate) fn on_repair(&mut self) {
         self.number += u64::from(self.is_being_copied);
     }

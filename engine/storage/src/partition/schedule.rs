@@ -45,13 +45,14 @@ impl MaintenanceSchedule {
         self.may_have_orphans = true;
     }
 
-    /// Returns whether the caller must look for orphaned files, once per request.
+    /// Returns true once after each request to clean up orphaned files. The caller must then search for those files.
     #[must_use]
     pub(crate) fn take_orphan_cleanup(&mut self) -> bool {
         std::mem::take(&mut self.may_have_orphans)
     }
 
-    /// Compaction may rewrite only the segments that both checkpoints list as closed.
+    /// Returns the record of which segments both checkpoints list as closed. Compaction may rewrite only those
+    /// segments.
     pub(crate) fn checkpointed(&self) -> &CheckpointedSegments {
         &self.checkpointed
     }
@@ -62,18 +63,20 @@ impl MaintenanceSchedule {
     }
 }
 
-/// Tracks which segments the last two checkpoints of this incarnation list as closed.
+/// Tracks which segments are listed as closed by the last two checkpoints taken since the broker started.
 ///
-/// Each entry, newest first, has the generation that the checkpoint gets once it is durable, and the base offset of the
-/// segment that was active at its capture.
+/// There is one entry per checkpoint, newest first. An entry holds the generation that the checkpoint gets once it is
+/// durable, and the base offset of the segment that was active when the checkpoint was captured.
 #[derive(Clone, Copy)]
 pub(crate) struct CheckpointedSegments([(u64, Offset); 2]);
 
 impl CheckpointedSegments {
-    /// The initial state. The checkpoints found at startup do not count, because one may cover less than the other.
+    /// The initial state, in which no segment counts as closed. The two checkpoints found at startup are ignored,
+    /// because one may list fewer closed segments than the other.
     const NONE: CheckpointedSegments = CheckpointedSegments([(0, Offset::ZERO); 2]);
 
-    /// Records the capture of a checkpoint. A retry after a failure has the same generation and replaces the entry.
+    /// Records that a checkpoint has captured the partition's state. The retry of a failed checkpoint has the same
+    /// generation, so it replaces that checkpoint's entry.
     fn record(&mut self, generation: u64, active: Offset) {
         if self.0[0].0 != generation {
             self.0[1] = self.0[0];

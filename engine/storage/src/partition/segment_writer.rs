@@ -24,7 +24,8 @@ pub(crate) struct ActiveSegment<D: Disk> {
     pub(crate) allocated: u64,
     /// The file size that is known to be allocated, in bytes. Extents must lie below this size.
     pub(crate) reserved: u64,
-    /// The length of the file's prefix that held flushed data before this segment. It is overwritten in place.
+    /// If the file is reused from a deleted segment, the number of leading bytes that held flushed data. Writes
+    /// overwrite those bytes in place.
     pub(crate) recycled_bytes: u64,
     /// The segment's directory entries are durable, so an extent may refer to the segment.
     pub(crate) directory_synced: bool,
@@ -32,7 +33,8 @@ pub(crate) struct ActiveSegment<D: Disk> {
     pub(crate) flushed: u64,
     /// The value that `flushed` takes when the current checkpoint's flush succeeds.
     pub(crate) flushing: u64,
-    /// The segment's size after the last deferral. Until it changes, deferred batches cover the open block.
+    /// The segment's size after the last deferred write. While the segment still has this size, all bytes of its
+    /// partial last block belong to deferred batches.
     pub(crate) deferred_to: u64,
 }
 

@@ -20,7 +20,8 @@ pub(crate) struct TailBatch<C> {
     /// The byte position in the segment.
     pub(crate) position: u32,
     pub(crate) bytes: u32,
-    /// The number of the batch's commit, counted over both journal lanes.
+    /// The number of the group commit that included the batch. Commits are numbered across the durable and the
+    /// relaxed journal lane.
     pub(crate) sequence: u64,
     pub(crate) slices: SmallVec<[Slice<C>; 2]>,
     pub(crate) layout: TailBatchLayout,
@@ -37,8 +38,8 @@ pub(crate) enum TailBatchLayout {
     Extent,
     /// Like `Extent`, and the block shared with the previous batch is also in the segment.
     JoinedExtent,
-    /// The slices hold only the header, head and tail from an extent's journal entry. Used by recovery, which does not
-    /// need the full blocks because they are already in the segment.
+    /// The slices hold only what the journal stores for an extent: the batch header and the unaligned bytes at both
+    /// ends. Recovery uses this layout, because the batch's full blocks are already in the segment.
     HeadAndTail,
 }
 
@@ -53,7 +54,7 @@ pub(crate) struct UnwrittenParts<C> {
 }
 
 impl<C: Clone + Deref<Target = [u8]>> TailBatch<C> {
-    /// Inlined, so that the cache misses of consecutive batches can overlap.
+    /// Returns the batch header. This is inlined so that the CPU cache misses for consecutive batches can overlap.
     #[inline]
     pub(crate) fn header(&self) -> BatchHeader {
         match self.slices.first().and_then(|slice| BatchHeader::peek(slice)) {
@@ -118,7 +119,8 @@ where
 /// cache. The unwritten batches after them cannot be evicted, because reads have no other source for them.
 pub(crate) struct Tail<C> {
     batches: VecDeque<TailBatch<C>>,
-    /// The first batch's base offset. Every read checks it, and the batch itself has usually left the CPU cache.
+    /// The first batch's base offset. It is duplicated here because every read checks it, and the batch itself is
+    /// usually no longer in the CPU cache.
     first_offset: Option<Offset>,
     written: usize,
     unwritten_bytes: usize,
@@ -161,7 +163,8 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
         bytes
     }
 
-    /// Drops cached batches of frames up to `sequence`. Returns false if one of them is unwritten.
+    /// Drops the cached batches of journal frames up to `sequence`. Returns false if one of those batches is not yet
+    /// written to its segment.
     pub(crate) fn evict(&mut self, sequence: u64) -> bool {
         while let Some(front) = self.batches.front() {
             if front.sequence > sequence {
@@ -253,7 +256,7 @@ pub(crate) struct TailFrames {
     unwritten: usize,
 }
 
-/// The slots of the partitions that have batches in one frame.
+/// The partitions that have batches in one journal frame, by slot in the partition table.
 pub(crate) struct FrameTail {
     pub(crate) sequence: u64,
     pub(crate) slots: Vec<u32>,

@@ -4,10 +4,10 @@
 //! prevent that:
 //!
 //! 1. A leader removes only tombstones and markers that all its followers have, whether or not they are in the ISR.
-//! 2. Rule 1 does not cover removals made while the leader was a follower, or a follower that lost data. So a follower
-//!    that finds offsets missing where the leader may have removed some discards its log and copies it again. Rule 1
-//!    lets that copy finish. The leader first verifies its own log, because the follower may hold the only intact copy
-//!    of some records.
+//! 2. Rule 1 does not cover removals made while the leader was a follower, or a follower that lost data. So if a
+//!    follower finds an offset gap where the leader may have removed tombstones or markers, the follower discards its
+//!    log and replicates it again. Rule 1 ensures that this replication can finish. The leader first verifies its own
+//!    log, because the follower may hold the only intact copy of some records.
 //!
 //! Nothing here is persisted. After a restart every field has its most cautious value.
 
@@ -20,7 +20,7 @@ pub(crate) struct TombstoneGuard {
     complete_from: Offset,
     /// A leader epoch and the lowest log end offset of all followers. Valid only while this broker leads in that epoch.
     replicated: (LeaderEpoch, Offset),
-    /// The whole log was copied from the leader of this epoch.
+    /// The leader epoch whose leader supplied this whole log, if a single leader did.
     source: Option<LeaderEpoch>,
 }
 
@@ -30,9 +30,11 @@ impl TombstoneGuard {
         TombstoneGuard { complete_from: log_end, replicated: (LeaderEpoch(-1), Offset::ZERO), source: None }
     }
 
-    /// Returns the guard for the same log after a truncation or an adopted segment moved its end.
+    /// Returns the guard for the same log after its end offset has changed, through a truncation or a segment copied
+    /// from the leader.
     pub(crate) fn moved(self, old_end: Offset, new_end: Offset) -> TombstoneGuard {
-        // After a truncation the log needs offsets that the leader no longer holds back for it.
+        // Forget the source after a truncation. The log must fetch those offsets again, and the leader may have
+        // removed their tombstones by now.
         TombstoneGuard { source: self.source.filter(|_| new_end >= old_end), ..TombstoneGuard::new(new_end) }
     }
 

@@ -1,4 +1,4 @@
-//! Which of the segment writer's queues contain a partition, so that it is not queued twice.
+//! Tracks which of the segment writer's queues contain a partition, so that the partition is not queued twice.
 
 /// A partition's membership of the segment writer's queues.
 #[derive(Clone, Copy, Debug, Default)]
@@ -8,26 +8,30 @@ pub(crate) struct WriteQueueMembership {
 }
 
 impl WriteQueueMembership {
-    /// Joins the queue of partitions with unwritten batches. Returns whether the caller must add an entry.
+    /// Marks the partition as being in the queue of partitions with unwritten batches. Returns true if the caller
+    /// must add it to that queue.
     #[inline]
     #[must_use]
     pub(crate) fn join_dirty(&mut self) -> bool {
         !std::mem::replace(&mut self.is_dirty, true)
     }
 
-    /// Joins the queue of partitions to write as soon as a worker is free. Returns whether the caller must add an entry.
+    /// Marks the partition as being in the queue of partitions to write as soon as a worker is free. Returns true if
+    /// the caller must add it to that queue.
     #[inline]
     #[must_use]
     pub(crate) fn join_due(&mut self) -> bool {
         !std::mem::replace(&mut self.is_due, true)
     }
 
-    /// Records that a worker took the partition from the due or forced queue. It keeps its place in the dirty queue.
+    /// Records that a worker took the partition from one of the two urgent queues, `write_due` or `forced`. The
+    /// partition keeps its place in the dirty queue.
     pub(crate) fn leave_due(&mut self) {
         self.is_due = false;
     }
 
-    /// Records that a worker took the partition from the dirty queue, which it does only when no partition is due.
+    /// Records that a worker took the partition from the dirty queue. A worker does that only when the urgent queues
+    /// are empty, so the partition is now in no queue.
     pub(crate) fn leave_all(&mut self) {
         *self = WriteQueueMembership::default();
     }

@@ -134,7 +134,8 @@ impl<D: Disk> Shard<D> {
         &self.inner.replica_log
     }
 
-    /// Keeps truncated records and stray replicas that may be the last copy.
+    /// Returns the shard's [`SetAside`], which preserves truncated records and unassigned replicas that may have no
+    /// other copy.
     pub fn set_aside(&self) -> &SetAside<D> {
         &self.inner.set_aside
     }

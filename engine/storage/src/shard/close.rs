@@ -57,7 +57,8 @@ impl<D: Disk> Shard<D> {
         finished
     }
 
-    /// Backfills all partitions, unless the backlog is unlimited. A partition that fails does not stop the others.
+    /// Copies all deferred records from the journal to their segments, unless the backlog size is unlimited. A
+    /// failure in one partition does not stop the others.
     async fn complete_backlog(&self) -> DiskResult<()> {
         let (inner, mut result) = (&self.inner, Ok(()));
         if inner.backlog.is_empty() || inner.env.settings().backlog_bytes_max.is_none() {
@@ -76,7 +77,8 @@ impl<D: Disk> Shard<D> {
             }
             match inner.backfiller.backfill_oldest(URGENT_CONCURRENCY, &inner.checkpointer).await {
                 Ok(true) => {}
-                // A truncation or a move that began before the shutdown ends soon.
+                // A truncation or move that began before the shutdown has quiesced a partition. It ends soon, so wait
+                // and retry.
                 Ok(false)
                     if inner.table.borrow().iter().any(|p| p.is_quiesced() && !p.deferred().is_empty()) =>
                 {
@@ -107,19 +109,21 @@ impl<D: Disk> Shard<D> {
         result
     }
 
-    /// Takes the checkpoints that release backfilled journal files. Returns false if a segment cannot be written.
+    /// Takes the checkpoints needed to release journal files whose deferred records are now in segments. Returns
+    /// false if a segment cannot be written.
     async fn release_backlog_files(&self) -> DiskResult<bool> {
         self.inner.backlog.refresh();
         Ok(!self.inner.backlog.needs_checkpoint() || self.inner.checkpointer.checkpoint_both().await?)
     }
 
-    /// Removes the relaxed lane and the backfilled files from both checkpoints, so that older releases can open the
-    /// directory. The latest checkpoint must cover the whole journal. Returns false if a segment cannot be written.
+    /// Removes the relaxed journal lane and the fully backfilled journal files from both checkpoints, so that older
+    /// releases can open the directory. The latest checkpoint must cover the whole journal. Returns false if a
+    /// segment cannot be written.
     async fn release_journal_files(&self) -> DiskResult<bool> {
         if !self.inner.journal.has_relaxed_files() {
             return self.release_backlog_files().await;
         }
-        // The older checkpoint must not depend on the files either.
+        // Take another checkpoint, because the older one must not depend on the relaxed lane's files either.
         if !self.inner.checkpointer.take_checkpoint().await? {
             return Ok(false);
         }
@@ -160,7 +164,8 @@ impl<D: Disk> Shard<D> {
                 let mut table = self.inner.table.borrow_mut();
                 // Free file descriptors for the metadata files.
                 self.inner.files.close_idle();
-                // Data affected by a failed flush will not be rewritten now. The checkpoint below reports the error.
+                // Skip partitions affected by a failed flush, because their data will not be rewritten now. The
+                // checkpoint below reports the error.
                 let is_healthy = |slot: &u32| {
                     table
                         .partition(*slot)

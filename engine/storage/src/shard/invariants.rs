@@ -12,7 +12,8 @@ impl<D: Disk> Shard<D> {
     /// Panics if an invariant is violated.
     pub fn check(&self, turn: usize) {
         self.check_components();
-        // This scans every partition that is being loaded, so `tick` does not run it.
+        // The reader's check scans every partition that a coordinator is loading, so it is too expensive to run from
+        // `tick`.
         self.inner.reader.check();
         let table = self.inner.table.borrow();
         if let Some(Some(partition)) = table.slots().get(turn % table.slots().len().max(1)) {

@@ -48,7 +48,7 @@ impl<D: Disk> Shard<D> {
     async fn open_journals(&self) -> DiskResult<()> {
         let dir = FileName::core_dir(self.inner.env.core);
         self.inner.env.disk.make_dir(&dir).await?;
-        // A killed process may have left directory entries that are not durable yet.
+        // Sync the directory, because a killed process may have left directory entries that are not durable yet.
         self.inner.env.disk.sync_dir(&dir).await?;
         for entry in self.inner.env.disk.list(&dir).await? {
             if let Some(number) = entry.name.base().strip_prefix("free-").and_then(|n| n.parse().ok()) {

@@ -29,7 +29,8 @@ async fn produce(world: &World, shard: &Shard<SimDisk>, index: i32, fill: u8, by
     produce_with_retries(world, shard, key(index), &batch(fill, bytes)).await;
 }
 
-/// Returns the fill byte of every batch, for each partition.
+/// Returns, for each partition, the `fill` byte that each of its batches was built with. The tests use that byte to
+/// identify a batch.
 async fn fills(shard: &Shard<SimDisk>) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     for index in 0..PARTITIONS {
@@ -51,14 +52,15 @@ fn once(world: &World, on: impl Fn(&mut sim_machine::Faults, bool) + 'static) {
     });
 }
 
-/// Simulates a power loss, and returns the fill bytes of the recovered batches.
+/// Simulates a power loss, and returns the identifying `fill` byte of each recovered batch, by partition.
 fn after_crash(world: &World, segment_bytes: usize, journal_bytes: usize) -> Vec<Vec<u8>> {
     world.crash();
     world.run(|w| async move { fills(&open(&w, segment_bytes, journal_bytes).await).await })
 }
 
 /// Regression test: a segment rolled after its own flush succeeded, while a checkpoint's flush of the same file was
-/// in flight. Only the checkpoint's flush got the error, so the dropped data was looked for in the next segment.
+/// in flight. Only the checkpoint's flush got the error. The broker then verified and rewrote the new segment,
+/// although the lost data was in the old one.
 #[test]
 fn segment_does_not_roll_during_a_checkpoint_flush() {
     const SEGMENT: usize = 700 * KIB;
@@ -106,8 +108,8 @@ fn segment_does_not_roll_during_a_checkpoint_flush() {
     assert!(failed > 20 && left > 2, "{failed} checkpoints failed, {left} times as a segment was left");
 }
 
-/// Regression test: once a new journal file existed, nothing requested a checkpoint, but only a successful checkpoint
-/// brought the core back online.
+/// Regression test: the core stayed offline although a new journal file was available. Only a successful checkpoint
+/// brought it back online, and with the new file nothing requested a checkpoint.
 #[test]
 fn core_comes_online_with_a_new_journal_file_while_checkpoints_fail() {
     const SEGMENT: usize = 256 * KIB;
@@ -136,7 +138,8 @@ fn core_comes_online_with_a_new_journal_file_while_checkpoints_fail() {
 }
 
 /// Regression test: a timed-out checkpoint write completed during a power loss and overwrote a later checkpoint in
-/// the same file. The journal no longer reached back to the other checkpoint.
+/// the same file. Recovery could not use the other checkpoint, because the journal no longer had all the frames after
+/// it.
 #[test]
 fn checkpoint_file_is_not_reused_while_a_write_to_it_hangs() {
     const SEGMENT: usize = 256 * KIB;
@@ -204,8 +207,8 @@ fn old_corruption_is_not_attributed_to_a_failed_flush() {
     });
 }
 
-/// Regression test: an oversized checkpoint was written but could not be loaded. Every later checkpoint in that file
-/// was then rejected because of the file's length.
+/// Regression test: an oversized checkpoint was written but could not be loaded. Every later checkpoint written to
+/// the same file was then rejected too, because the file was still too long.
 #[test]
 fn checkpoint_is_loaded_from_an_oversized_file() {
     const TOO_LONG: u64 = (1 << 30) + 4096;
@@ -239,15 +242,16 @@ fn checkpoint_is_loaded_from_an_oversized_file() {
 }
 
 /// Regression test: a checkpoint's flush failed. The next startup loaded that checkpoint, flushed it without
-/// rewriting it, and lost power while overwriting the other one. Both were lost, and the broker could not start
-/// again.
+/// rewriting it, and lost power while overwriting the other checkpoint. Both checkpoints were lost, and the broker
+/// could not start again.
 #[test]
 fn checkpoint_whose_flush_failed_is_made_durable_before_overwriting_the_other() {
     // With this many partitions, a checkpoint spans several sectors and can be torn.
     const MANY: i32 = 24;
     const ROUNDS: i32 = 5;
     let hosted = || hosted(MANY, &TopicSettings::default());
-    // The journal is too small to reach back to the older checkpoint.
+    // The journal is too small to still hold all frames since the older checkpoint, so recovery cannot fall back to
+    // that checkpoint.
     let journals = || ShardSettings { journal_files: 3, ..journals(32 * KIB as u64) };
     let open = async move |world: &World| storage::open(world, POOL, &hosted(), journals()).await.0;
     let recovers = |world: &World| {
@@ -268,7 +272,8 @@ fn checkpoint_whose_flush_failed_is_made_durable_before_overwriting_the_other() 
         world
     };
     for (seed, stopped) in (0..160).zip([8, 7].into_iter().cycle()) {
-        // A start ends with the flush of its checkpoint, a directory sync, and five operations on the inventory.
+        // Fail the flush of recovery's checkpoint. It is followed by six more disk operations: a directory sync and
+        // five operations on the inventory.
         let (sound, world) = (killed(seed), killed(seed));
         assert_eq!(recovers(&sound), Some(true));
         world.faults(|f| f.eio_at = [sound.counters().ops - 6].into());
@@ -292,7 +297,8 @@ fn checkpoint_whose_flush_failed_is_made_durable_before_overwriting_the_other() 
     }
 }
 
-/// The segment workers discard a checkpoint's request to rewrite a locked partition, so unlocking must repeat it.
+/// A checkpoint asks for a partition to be rewritten after a failed flush. The segment workers drop that request if
+/// the partition is locked, so releasing the lock must queue the partition again.
 #[test]
 fn checkpoint_resumes_after_a_flush_fails_during_a_retention_roll() {
     let world = World::new(1);
@@ -301,11 +307,11 @@ fn checkpoint_resumes_after_a_flush_fails_during_a_retention_roll() {
         let (shard, _) = storage::open(&w, POOL, &hosted(1, &settings), journals(2 << 20)).await;
         w.run_clock(&shard, Duration::from_millis(20));
         produce(&w, &shard, 0, 1, 10 * KIB).await;
-        // The first pass only has the batch written to its segment, unflushed.
+        // The first retention pass only causes the batch to be written to its segment, without a flush.
         shard.retention().apply_retention(w.now()).await;
         w.sleep(Duration::from_secs(1)).await;
 
-        // The second pass holds the write lock throughout a slow flush.
+        // The second retention pass holds the partition's write lock throughout a slow flush.
         w.faults(|f| f.flushes_late = Duration::from_secs(3));
         let (rolling, now) = (shard.clone(), w.now());
         let retention = w.start(async move { rolling.retention().apply_retention(now).await });

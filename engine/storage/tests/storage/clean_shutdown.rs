@@ -18,8 +18,8 @@ async fn open(world: &World) -> (Shard<SimDisk>, RecoveryReport) {
     storage::open(world, POOL, &hosted, ShardSettings::default()).await
 }
 
-/// Supervisors kill a process that takes minutes to stop, as the broker did on a slow disk when it needed ten flushes
-/// per partition.
+/// A service manager kills a process that takes minutes to stop. The broker took that long on a slow disk when it
+/// needed ten flushes per partition.
 #[test]
 fn clean_shutdown_needs_few_syncs_regardless_of_partition_count() {
     let world = World::new(1);

@@ -76,7 +76,7 @@ fn clock_jump_deletes_nothing_until_it_is_accepted() {
 }
 
 #[test]
-fn retention_continues_after_a_jump_and_accepts_it_after_a_day() {
+fn retention_continues_after_a_clock_jump_and_accepts_the_jump_after_a_day() {
     let world = World::new(2);
     world.run(|inner| async move {
         let settings = TopicSettings { retention_ms: Some(20 * HOUR as u64), ..retained() };
@@ -107,7 +107,8 @@ fn setting_the_clock_back_and_forward_deletes_nothing_early() {
         assert_eq!(retain(&inner, &shard).await, Offset(0));
         assert!(!is_held(&inner, &shard));
         inner.jump(30 * DAY);
-        // The batches written with the wrong time look a month old, but they follow batches that have not expired.
+        // The batches written while the clock was set back look a month old. They are kept, because earlier batches
+        // in the log have not expired.
         assert_eq!(retain(&inner, &shard).await, Offset(0));
         assert!(!is_held(&inner, &shard), "it is where it was");
     });

@@ -18,7 +18,7 @@ const ANSWER: u64 = 800_000;
 /// The read latency of a slow disk.
 const SLOW: Duration = Duration::from_millis(20);
 
-/// Runs `script` on a partition that has no data in the buffer pool.
+/// Runs `script` on a partition whose data must be read from disk, as for a lagging consumer.
 fn behind(caches_reads: bool, script: impl AsyncFnOnce(&World, &Shard<SimDisk>) + 'static) {
     behind_batches((BATCHES, BATCH), caches_reads, script);
 }
@@ -45,8 +45,8 @@ fn behind_batches(
     world.run(|w| async move { script(&w, &start(&w).await).await });
 }
 
-/// Reads the whole log. Returns how much was read from the segment, and how much of that came through the page cache,
-/// both in tenths of the log.
+/// Reads the whole log. Returns the bytes read from the segment, and the bytes read through the OS page cache. Both
+/// are in units of a tenth of the log's size.
 async fn pass(world: &World, shard: &Shard<SimDisk>) -> (u64, u64) {
     let before = world.counters();
     assert!(fills(shard, key(0)).await.into_iter().eq(0..BATCHES));
@@ -108,8 +108,8 @@ fn corruption_in_the_page_cache_is_reread_from_disk_and_not_quarantined() {
     });
 }
 
-/// Regression test: the scrubber verified a batch larger than its read size from pages that a consumer had left in
-/// memory.
+/// Regression test: for a batch larger than its read size, the scrubber verified pages that a consumer had left in
+/// memory instead of the data on disk.
 #[test]
 fn scrubber_detects_on_disk_corruption_of_cached_data() {
     behind_batches((3, 600_000), true, async |w, shard| {

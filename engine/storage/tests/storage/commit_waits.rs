@@ -1,4 +1,5 @@
-//! A wait for the high watermark succeeds only while the broker still leads in the epoch of the append.
+//! Tests that waiting for an append to be committed succeeds only while the broker still leads in the epoch of that
+//! append.
 
 use std::time::Duration;
 

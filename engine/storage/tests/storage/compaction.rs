@@ -208,7 +208,8 @@ fn compacted_log_keeps_latest_values_and_is_readable_from_every_offset() {
             let bytes = joined(&fetched.slices);
             let header = BatchHeader::peek(&bytes).expect("a batch");
             assert!(header.last_offset().0 >= from, "from {from}");
-            // A timestamp lookup returns that record, or the next one that survived compaction.
+            // A lookup for the timestamp of offset `from` returns that offset, or the next offset that survived
+            // compaction.
             let found = shard.reader().offset_for_time(key(0), 1_000 + from).await.expect("asked");
             let expected = left.range(from..).next().map(|(offset, _)| *offset);
             assert_eq!(found.map(|f| f.offset.0), expected, "the time of {from}");
@@ -405,7 +406,7 @@ fn disk_reads_started_before_a_swap_return_every_retained_record() {
 
 #[test]
 fn checkpoint_before_a_swap_commits_does_not_mark_the_log_compacted() {
-    // The whole log forms one segment group, so its swap is the last of the compaction round.
+    // The whole log is compacted into one segment, so the round has only one segment swap.
     let topic = TopicSettings { segment_bytes: MIB as u32, ..settings() };
     let mut waited = 0;
     for steps in (20..300).step_by(5) {
@@ -491,8 +492,8 @@ fn delete_records_and_retention_work_during_compaction() {
 
 #[test]
 fn closed_segments_smaller_than_a_block_are_compacted() {
-    // All records fit in one segment, so it can roll only by age. The last batch is written late enough to cause that
-    // roll.
+    // All records fit in one segment, so the segment can roll only by age. The last batch is written late enough to
+    // cause that roll.
     let topic = TopicSettings {
         segment_bytes: 1 << 20,
         max_compaction_lag_ms: 50,
@@ -514,8 +515,8 @@ fn closed_segments_smaller_than_a_block_are_compacted() {
     });
 }
 
-/// Regression test: a loading coordinator read an offset commit, and two compactions then removed the commit and its
-/// tombstone. The expired offset reappeared.
+/// Regression test: a coordinator that was loading the log read an offset commit. Two compactions then removed the
+/// commit and its tombstone before the coordinator reached the tombstone, so the expired offset reappeared.
 #[test]
 fn compaction_during_a_coordinator_load_does_not_resurrect_deleted_keys() {
     let topic = TopicSettings { delete_retention_ms: 0, ..settings() };

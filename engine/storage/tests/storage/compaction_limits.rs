@@ -138,7 +138,7 @@ fn small_dedupe_buffer_needs_more_rounds_for_the_same_result() {
         let dedupe_bytes = KEYS as u64 / 3 * SLOT_BYTES * 10 / 9;
         shard.cleaner().set_cleaner(CleanerSettings { dedupe_bytes, ..limits(true) });
         until_compacted(&world, &shard).await;
-        // Each round indexes a thousand keys, whose records are consecutive.
+        // Each compaction round fills the offset map with a thousand keys, taken from consecutive records.
         let closed = shard.stats().compactions as i64;
         assert!(closed >= RECORDS / (KEYS / 3) - 2, "{closed} rounds");
         let left = latest(&shard).await;
@@ -186,8 +186,8 @@ async fn latest(shard: &Shard<SimDisk>) -> BTreeMap<Vec<u8>, i64> {
     found
 }
 
-/// Regression test: the cleaner released the partition for a truncation, but always acquired it again before the
-/// truncation could start.
+/// Regression test: the cleaner released the partition's lock to let a truncation proceed, but always took the lock
+/// again before the truncation could start.
 #[test]
 fn log_can_be_truncated_during_compaction() {
     on_filled(|world, shard| async move {

@@ -16,7 +16,7 @@ const MIB: u64 = 1 << 20;
 /// The bytes freed by one deletion step.
 const STEP: u64 = 2 * MIB;
 
-/// The segment size and the final number of segments, which is more than are kept for reuse.
+/// The segment size. `SEGMENTS` is the final number of segments, which exceeds the number of files kept for reuse.
 const SEGMENT: u64 = 24 * MIB;
 const SEGMENTS: usize = 8;
 const KEPT: usize = 4;
@@ -178,7 +178,7 @@ fn leftovers_of_deleted_topics_are_removed_gradually_and_unknown_topics_are_kept
         leave(&inner, &log(2, 0), 1000).await;
         leave(&inner, &log(3, 0), 1000).await;
         leave(&inner, &stranger, 1000).await;
-        // One of these topics has no files.
+        // Topic 4 has no files.
         shard
             .recycler()
             .remove_deleted_topics(&[topic(1), topic(3), topic(4)])

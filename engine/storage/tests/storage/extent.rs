@@ -1,5 +1,5 @@
-//! Tests extents, which are batches whose whole blocks are written directly to the segment. Covers their durability
-//! on power loss, and how much recovery reads to verify them.
+//! Tests extents, which write the block-aligned part of a large batch directly to the segment. Covers their
+//! durability on power loss, and how much recovery reads to verify them.
 
 use ::storage::partition::HostedPartition;
 use ::storage::shard::{RecoveryReport, Shard, ShardSettings, Ticket};
@@ -113,13 +113,14 @@ fn acknowledged_extent_survives_a_power_loss() {
 }
 
 #[test]
-fn skipped_segment_flush_loses_extents() {
+fn power_loss_loses_extents_if_the_disk_silently_skips_segment_flushes() {
     let (lost, _) = cut_after_the_acknowledgement(Some(SilentFault::SegmentFlush));
     assert!(lost > SEEDS / 5, "only {lost} of {SEEDS} power cuts took an unflushed extent");
 }
 
-/// Simulates a power loss after extents are acknowledged. The silent fault `lie` is enabled just before they are
-/// appended. Returns the number of runs that lost an extent, and the total number of replayed extents.
+/// Simulates a power loss after extents are acknowledged. If `lie` is given, that silent disk fault is enabled just
+/// before the extents are appended. Returns the number of runs that lost an extent, and the total number of replayed
+/// extents.
 fn cut_after_the_acknowledgement(lie: Option<SilentFault>) -> (u64, u64) {
     let (mut lost, mut extents) = (0, 0);
     for seed in 0..SEEDS {
@@ -151,7 +152,8 @@ fn cut_after_the_acknowledgement(lie: Option<SilentFault>) -> (u64, u64) {
     (lost, extents)
 }
 
-/// A reused segment file has a lower extent threshold, and its extents need only the journal's flush.
+/// In a reused segment file, smaller batches are written as extents, and the journal's flush alone makes them
+/// durable.
 #[test]
 fn extent_in_a_reused_file_is_durable_with_the_journal_flush() {
     let mut replaced = 0;
@@ -375,8 +377,9 @@ fn recovery_reads_only_extents_above_the_flush_mark() {
     assert!(segment <= middle && segment >= middle - BLOCK as u64, "{segment} of {middle}");
 }
 
-/// Regression test: a journal file's failure was reported only after the frame's extents had been written. A
-/// successful flush of the previous frame was trusted in the meantime, although the device had dropped that frame.
+/// Regression test: a journal write error was reported only after the failed frame's extents had been written. In the
+/// meantime the previous frame was acknowledged because its flush succeeded, although the device had dropped that
+/// frame.
 #[test]
 fn successful_flush_of_a_failed_journal_file_acknowledges_nothing() {
     let (mut held, mut acknowledged) = (0, 0);

@@ -19,7 +19,7 @@ const JOURNAL: u64 = 128 * 1024;
 /// The indexes of the durable and the relaxed partition.
 const DURABLE: i32 = 0;
 const RELAXED: i32 = 1;
-/// A relaxed partition whose batches each reach `flush.messages`.
+/// The index of a relaxed partition in which every batch reaches `flush.messages` and is therefore flushed.
 const FLUSHED: i32 = 2;
 
 fn hosted() -> Vec<HostedPartition> {
@@ -43,7 +43,9 @@ async fn put(world: &World, shard: &Shard<SimDisk>, index: i32, fill: u8) -> Tic
     appended.ticket
 }
 
-/// Cuts the power and recovers. Returns the batches that were flushed on append, the other ones, and the report.
+/// Simulates a power loss and recovers. Returns the recovered batches of the partitions that flush every append,
+/// those of the relaxed partition, and the recovery report. Each batch is identified by the byte that its record
+/// value repeats.
 fn after_crash(world: &World) -> (Vec<u8>, Vec<u8>, RecoveryReport) {
     world.crash();
     let (durable, relaxed, report) = world.run(|w| async move {
@@ -84,7 +86,7 @@ fn a_second_frame_starts_once_it_is_large_enough() {
 }
 
 #[test]
-fn frame_after_a_hung_frame_is_not_acknowledged_or_recovered_alone() {
+fn frame_after_a_hung_frame_is_neither_acknowledged_nor_recovered_without_it() {
     let (mut void, mut all) = (0, 0);
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -177,8 +179,8 @@ fn failed_flush_in_the_relaxed_lane_blocks_later_acknowledgements() {
     }
 }
 
-/// Regression test: the replacement file's header marked all earlier frames as flushed. When a power loss removed
-/// unflushed relaxed frames, their partitions were quarantined.
+/// Regression test: after a journal file failed, the header of its replacement marked all earlier frames as flushed.
+/// When a power loss removed unflushed relaxed frames, recovery therefore quarantined their partitions.
 #[test]
 fn losing_relaxed_frames_in_a_failed_file_is_not_corruption() {
     let (mut lost, mut cut_short) = (0, 0);
@@ -256,9 +258,10 @@ fn acknowledged_frames_survive_journal_file_changes_and_power_loss() {
     assert!(overlapped > SEEDS && files > SEEDS, "{overlapped} frames overlapped, {files} files were filled");
 }
 
-/// Regression test: a flush failed, so its frame was rewritten to a replacement file, whose header invalidates the
-/// original. That header's flush also failed, and the broker was killed. Recovery read the header from the cache, but
-/// it never reached the disk. After a power loss, the invalidated frame reappeared and was reported as corruption.
+/// Regression test: a journal flush failed, so the frame was rewritten to a replacement file, whose header
+/// invalidates the original frame. The flush of that header also failed, and the broker was killed. Recovery read the
+/// header from the page cache, but the header never reached the disk. After a power loss, the invalidated frame
+/// reappeared and was reported as corruption.
 #[test]
 fn frame_stays_invalid_if_the_flush_of_the_replacement_header_failed() {
     let mut moved = 0;
@@ -289,8 +292,8 @@ fn frame_stays_invalid_if_the_flush_of_the_replacement_header_failed() {
 /// frames had been flushed. It quarantined partitions that had lost nothing.
 #[test]
 fn skipped_frames_are_not_reported_as_corrupt_with_the_older_checkpoint() {
-    // Recovery learns of the unfinished frame either from a later frame, or only from a checkpoint taken while it was
-    // in flight.
+    // Recovery learns of the unfinished frame either from a later frame, or only from a checkpoint that was taken
+    // while the unfinished frame was in flight.
     for by_checkpoint in [false, true] {
         let mut void = 0;
         for (seed, slot) in (0..SEEDS).flat_map(|seed| [(seed, 0), (seed, 1)]) {
@@ -298,8 +301,8 @@ fn skipped_frames_are_not_reported_as_corrupt_with_the_older_checkpoint() {
             let world = World::new(seed);
             world.run(|w| async move {
                 let (shard, _) = open(&w).await;
-                // Write into the second journal file. The next startup reuses the first file and leaves this one
-                // intact.
+                // Write until the journal is in its second file. The next startup reuses the first file and leaves
+                // the second intact.
                 for _ in 0..20 {
                     let ticket = put(&w, &shard, DURABLE, 1).await;
                     shard.until_durable(ticket).await.expect("online");

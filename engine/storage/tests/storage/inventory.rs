@@ -1,4 +1,5 @@
-//! Startup notices missing, shortened and stale files, and restoring them brings every record back.
+//! Tests that startup detects missing, shortened and stale files, and that restoring those files brings every record
+//! back.
 
 use base::Offset;
 use base::io::{Disk, FileName};
@@ -10,7 +11,7 @@ use storage::shard::{DiscrepancyKind, RecoveryError, Shard, reset_inventory};
 
 const POOL: usize = 8 << 20;
 
-/// The batches that each run adds to each partition.
+/// The number of batches that each call of `run` appends to each partition.
 const BATCHES: u8 = 6;
 
 type Files = Vec<(String, Vec<u8>)>;
@@ -38,7 +39,8 @@ async fn start(world: &World, cores: u16) -> Vec<Shard<SimDisk>> {
     shards
 }
 
-/// Starts, reads the records of `earlier_runs`, appends more and stops.
+/// Starts the shards, checks the batches that `earlier_runs` previous calls wrote, appends more batches, and stops as
+/// `stop` specifies.
 fn run(world: &World, earlier_runs: u8, cores: u16, stop: Stop) {
     world.run(async move |w| {
         let (shards, end) = (start(&w, cores).await, earlier_runs * BATCHES);
@@ -59,7 +61,7 @@ fn files(world: &World, prefix: &str) -> Files {
     world.files(|name| name.starts_with(prefix))
 }
 
-/// Replaces the files that start with `prefix` by those in `from`.
+/// Replaces the files whose names start with `prefix` with their versions in `from`.
 fn replace(world: &World, prefix: &str, from: &Files) {
     world.file_names(|name| name.starts_with(prefix)).iter().for_each(|name| world.remove_file(name));
     for (name, bytes) in from.iter().filter(|(name, _)| name.starts_with(prefix)).cloned() {
@@ -71,7 +73,7 @@ fn replace(world: &World, prefix: &str, from: &Files) {
     }
 }
 
-/// Asserts that a start fails without changing a file.
+/// Asserts that recovery fails without changing any file, and returns its error.
 #[track_caller]
 fn refusal(world: &World) -> RecoveryError {
     let before = files(world, "");
@@ -83,7 +85,7 @@ fn refusal(world: &World) -> RecoveryError {
 }
 
 #[test]
-fn lost_files_are_refused_after_a_crash_until_they_are_restored() {
+fn startup_after_a_crash_fails_until_lost_files_are_restored() {
     let world = World::new(1);
     run(&world, 0, 2, Stop::Kill);
     let older = files(&world, "");
@@ -112,7 +114,7 @@ fn lost_files_are_refused_after_a_crash_until_they_are_restored() {
 }
 
 #[test]
-fn files_that_hold_no_records_are_not_needed() {
+fn startup_tolerates_the_loss_of_files_that_hold_no_records() {
     for prefix in ["cores/0/journal-", "cores/0/checkpoint-0", "cores/0/checkpoint-1", "inventory"] {
         let world = World::new(1);
         run(&world, 0, 2, Stop::Clean);
@@ -122,7 +124,7 @@ fn files_that_hold_no_records_are_not_needed() {
 }
 
 #[test]
-fn a_partition_without_its_segments_stays_untouched() {
+fn partition_with_missing_segments_rejects_requests_and_writes_no_files() {
     let (world, dir) = (World::new(1), FileName::partition_dir(key(0)).to_string());
     run(&world, 0, 2, Stop::Clean);
     let original = files(&world, &dir);
@@ -185,7 +187,7 @@ fn resetting_the_inventory_accepts_lost_journals() {
 }
 
 #[test]
-fn a_segment_that_only_journaled_extents_refer_to_is_needed() {
+fn startup_fails_without_a_segment_that_only_journaled_extents_refer_to() {
     let (world, hosted) = (World::new(1), || sim_machine::script::hosted(1, &TopicSettings::default()));
     world.run(async move |w| {
         let (shard, _) = sim_machine::script::open(&w, POOL, &hosted(), journals(4 << 20)).await;

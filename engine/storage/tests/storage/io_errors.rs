@@ -44,7 +44,8 @@ async fn produce(world: &World, shard: &Shard<SimDisk>, index: i32, number: i64)
     produce_with_retries(world, shard, key(index), &batch(number)).await
 }
 
-/// Simulates a power loss, and returns the fill bytes of each partition's recovered batches.
+/// Simulates a power loss and recovers. Returns the recovered batches of each partition, each identified by the byte
+/// that its record value repeats.
 fn after_crash(world: &World) -> Vec<Vec<u8>> {
     world.crash();
     world.faults(|f| f.eio_at.clear());
@@ -63,8 +64,8 @@ fn after_crash(world: &World) -> Vec<Vec<u8>> {
     })
 }
 
-/// Runs a workload in which the `nth` disk operation after warm-up fails. Returns the fill bytes of each partition's
-/// batches, and the shard's statistics.
+/// Runs a workload in which the `nth` disk operation after warm-up fails. Returns the simulated machine, the batches
+/// of each partition, and the shard's statistics. Each batch is identified by the byte that its record value repeats.
 fn fail_once(seed: u64, nth: u64) -> (World, Vec<Vec<u8>>, ShardStats) {
     let world = World::new(seed);
     let (acknowledged, stats) = world.run(|w| async move {
@@ -120,8 +121,8 @@ fn single_io_error_loses_no_acknowledged_records() {
     assert!(journals > 20 && segments > 5 && checkpoints > 0, "{journals} {segments} {checkpoints}");
 }
 
-/// Appends until the partition rejects appends, or its core does because the journal is full. Returns the fill bytes
-/// of the acknowledged batches.
+/// Appends until the partition rejects appends, or the whole core rejects them because its journal is full. Returns
+/// the acknowledged batches, each identified by the byte that its record value repeats.
 async fn produce_while_it_takes(world: &World, shard: &Shard<SimDisk>, index: i32) -> Vec<u8> {
     let mut acknowledged = Vec::new();
     let mut refused = 0;
@@ -142,8 +143,8 @@ async fn produce_while_it_takes(world: &World, shard: &Shard<SimDisk>, index: i3
     acknowledged
 }
 
-/// If the segment were rewritten with the bytes read back from disk, the loss would become permanent once the journal
-/// was freed.
+/// A failed flush can drop data. If the shard rewrote the segment with the bytes that it reads back from disk, that
+/// loss would become permanent once the journal was freed.
 #[test]
 fn data_dropped_by_a_failed_flush_is_restored_from_the_journal() {
     let mut dropped = 0;
@@ -272,7 +273,8 @@ fn retries_on_an_unwritable_disk_do_not_use_more_space() {
     });
 }
 
-/// If the file were reused, a power loss could lose its new contents. This happened when the eighth operation hung.
+/// If the journal file were reused while the write hangs, a power loss could lose the file's new contents. The case
+/// `later == 8` triggered this bug.
 #[test]
 fn new_journal_file_is_not_reused_while_a_write_to_it_hangs() {
     for later in 2..14 {

@@ -1,4 +1,5 @@
-//! Large batches that are adjacent in a segment and in a commit form one extent.
+//! Tests that large batches that are adjacent in a segment and share a commit are written as one extent (a direct
+//! write to the segment).
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use metadata::config::TopicSettings;
 use sim_machine::script::{append, batch, fills, hosted, journals, key, produce};
 use sim_machine::{SimDisk, World, script as storage};
 
-/// Batches per commit. Each has about 16 KiB.
+/// The number of batches per commit. Each batch is about 16 KiB.
 const BATCHES: usize = 12;
 
 async fn open(world: &World) -> Shard<SimDisk> {
@@ -19,7 +20,8 @@ async fn open(world: &World) -> Shard<SimDisk> {
     shard
 }
 
-/// Appends `batches` batches in one frame. Each batch's fill byte is its offset.
+/// Appends `batches` batches in one journal frame. Each batch's record value repeats one byte, which equals the
+/// batch's offset.
 async fn send(world: &World, shard: &Shard<SimDisk>, batches: usize) -> Ticket {
     for _ in 0..batches {
         let offset = shard.stats().batches as usize;
@@ -32,7 +34,7 @@ async fn commit(world: &World, shard: &Shard<SimDisk>, batches: usize) {
     shard.until_durable(send(world, shard, batches).await).await.expect("online");
 }
 
-/// A shard whose last commit went straight to its segment.
+/// Returns a shard whose last commit wrote its batches directly to the segment, as an extent.
 async fn warm(world: &World) -> Shard<SimDisk> {
     let shard = open(world).await;
     for _ in 0..4 {
@@ -51,7 +53,7 @@ async fn count(shard: &Shard<SimDisk>) -> u64 {
 }
 
 #[test]
-fn adjacent_batches_share_writes_and_only_their_ends_are_written_twice() {
+fn adjacent_batches_share_one_extent_and_only_its_edges_are_written_twice() {
     const COMMITS: u64 = 20;
     World::new(1).run(async |w| {
         let shard = warm(&w).await;
@@ -63,7 +65,8 @@ fn adjacent_batches_share_writes_and_only_their_ends_are_written_twice() {
         let (written, taken) =
             (w.counters().bytes_written - disk.bytes_written, shard.stats().bytes_in - stats.bytes_in);
         assert!(written * 100 < taken * 130, "{written} bytes for {taken}");
-        // The frame, five buffers of doubling size, the block between two extents, and now and then an index.
+        // Each commit writes the journal frame, five extent buffers of doubling size, the block between two extents,
+        // and occasionally an index.
         let writes = w.counters().writes - disk.writes;
         assert!(writes < 8 * COMMITS, "{writes} writes");
         let sent = shard.stats().batches;
@@ -74,7 +77,7 @@ fn adjacent_batches_share_writes_and_only_their_ends_are_written_twice() {
 }
 
 #[test]
-fn a_power_cut_leaves_the_beginning_of_an_extent_and_all_that_was_acknowledged() {
+fn power_loss_during_an_extent_write_keeps_all_acknowledged_batches() {
     let (mut whole, mut cut) = (0, 0);
     for seed in 0..40 {
         let world = World::new(seed);

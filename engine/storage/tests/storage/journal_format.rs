@@ -89,8 +89,8 @@ proptest! {
     }
 }
 
-/// A batch's CRC does not cover its magic byte. The property test above hits that byte in only about one of forty
-/// runs.
+/// A batch's CRC does not cover its magic byte. The random bit-flip test hits that byte in only about one of forty
+/// runs, so this test flips every bit.
 #[test]
 fn every_flipped_bit_in_a_small_frame_is_detected() {
     let good = frame(&[10], 9, 17, 16);

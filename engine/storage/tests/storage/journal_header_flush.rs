@@ -48,7 +48,8 @@ async fn at_the_end_of_a_file(world: &World) -> Shard<SimDisk> {
     shard
 }
 
-/// Returns a shard that has written ten frames to a new journal file, whose header flush is still in flight.
+/// Returns a shard that has written ten frames to a new journal file while the flush of that file's header is still
+/// in flight.
 async fn behind_a_late_header(world: &World) -> Shard<SimDisk> {
     let shard = at_the_end_of_a_file(world).await;
     world.faults(|f| f.flushes_late = SLOW);
@@ -129,8 +130,8 @@ fn journal_switches_files_if_the_header_flush_fails() {
     }
 }
 
-/// With a corrupt header, only the first frame identifies the file. A power loss could tear the frame that overwrites
-/// it, so the new header must be flushed first.
+/// If a reused journal file's old header is corrupt, only its first frame identifies the file. A power loss could
+/// tear a new frame that overwrites that first frame, so the new header must be flushed first.
 #[test]
 fn relaxed_frames_wait_for_the_header_flush_if_the_old_header_is_corrupt() {
     for seed in 0..30 {
@@ -153,8 +154,8 @@ fn relaxed_frames_wait_for_the_header_flush_if_the_old_header_is_corrupt() {
     }
 }
 
-/// A reused file that lost its new header looks like its previous incarnation with missing frames. That is not
-/// corruption, because the newer checkpoint covers those frames.
+/// A reused journal file that lost its new header appears to hold its previous contents, with some frames missing.
+/// Recovery must not report that as corruption, because the newer checkpoint covers those frames.
 #[test]
 fn older_checkpoint_is_not_used_with_a_reused_file_that_lost_its_header() {
     let mut refused = 0;

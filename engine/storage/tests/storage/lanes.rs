@@ -1,4 +1,5 @@
-//! The durable and the relaxed journal lane: their isolation, lane changes, and the order of replay.
+//! Tests the journal's two lanes, which are separate sets of files for durable and for relaxed batches: their
+//! isolation, partitions that change lanes, and the order of replay.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ async fn send(world: &World, shard: &Shard<SimDisk>, index: i32, fills: std::ops
     }
 }
 
-/// Restarts, and returns the number of batches in the partition, which must be the first ones sent.
+/// Restarts the shard and returns the number of batches in partition `index`. Asserts that they are a prefix of the
+/// batches that were sent.
 fn recovered(world: &World, index: i32) -> u8 {
     world.faults(|f| *f = Faults::default());
     let fills = world.run(async move |w| fills(&open(&w).await, key(index)).await);
@@ -69,7 +71,7 @@ fn durable_flushes_and_checkpoints_write_no_relaxed_pages() {
 }
 
 #[test]
-fn relaxed_appends_overtake_durable_frames_deletions_and_timed_flushes() {
+fn relaxed_appends_do_not_wait_for_durable_frames_deletions_or_timed_flushes() {
     World::new(1).run(async |w| {
         let shard = open(&w).await;
         shard.update(key(RELAXED), TopicSettings { flush_ms: 100, ..flushing_every(NEVER) });
@@ -90,7 +92,7 @@ fn relaxed_appends_overtake_durable_frames_deletions_and_timed_flushes() {
 }
 
 #[test]
-fn flush_messages_and_flush_ms_cover_all_files_of_the_lane() {
+fn flush_messages_and_flush_ms_flush_all_relaxed_journal_files() {
     for seed in 0..SEEDS {
         let world = World::new(seed);
         world.run(async move |w| {
@@ -107,7 +109,7 @@ fn flush_messages_and_flush_ms_cover_all_files_of_the_lane() {
 }
 
 #[test]
-fn a_partition_that_keeps_changing_lanes_is_replayed_in_order() {
+fn partition_switching_between_durable_and_relaxed_is_replayed_in_order() {
     for seed in 0..2 * SEEDS {
         let world = World::new(seed);
         world.run(async |w| {
@@ -143,7 +145,8 @@ fn a_durable_batch_waits_for_its_relaxed_predecessors_if_their_flush_is_slow_or_
             });
             shard.update(key(RELAXED), flushing_every(1));
             w.sleep(SECOND / 2).await;
-            // The failover succeeds, but the checkpoint that must follow it does so only later.
+            // Let the switch to a replacement journal file succeed, but make the checkpoint that must follow the
+            // switch fail for a while.
             w.faults(|f| *f = Faults { eio_writes_of: Some("checkpoint-0"), ..Faults::default() });
             let healing = w.clone();
             w.spawn(async move {
@@ -181,7 +184,7 @@ fn relaxed_batches_after_a_truncation_survive_a_kill() {
 }
 
 #[test]
-fn the_relaxed_lane_has_files_only_from_its_first_use_until_a_clean_shutdown() {
+fn relaxed_journal_files_exist_only_from_first_use_until_a_clean_shutdown() {
     let world = World::new(1);
     for fill in 0..2 {
         world.run(async move |w| {

@@ -24,7 +24,7 @@ const SEEDS: u64 = 4;
 /// The first partition is durable. The second is relaxed, so its batches are written to the journal in full.
 const PARTITIONS: i32 = 2;
 
-/// The partition, offset, length and fill byte of an acknowledged batch.
+/// An acknowledged batch: its partition, offset and length, and the byte that its record value repeats.
 type Acked = (i32, Offset, usize, u8);
 
 fn hosted() -> Vec<HostedPartition> {
@@ -43,7 +43,7 @@ async fn open(world: &World) -> (Shard<SimDisk>, RecoveryReport) {
     opened
 }
 
-/// Returns the offset, length and fill byte of each batch.
+/// Returns the offset and length of each batch, and the byte that its record value repeats.
 async fn read(shard: &Shard<SimDisk>, index: i32) -> Vec<(Offset, usize, u8)> {
     let all = read_all(shard, key(index)).await;
     all.iter().map(|(offset, batch)| (*offset, batch.len(), fill(batch))).collect()

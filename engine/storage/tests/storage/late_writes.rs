@@ -30,7 +30,7 @@ fn settings() -> TopicSettings {
 
 async fn open(world: &World) -> Shard<SimDisk> {
     let hosted = [1, 2].map(|topic| on_core(0, key(topic), &settings()));
-    // The files of deferred segments are not reused.
+    // Disable deferred segment writes, because the files of segments with deferred writes are not reused.
     let settings = ShardSettings { backlog_bytes_max: Some(0), ..storage::journals(4 * MIB) };
     let (shard, _) = storage::open(world, 8 << 20, &hosted, settings).await;
     world.run_clock(&shard, Duration::from_millis(50));

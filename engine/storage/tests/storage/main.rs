@@ -1,6 +1,7 @@
 //! Scripted tests of a shard on a simulated machine, one module per subject.
 
-// The simulated disk allocates and frees megabytes all the time, and the system allocator would return each to the kernel.
+// The tests use mimalloc, because the simulated disk constantly allocates and frees megabytes, and the system
+// allocator would return each freed buffer to the kernel.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

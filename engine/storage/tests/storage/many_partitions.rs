@@ -101,8 +101,8 @@ fn startup_reads_only_checkpoints_and_the_journal() {
     assert!(read < 2 * 1000 * 2600 + (2 << 20), "{read} bytes read");
 }
 
-/// Regression test: writing in partition order freed no buffers until nearly all partitions were written, which
-/// stalled appends for 30 ms.
+/// Regression test: the checkpoint wrote segments in partition order, which freed no buffers until nearly all
+/// partitions were written and stalled appends for 30 ms.
 #[test]
 fn checkpoint_writes_the_oldest_batches_first() {
     World::new(6).run(|inner| async move {

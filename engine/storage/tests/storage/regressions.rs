@@ -26,7 +26,7 @@ async fn append(world: &World, shard: &Shard<SimDisk>, bytes: usize) {
     storage::produce(world, shard, key(0), &batch).await;
 }
 
-/// Runs recovery with the partition assigned to `core`, which is the last core.
+/// Runs recovery for a broker with `core + 1` cores, with the partition assigned to `core`.
 async fn recovered_on(world: &World, segment_bytes: u32, core: CoreId) -> Result<Recovered, RecoveryError> {
     let settings = TopicSettings { segment_bytes, retention_ms: Some(HOUR_MS), ..TopicSettings::default() };
     let hosted = HostedPartition {
@@ -39,7 +39,7 @@ async fn recovered_on(world: &World, segment_bytes: u32, core: CoreId) -> Result
     recover(&world.disk(8 * MIB), &[hosted], core.0 + 1, world.now()).await
 }
 
-/// Like `open`, with the partition assigned to `core`, which is the last core.
+/// Like `open`, but for a broker with `core + 1` cores, with the partition assigned to `core`.
 async fn open_on(world: &World, segment_bytes: u32, core: CoreId) -> Shard<SimDisk> {
     let mut recovered = recovered_on(world, segment_bytes, core).await.expect("recovery");
     assert_eq!(recovered.report.frames_corrupt, 0, "a failed write is no damage");
@@ -135,8 +135,8 @@ fn partition_moved_by_recovery_survives_a_crash_at_any_step() {
     assert!(stopped > 20, "only {stopped} recoveries were cut");
 }
 
-/// Regression test: after an interrupted recovery, the partition was listed in only one checkpoint of its new core
-/// and none of its old core. That checkpoint was then unreadable.
+/// Regression test: after an interrupted recovery, a moved partition was listed in only one checkpoint of its new
+/// core, and in no checkpoint of its old core. The checkpoint that listed the partition then became unreadable.
 #[test]
 fn moved_partition_survives_losing_either_checkpoint_of_its_new_core() {
     let (mut stopped, mut harmed, mut refused) = ([0, 0], 0, 0);
@@ -165,7 +165,7 @@ fn moved_partition_survives_losing_either_checkpoint_of_its_new_core() {
                     let end = recovered.end_of(key(0));
                     assert_eq!(end, Some(Offset(1)), "cut at {first} and {second}, without {slot}");
                 }
-                // The power loss tore the other checkpoint.
+                // The test made one checkpoint unreadable and the power loss tore the other, so recovery has to fail.
                 Err(RecoveryError::NoCheckpoint(_)) => refused += 1,
                 Err(error) => panic!("cut at {first} and {second}, without {slot}: {error}"),
             }
@@ -199,8 +199,8 @@ fn records_appended_after_the_whole_log_expired_survive_a_restart() {
     assert!(read.as_ref().is_ok_and(|bytes| *bytes > 100), "{read:?}");
 }
 
-/// Regression test: the broker was killed while flushing a checkpoint, which the next startup loaded anyway. Power
-/// was lost while that startup overwrote the other checkpoint, so both were lost.
+/// Regression test: the broker was killed while flushing a checkpoint, and the next startup loaded that unflushed
+/// checkpoint. Power failed while that startup was overwriting the other checkpoint, so both checkpoints were lost.
 #[test]
 fn recovery_flushes_the_loaded_checkpoint_before_overwriting_the_other() {
     const STEPS: u64 = 12;
@@ -442,8 +442,8 @@ fn journal_file_with_a_lost_header_is_replayed() {
     assert_eq!(end.high_watermark, Offset(1));
 }
 
-/// Regression test: only the startup that found journal corruption reported it, and that startup could be
-/// interrupted. The set-aside file was also deleted with the directory of a removed core.
+/// Regression test: journal corruption was reported only by the startup that found it, and that startup could be
+/// interrupted. The saved copy of the corrupt journal file was also deleted when its core was removed.
 #[test]
 fn corrupt_journal_is_kept_and_reported_at_every_startup() {
     let world = World::new(218);

@@ -71,7 +71,7 @@ fn after_frames(seed: u64, frames: usize) -> World {
     world
 }
 
-/// Returns the file name of the valid checkpoint with the highest generation.
+/// Returns the file name of the newest valid checkpoint.
 fn newest_checkpoint(world: &World) -> String {
     let all = world.files(|name| name.starts_with("cores/0/checkpoint-"));
     let whole =
@@ -164,8 +164,8 @@ fn lost_unflushed_frame_after_a_corrupt_one_ends_the_log_normally() {
     }
 }
 
-/// Writes three relaxed records and forces a journal file replacement. Then deletes up to each offset of `before` in
-/// one request, and loses power before a checkpoint covers the failed file.
+/// Writes three records to the relaxed partition and forces a journal file replacement. Then makes one DeleteRecords
+/// call with all offsets in `before`, and loses power before a checkpoint covers the failed journal file.
 fn after_deletes(seed: u64, before: &[i64]) -> Recovered {
     let world = World::new(seed);
     let shard = world.run(|inner| async move {
@@ -199,9 +199,9 @@ fn after_deletes(seed: u64, before: &[i64]) -> Recovered {
     recovered(&world).expect("recovery")
 }
 
-/// Regression test: the deleted records were lost with the failed journal file, so the log start offset exceeded the
-/// log end and the partition was quarantined. If the same request also had a lower offset, the log resumed at that
-/// one.
+/// Regression test: deleted records were lost with a failed journal file, so the log start offset exceeded the log
+/// end offset and the partition was quarantined. If the same DeleteRecords request also named a lower offset, the log
+/// wrongly resumed at the lower offset.
 #[test]
 fn relaxed_log_that_ends_below_its_log_start_resumes_at_the_highest_log_start() {
     for before in [&[3][..], &[3, 1]] {
@@ -310,8 +310,8 @@ fn compacted_log_is_recoverable_from_either_checkpoint() {
     }
 }
 
-/// Regression test: a slow shutdown interrupted a compaction swap. Retention then mistook the new files for leftovers
-/// and deleted them.
+/// Regression test: a slow shutdown interrupted compaction while it was swapping in the compacted segment. Retention
+/// then mistook the new files for leftovers and deleted them.
 #[test]
 fn retention_keeps_the_files_of_an_interrupted_swap() {
     let mut half_way = 0;
@@ -476,7 +476,7 @@ fn shutdown_terminates_with_a_full_journal_and_unwritable_segments() {
         world.run_clock(&shard, Duration::from_millis(50));
         ends.begin(&world);
         // A partition rejects appends after a failed segment write, so use a new partition for each append. Use
-        // `AppendPurpose::Commit`, because producers are rejected earlier.
+        // `AppendPurpose::Commit`, because ordinary produce appends would be rejected sooner.
         let [some, _] = hosted(Cleanup::Delete);
         let numbered = |index| HostedPartition { key: PartitionKey { index, ..durable() }, ..some.clone() };
         let mut acknowledged = Vec::new();
@@ -545,8 +545,9 @@ fn shutdown_that_abandons_the_last_frame_returns_an_error() {
     assert!(matches!(closed, Some(Err(_))), "{closed:?}");
 }
 
-/// Regression test: after a kill, recovery replayed an unflushed frame from the cache and served its records. A power
-/// loss then removed the frame and the new checkpoint was corrupted, so the records were silently lost.
+/// Regression test: after a kill, recovery replayed an unflushed frame from the page cache and served its records. A
+/// power loss then removed the frame, and the checkpoint that recovery had written was corrupted, so the records were
+/// silently lost.
 #[test]
 fn recovery_makes_replayed_frames_durable_in_the_journal() {
     let (mut slow, mut held) = (0, 0);
@@ -576,8 +577,8 @@ fn recovery_makes_replayed_frames_durable_in_the_journal() {
     assert!(slow > 0 && held > 0, "{slow} last frames were read, {held} starts went on");
 }
 
-/// Regression test: a journal file was set aside, and the newer checkpoint then became unreadable. The older
-/// checkpoint depended on that file, so its records were silently lost.
+/// Regression test: recovery set a corrupt journal file aside, and the newer checkpoint then became unreadable. The
+/// older checkpoint still depended on that journal file, so the file's records were silently lost.
 #[test]
 fn setting_a_journal_file_aside_updates_both_checkpoints() {
     for seed in 0..20 {

@@ -106,8 +106,8 @@ fn header_from_another_cores_journal_loses_no_records() {
     }
 }
 
-/// Regression test: a removed core's journal file had an unreadable block and was set aside, but the core's
-/// checkpoint still depended on it. Every later startup failed.
+/// Regression test: a removed core's journal file had an unreadable block, so recovery set the file aside. The core's
+/// checkpoint still depended on the file, and every later startup failed.
 #[test]
 fn set_aside_journal_of_a_removed_core_does_not_block_startup() {
     const FILE: &str = "cores/1/journal-00000000";

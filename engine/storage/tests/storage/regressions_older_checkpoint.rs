@@ -51,7 +51,7 @@ fn torn_extent_does_not_reappear_with_the_older_checkpoint() {
         let (inner, partitions) = (world.clone(), hosted.clone());
         world.run_until(async move {
             let (shard, _) = open(&inner, &partitions).await.expect("a new machine");
-            // The segment is prepared for extents after the first large batch.
+            // The shard prepares a segment for extents only after its first large batch, so append several.
             for _ in 0..3 {
                 append(&inner, &shard, 0, LARGE_BYTES).await;
                 inner.sleep(Duration::from_millis(30)).await;
@@ -156,7 +156,7 @@ fn segment_is_compacted_only_after_both_checkpoints_list_it_as_closed() {
                 went_on += 1;
                 assert_eq!(read, Ok(Offset(10)), "cut before step {step}, without checkpoint {slot}");
             }
-            // The power loss tore the other checkpoint.
+            // The test made one checkpoint unreadable and the power loss tore the other, so recovery has to fail.
             Err(RecoveryError::NoCheckpoint(_)) => {}
             Err(error) => panic!("cut before step {step}, without checkpoint {slot}: {error}"),
         }
@@ -179,7 +179,8 @@ fn offsets_are_not_reused_if_a_partitions_last_frame_is_corrupt() {
     });
     world.crash();
     assert!(world.harm("cores/0/journal-00000000", 2, PageCorruption::Bit));
-    // The loss must be reported by the first recovery, and by later ones whose checkpoint already covers the journal.
+    // The first recovery must report the loss. So must later recoveries, although their checkpoint already covers the
+    // journal.
     for _ in 0..2 {
         let (inner, all) = (world.clone(), hosted.clone());
         world.run_until(async move {

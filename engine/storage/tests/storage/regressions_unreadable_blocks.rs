@@ -1,4 +1,5 @@
-//! Regression tests for state that is derived while a block is unreadable and still used once it is readable again.
+//! Regression tests for state that the shard computes while a block is unreadable, and keeps using after the block
+//! becomes readable again.
 
 use std::time::Duration;
 
@@ -55,8 +56,8 @@ fn batch(time: i64, sequence: Option<i32>) -> Vec<u8> {
     builder.finish()
 }
 
-/// Regression test: truncation recomputed the maximum timestamp from the readable batches only, so timestamp lookups
-/// never found the others again.
+/// Regression test: truncation recomputed a segment's maximum timestamp from the readable batches only, so timestamp
+/// lookups never again found the batches that had been unreadable.
 #[test]
 fn timestamp_lookup_finds_batches_that_were_unreadable_during_truncation() {
     // Two segments remain after truncation, and either may hold the newest remaining record. The truncated records
@@ -267,8 +268,8 @@ async fn flip(world: &World, extension: &str, at: usize, bit: u8) {
     disk.truncate(&file, len).await.expect("cut");
 }
 
-/// Regression test: the `.txnindex` format has no checksum. A bit flip changed a producer ID or raised a first
-/// offset, and truncation then kept the wrong entry.
+/// Regression test: the `.txnindex` format has no checksum. A bit flip changed an aborted transaction's producer ID
+/// or raised its first offset, and truncation then kept the corrupt entry.
 #[test]
 fn aborted_records_stay_hidden_after_a_bit_flip_in_the_txnindex() {
     World::new(1).run(async |w| {
@@ -342,8 +343,8 @@ fn read_in_a_gap_before_an_unreadable_range_succeeds_once_the_disk_recovers() {
             }
             shard.close(w.now()).await.expect("closed");
             let shard = open().await;
-            // The quarantined range starts after the gap only if the indexed batch is read successfully once and then
-            // fails.
+            // The test needs a quarantined range that starts right after the compaction gap. That happens only if the
+            // indexed batch is read successfully once and a later read of it fails, so make reads fail at random.
             w.faults(|f| (f.eio_ppm, f.eio_ops) = (400_000, vec![DiskOp::Read]));
             let read = shard.read(key(0), Offset(2), 1, true).await;
             let was_refused = matches!(read, Err(FetchError::Quarantined(range)) if range.first == Offset(2));
@@ -428,8 +429,8 @@ fn retention_during_a_txnindex_rebuild_does_not_cause_out_of_range() {
     });
 }
 
-/// Regression test: truncation took a producer's last readable batch for its last batch, so the producer's next batch
-/// was always rejected.
+/// Regression test: a producer's last batch was unreadable, so truncation treated an earlier batch as the last one.
+/// The producer's next batch was then always rejected.
 #[test]
 fn producer_continues_if_its_last_batch_is_unreadable_during_truncation() {
     let idempotent = |sequence| {
@@ -464,8 +465,8 @@ fn producer_continues_if_its_last_batch_is_unreadable_during_truncation() {
     );
 }
 
-/// Regression test: a lookup for the entry before one with the segment's base offset returned the index's last entry.
-/// The verifier then started after the corruption and never quarantined it.
+/// Regression test: a corrupt index entry had the segment's base offset, and looking up its predecessor returned the
+/// index's last entry. The verifier then started after the corrupt batch and never quarantined it.
 #[test]
 fn corruption_is_quarantined_after_an_index_entry_with_the_base_offset() {
     World::new(1).run(async |w| {

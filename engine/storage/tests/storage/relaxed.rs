@@ -60,7 +60,8 @@ fn written_once(seed: u64) -> World {
         let (before, after) = load(&w, &shard, 2, 60).await;
         let stats = shard.stats();
         assert!(stats.checkpoints > 2 && stats.segments_rolled > 0, "{stats:?}");
-        // Ten frames fill a file, whose header is written twice if its flush is deferred.
+        // Allow for the journal file headers: ten frames fill a file, and a header is written twice if its flush is
+        // deferred.
         let frames = stats.journal_bytes..stats.journal_bytes + 2 * stats.commits.div_ceil(10) * BLOCK as u64;
         let cached = after.bytes_written_cached - before.bytes_written_cached;
         assert!(frames.contains(&cached), "{cached} bytes, not {frames:?}");

@@ -18,7 +18,8 @@ fn hosted() -> Vec<HostedPartition> {
 }
 
 /// Appends batches of the given sizes in one frame, kills the broker after the acknowledgement, and recovers with the
-/// small pool. Returns the recovery report and the fill bytes of the batches.
+/// small pool. Returns the recovery report and the recovered batches, each identified by the byte that its record
+/// value repeats.
 fn started_with_less(
     extent_bytes_min: usize,
     sizes: Vec<usize>,

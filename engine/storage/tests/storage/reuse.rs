@@ -1,5 +1,5 @@
-//! Tests the reuse of segment files from compaction and deleted topics. They are kept only briefly, and only for
-//! partitions that benefit.
+//! Tests the reuse of segment files that compaction or topic deletion frees. Such files are kept only briefly, and
+//! only if a partition would benefit from reusing them.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
 use sim_machine::script::{append, batch, fills, journals, key, keyed, on_core, produce};
 use sim_machine::{SimDisk, World, script as storage};
 
-/// The partition whose files are recycled. `key(0)` can reuse them.
+/// The partition whose segment files are freed, so that partition `key(0)` can reuse them.
 const OLD: PartitionKey = PartitionKey { topic: TopicId(uuid::Uuid::from_u128(8)), index: 0 };
 
-/// A batch of this size is written as an extent only in a reused file. A segment holds 23 of them.
+/// A batch of this size is written as an extent only in a reused file. A segment holds 23 such batches.
 const BATCH: usize = 64_000;
 
 const REST: Duration = Duration::from_millis(100);
@@ -44,7 +44,7 @@ async fn fill_old(world: &World, shard: &Shard<SimDisk>, settings: &TopicSetting
     }
 }
 
-/// Returns a shard that wrote `batches` batches to the other partition and then deleted [`OLD`].
+/// Returns a shard that wrote `batches` batches to partition `key(0)` and then deleted [`OLD`].
 async fn after_a_deletion(world: &World, batches: u8) -> Shard<SimDisk> {
     let shard = open(world, journals(4 << 20)).await;
     fill_old(world, &shard, &topic()).await;
@@ -79,7 +79,7 @@ fn extents_in_files_of_a_deleted_topic_survive_a_power_loss() {
 }
 
 #[test]
-fn deleted_topic_is_freed_within_a_minute_or_at_once_if_reuse_has_no_benefit() {
+fn deleted_topics_files_are_freed_within_a_minute_or_at_once_if_not_worth_reusing() {
     for (batches, is_kept) in [(10, true), (0, false)] {
         World::new(1).run(async move |w| {
             let shard = after_a_deletion(&w, batches).await;

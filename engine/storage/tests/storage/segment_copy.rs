@@ -63,7 +63,8 @@ async fn journal(world: &World, shard: &Shard<SimDisk>, to: i64) {
     }
 }
 
-/// Copies the leader's batches from the log end up to `to`, and keeps `adopted` at the current log end.
+/// Copies the leader's batches from the follower's log end offset up to `to`. After each batch, stores the follower's
+/// log end offset in `adopted`.
 async fn copy(shard: &Shard<SimDisk>, to: i64, adopted: &Cell<i64>) -> Result<(), SegmentCopyError> {
     for offset in end(shard)..to {
         let until = Offset((offset / SEGMENT + 1) * SEGMENT);

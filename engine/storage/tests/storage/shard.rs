@@ -199,10 +199,11 @@ fn pool_full_of_small_unwritten_batches_is_drained() {
         // With this odd size, the leftover memory is enough for a batch but not for a whole buffer.
         let pool = POOL + 128 * 1024;
         let (shard, _) = open_with(&inner, &hosted(partitions, &TopicSettings::default()), pool).await;
-        // This checks that appends resume after the pool fills. It does not cover every stall: it also passed on code
-        // whose appends stalled under real load.
-        // Each partition stays below the size that triggers a segment write. A frame of eight batches fills half of
-        // the buffer that it pins, so the pool runs out before unwritten data reaches half of its size.
+        // This checks that appends resume after the buffer pool fills. It does not cover every stall: it also passed
+        // on code whose appends stalled under real load.
+        //
+        // Each partition stays below the size that triggers a segment write. A frame of eight batches fills only half
+        // of the buffer that it pins, so the pool runs out before unwritten data reaches half the pool's size.
         let mut last = None;
         for i in 0..8 * partitions {
             let bytes = batch(&vec![i as u8; 16_000], 1, 5);

@@ -28,7 +28,7 @@ async fn open(world: &World, hosted: &[HostedPartition]) -> Shard<SimDisk> {
     storage::open(world, POOL, hosted, journals(MIB as u64)).await.0
 }
 
-/// Returns the offset and fill byte of each batch.
+/// Returns the offset of each batch, and the byte that its record value repeats.
 async fn read_all(shard: &Shard<SimDisk>, key: PartitionKey) -> Vec<(Offset, u8)> {
     storage::read_all(shard, key).await.iter().map(|(offset, batch)| (*offset, fill(batch))).collect()
 }
@@ -447,7 +447,7 @@ fn retention_waiting_for_memory_returns_when_the_journal_fails() {
         inner.sleep(Duration::from_secs(1)).await;
         shard.retention().apply_retention(inner.now()).await;
         shard.update(key(0), TopicSettings { retention_bytes: Some(1), ..settings });
-        // A stalled write keeps its buffer, and the test then takes all remaining buffers.
+        // Exhaust the buffer pool: a stalled write keeps its own buffer, and the test takes all remaining buffers.
         let next = inner.counters().ops;
         inner.faults(|f| f.stall_at.extend(next..next + 20));
         shard.append(inner.now(), key(0), &batch(4, 100)).expect("room");

@@ -10,7 +10,8 @@ use storage::partition::Role;
 
 const POOL: usize = 8 << 20;
 
-/// With the first count, all batches are only in the journal. The second causes several checkpoints.
+/// The batch counts to test. With 3, all batches are only in the journal. With 900, the shard takes several
+/// checkpoints.
 const BATCHES: [i64; 2] = [3, 900];
 
 /// A way to stop a machine, such as a kill or a power loss.

@@ -171,7 +171,8 @@ fn truncation_keeps_the_max_timestamp_if_the_time_index_is_unreadable() {
     });
 }
 
-/// After truncation, a valid batch can span the high watermark that the fetch started with.
+/// A fetch starts with the old high watermark. After a truncation and new appends, a valid batch can span that
+/// offset, which the fetch must not report as corruption.
 #[test]
 fn a_fetch_overtaken_by_truncation_restarts_with_the_new_high_watermark() {
     const READ_DELAY: Duration = Duration::from_secs(10);

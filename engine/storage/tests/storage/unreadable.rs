@@ -32,8 +32,8 @@ async fn produce(world: &World, shard: &Shard<SimDisk>, fill: u8) {
     storage::produce(world, shard, key(0), &batch).await;
 }
 
-/// Returns a machine that was killed after a failed flush, and the fill bytes of its acknowledged batches. The
-/// journal spans two files, and the failed frame is in both.
+/// Returns a machine that was killed after a failed flush, and its acknowledged batches, each identified by the byte
+/// that its record value repeats. The journal spans two files, and the failed frame is in both.
 fn killed_after_a_move() -> (World, Vec<u8>) {
     let world = World::new(SEED);
     let acknowledged = world.run(|w| async move {
@@ -102,8 +102,8 @@ fn needed(files: &[(FileName, Vec<u8>)]) -> Vec<(FileName, u64)> {
     needed
 }
 
-/// Runs recovery with the given file positions unreadable. Returns the report and the fill bytes of the recovered
-/// batches.
+/// Runs recovery with the given file positions unreadable. Returns the report and the recovered batches, each
+/// identified by the byte that its record value repeats.
 fn started_without(bad: &[(FileName, u64)]) -> Result<(RecoveryReport, Vec<u8>), RecoveryError> {
     let (world, _) = killed_after_a_move();
     world.faults(|f| {
@@ -167,7 +167,8 @@ fn unreadable_journal_block_fails_recovery_only_if_it_may_hold_a_record() {
     assert!(refused >= 5 && in_used > 10 && headers >= 3, "{refused} {in_used} {headers}");
 }
 
-/// The failed frame is still in the old file, but all blocks from that frame onward are unreadable.
+/// The frame whose flush failed is still in the old journal file, but all blocks from that frame onward are
+/// unreadable.
 #[test]
 fn failed_journal_file_may_be_unreadable_from_the_failed_frame_on() {
     let (world, mut all) = killed_after_a_move();
@@ -193,7 +194,7 @@ fn failed_journal_file_may_be_unreadable_from_the_failed_frame_on() {
 }
 
 #[test]
-fn unreadable_checkpoint_is_skipped_if_the_journal_reaches_the_other() {
+fn unreadable_checkpoint_is_skipped_if_the_journal_covers_the_other_checkpoint() {
     let (world, mut all) = killed_after_a_move();
     let files = world.run(|w| async move { files(&w.disk(POOL)).await });
     all.extend(66..70);

@@ -1,5 +1,5 @@
-//! When a journal file fails, the header of its replacement voids the frames that were in flight.
-//! Once recovery has discarded such a frame, it must stay discarded even if that header becomes unreadable.
+//! When a journal file fails, the header of its replacement invalidates the frames that were in flight. Once recovery
+//! has discarded such a frame, the frame must stay discarded even if that header becomes unreadable.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use storage::journal::FileHeader;
 
 const POOL: usize = 8 << 20;
 
-/// Acknowledges some records, fails the flush of the next one, and kills the broker `steps` disk operations later.
+/// Acknowledges some records, fails the journal flush of the next record, and kills the broker `steps` disk
+/// operations later.
 fn kill_during_journal_switch(seed: u64, steps: u64, acknowledged: i64) -> World {
     let world = World::new(seed);
     let w = world.clone();
@@ -58,12 +59,13 @@ fn recovered_log_end(world: &World) -> Offset {
 
 #[test]
 fn a_discarded_frame_stays_discarded_when_the_next_header_becomes_unreadable() {
-    // Recovery skips the failed file if its first frame is void, and reads it otherwise.
+    // Test both cases: recovery skips the failed journal file if its first frame was invalidated, and reads the file
+    // otherwise.
     for acknowledged in [0, 1] {
         let mut exercised = 0;
-        // With some disk latencies the flush completes before the fault is injected.
+        // Try several seeds, because with some disk latencies the flush completes before the fault is injected.
         for seed in 0..4 {
-            // Find the step at which the replacement has a durable header and no frame yet.
+            // Find the step at which the replacement journal file has a durable header and no frame yet.
             let Some((steps, replacement)) = (1..32).find_map(|steps| {
                 let world = kill_during_journal_switch(seed, steps, acknowledged);
                 Some((steps, journals_with_header(&world).into_iter().nth(1)?))
@@ -76,7 +78,7 @@ fn a_discarded_frame_stays_discarded_when_the_next_header_becomes_unreadable() {
             assert!(world.harm(&replacement, 0, PageCorruption::Unreadable));
             assert_eq!(recovered_log_end(&world), Offset(acknowledged), "the frame was replayed: {case}");
 
-            // Control: if no recovery has seen the header, the frame is replayed.
+            // Control case: if no earlier recovery has read the replacement file's header, the frame is replayed.
             let control = kill_during_journal_switch(seed, steps, acknowledged);
             assert!(control.harm(&replacement, 0, PageCorruption::Unreadable));
             exercised += u32::from(recovered_log_end(&control) == Offset(acknowledged + 1));

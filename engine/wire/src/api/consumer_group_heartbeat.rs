@@ -73,7 +73,7 @@ impl<'a> Message<'a> for Response<'a> {
 message! {
     /// A member's assignment.
     pub struct Assignment {
-        /// Partitions by topic.
+        /// The partitions that the member should own, by topic.
         0.. => topic_partitions: Vec<TopicPartitions>;
     }
 }

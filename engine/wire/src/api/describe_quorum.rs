@@ -55,7 +55,7 @@ message! {
     tags {
         /// The level of `ringlog.metadata.version`, or 0 if it is not reported.
         10_000, 0.. => ringlog_metadata_version: i32;
-        /// The reasons that stopping another node is unsafe.
+        /// The quorum's problems, each of which makes it unsafe to stop another node.
         10_001, 0.. => ringlog_problems: Vec<Cow<'a, str>>;
     }
 }

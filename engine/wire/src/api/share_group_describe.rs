@@ -81,7 +81,7 @@ message! {
 message! {
     /// A member's assignment.
     pub struct Assignment<'a> {
-        /// Partitions by topic.
+        /// The partitions that the member should own, by topic.
         0.. => topic_partitions: Vec<TopicPartitions<'a>>;
     }
 }

@@ -21,7 +21,7 @@ pub enum DecodeError {
         bytes are left"
     )]
     Count {
-        /// The position after the count.
+        /// The input position after the array's element count.
         at: usize,
         /// The declared number of elements.
         count: u32,
@@ -33,14 +33,14 @@ pub enum DecodeError {
     /// An array or a list of tagged fields has more elements than the protocol allows.
     #[error("array at byte {at} declares {count} elements, but at most {max} are allowed")]
     CountMax {
-        /// The position after the count.
+        /// The input position after the element count.
         at: usize,
         /// The declared number of elements.
         count: u32,
         /// The maximum number of elements.
         max: u32,
     },
-    /// A length is below -1.
+    /// A string, byte array or array declares a length below -1.
     #[error("invalid length {length} at byte {at}")]
     Length {
         /// The position after the length.

@@ -5,9 +5,9 @@ use std::fmt;
 use super::field::array_size_min;
 use super::{DecodeError, Field, Reader, Shape, Writer};
 
-/// A non-allocating array for the hot paths. A decoded list is a view of the frame, whose elements were validated
-/// once. It caches the first element, because most requests have one topic with one partition, and parses the others
-/// again during iteration. A list created with [`List::of`] borrows a slice.
+/// A non-allocating array for the hot paths. A decoded list is a view of the frame, and its elements are validated
+/// once during decoding. The list caches the first element, because most requests have one topic with one partition,
+/// and parses the other elements again during iteration. A list created with [`List::of`] borrows a slice.
 #[derive(Clone)]
 pub struct List<'a, T> {
     repr: Repr<'a, T>,

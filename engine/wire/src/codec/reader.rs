@@ -11,7 +11,7 @@ use super::{ARRAY_MAX, DecodeError, ELEMENTS_MAX, Shape, TAGS_MAX};
 pub struct Reader<'a> {
     frame: &'a [u8],
     at: usize,
-    /// The total number of elements that the remaining arrays may have.
+    /// The total number of elements that the frame's remaining arrays may still declare.
     elements_left: u32,
 }
 
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(bytes).map(Some).map_err(|_| DecodeError::Utf8 { at })
     }
 
-    /// Reads a nullable string that is only displayed. As in Java, invalid UTF-8 is replaced with U+FFFD.
+    /// Reads a nullable string that is meant only for display. As in Java, invalid UTF-8 is replaced with U+FFFD.
     pub fn text(&mut self, shape: Shape) -> Result<Option<Cow<'a, str>>, DecodeError> {
         Ok(self.string_bytes(shape)?.map(String::from_utf8_lossy))
     }
@@ -129,7 +129,7 @@ impl<'a> Reader<'a> {
     pub fn count(&mut self, size_min: usize, shape: Shape) -> Result<Option<u32>, DecodeError> {
         let count = if shape.flexible { self.compact_length()? } else { self.length(i32::into, Self::i32)? };
         let Some(count) = count else { return Ok(None) };
-        // Both length encodings fit in 32 bits.
+        // The cast is lossless, because both the classic and the compact length encoding fit in 32 bits.
         let count = count as u32;
         self.check_count(count, size_min, ARRAY_MAX)?;
         let left = self.elements_left.checked_sub(count);

@@ -31,7 +31,7 @@ impl<'a> Records<'a> {
         Records::Bytes { bytes, at: 0 }
     }
 
-    /// Returns the borrowed bytes, or `None` for null or a splice.
+    /// Returns the borrowed bytes, or `None` for [`Records::Null`] and [`Records::Splice`].
     pub const fn as_bytes(&self) -> Option<&'a [u8]> {
         match self {
             Records::Bytes { bytes, .. } => Some(bytes),

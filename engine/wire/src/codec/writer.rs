@@ -27,11 +27,11 @@ pub struct Splice {
 pub enum Segment {
     /// A range of [`Writer::head`].
     Head(Range<usize>),
-    /// The record bytes of splice `index`.
+    /// The record bytes that the sender inserts into the gap (splice) with this `index`.
     Splice {
-        /// The zero-based index of the splice.
+        /// The zero-based index of the gap in [`Writer::splices`].
         index: usize,
-        /// The length of the splice in bytes.
+        /// The number of record bytes to insert.
         bytes: usize,
     },
 }
@@ -44,8 +44,8 @@ pub struct FrameStart {
     spliced: usize,
 }
 
-/// Collects encoded bytes and splices. A writer that is cleared and reused stops allocating once its buffers have
-/// grown.
+/// Collects encoded bytes, and the gaps (splices) into which the sender inserts record bytes. A writer that is
+/// cleared and reused stops allocating once its buffers have grown.
 #[derive(Clone, Debug, Default)]
 pub struct Writer {
     head: Vec<u8>,
@@ -76,18 +76,18 @@ impl Writer {
         &self.head
     }
 
-    /// Returns the buffer. Panics if the message has splices.
+    /// Returns the encoded bytes. Panics if the message has gaps (splices) for record bytes.
     pub fn into_head(self) -> Vec<u8> {
         assert!(self.splices.is_empty(), "record bytes are still to be spliced in");
         self.head
     }
 
-    /// Returns the splices in order.
+    /// Returns the gaps that were left for record bytes, in order.
     pub fn splices(&self) -> &[Splice] {
         &self.splices
     }
 
-    /// Returns the size on the wire, including the splices.
+    /// Returns the size on the wire, including the record bytes that the sender inserts.
     pub fn total_bytes(&self) -> usize {
         self.head.len() + self.spliced
     }
@@ -112,7 +112,7 @@ impl Writer {
         start
     }
 
-    /// Ends a frame by filling in its size prefix, which includes the splices.
+    /// Ends a frame by filling in its size prefix. The size includes the record bytes that the sender inserts.
     pub fn end_frame(&mut self, start: FrameStart) {
         let bytes = self.head.len() - start.at - 4 + (self.spliced - start.spliced);
         let size = i32::try_from(bytes).expect("a frame is below 2 GiB");
@@ -172,7 +172,8 @@ impl Writer {
     }
 
     /// Writes a nullable string. Non-flexible versions allow at most 32,767 bytes, so longer text is truncated at a
-    /// character boundary. That affects only the broker's own messages, never names.
+    /// character boundary. Only message text that the broker generates can be that long, so names are never
+    /// truncated.
     pub fn string(&mut self, value: Option<&str>, shape: Shape) {
         let Some(text) = value else {
             return if shape.flexible { self.uvarint(0) } else { self.i16(-1) };
@@ -206,8 +207,8 @@ impl Writer {
         self.uvarint(u32::try_from(n + 1).expect("a length is below 2^32 - 1"));
     }
 
-    /// Writes one tagged field. Its size precedes the value on the wire but is known only afterwards, so it is
-    /// appended and then rotated into place.
+    /// Writes one tagged field. The value's size precedes the value on the wire, but is known only after encoding.
+    /// The size is therefore appended and then moved in front of the value.
     pub fn tag(&mut self, tag: u32, value: impl FnOnce(&mut Writer)) {
         self.uvarint(tag);
         let (start, splices) = (self.head.len(), self.splices.len());

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::codec::{DecodeError, Field, Reader, Shape, Writer};
 
-/// The encoding of all values.
+/// The version and encoding of all consumer group record values.
 const SHAPE: Shape = Shape { version: 0, flexible: true };
 
 message! {
@@ -52,9 +52,10 @@ message! {
         0.. => server_assignor: Option<&'a str>;
     }
     tags {
-        /// Present if the member uses the classic protocol.
+        /// The classic-protocol metadata, present only if the member uses the classic protocol.
         0, 0.. => classic: Option<ClassicValue<'a>>;
-        /// The principal that its regular expression is authorized for. A Ringlog extension, numbered far above Kafka's tags.
+        /// The principal whose ACLs authorize the topics that the member's regex subscription matches. This field is
+        /// a Ringlog extension, so its tag is far above Kafka's tags.
         1000, 0.. => principal: Option<&'a str>;
     }
 }
@@ -92,7 +93,7 @@ message! {
 message! {
     /// A member's target assignment.
     pub struct TargetValue {
-        /// Partitions by topic.
+        /// The partitions that the member should own, by topic.
         0.. => topic_partitions: Vec<TopicPartitions>;
     }
 }

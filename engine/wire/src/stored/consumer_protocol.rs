@@ -67,7 +67,8 @@ pub fn subscription_bytes(topics: &[&str]) -> Vec<u8> {
 pub struct Assignment<'a> {
     /// The assigned partitions, by topic.
     pub topics: Vec<TopicPartitions<'a>>,
-    /// Opaque data from the leader's assignor to the member's. Kafka's built-in assignors leave it empty.
+    /// Opaque data that the group leader's assignor passes to this member's assignor. Kafka's built-in assignors
+    /// leave it empty.
     pub user_data: &'a [u8],
 }
 

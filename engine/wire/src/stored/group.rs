@@ -99,9 +99,9 @@ message! {
         0.. => protocol_type: &'a str;
         /// The generation.
         0.. => generation: i32;
-        /// The assignor, null for an empty group.
+        /// The name of the selected assignor, or null for an empty group.
         0.. => protocol: Option<&'a str>;
-        /// The leader, null for an empty group.
+        /// The member ID of the group leader, or null for an empty group.
         0.. => leader: Option<&'a str>;
         /// The time of the group's last state change in Unix milliseconds, or -1 if unknown.
         2.. => current_state_timestamp: i64 = -1;

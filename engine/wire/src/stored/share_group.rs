@@ -46,7 +46,7 @@ message! {
 message! {
     /// A group's epoch.
     pub struct EpochValue {
-        /// Increases when members, subscriptions or topics change.
+        /// The group epoch, which increases when members, subscriptions or topics change.
         0.. => epoch: i32;
         /// The hash of the subscribed topics in this epoch.
         0.. => metadata_hash: i64;
@@ -82,17 +82,19 @@ message! {
 message! {
     /// A group's whole delivery state in one partition.
     pub struct StateValue<'a> {
-        /// The ID of the latest claim; nil after an offset reset.
+        /// The random ID that a partition leader chose when it last took ownership of this state. Writes with another
+        /// ID are rejected. Nil after an offset reset.
         0.. => owner: Uuid;
-        /// The leader epoch of the latest claim.
+        /// The leader epoch of the partition leader that last took ownership of this state.
         0.. => claim_epoch: i32;
-        /// The sequence number of the owner's latest write.
+        /// The sequence number of the latest write by the partition leader that owns this state.
         0.. => sequence: i64;
-        /// An index of the metadata log at which the topic existed.
+        /// An index in the metadata log at which the topic is known to have existed. It distinguishes a deleted topic
+        /// from one that the broker's metadata does not include yet.
         0.. => metadata_index: i64;
-        /// The leader epoch in which the snapshot was written or reset; -1 if unknown.
+        /// The leader epoch in which the delivery state snapshot was written or reset; -1 if unknown.
         0.. => snapshot_epoch: i32;
-        /// The encoded snapshot; empty until the start offset has been chosen.
+        /// The encoded snapshot of the delivery state; empty until the group's start offset has been chosen.
         0.. => snapshot: &'a [u8];
     }
     tags {

@@ -72,7 +72,7 @@ fn encode<'a>(record_type: i16, key: &impl Field<'a>) -> Vec<u8> {
 }
 
 message! {
-    /// A group epoch and the inputs that it is based on.
+    /// A group epoch, with the topic metadata hash, topology epoch and settings that apply in that epoch.
     pub struct EpochValue<'a> {
         /// The group epoch.
         0.. => epoch: i32;
@@ -80,7 +80,7 @@ message! {
         0.. => metadata_hash: i64;
     }
     tags {
-        /// The topology epoch if all its topics are usable, otherwise -1.
+        /// The topology epoch if all of the topology's topics are usable, otherwise -1.
         0, 0.. => validated_topology_epoch: i32 = -1;
         /// The settings that affect the assignment.
         1, 0.. => assignment_configs: Option<Vec<KeyValue<'a>>>;
@@ -128,9 +128,9 @@ message! {
     pub struct CurrentValue<'a> {
         /// The member epoch.
         0.. => member_epoch: i32;
-        /// The epoch that the member still uses if a response was lost.
+        /// The previous member epoch, which the member may still send if a response was lost.
         0.. => previous_member_epoch: i32;
-        /// 1 stable, 2 revoking tasks, 3 waiting for other members to revoke tasks.
+        /// The state: 1 for stable, 2 for revoking tasks, 3 for waiting until other members revoke tasks.
         0.. => state: i8;
         /// The active tasks.
         0.. => active_tasks: Vec<OwnedTasks<'a>>;

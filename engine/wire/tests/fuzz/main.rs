@@ -26,7 +26,7 @@ static COUNTING: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 /// The number of inputs per target under `cargo test`.
 const BRIEF: usize = 60_000;
 
-/// Serializes the targets, because the allocation counter is global to the process.
+/// Takes a lock so that the fuzz targets run one at a time, because the allocation counter is global to the process.
 fn alone() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
@@ -180,7 +180,7 @@ struct Versioned {
     rest: Vec<u8>,
 }
 
-/// Covers the records of `__consumer_offsets`, and consumer subscriptions and assignments.
+/// Fuzzes the decoders of `__consumer_offsets` records and of consumer subscriptions and assignments.
 #[test]
 fn fuzz_group_record_decoders() {
     let _turn = alone();

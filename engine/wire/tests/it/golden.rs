@@ -19,7 +19,7 @@ struct Golden {
     frame: Vec<u8>,
 }
 
-/// Loads all golden frames. Panics if a file name does not follow the naming scheme.
+/// Loads all recorded frames from `tests/golden`. Panics if a file name does not follow the naming scheme.
 fn golden() -> Vec<Golden> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     let mut folders = vec![root.clone()];
@@ -95,8 +95,8 @@ fn again(golden: &Golden) -> Vec<u8> {
     w.into_head()
 }
 
-/// The APIs whose latest version no recorded client sent. Only the comparison with the `kafka-protocol` crate covers
-/// them.
+/// The APIs that have no recorded frame in their latest version. Only the comparison with the `kafka-protocol` crate
+/// tests those versions.
 const ORACLE_ALONE: [ApiKey; 40] = [
     ApiKey::GetTelemetrySubscriptions,
     ApiKey::PushTelemetry,
@@ -174,7 +174,7 @@ fn supported_versions_match_kafka_4_4() {
     let mut r = Reader::new(&frame);
     ResponseHeader::decode(ApiKey::ApiVersions, 5, &mut r).expect("a header");
     let kafka = wire::api_versions::Response::decode(5, &mut r).expect("a body");
-    // Kafka lists these only with a metrics plug-in.
+    // Skip the telemetry APIs, because Kafka advertises them only if a metrics plug-in is configured.
     let telemetry = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
     for key in ApiKey::ALL.iter().filter(|key| !telemetry.contains(key)) {
         let ours = wire::api_versions::ApiVersion::of(*key);
@@ -192,7 +192,8 @@ fn unsupported_request_versions_are_rejected_at_the_header() {
         let mut frame = golden.frame.clone();
         frame[2..4].copy_from_slice(&newer.to_be_bytes());
         match RequestHeader::decode(&mut Reader::new(&frame)) {
-            // ApiVersions gets a version 0 response instead, so that the client can downgrade.
+            // An unsupported ApiVersions version is not rejected: it gets a version 0 response, so that the client
+            // can downgrade.
             Ok(header) => assert!(header.api_key == ApiKey::ApiVersions && !header.is_served(), "{name}"),
             Err(error) => assert_eq!(error, DecodeError::Version { key, version: newer }, "{name}"),
         }

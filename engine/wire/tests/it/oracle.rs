@@ -13,8 +13,8 @@ use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader, Wr
 /// The number of generated values per message and version.
 const CASES: u32 = 24;
 
-/// The supported versions that the oracle lacks. Golden frames cover them instead, except for DescribeLogDirs, which
-/// kafka-python covers in `server/tests/clients/admin.py`.
+/// The supported versions that the `kafka-protocol` crate lacks. Recorded frames test them instead, except for
+/// DescribeLogDirs, which kafka-python tests in `server/tests/clients/admin.py`.
 const BEYOND_THE_ORACLE: [(ApiKey, i16); 17] = [
     (ApiKey::ListOffsets, 11),
     (ApiKey::OffsetCommit, 10),

@@ -9,7 +9,7 @@ use wire::{
     produce, sample,
 };
 
-/// Returns the bytes that are sent when `slices` fill the writer's splices.
+/// Returns the bytes that go on the wire when `slices` fill the gaps that the writer left for records.
 fn gathered(w: &Writer, slices: &[&[u8]]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for segment in w.segments() {

@@ -17,7 +17,7 @@ pub fn decode_assignment(bytes: &[u8]) -> Result<AssignedPartitions, DecodeError
     Ok(parts)
 }
 
-/// Encodes an assignment in the version that every client reads.
+/// Encodes an assignment in version 0, which every client can read.
 pub(super) fn encode_assignment(parts: &AssignedPartitions) -> Vec<u8> {
     let topics: Vec<_> = parts.iter().map(|(topic, list)| (topic.as_str(), list.clone())).collect();
     assignment_bytes(0, &topics)
@@ -35,12 +35,12 @@ mod tests {
     }
 
     #[test]
-    fn empty_input_assigns_nothing() {
+    fn empty_input_decodes_to_an_empty_assignment() {
         assert_eq!(decode_assignment(&[]), Ok(AssignedPartitions::new()));
     }
 
     #[test]
-    fn an_oversized_count_is_rejected() {
+    fn assignment_with_an_oversized_element_count_is_rejected() {
         assert!(decode_assignment(&[0, 0, 0x7f, 0xff, 0xff, 0xff]).is_err());
     }
 }

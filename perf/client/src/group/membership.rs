@@ -10,7 +10,7 @@ use super::assignment::{AssignedPartitions, decode_assignment, encode_assignment
 use super::range_assignor::{MemberSubscription, assign};
 use super::requests::MemberIdentity;
 
-/// How far a member is in joining its group.
+/// A member's progress in joining its group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JoinState {
     /// The next request is JoinGroup or, with KIP-848, a heartbeat with epoch 0.
@@ -28,7 +28,7 @@ pub enum JoinOutcome {
     Leader(Vec<MemberSubscription>),
     /// Another member leads the group.
     Follower,
-    /// The member has not joined. After MEMBER_ID_REQUIRED it has an ID and can join again at once.
+    /// The join failed with this error. After MEMBER_ID_REQUIRED, the member has an ID and can join again at once.
     Failed(ErrorCode),
 }
 
@@ -45,11 +45,11 @@ pub fn requires_rejoin(code: ErrorCode) -> bool {
     )
 }
 
-/// The state machine of one member. It applies responses and performs no I/O, so `ringlog consume` drives it with blocking
-/// calls and the load generator from its event loop.
+/// The state machine of one group member. It applies responses and performs no I/O, so `ringlog consume` can drive it
+/// with blocking calls, and the load generator can drive it from its event loop.
 ///
-/// A classic member sends [`MemberIdentity::join`], then [`GroupMembership::sync`], then [`MemberIdentity::heartbeat`].
-/// A KIP-848 member sends only [`GroupMembership::consumer_heartbeat`].
+/// A classic member sends [`MemberIdentity::join`], then [`GroupMembership::sync`], then
+/// [`MemberIdentity::heartbeat`]. A KIP-848 member sends only [`GroupMembership::consumer_heartbeat`].
 #[derive(Debug)]
 pub struct GroupMembership {
     protocol: GroupProtocol,
@@ -80,14 +80,15 @@ impl GroupMembership {
         &self.identity
     }
 
-    /// Determines the next request.
+    /// Returns the join state, which determines the member's next request.
     #[inline]
     #[must_use]
     pub fn state(&self) -> JoinState {
         self.state
     }
 
-    /// Joins again after the coordinator returned `code`.
+    /// Resets the member so that its next request joins the group again. `code` is the error that the coordinator
+    /// returned.
     pub fn rejoin(&mut self, code: ErrorCode) {
         self.state = JoinState::Joining;
         if self.protocol == GroupProtocol::Classic && code == ErrorCode::UnknownMemberId {
@@ -149,7 +150,8 @@ impl GroupMembership {
         decode_assignment(&response.assignment).map(Ok)
     }
 
-    /// Builds a full heartbeat, which stays valid if it is resent to another coordinator.
+    /// Builds a ConsumerGroupHeartbeat request with all fields set, so that it stays valid if it is resent to another
+    /// coordinator.
     #[must_use]
     pub fn consumer_heartbeat<'a>(
         &'a self,

@@ -1,4 +1,5 @@
-//! Kafka's range assignor: each subscriber of a topic gets consecutive partitions, and the first ones share the remainder.
+//! Kafka's range assignor: each subscriber of a topic gets consecutive partitions. If the partitions do not divide
+//! evenly, the first subscribers get one more each.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use super::assignment::AssignedPartitions;
 #[derive(Debug)]
 pub struct MemberSubscription {
     id: String,
-    /// The instance ID of a static member, which keeps its position in the assignment across restarts.
+    /// The instance ID of a static member. Sorting by this ID keeps the member's position in the assignment across
+    /// restarts.
     instance: Option<String>,
     /// The subscribed topics.
     pub topics: Vec<String>,
@@ -32,7 +34,7 @@ impl MemberSubscription {
     }
 }
 
-/// The assignments by member ID, given the partition count of each topic.
+/// Returns each member's assignment by member ID, given the partition count of each topic.
 pub(super) fn assign(
     members: &[MemberSubscription],
     partitions: &BTreeMap<String, i32>,

@@ -17,7 +17,7 @@ const PROTOCOL_TYPE: &str = "consumer";
 pub struct MemberIdentity {
     /// The group ID.
     pub group: String,
-    /// Empty until the member has an ID.
+    /// The member ID, or empty until the member has one.
     pub member_id: String,
     /// The generation, or the member epoch in the KIP-848 protocol.
     pub generation: i32,
@@ -30,7 +30,8 @@ impl MemberIdentity {
         MemberIdentity { group, member_id: String::new(), generation: -1 }
     }
 
-    /// JoinGroup with an encoded subscription. `timeout` is both the session and the rebalance timeout.
+    /// Builds a JoinGroup request with an encoded subscription. `timeout` is both the session and the rebalance
+    /// timeout.
     #[must_use]
     pub fn join<'a>(&'a self, subscription: &'a [u8], timeout: Duration) -> join_group::Request<'a> {
         join_group::Request {
@@ -44,7 +45,8 @@ impl MemberIdentity {
         }
     }
 
-    /// SyncGroup. Only the group leader passes encoded assignments, by member ID.
+    /// Builds a SyncGroup request. `assignments` holds the encoded assignments by member ID, and is empty unless this
+    /// member is the group leader.
     #[must_use]
     pub(super) fn sync<'a>(&'a self, assignments: &'a [(String, Vec<u8>)]) -> sync_group::Request<'a> {
         let assignments = assignments
@@ -72,7 +74,7 @@ impl MemberIdentity {
         }
     }
 
-    /// OffsetCommit, valid up to [`offset_commit::NEWEST_BY_NAME`].
+    /// Builds an OffsetCommit request, which is valid in versions up to [`offset_commit::NEWEST_BY_NAME`].
     pub fn commit<'a>(
         &'a self,
         topics: impl IntoIterator<Item = (&'a str, Vec<offset_commit::Partition<'a>>)>,
@@ -95,14 +97,15 @@ impl MemberIdentity {
     }
 }
 
-/// The first error of any partition.
+/// Returns the first partition error in an OffsetCommit response, or `ErrorCode::None`.
 #[must_use]
 pub fn commit_error(response: &offset_commit::Response<'_>) -> ErrorCode {
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|partition| partition.error_code).find(|code| code.is_err()).unwrap_or_default()
 }
 
-/// OffsetFetch for all of a group's offsets, valid up to [`OFFSET_FETCH_BY_NAME`].
+/// Builds an OffsetFetch request for all of a group's offsets, which is valid in versions up to
+/// [`OFFSET_FETCH_BY_NAME`].
 #[must_use]
 pub fn offset_fetch_request(group_id: &str) -> offset_fetch::Request<'_> {
     let groups = vec![offset_fetch::Group { group_id, topics: None, ..offset_fetch::Group::default() }];

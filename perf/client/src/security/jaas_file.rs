@@ -1,4 +1,4 @@
-//! Takes the login from the JAAS file that `KAFKA_OPTS` names, as Kafka's tools do.
+//! Reads the SASL credentials from the JAAS file that `KAFKA_OPTS` names, as Kafka's tools do.
 
 use anyhow::{Context, Error};
 use auth::config_file;
@@ -7,7 +7,8 @@ use auth::jvm_options::{JvmOptions, VARIABLE};
 
 const SECTION: &str = "KafkaClient";
 
-/// The client section as a value of `sasl.jaas.config`, or `None` if `options` name no file.
+/// Returns the JAAS file's client section in the format of `sasl.jaas.config`, or `None` if the JVM `options` name no
+/// JAAS file.
 pub(super) fn client_login(options: &str) -> anyhow::Result<Option<String>> {
     let options = JvmOptions::parse(options);
     let Some(path) = options.jaas_file() else { return Ok(None) };

@@ -93,8 +93,8 @@ impl SecurityArgs {
         self.properties.iter().any(|flag| matches!(settings::parse_flag(flag), Ok(Some((Key::Brokers, ..)))))
     }
 
-    /// The properties that are not connection settings, first those of the file and then those of `-X`. References in
-    /// their values are not resolved.
+    /// Returns the properties that are not connection settings: first those from the file, then those from `-X`
+    /// flags. References such as `${env:NAME}` in their values are not resolved.
     pub fn other_properties(&self) -> anyhow::Result<Vec<(String, String)>> {
         let mut all =
             self.command_config.as_deref().map(secrets::properties).transpose()?.unwrap_or_default();

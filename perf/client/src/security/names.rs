@@ -102,8 +102,9 @@ pub(super) fn key(name: &str) -> Option<Key> {
     ALL.iter().find(|(_, names, _)| names.contains(&name)).map(|(key, ..)| *key)
 }
 
-/// A name from a property file, or a placeholder if it does not look like a setting. A secret that was pasted without line
-/// continuations is parsed as a series of names.
+/// Returns a name from a property file for display, or a placeholder if it does not look like a setting name. Such a
+/// name may be part of a secret, because a secret that is pasted without line continuations is parsed as a series of
+/// names.
 pub fn displayed(name: &str) -> &str {
     let is_plausible = (name.contains('.') || ["acks", "debug", "partitioner", "retries"].contains(&name))
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c));

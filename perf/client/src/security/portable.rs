@@ -30,7 +30,7 @@ impl EmbeddedFile {
 pub struct MemoryFiles(Vec<File>);
 
 impl MemoryFiles {
-    /// Returns a path that is valid until `self` is dropped.
+    /// Stores `contents` in an in-memory file, and returns a path to it that is valid until `self` is dropped.
     pub fn add(&mut self, contents: &EmbeddedFile) -> io::Result<String> {
         let mut file = File::from(memfd_create("ringlog", MemfdFlags::CLOEXEC)?);
         file.write_all(&BASE64_STANDARD.decode(&contents.0).map_err(io::Error::other)?)?;
@@ -47,27 +47,30 @@ enum PortableValue {
     FileUrl(EmbeddedFile),
 }
 
-/// Settings by name. They contain secrets, so there is no `Debug`.
+/// Client settings by name, in a form that can be sent to another host. They contain secrets, so the type does not
+/// implement `Debug`.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct PortableSettings(Vec<(String, PortableValue)>);
 
 impl PortableSettings {
-    /// Reads everything that `args` refer to.
+    /// Reads the settings in `args`, resolves their references, and embeds the files that they name.
     pub fn export(args: &SecurityArgs) -> anyhow::Result<PortableSettings> {
         let settings = Settings::read(args.command_config.as_deref(), &args.properties)?;
-        // A shared property file may name files that are absent because the protocol does not use them.
+        // A file that cannot be read is not an error: a shared property file may name files that the selected
+        // security protocol does not use.
         let portable = |(key, name, value): (Key, &str, &str)| {
             (name.to_owned(), embed(key, value).unwrap_or_else(|| PortableValue::Text(value.to_owned())))
         };
         Ok(PortableSettings(settings.iter().map(portable).collect()))
     }
 
-    /// The equivalent flags for this process.
+    /// Converts the settings to `-X` flags for this process, and stores the embedded files in `files`.
     pub fn import(&self, files: &mut MemoryFiles) -> io::Result<SecurityArgs> {
         let mut properties = Vec::new();
         for (name, value) in &self.0 {
             properties.push(match value {
-                // Text that looks like a reference must not be resolved a second time.
+                // The value is already resolved. If it looks like a reference, pass it through a file so that it is
+                // not resolved a second time.
                 PortableValue::Text(text) if text.contains("${") => {
                     format!("{name}=${{file:{}}}", files.add(&EmbeddedFile::new(text.as_bytes()))?)
                 }
@@ -80,7 +83,7 @@ impl PortableSettings {
     }
 }
 
-/// `None` unless the setting names a readable file.
+/// Returns the contents of the file that the setting names, or `None` if it does not name a readable file.
 fn embed(key: Key, value: &str) -> Option<PortableValue> {
     let read = |path| tls::read(path).ok().map(|contents| EmbeddedFile::new(&contents));
     match key {

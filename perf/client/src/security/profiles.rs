@@ -50,7 +50,7 @@ impl ProfileSettings {
 
     fn insert(&mut self, name: &str, value: &str) -> anyhow::Result<()> {
         let (key, mut value) = (names::key(name), value.to_owned());
-        // A profile is used from any working directory.
+        // Store absolute paths, because a profile can be used from any working directory.
         if key.is_some_and(|key| PATH_KEYS.contains(&key)) && Path::new(&value).exists() {
             value = std::path::absolute(&value)?.to_string_lossy().into_owned();
         }
@@ -65,7 +65,8 @@ impl ProfileSettings {
         self.0.iter().find(|(name, _)| names::key(name) == Some(Key::Brokers)).map(|(_, value)| &**value)
     }
 
-    /// The settings for display. Those of other clients are hidden too, because they may be secrets.
+    /// Returns the settings for display, with secrets hidden. The values of unknown settings are hidden too, because
+    /// they may be secrets for another client.
     pub fn redacted(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| {
             let is_hidden = names::is_secret(name) || names::key(name).is_none();
@@ -79,7 +80,8 @@ impl ProfileSettings {
 pub struct ProfileStore(PathBuf);
 
 impl ProfileStore {
-    /// `$XDG_CONFIG_HOME/ringlog/profiles` or `~/.config/ringlog/profiles`.
+    /// Returns the current user's profile store, at `$XDG_CONFIG_HOME/ringlog/profiles` or
+    /// `~/.config/ringlog/profiles`.
     ///
     /// # Errors
     /// The user has no home directory.
@@ -166,7 +168,7 @@ impl ProfileStore {
         fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))
     }
 
-    /// Atomically replaces a file with one that only its owner can read.
+    /// Atomically replaces a file in the profile directory. Only the user can read the new file.
     fn replace(&self, file_name: &str, bytes: &[u8]) -> anyhow::Result<()> {
         let path = self.0.join(file_name);
         let write = || -> std::io::Result<()> {

@@ -19,7 +19,8 @@ const MOVED: &str = "HIDDEN_ARGUMENT_";
 
 /// Reads the settings of a Java properties file, in file order.
 pub(super) fn properties(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
-    // A pipe, as in `--command-config <(...)`, would be empty when read again.
+    // Cache the settings that are read from a pipe, as in `--command-config <(...)`, because a second read would find
+    // the pipe empty.
     static PIPES: Mutex<BTreeMap<PathBuf, Vec<(String, String)>>> = Mutex::new(BTreeMap::new());
     let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(entries) = pipes.get(path) {
@@ -89,7 +90,8 @@ fn secret_at(word: &str) -> Option<usize> {
 /// Returns a command-line argument with any secret hidden, for use in reports.
 #[must_use]
 pub fn redacted(word: &str) -> String {
-    // Unlike the user's own references, one to a moved secret means nothing outside this process.
+    // Also hide references to secrets that were moved to the environment. Unlike the user's own references, they mean
+    // nothing outside this process.
     let moved = word.find(&format!("${{env:{MOVED}"));
     secret_at(word).or(moved).map_or_else(|| word.to_owned(), |at| format!("{}[hidden]", &word[..at]))
 }

@@ -19,7 +19,8 @@ impl Settings {
         for (name, value) in file.map(secrets::properties).transpose()?.unwrap_or_default() {
             match (names::key(&name), names::nearest(&name)) {
                 (Some(key), _) => drop(given.insert(key, (name, value))),
-                // Ignoring these would silently make the connection less secure than intended.
+                // Reject a misspelling of these two settings, because ignoring it would silently make the connection
+                // less secure than intended.
                 (None, Some(meant @ ("security.protocol" | "tls.enabled"))) => {
                     bail!("unknown setting {name}; did you mean {meant}?")
                 }
@@ -40,7 +41,8 @@ impl Settings {
         Settings(given).with_jaas_file()
     }
 
-    /// Falls back to the JAAS file if the protocol needs a login and the settings have none.
+    /// Takes the SASL credentials from the JAAS file if the security protocol needs credentials and the settings have
+    /// none.
     fn with_jaas_file(mut self) -> anyhow::Result<Settings> {
         let needs_login =
             self.get(Key::Protocol).is_some_and(|name| name.to_ascii_uppercase().starts_with("SASL_"));

@@ -1,4 +1,5 @@
-//! A response carries whole batches, of which the member may hold only some offsets.
+//! Selects the acquired records from a ShareFetch response. The response carries whole batches, but the member may
+//! have acquired only some of their offsets.
 
 use base::record::{BatchHeader, Record, Records, crc_matches, payload};
 use uuid::Uuid;
@@ -6,7 +7,7 @@ use wire::share_fetch::{AcquiredRecords, PartitionData};
 
 use super::session::{AcknowledgeType, Acknowledgements};
 
-/// The limit for one decompressed batch.
+/// The maximum size of one decompressed batch.
 const DECOMPRESSED_BYTES_MAX: usize = 512 << 20;
 
 /// A batch with a bad CRC or format.
@@ -24,7 +25,7 @@ pub fn for_each_acquired<E: From<CorruptBatch>>(
 ) -> Result<(), E> {
     let mut acknowledge =
         |offsets, kind| acknowledgements.add((topic_id, data.partition_index), offsets, kind);
-    // The offsets that are not acknowledged yet, with the lowest last.
+    // The acquired offset ranges that are not acknowledged yet, in descending order.
     let mut ranges: Vec<AcquiredRecords> = data.acquired_records.clone();
     ranges.sort_unstable_by_key(|range| std::cmp::Reverse(range.first_offset));
     for_each_record(data.records.as_bytes().unwrap_or_default(), |record| {
@@ -45,7 +46,7 @@ pub fn for_each_acquired<E: From<CorruptBatch>>(
     Ok(())
 }
 
-/// Skips control batches, and an incomplete batch at the end.
+/// Calls `visit` for each record in `bytes`. Skips control batches, and an incomplete batch at the end.
 fn for_each_record<E: From<CorruptBatch>>(
     mut bytes: &[u8],
     mut visit: impl FnMut(&Record<'_>) -> Result<(), E>,

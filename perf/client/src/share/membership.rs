@@ -25,13 +25,14 @@ pub struct ShareMembership {
 }
 
 impl ShareMembership {
-    /// The heartbeat interval while a member waits for partitions, which Kafka does not assign in its first response.
+    /// The heartbeat interval while a member has no partitions. It is short because Kafka assigns no partitions in
+    /// its first heartbeat response.
     pub const JOINING_INTERVAL: Duration = Duration::from_millis(200);
 
     /// A member that has not joined yet.
     #[must_use]
     pub fn new(group: String) -> ShareMembership {
-        // Kafka expects its own text form of a UUID.
+        // Kafka expects the member ID in its own UUID text format, which is URL-safe Base64.
         let member_id = BASE64_URL_SAFE_NO_PAD.encode(Uuid::new_v4());
         let identity = MemberIdentity { group, member_id, generation: JOIN_EPOCH };
         ShareMembership {
@@ -54,7 +55,7 @@ impl ShareMembership {
         &self.assignment
     }
 
-    /// How often the member has received a different assignment.
+    /// Returns the number of times that the member's assignment has changed.
     #[must_use]
     pub fn assignments(&self) -> u64 {
         self.assignments
@@ -66,7 +67,8 @@ impl ShareMembership {
         if self.assignment.is_empty() { Self::JOINING_INTERVAL } else { self.interval }
     }
 
-    /// Builds a full heartbeat, which stays valid if it is resent to another coordinator.
+    /// Builds a ShareGroupHeartbeat request with all fields set, so that it stays valid if it is resent to another
+    /// coordinator.
     #[must_use]
     pub fn heartbeat<'a>(&'a self, topics: &'a [String]) -> Request<'a> {
         Request {

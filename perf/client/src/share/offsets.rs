@@ -16,8 +16,8 @@ pub struct ShareProgress {
 }
 
 impl ShareProgress {
-    /// Whether all records below `end` are finished. The start offset alone cannot show this, because Kafka stores it
-    /// only with the following acknowledgement.
+    /// Returns whether the group has finished all records below `end`. The lag is checked too, because Kafka stores
+    /// an advanced start offset only with the next acknowledgement.
     #[must_use]
     pub fn has_reached(self, end: i64) -> bool {
         self.start_offset >= end || self.lag == 0
@@ -27,13 +27,13 @@ impl ShareProgress {
 /// Progress by topic name and partition index.
 pub type GroupProgress = BTreeMap<(String, i32), ShareProgress>;
 
-/// Asks for the progress in all partitions.
+/// Builds a DescribeShareGroupOffsets request for all of the group's partitions.
 #[must_use]
 pub fn progress_request(group_id: &str) -> describe::Request<'_> {
     describe::Request { groups: vec![describe::RequestGroup { group_id, topics: None }] }
 }
 
-/// The partitions that have a start offset, or the first error.
+/// Returns the progress of each partition that has a start offset, or the first error in the response.
 pub fn progress(response: &describe::Response<'_>) -> Result<GroupProgress, ErrorCode> {
     let mut found = GroupProgress::new();
     for group in &response.groups {

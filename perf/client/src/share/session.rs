@@ -39,7 +39,8 @@ impl Acknowledgements {
         self.0.is_empty()
     }
 
-    /// Adds offsets above all earlier ones of the partition.
+    /// Adds an acknowledgement of type `kind` for `offsets`, which must be above all offsets added earlier for this
+    /// partition.
     #[inline]
     pub(super) fn add(
         &mut self,
@@ -65,7 +66,8 @@ impl Acknowledgements {
     }
 }
 
-/// Builds the requests of one session. Replace it after a disconnect or a top-level error.
+/// Builds the requests of one share session. After a disconnect or a top-level error, the caller must start a new
+/// `ShareSession`.
 #[derive(Debug, Default)]
 pub struct ShareSession {
     epoch: i32,
@@ -73,7 +75,8 @@ pub struct ShareSession {
 }
 
 impl ShareSession {
-    /// The next fetch of the `wanted` partitions. The caller sets its wait time and limits.
+    /// Builds the next ShareFetch request for the `wanted` partitions. The caller sets the request's wait time and
+    /// limits.
     pub fn fetch<'a>(
         &mut self,
         member: &'a MemberIdentity,
@@ -106,7 +109,7 @@ impl ShareSession {
         }
     }
 
-    /// Acknowledges records without acquiring more.
+    /// Builds a ShareAcknowledge request, which acknowledges records without acquiring more.
     pub fn acknowledge<'a>(
         &mut self,
         member: &'a MemberIdentity,
@@ -127,7 +130,8 @@ impl ShareSession {
         }
     }
 
-    /// Ends the session, which releases the records that the member still holds.
+    /// Builds the request that closes the session. Closing releases the records that the member has acquired but not
+    /// acknowledged.
     #[must_use]
     pub fn close(mut self, member: &MemberIdentity) -> share_acknowledge::Request<'_> {
         self.epoch = CLOSE_EPOCH;

@@ -1,8 +1,10 @@
-//! An upper bound for a consumer's lag in offsets. `retention.bytes` cannot overtake a consumer with a small lag.
+//! An upper bound for a consumer's lag in offsets. The data check uses it because `retention.bytes` cannot delete
+//! unread records of a consumer with a small lag.
 //!
-//! ShareFetch responses have no high watermark, so the bound comes from the records: one that was scheduled after some
-//! time has an offset of at least the log end offset at that time. Reading such a record starts a new period, so the
-//! lag during a period is at most the offsets of that period and the next.
+//! ShareFetch responses have no high watermark, so the bound is derived from the records. Time is divided into
+//! periods. A record that was scheduled after the current period began has an offset of at least the log end offset
+//! at that beginning. Reading such a record starts a new period, so the lag during a period is at most the number of
+//! offsets read in that period and the next.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +13,7 @@ use super::retention::CLOCK_SLACK_NS;
 /// An upper bound for a consumer's lag in offsets. The default counts the whole log as lag.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct BacklogBound {
-    /// The bound for all periods before the previous one.
+    /// The highest lag bound of any period before the previous one.
     max: u64,
     previous_start: u64,
     current_start: u64,
@@ -35,12 +37,12 @@ impl BacklogBound {
         }
     }
 
-    /// Notes that a share consumer held this offset until now, while other members may have moved on.
+    /// Notes that a share consumer had `offset` locked until now, although other members may have read further.
     pub(super) fn held(&mut self, offset: u64) {
         self.current_start = self.current_start.min(offset);
     }
 
-    /// The bound for a log that ends at `end`.
+    /// Returns the upper bound of the lag, given that the log ends at offset `end`.
     pub(super) fn up_to(self, end: u64) -> u64 {
         self.max.max(end.saturating_sub(self.previous_start.min(self.current_start)))
     }

@@ -1,4 +1,4 @@
-//! The consumers' side of the data check.
+//! The consumers' side of the data check, which detects lost, duplicate, reordered and corrupt records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,8 @@ use super::span::Span;
 use super::verdict::ReadEnd;
 use crate::stamp::Stamp;
 
-/// A partition counts as unavailable after this long without a successful Fetch response. An idle one has two per second.
+/// A partition counts as unavailable after this long without a successful Fetch response. Even an idle partition gets
+/// two responses per second.
 const UNAVAILABLE_NS: u64 = 5_000_000_000;
 
 /// Identifies one consumer's ownership of one partition, from assignment to revocation.
@@ -25,11 +26,11 @@ pub struct QueueId(usize);
 
 #[derive(Debug)]
 struct Session {
-    /// The evidence collected before the `current` span.
+    /// The summary of what the consumer read before the offset range in `current`.
     evidence: SessionEvidence,
     current: Span,
     revoked: bool,
-    /// The scheduled time of the last record read.
+    /// The scheduled send time of the last record read.
     position_ns: u64,
     /// The time of the last successful Fetch response.
     served_ns: u64,
@@ -41,7 +42,7 @@ pub struct Checker {
     run: u32,
     producers: usize,
     retention: Retention,
-    /// The start of the run and the current time, on the stamps' clock.
+    /// The start of the run, on the clock that all workers share. `now_ns` is the current time on the same clock.
     began_ns: u64,
     now_ns: u64,
     existing_topic: bool,
@@ -53,7 +54,8 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// `producers` is the total over all workers. Records of other clients are allowed only in an `existing_topic`.
+    /// Creates a checker for run `run`. `producers` is the total over all workers. Records of other clients are
+    /// allowed only if `existing_topic` is set.
     #[must_use]
     pub fn new(run: u32, producers: usize, existing_topic: bool) -> Checker {
         let (groups, sessions) = (BTreeSet::new(), Vec::new());
@@ -82,7 +84,7 @@ impl Checker {
         self.now_ns = now_ns;
     }
 
-    /// Whether the check has a use for [`Checker::set_end_offsets`].
+    /// Returns whether the check needs [`Checker::set_end_offsets`], which is the case if a topic has a size limit.
     #[must_use]
     pub fn needs_end_offsets(&self) -> bool {
         self.retention.limits_size()
@@ -93,7 +95,7 @@ impl Checker {
         self.retention.ends = ends;
     }
 
-    /// Notes that the stream's next records get a timestamp of `now_ns` or later.
+    /// Notes in `sent` that the producer's next records for `partition` get a timestamp of `now_ns` or later.
     pub fn sending(&self, partition: usize, sent: &mut SentSequences, now_ns: u64) {
         let last_ns = sent.send_times.last().map_or(self.began_ns, |(time_ns, _)| *time_ns);
         if now_ns.saturating_sub(last_ns) >= self.retention.of(partition as u32).time_resolution_ns() {
@@ -101,12 +103,14 @@ impl Checker {
         }
     }
 
-    /// Declares a group, so that its records count as unchecked even if it never gets an assignment.
+    /// Declares a consumer group, so that the records it should read count as unchecked even if it never gets an
+    /// assignment.
     pub fn expect_group(&mut self, group: ReaderGroup) {
         self.groups.insert(group);
     }
 
-    /// Starts reading a partition at `offset`. The group as a whole began at `origin`.
+    /// Notes that a consumer starts reading a partition at `offset`. `origin` is the offset at which its group first
+    /// started in that partition.
     pub fn assign(&mut self, group: ReaderGroup, partition: usize, origin: i64, offset: i64) -> SessionId {
         self.expect_group(group);
         let evidence = SessionEvidence {
@@ -129,12 +133,13 @@ impl Checker {
         SessionId(self.sessions.len() - 1)
     }
 
-    /// Ends a session because the partition moves to another consumer.
+    /// Notes that a consumer has stopped reading a partition because the partition moves to another consumer.
     pub fn revoke(&mut self, session: SessionId) {
         self.sessions[session.0].revoked = true;
     }
 
-    /// Checks the value of the next record, and returns its stamp if it belongs to this run.
+    /// Checks the value of the next record. If this run produced the record, returns its stamp (the value prefix that
+    /// identifies it).
     pub fn record(&mut self, session: SessionId, value: &[u8]) -> Option<Stamp> {
         let Session { evidence, current: span, position_ns, served_ns, .. } = &mut self.sessions[session.0];
         match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
@@ -166,12 +171,14 @@ impl Checker {
         self.sessions[session.0].current.end = offset;
     }
 
-    /// Jumps forward to the log start offset.
+    /// Notes that the consumer jumped forward to the log start offset, `offset`, because the records before it were
+    /// deleted.
     pub fn skip_to(&mut self, session: SessionId, offset: i64) {
         let Session { evidence, current: span, position_ns, .. } = &mut self.sessions[session.0];
         let skipped = offset.abs_diff(span.end);
         span.skipped += skipped;
-        // The last record read was deleted too, so its age shows whether retention can be the cause.
+        // The last record that the consumer read was deleted too, so its age shows whether `retention.ms` can explain
+        // the deletion.
         let age_ns = self.now_ns.saturating_sub(self.began_ns.max(*position_ns));
         if skipped > 0 && self.retention.of(evidence.partition).expires_at_age(age_ns) {
             span.skipped_by_age += skipped;
@@ -180,7 +187,8 @@ impl Checker {
         span.end = offset;
     }
 
-    /// Ends the current span because its end offset is being committed, and another consumer may resume there.
+    /// Starts a new span (a summarized range of offsets) when the consumer sends an offset commit, because another
+    /// consumer may resume at the committed offset.
     pub fn commit_sent(&mut self, session: SessionId) {
         let Session { evidence, current, .. } = &mut self.sessions[session.0];
         if current.start < current.end {
@@ -188,7 +196,8 @@ impl Checker {
         }
     }
 
-    /// Joins the spans up to the latest commit, because no consumer will resume before it.
+    /// Merges the consumer's spans (summarized ranges of offsets) up to the latest commit, because no consumer will
+    /// resume before that commit.
     pub fn commit_acknowledged(&mut self, session: SessionId) {
         let spans = &mut self.sessions[session.0].evidence.spans;
         if let Some((first, rest)) = spans.split_first_mut() {
@@ -197,7 +206,8 @@ impl Checker {
         spans.truncate(1);
     }
 
-    /// Completes a pass of a repeating consumer and returns the offset at which the next one starts.
+    /// Completes one pass of a consumer that reads the same records repeatedly, and returns the offset at which the
+    /// next pass starts.
     pub fn rewind(&mut self, session: SessionId) -> i64 {
         let Session { evidence, current, position_ns, .. } = &mut self.sessions[session.0];
         *position_ns = 0;
@@ -209,7 +219,8 @@ impl Checker {
         evidence.origin
     }
 
-    /// The handle for a partition of a share group, which all its members on this thread use.
+    /// Returns the handle for one partition of a share group. All of the group's members on this thread share the
+    /// handle.
     pub fn queue(&mut self, group: ReaderGroup, partition: usize) -> QueueId {
         *self.queue_ids.entry((group, partition as u32)).or_insert_with(|| {
             self.queues
@@ -218,7 +229,8 @@ impl Checker {
         })
     }
 
-    /// Checks a record that a share consumer acquired, and returns its stamp if it belongs to this run.
+    /// Checks a record that a share consumer acquired. If this run produced the record, returns its stamp (the value
+    /// prefix that identifies it).
     pub fn deliver(&mut self, queue: QueueId, offset: u64, value: &[u8]) -> Option<Stamp> {
         let queue = &mut self.queues[queue.0];
         match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
@@ -261,7 +273,8 @@ impl Checker {
         let snapshot = |session: &Session| {
             let mut evidence = session.evidence.clone();
             evidence.spans.push(session.current.clone());
-            // Only a leader that responds shows that it lacks the remaining records.
+            // Unread records count as lost only if the leader still responds. Otherwise it may have them, so they
+            // stay unchecked.
             let is_unavailable = end == ReadEnd::Stalled && self.now_ns > session.served_ns + UNAVAILABLE_NS;
             if !session.revoked && !is_unavailable {
                 evidence.end = end;

@@ -11,26 +11,27 @@ use super::retention::{LegacyExpiry, Retention};
 use super::span::Span;
 use super::verdict::{DataCheckCounts, PartitionCheck, ReadEnd, Scope};
 
-/// A set of consumers that divide the partitions among them. It has the same value in every thread and worker.
+/// Identifies a set of consumers that divide the partitions among them. The identifier is the same in every thread
+/// and worker.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReaderGroup {
-    /// Reads while the producers run.
+    /// A group that reads while the producers run.
     Tail {
         /// The group's index.
         index: usize,
-        /// Whether it starts after the records that were written before the load.
+        /// Whether the group skips the records that were written before the load.
         skips_prepared: bool,
     },
-    /// Repeatedly reads the records that were written before the load.
+    /// A group that repeatedly reads the records that were written before the load.
     Repeat(usize),
-    /// Reads everything after the load.
+    /// A group that reads all records once the load has ended.
     ReadBack,
     /// Like `Tail`, but its consumers form a share group.
     Share {
         /// The group's index.
         index: usize,
-        /// Whether it starts after the records that were written before the load.
+        /// Whether the group skips the records that were written before the load.
         skips_prepared: bool,
     },
 }
@@ -54,12 +55,13 @@ pub(super) struct SessionEvidence {
     /// The offset at which the group began.
     pub(super) origin: i64,
     pub(super) spans: Vec<Span>,
-    /// The distinct completed passes of a repeating consumer, and how often each occurred.
+    /// For a consumer that reads the same records repeatedly: each distinct result of a completed pass, and how often
+    /// that result occurred.
     pub(super) passes: Vec<(Span, u64)>,
     pub(super) end: ReadEnd,
     #[serde(default)]
     pub(super) backlog: BacklogBound,
-    /// When the consumer last skipped offsets while it lagged by `retention.ms`.
+    /// When the consumer last skipped deleted offsets while it lagged by about `retention.ms` or more.
     #[serde(default)]
     pub(super) skipped_by_age_ns: u64,
 }
@@ -75,11 +77,11 @@ pub struct Evidence {
     pub(super) elapsed_ns: u64,
     #[serde(default)]
     pub(super) ended_ns: u64,
-    /// Partition, producer and ledger.
+    /// The sequence numbers that were sent, as (partition, producer, sequence numbers).
     pub(super) sent: Vec<(u32, u32, SentSequences)>,
     pub(super) groups: Vec<ReaderGroup>,
     pub(super) sessions: Vec<SessionEvidence>,
-    /// By share group and partition.
+    /// The deliveries to share consumers, by share group and partition.
     #[serde(default)]
     pub(super) queues: Vec<((ReaderGroup, u32), QueueEvidence)>,
     /// Whether reading ended because the broker delivered nothing more.
@@ -100,11 +102,11 @@ pub struct Verdict {
     pub checked: bool,
 }
 
-/// Ledgers by partition and producer.
+/// The sequence numbers that were sent, by partition and then by producer.
 type SentByPartition<'a> = BTreeMap<u32, BTreeMap<u32, &'a SentSequences>>;
 
 impl Evidence {
-    /// Adds the evidence of another thread or worker of the same run.
+    /// Adds what another thread or worker of the same run sent and read.
     pub fn merge(&mut self, other: Evidence) {
         self.expiry = self.expiry.or(other.expiry);
         self.retention.merge(other.retention);
@@ -120,7 +122,8 @@ impl Evidence {
         self.interrupted |= other.interrupted;
     }
 
-    /// Runs the check. `all_slices` says whether the evidence of every thread and worker has been merged.
+    /// Runs the data check. `all_slices` must be true only if the results of every thread and worker have been merged
+    /// into `self`.
     #[must_use]
     pub fn verdict(&self, all_slices: bool) -> Verdict {
         let mut sent = SentByPartition::new();
@@ -179,14 +182,16 @@ fn judge_sessions(check: &PartitionCheck<'_>, sessions: &[&SessionEvidence]) -> 
     let skipped_ns = sessions.iter().map(|session| session.skipped_by_age_ns).max().unwrap_or(0);
     let judge = |spans: &[Span], end| check.judge(spans, end, by_size, skipped_ns);
     if check.scope != Scope::Prepared {
-        // A consumer that resumed at the end of the log read nothing, so it cannot vouch for the offsets before it.
+        // A consumer that resumed at the end of the log read nothing, so its reaching the end does not show that the
+        // earlier offsets were read.
         let vouches = |session: &SessionEvidence| {
             check.has_all_reads || session.spans.iter().any(|s| s.start < s.end || s.start == session.origin)
         };
         let end = sessions.iter().filter(|session| vouches(session)).map(|session| session.end).max();
         return judge(&spans, end.unwrap_or_default());
     }
-    // A repeating consumer is expected to stop in the middle of a pass.
+    // A consumer that reads the log repeatedly is expected to stop in the middle of a pass, so the rest of that pass
+    // does not count as unchecked.
     let mut counts = DataCheckCounts { unchecked: 0, ..judge(&spans, ReadEnd::Interrupted) };
     for (pass, times) in sessions.iter().flat_map(|session| &session.passes) {
         counts.add_times(&judge(std::slice::from_ref(pass), ReadEnd::CaughtUp), *times);

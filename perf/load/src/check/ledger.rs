@@ -1,11 +1,11 @@
-//! The producers' side of the data check.
+//! The producers' side of the data check: the sequence numbers that each producer sent to each partition.
 
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
 use super::sequence_set::SequenceSet;
 
-/// The most send times that a stream keeps.
+/// The maximum number of send time samples that are kept per producer and partition.
 const SEND_TIMES_MAX: usize = 64;
 
 /// The records that one producer sent to one partition.
@@ -18,13 +18,14 @@ pub struct SentSequences {
     pub unsure: SequenceSet,
     /// The number of records sent before the load began.
     pub(super) prepared: u64,
-    /// Ascending samples of a time and the first sequence that had not been sent by then.
+    /// Samples of (time, first sequence number not yet sent at that time), in ascending order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) send_times: Vec<(u64, u64)>,
 }
 
 impl SentSequences {
-    /// Thins out the older half of a full list. A missing sample only makes records seem older.
+    /// Adds a send time sample. If the list is full, first drops every second sample of its older half. That is safe,
+    /// because a missing sample only makes records seem older.
     pub(super) fn push_send_time(&mut self, now_ns: u64) {
         if self.send_times.len() == SEND_TIMES_MAX {
             let (older, newer) = self.send_times.split_at(SEND_TIMES_MAX / 2);
@@ -34,12 +35,13 @@ impl SentSequences {
     }
 }
 
-/// The streams that a thread's producers have written to.
+/// The sequence numbers that a thread's producers have sent, by partition and producer.
 #[derive(Clone, Debug, Default)]
 pub struct Ledgers(FxHashMap<(u32, u32), SentSequences>);
 
 impl Ledgers {
-    /// The ledger for a flat partition index and a global producer index, created on first use.
+    /// Returns the sequence numbers that `producer` sent to `partition`, creating the entry on first use. Partitions
+    /// are numbered across all topics, and producers across all workers.
     pub fn stream(&mut self, partition: usize, producer: usize) -> &mut SentSequences {
         self.0.entry((partition as u32, producer as u32)).or_default()
     }
@@ -49,7 +51,7 @@ impl Ledgers {
         self.0.values_mut().for_each(|sent| sent.prepared = sent.next);
     }
 
-    /// Partition, producer and ledger of every stream.
+    /// Returns all entries as (partition, producer, sequence numbers sent).
     pub(super) fn to_vec(&self) -> Vec<(u32, u32, SentSequences)> {
         self.0.iter().map(|((partition, producer), sent)| (*partition, *producer, sent.clone())).collect()
     }

@@ -1,6 +1,8 @@
-//! The data check of share groups: every acknowledged record is accepted, and no acceptance is confirmed twice.
+//! The data check of share groups: consumers accept every record that was acknowledged to a producer, and the broker
+//! confirms no acceptance twice.
 //!
-//! Delivery is unordered, so this check keeps sets of offsets instead of spans.
+//! Delivery is unordered, so this check keeps sets of offsets instead of the contiguous ranges that it keeps for
+//! other consumers.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +15,14 @@ use super::verdict::{DataCheckCounts, PartitionCheck};
 use crate::plan::RECORD_LOCK_DURATION;
 use crate::stamp::Stamp;
 
-/// The result of accepting records.
+/// The outcome of a share consumer's request to acknowledge records as accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acceptance {
     /// The broker confirmed the acceptance, and must never deliver the records again.
     Confirmed,
     /// The broker may or may not have stored the acceptance.
     Unknown,
-    /// The consumer no longer held the records.
+    /// The acceptance did not take effect, because the consumer no longer held the records' locks.
     Refused,
 }
 
@@ -36,10 +38,11 @@ pub(super) struct QueueEvidence {
     confirmed_offsets: SequenceSet,
     unknown_offsets: SequenceSet,
     confirmations: u64,
-    /// The scheduled time of the last record delivered.
+    /// The scheduled send time of the last record delivered.
     #[serde(skip)]
     position_ns: u64,
-    /// The greatest age that the last delivered record reached before the next delivery.
+    /// The maximum lag in time: the greatest age that a delivered record reached before the next record was
+    /// delivered.
     #[serde(default)]
     lag_max_ns: u64,
     #[serde(default)]
@@ -47,7 +50,8 @@ pub(super) struct QueueEvidence {
     /// The time of the last ShareFetch response with neither records nor an error.
     #[serde(skip)]
     pub(super) empty_ns: u64,
-    /// Whether there was no successful, empty ShareFetch response at the end of the run.
+    /// Whether the partition counts as unavailable, because no successful, empty ShareFetch response arrived shortly
+    /// before the end of the run.
     #[serde(default)]
     pub(super) unavailable: bool,
 }
@@ -57,7 +61,7 @@ impl QueueEvidence {
         QueueEvidence { position_ns: began_ns, backlog: BacklogBound::at(offset), ..QueueEvidence::default() }
     }
 
-    /// Moves on to a record that was scheduled at `position_ns`.
+    /// Updates the maximum lag, and makes the record that was scheduled at `position_ns` the last one delivered.
     pub(super) fn advance(&mut self, position_ns: u64, now_ns: u64) {
         self.lag_max_ns = self.lag_max_ns.max(now_ns.saturating_sub(self.position_ns));
         self.position_ns = position_ns;
@@ -85,7 +89,7 @@ impl QueueEvidence {
     }
 }
 
-/// Judges one partition by the evidence of all threads.
+/// Runs the data check for one partition of a share group, using the deliveries that all threads recorded.
 pub(super) fn judge(
     check: &PartitionCheck<'_>,
     parts: &[&QueueEvidence],
@@ -104,17 +108,19 @@ pub(super) fn judge(
     let unaccepted = unconfirmed.without(&union(|part| &part.unknown_offsets)).count();
     let missing = undelivered + unaccepted;
     let unknown = unconfirmed.count() - unaccepted;
-    // Retention also deletes records that were released or whose lock expired.
+    // Retention can also delete delivered records that were released or whose lock expired, so count those as old
+    // too.
     let old = check.expirable_by_age(&seen, ended_ns) + unaccepted;
     let expired = missing.min(expired_max(check, parts, old, elapsed_ns));
     let is_unavailable = stalled && parts.iter().all(|part| part.unavailable);
     let (expired, lost, unchecked) = if !check.has_all_reads || is_unavailable {
         (0, 0, missing + unknown)
     } else if stalled {
-        // Records that retention could have deleted may instead be stuck in the queue.
+        // Records that retention could have deleted may instead be stuck in the share group, so they count as
+        // unchecked rather than expired.
         (0, missing - expired, expired + unknown)
     } else {
-        // The group has no lag, so the broker has finished the records with an unknown result.
+        // The group has no lag, so the broker did store the acceptances whose result the consumers never learned.
         (expired, missing - expired, 0)
     };
     let stored_twice = delivered.count().saturating_sub(count(&seen));
@@ -132,7 +138,8 @@ pub(super) fn judge(
     }
 }
 
-/// The most records that the topic's settings explain. A broker skips deleted records without notifying the group.
+/// Returns the maximum number of missing records that retention or compaction can explain. It has to be estimated,
+/// because a broker skips deleted records without notifying the share group.
 fn expired_max(check: &PartitionCheck<'_>, parts: &[&QueueEvidence], old: u64, elapsed_ns: u64) -> u64 {
     if check.retention.compacted {
         return u64::MAX;
@@ -141,7 +148,7 @@ fn expired_max(check: &PartitionCheck<'_>, parts: &[&QueueEvidence], old: u64, e
     let whole_log = readers().next().is_none().then(BacklogBound::default);
     let by_size = check.expirable_by_size(readers().map(|part| part.backlog).chain(whole_log));
     let lag_ns = readers().map(|part| part.lag_max_ns).max().unwrap_or(elapsed_ns);
-    // A locked record keeps ageing while later ones are delivered.
+    // Add the lock duration, because a locked record keeps ageing while later records are delivered.
     let age_ns = lag_ns.saturating_add(RECORD_LOCK_DURATION.as_nanos() as u64).min(elapsed_ns);
     by_size.saturating_add(if check.retention.expires_at_age(age_ns) { old } else { 0 })
 }

@@ -1,6 +1,6 @@
-//! Which unread records a topic's settings allow the broker to delete.
+//! Determines which unread records a topic's settings allow the broker to delete.
 //!
-//! Nearly every topic has a retention limit, so a limit explains a missing record only if the run reached it.
+//! Nearly every topic has a retention limit, so a limit explains a missing record only if the run reached that limit.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -17,7 +17,7 @@ pub struct TopicRetention {
     pub(super) compacted: bool,
     time_ms: Option<u64>,
     bytes: Option<u64>,
-    /// The most that one record of this run adds to the log.
+    /// The maximum number of bytes that one record of this run adds to the log.
     record_bytes_max: u64,
     /// Like `record_bytes_max`, for a record of another client. It is 0 if the run created the topic.
     foreign_bytes_max: u64,
@@ -27,10 +27,12 @@ impl TopicRetention {
     /// The settings that [`TopicRetention::new`] reads.
     pub const CONFIGS: [&str; 4] = ["cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms"];
 
-    /// `record_bytes_max` bounds the growth of the log per record. Other clients may write to an `existing` topic.
+    /// Reads the cleanup settings from a topic's `configs`. `record_bytes_max` is the maximum number of bytes that
+    /// one record adds to the log. Set `existing` if the run did not create the topic, so other clients may write to
+    /// it.
     #[must_use]
     pub fn new(configs: &HashMap<String, String>, record_bytes_max: u64, existing: bool) -> TopicRetention {
-        // -1, for no limit, does not parse.
+        // The value -1 (no limit) fails to parse as `u64`, and so becomes `None`.
         let limit = |name: &str| configs.get(name)?.parse::<u64>().ok();
         TopicRetention {
             compacted: configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
@@ -41,7 +43,8 @@ impl TopicRetention {
         }
     }
 
-    /// Whether `retention.ms` may delete a record of this age. A tenth of the limit allows for clock skew.
+    /// Returns whether `retention.ms` may delete a record of this age. The limit is lowered by a tenth to allow for
+    /// clock skew.
     pub(super) fn expires_at_age(self, age_ns: u64) -> bool {
         self.time_ms.is_some_and(|ms| age_ns.saturating_add(CLOCK_SLACK_NS) / 1_000_000 >= ms - ms / 10)
     }
@@ -51,8 +54,8 @@ impl TopicRetention {
         self.time_ms.map_or(u64::MAX, |ms| (ms / 20).saturating_mul(1_000_000).max(CLOCK_SLACK_NS))
     }
 
-    /// The fewest records of this run that `retention.bytes` leaves in a partition to which other clients added
-    /// `foreign` records. Records from before the run do not matter, because they are deleted first.
+    /// Returns the minimum number of this run's records that `retention.bytes` keeps in a partition to which other
+    /// clients added `foreign` records. Records from before the run do not matter, because they are deleted first.
     pub(super) fn kept_records(self, foreign: u64) -> Option<u64> {
         let bytes = self.bytes?.saturating_sub(foreign.saturating_mul(self.foreign_bytes_max));
         Some(bytes / self.record_bytes_max.max(1))
@@ -62,15 +65,18 @@ impl TopicRetention {
 /// The cleanup settings of all topics of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Retention {
-    /// Each topic's first flat partition index and its settings, in ascending order.
+    /// Each topic's settings, with the index of its first partition when partitions are numbered across all topics.
+    /// Sorted by that index.
     topics: Vec<(usize, TopicRetention)>,
-    /// The log end offsets before and after the run. They are empty without a size limit, or if unknown.
+    /// Each partition's log end offset before the run (`starts`) and after it (`ends`). The lists are empty if no
+    /// topic has a size limit, or if the offsets are unknown.
     starts: Vec<i64>,
     pub(super) ends: Vec<i64>,
 }
 
 impl Retention {
-    /// Takes each topic's partition count and settings, and each partition's log end offset before the run.
+    /// Creates the settings from each topic's partition count and cleanup settings, and each partition's log end
+    /// offset before the run.
     #[must_use]
     pub fn new(topics: impl IntoIterator<Item = (usize, TopicRetention)>, starts: &[i64]) -> Retention {
         let (mut retention, mut first) = (Retention::default(), 0);
@@ -107,7 +113,7 @@ impl Retention {
     }
 }
 
-/// The expiry setting in older worker results, which have no [`Retention`].
+/// The expiry setting in worker results from older releases, which have no [`Retention`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum LegacyExpiry {
     Never,

@@ -12,7 +12,8 @@ const START: u64 = 5_000;
 const SHARE: ReaderGroup = ReaderGroup::Share { index: 0, skips_prepared: false };
 const GROUPS: [ReaderGroup; 2] = [ReaderGroup::Tail { index: 0, skips_prepared: false }, SHARE];
 
-/// An existing topic. The run's records take up to 100 bytes, and those of other clients up to 1,000.
+/// Returns the cleanup settings of a topic that existed before the run. The run's records take up to 100 bytes, and
+/// those of other clients up to 1,000.
 fn topic(limit: (&str, u64)) -> TopicRetention {
     let configs =
         [limit, ("max.message.bytes", 1_000)].map(|(name, value)| (name.to_string(), value.to_string()));
@@ -25,11 +26,13 @@ struct Run {
 }
 
 impl Run {
-    /// Sends one record per second. The group starts reading at `from_s`, keeps up from then on and misses `deleted`.
+    /// Simulates a producer that sends one record per second. The group starts reading after `from_s` seconds and
+    /// then keeps up, but never receives the records in `deleted`.
     fn new(group: ReaderGroup, limit: (&str, u64), from_s: u64, deleted: Range<u64>) -> Run {
         let (mut checker, mut ledgers) = (Checker::new(1, 1, true), Ledgers::default());
         checker.set_retention(Retention::new([(1, topic(limit))], &[START as i64]), 0);
-        // The kind of group decides which of the two the verdict uses.
+        // Record the reads both as a regular consumer and as a share consumer. The kind of `group` decides which of
+        // the two the check uses.
         let (session, queue) =
             (checker.assign(group, 0, START as i64, START as i64), checker.queue(group, 0));
         for sequence in 0..RECORDS {
@@ -54,7 +57,8 @@ impl Run {
         Run { checker, ledgers }
     }
 
-    /// The expired, lost and unchecked records, after storing and merging the evidence.
+    /// Returns the numbers of expired, lost and unchecked records, after serializing the checker's results and
+    /// merging them as a worker's would be.
     fn counts(&self, end: ReadEnd) -> [u64; 3] {
         let stored = serde_json::to_string(&self.checker.evidence(&self.ledgers, end)).unwrap();
         let mut evidence = Evidence::default();
@@ -65,7 +69,7 @@ impl Run {
 }
 
 #[test]
-fn old_records_do_not_excuse_young_ones_that_were_deleted_with_them() {
+fn records_deleted_before_reaching_retention_ms_count_as_lost() {
     for group in GROUPS {
         for (deleted, expected) in [(0..240, [240, 0, 0]), (0..290, [249, 41, 0]), (0..300, [249, 51, 0])] {
             let mut run = Run::new(group, ("retention.ms", 60_000), RECORDS, deleted);
@@ -78,7 +82,7 @@ fn old_records_do_not_excuse_young_ones_that_were_deleted_with_them() {
 }
 
 #[test]
-fn the_size_limit_of_an_existing_topic_counts_only_if_the_log_grew_enough() {
+fn retention_bytes_explains_missing_records_only_if_the_log_grew_enough() {
     for group in GROUPS {
         for (foreign, expected) in [(0, [0, 50, 0]), (10, [0, 50, 0]), (1_000, [50, 0, 0])] {
             let mut run = Run::new(group, ("retention.bytes", 1_000_000), RECORDS, 0..50);
@@ -89,7 +93,7 @@ fn the_size_limit_of_an_existing_topic_counts_only_if_the_log_grew_enough() {
 }
 
 #[test]
-fn a_size_limit_excuses_only_a_group_that_lagged_by_it() {
+fn retention_bytes_explains_missing_records_only_if_the_group_lagged_that_far() {
     for group in GROUPS {
         for (from_s, deleted, expected) in
             [(0, 150..155, [0, 5, 0]), (0, 295..300, [0, 5, 0]), (104, 0..5, [5, 0, 0])]
@@ -101,7 +105,7 @@ fn a_size_limit_excuses_only_a_group_that_lagged_by_it() {
 }
 
 #[test]
-fn a_stalled_queue_has_lost_records_only_if_its_leader_responds() {
+fn stalled_share_group_reports_lost_records_only_if_the_leader_responds() {
     let mut run = Run::new(SHARE, ("retention.ms", 604_800_000), 0, 290..300);
     assert_eq!(run.counts(ReadEnd::Stalled), [0, 0, 10]);
     let queue = run.checker.queue(SHARE, 0);

@@ -4,12 +4,13 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// Sorted, non-empty ranges that neither overlap nor touch. A stream without gaps needs one.
+/// A set of sequence numbers, stored as sorted, non-empty ranges that neither overlap nor touch. A set without gaps
+/// needs only one range.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<(u64, u64)>")]
 pub struct SequenceSet(Vec<(u64, u64)>);
 
-/// Restores the invariant, which a file cannot be trusted to hold.
+/// Rebuilds the set so that its ranges are sorted and disjoint, because ranges that come from a file may not be.
 impl From<Vec<(u64, u64)>> for SequenceSet {
     fn from(ranges: Vec<(u64, u64)>) -> SequenceSet {
         let mut set = SequenceSet::default();

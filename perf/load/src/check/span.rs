@@ -8,7 +8,8 @@ use super::sequence_set::SequenceSet;
 /// Sequences by producer.
 pub(super) type Streams = FxHashMap<u32, SequenceSet>;
 
-/// The records at offsets `start..end`. Appending two adjacent spans gives the same result as reading them in one go.
+/// A summary of the records at offsets `start..end`. Appending two adjacent spans gives the same result as reading
+/// all their offsets into one span.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Span {
     pub(super) start: i64,
@@ -19,12 +20,12 @@ pub(super) struct Span {
     pub(super) foreign: u64,
     /// Offsets that were below the log start offset when the consumer reached them.
     pub(super) skipped: u64,
-    /// The part of `skipped` that was skipped while the consumer lagged by `retention.ms`.
+    /// The part of `skipped` that the consumer skipped while it lagged by about `retention.ms` or more.
     #[serde(default)]
     pub(super) skipped_by_age: u64,
     #[serde(with = "pairs")]
     pub(super) seen: Streams,
-    /// Sequences that first appeared after a higher one.
+    /// The sequence numbers, by producer, that first appeared after a higher one.
     #[serde(with = "pairs")]
     reordered: Streams,
 }
@@ -78,8 +79,9 @@ pub(super) fn count(streams: &Streams) -> u64 {
 
 /// Picks the non-overlapping spans that cover the most offsets, in offset order (weighted interval scheduling).
 ///
-/// A new owner resumes at a committed offset, and the previous owner ended a span at every commit. The result therefore
-/// covers each offset that was read exactly once, unless the broker lost an acknowledged commit.
+/// After a rebalance, a partition's new consumer resumes at a committed offset, and its previous consumer ended a
+/// span at every commit. The result therefore covers every offset that was read, and covers it only once, unless the
+/// broker lost an acknowledged commit.
 pub(super) fn best_cover(spans: &[Span]) -> Vec<&Span> {
     let mut spans: Vec<&Span> = spans.iter().filter(|span| span.start < span.end).collect();
     spans.sort_by_key(|span| (span.end, span.start));

@@ -21,7 +21,7 @@ enum Entry {
     Control,
 }
 
-/// Slice i runs producer i and one member of the group.
+/// A simulated run with several generator threads. Thread `i` runs producer `i` and one member of the consumer group.
 struct Simulation {
     random: Random,
     checkers: [Checker; SLICES],
@@ -94,7 +94,8 @@ impl Simulation {
         self.expected.lost += acknowledged.difference(&seen).count() as u64;
     }
 
-    /// Moves the partition between slices at random. Commit requests and their responses may be dropped.
+    /// Reads one partition's log, reassigning the partition between the simulated threads at random. Commit requests
+    /// and their responses may be dropped.
     fn consume(&mut self, partition: usize, log: &[Entry], loses_commits: bool) {
         let (mut committed, mut furthest) = (0, 0);
         loop {
@@ -141,7 +142,7 @@ impl Simulation {
 }
 
 #[test]
-fn merged_evidence_matches_the_oracle_in_any_order() {
+fn merged_results_match_a_full_log_scan_in_any_merge_order() {
     for seed in 0..300 {
         let simulation = Simulation::run(seed, seed % 6, false);
         assert_eq!(simulation.verdict(&[0, 1, 2]), simulation.expected, "seed {seed}");
@@ -150,7 +151,7 @@ fn merged_evidence_matches_the_oracle_in_any_order() {
 }
 
 #[test]
-fn lost_commits_neither_hide_losses_nor_invent_faults() {
+fn lost_offset_commits_neither_hide_lost_records_nor_cause_false_alarms() {
     for seed in 0..150 {
         let simulation = Simulation::run(seed, seed % 6, true);
         let (found, expected) = (simulation.verdict(&[0, 1, 2]), simulation.expected);
@@ -204,7 +205,7 @@ impl SingleStream {
 
 const MINUTE_NS: u64 = 60_000_000_000;
 
-/// One topic with this setting, whose records take at most 100 bytes.
+/// Returns the cleanup settings of one topic that has `setting` (`NAME=VALUE`) and records of at most 100 bytes.
 fn retention(setting: &str) -> Retention {
     let (name, value) = setting.split_once('=').unwrap();
     let topic = TopicRetention::new(&[(name.to_string(), value.to_string())].into(), 100, false);
@@ -235,7 +236,7 @@ fn deleted_records_are_lost_unless_the_topic_settings_explain_them() {
 }
 
 #[test]
-fn a_run_that_outlasts_the_retention_time_excuses_only_lagging_consumers() {
+fn retention_ms_explains_missing_records_only_for_lagging_consumers() {
     let share = ReaderGroup::Share { index: 0, skips_prepared: false };
     for (lag_minutes, expired_and_lost) in [(0, (0, 2)), (5, (2, 0))] {
         let SingleStream { mut checker, ledgers, session } = SingleStream::new(TAIL);
@@ -259,7 +260,7 @@ fn a_run_that_outlasts_the_retention_time_excuses_only_lagging_consumers() {
 }
 
 #[test]
-fn a_worker_result_without_retention_limits_keeps_its_verdict() {
+fn older_worker_result_without_retention_settings_still_counts_expired_records() {
     let mut stream = SingleStream::new(TAIL);
     stream.checker.skip_to(stream.session, 3);
     stream.read(3..10);
@@ -312,14 +313,14 @@ fn unknown_records_in_a_new_topic_are_corrupt() {
 }
 
 #[test]
-fn a_group_that_skips_the_preload_does_not_miss_it() {
+fn skipped_preload_records_do_not_count_as_lost() {
     let mut stream = SingleStream::new(ReaderGroup::Tail { index: 0, skips_prepared: true });
     stream.read(4..10);
     assert_eq!(stream.counts(ReadEnd::CaughtUp).lost, 1);
 }
 
 #[test]
-fn every_pass_is_checked_and_equal_passes_are_stored_once() {
+fn every_repeated_read_is_checked_and_equal_results_are_stored_once() {
     let mut stream = SingleStream::new(ReaderGroup::Repeat(0));
     for records in [3, 2, 3, 2, 3] {
         stream.read(0..records);
@@ -332,7 +333,7 @@ fn every_pass_is_checked_and_equal_passes_are_stored_once() {
 }
 
 #[test]
-fn evidence_does_not_grow_with_records_or_commits() {
+fn data_check_state_does_not_grow_with_records_or_commits() {
     let size = |records| {
         let mut stream = SingleStream::new(TAIL);
         for sequence in 0..records {
@@ -345,7 +346,8 @@ fn evidence_does_not_grow_with_records_or_commits() {
     assert_eq!(size(100), size(999));
 }
 
-/// Checks three records of a queue. Each delivery, given as offset, sequence and result, is on a worker of its own.
+/// Runs the data check for a share group and three records. Each delivery is given as (offset, sequence number,
+/// acceptance result) and is recorded by a separate worker.
 fn queue_verdict(deliveries: &[(u64, u64, Acceptance)], end: ReadEnd) -> DataCheckCounts {
     let group = ReaderGroup::Share { index: 0, skips_prepared: false };
     let checker = || Checker::new(RUN, 1, false);

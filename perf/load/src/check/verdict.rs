@@ -20,20 +20,21 @@ use super::span::{Span, Streams, best_cover, count};
 pub struct DataCheckCounts {
     /// Records of this run that were read, excluding redeliveries.
     pub read: u64,
-    /// Acknowledged, but deleted by the topic's retention or compaction before being read.
+    /// Records that were acknowledged, but deleted by the topic's retention or compaction before being read.
     pub expired: u64,
-    /// Acknowledged, but never read or, in a share group, never accepted.
+    /// Records that were acknowledged, but never read or, in a share group, never accepted.
     pub lost: u64,
     /// Additional copies of a record at other offsets, and repeated acceptances that the broker confirmed.
     pub duplicate: u64,
-    /// Stored after a later record of the same producer and partition.
+    /// Records that were stored after a later record of the same producer and partition.
     pub reordered: u64,
     /// Batches with a bad CRC or format, and records of unknown origin in a topic that the run created.
     pub corrupt: u64,
     /// Records that could not be verified, because reading ended early or a worker's result is missing.
     #[serde(default)]
     pub unchecked: u64,
-    /// Read again at the same offset after a rebalance, a release or a lost lock, which at-least-once delivery allows.
+    /// Records that were read again at the same offset after a rebalance, a release or a lost lock. At-least-once
+    /// delivery allows this.
     #[serde(default)]
     pub redelivered: u64,
     /// Records that other clients wrote to an existing topic.
@@ -112,13 +113,14 @@ pub(super) struct PartitionCheck<'a> {
     pub(super) has_all_ledgers: bool,
     /// The offset at which the group began.
     pub(super) origin: i64,
-    /// Whether the spans include every read. Otherwise an unknown consumer may have read the offsets between them.
+    /// Whether the results of all consumers are available. Otherwise a consumer with missing results may have read
+    /// the offsets between the known ranges.
     pub(super) has_all_reads: bool,
 }
 
 impl PartitionCheck<'_> {
-    /// Counts the faults in the partition. `retention.bytes` explains up to `by_size` missing records, and
-    /// `retention.ms` explains those that were old at `skipped_ns`.
+    /// Counts the lost, duplicate, reordered and corrupt records in the partition. `retention.bytes` explains up to
+    /// `by_size` missing records, and `retention.ms` explains those that were old enough at time `skipped_ns`.
     pub(super) fn judge(
         &self,
         spans: &[Span],
@@ -133,7 +135,8 @@ impl PartitionCheck<'_> {
         for (producer, sequences) in spans.iter().flat_map(|span| &span.seen) {
             seen.entry(*producer).or_default().add(sequences);
         }
-        // A fault counts even if only a redelivery showed it.
+        // Take the maximum over all offset ranges that were read, so that a fault counts even if only a redelivery
+        // showed it.
         let worst = |of: fn(&Span) -> u64| spans.iter().map(of).fold(of(&log), u64::max);
         let duplicate = worst(Span::duplicates);
         let read = count(&seen) + duplicate;
@@ -150,7 +153,8 @@ impl PartitionCheck<'_> {
             expired,
             lost: missing - expired,
             duplicate,
-            // A span alone mistakes a late duplicate of an earlier span's record for a reordering.
+            // Taken alone, an offset range mistakes a duplicate of a record from an earlier range for a reordering.
+            // If there are duplicates, use only the combined log.
             reordered: if log.duplicates() > 0 { log.reordered() } else { worst(Span::reordered) },
             corrupt: worst(|span| span.corrupt),
             unchecked: unread + without_ledger.map(|(_, sequences)| sequences.count()).sum::<u64>(),
@@ -159,7 +163,8 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// The most records that `retention.bytes` may have deleted ahead of consumers with these backlogs.
+    /// Returns the maximum number of records that `retention.bytes` may have deleted before consumers read them,
+    /// given the consumers' lag bounds in `backlogs`.
     pub(super) fn expirable_by_size(&self, mut backlogs: impl Iterator<Item = BacklogBound>) -> u64 {
         let sum = |of: fn(&SentSequences) -> u64| {
             self.sent.values().map(|sent| of(sent)).fold(0, u64::saturating_add)
@@ -186,7 +191,8 @@ impl PartitionCheck<'_> {
         self.missing(seen, &old).0
     }
 
-    /// The sequences whose place in the log the consumers are known to have passed.
+    /// Returns, for each producer, the sequence numbers that the consumers must have read if those records are in the
+    /// log.
     fn passed(&self, cover: &[&Span], end: ReadEnd) -> Streams {
         let origin = Span::at(self.origin);
         let cover = [&[&origin], cover].concat();
@@ -206,7 +212,8 @@ impl PartitionCheck<'_> {
         passed
     }
 
-    /// Counts the acknowledged records that were not read: those that the consumers passed, and the rest.
+    /// Counts the acknowledged records that were not read. Returns the number that are in `passed`, which the
+    /// consumers should have found, and the number that are not.
     pub(super) fn missing(&self, seen: &Streams, passed: &Streams) -> (u64, u64) {
         let none = SequenceSet::default();
         let (mut missing, mut unread) = (0, 0);

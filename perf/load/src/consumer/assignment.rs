@@ -10,30 +10,32 @@ use crate::run::RunContext;
 /// A consumer's purpose, which determines what it measures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
-    /// Reads while the producers run: throughput and end-to-end latency.
+    /// Reads while the producers run, and measures throughput and end-to-end latency.
     Tail,
-    /// Reads the preload repeatedly: throughput and fetch latency.
+    /// Repeatedly reads the records written before the load, and measures throughput and fetch latency.
     Again,
-    /// Reads the preload repeatedly while the producers run: a separate throughput.
+    /// Repeatedly reads the records written before the load while the producers run. Its throughput is reported
+    /// separately.
     CatchUp,
-    /// Reads everything after the load, only for the data check.
+    /// Reads all records once the load has ended, only for the data check.
     ReadBack,
 }
 
-/// A consumer's place in the workload.
+/// A consumer's role, group and start offsets in the workload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConsumerAssignment<'a> {
     pub(crate) role: Role,
-    /// The index of its group among those with the same role.
+    /// The index of the consumer's group among the groups with the same role.
     pub(crate) group: usize,
-    /// Its index in the group, and the group's size, over all workers.
+    /// The consumer's index in its group. This index and the group size `of` count the consumers of all workers.
     pub(crate) index: usize,
     pub(crate) of: usize,
     /// The start offset of each partition.
     pub(crate) from: &'a [i64],
     /// Whether `from` is after the records that were written before the load.
     pub(crate) skips_prepared: bool,
-    /// The offsets at which a repeating consumer starts over.
+    /// For a consumer that reads the same records repeatedly, the offset in each partition at which it returns to
+    /// `from`.
     pub(crate) until: Option<&'a [i64]>,
     /// Simulated network latency in each direction.
     pub(crate) one_way: Duration,
@@ -48,7 +50,7 @@ impl ConsumerAssignment<'_> {
         }
     }
 
-    /// The positions under manual assignment.
+    /// Returns the consumer's partitions and start offsets when partitions are assigned manually, without a group.
     pub(super) fn positions(&self, run: &RunContext, checker: &mut Checker) -> Positions {
         let mut positions = Positions::default();
         for partition in run.plan.assigned_to(self.index, self.of) {

@@ -16,7 +16,8 @@ use crate::run::{RunContext, RunCounters};
 /// Kafka's default `fetch.max.wait.ms`.
 pub(super) const FETCH_WAIT_MS: i32 = 500;
 
-/// Partitions per request when reading back. Brokers respond slowly to requests for thousands of mostly idle partitions.
+/// The number of partitions per Fetch request when the data check reads the log after the load. Brokers respond
+/// slowly to requests for thousands of mostly idle partitions.
 const READ_BACK_PARTITIONS: usize = 32;
 
 pub(super) const NOT_REQUESTED: LoadError =
@@ -37,11 +38,12 @@ struct InFlight {
 /// The effects of one response on the consumer.
 #[derive(Debug, Default)]
 pub(super) struct FetchEffects {
-    /// Whether any position moved.
+    /// Whether the consumer's position advanced in any partition.
     pub(super) advanced: bool,
     /// Partitions that this broker no longer leads.
     pub(super) moved: Vec<PartitionHandle>,
-    /// Partitions whose new leader has fewer records than were already read. The read-back counts the loss.
+    /// Partitions whose new leader has fewer records than the consumer has already read. The data check's read after
+    /// the load counts the lost records.
     pub(super) truncated: Vec<PartitionHandle>,
 }
 
@@ -50,7 +52,7 @@ pub(super) struct Fetcher {
     role: Role,
     /// The partitions to fetch, in request order.
     partitions: Vec<PartitionHandle>,
-    /// Partitions that join with the next request.
+    /// Partitions to add to `partitions` when the next request is built.
     added: Vec<PartitionHandle>,
     /// Partitions whose log start offset must be looked up.
     out_of_range: Vec<PartitionHandle>,
@@ -123,7 +125,8 @@ impl Fetcher {
         let entries: Vec<_> = handles.iter().map(entry).collect();
         let topic_of = |handle: &PartitionHandle| run.topics.locate(handle.0).0;
         let (mut topics, mut start) = (Vec::new(), 0);
-        // Keeping the rotated order may list a topic twice, as Java's consumer does.
+        // Keep the partitions in their rotated order, even if that lists a topic twice. Java's consumer does the
+        // same.
         for chunk in handles.chunk_by(|a, b| topic_of(a) == topic_of(b)) {
             let (topic, partitions) = (topic_of(&chunk[0]), List::of(&entries[start..start + chunk.len()]));
             topics.push(fetch::Topic {
@@ -136,7 +139,8 @@ impl Fetcher {
         let request = fetch::Request {
             max_wait_ms: FETCH_WAIT_MS,
             min_bytes: 1,
-            // read_committed. The generator never aborts, so there is nothing to filter.
+            // Use `read_committed` with transactions. The generator never aborts a transaction, so the consumer has
+            // no aborted records to filter out.
             isolation_level: i8::from(run.plan.transaction.is_some()),
             max_bytes: run.plan.fetch_bytes as i32,
             topics: List::of(&topics),
@@ -255,7 +259,7 @@ impl Fetcher {
         Ok(effects)
     }
 
-    /// Continues out-of-range partitions at their log start offsets.
+    /// Handles a ListOffsets response by resuming the out-of-range partitions at their log start offsets.
     fn on_log_starts(
         &mut self,
         response: &list_offsets::Response<'_>,
@@ -295,7 +299,8 @@ impl Fetcher {
     }
 }
 
-/// Finds a partition of a response. The search starts after the previous match, because brokers keep the request's order.
+/// Finds a response's `partition` in the `requested` list. The search starts at `cursor`, after the previous match,
+/// because brokers keep the request's order.
 fn find(
     requested: &[PartitionHandle],
     cursor: &mut usize,

@@ -22,7 +22,7 @@ pub(super) struct LogSource {
     member: Option<Box<Member>>,
     /// One fetcher per connected node.
     fetchers: BTreeMap<usize, Fetcher>,
-    /// Partitions that are no longer fetched, because a new leader truncated them below the position.
+    /// Partitions that are no longer fetched, because a new leader truncated them below the consumer's position.
     truncated: Vec<PartitionHandle>,
 }
 

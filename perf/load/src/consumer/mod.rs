@@ -33,11 +33,12 @@ use super::group::cleanup::leave_and_delete;
 use super::run::{RunContext, RunCounters};
 use super::socket::{Socket, SocketError};
 
-/// The node index for events on the coordinator's socket, which [`Consumer::tick`] serves.
+/// The special node index that identifies events on the group coordinator's socket. [`Consumer::tick`] handles those
+/// events.
 pub(super) const COORDINATOR: usize = usize::MAX;
 
-/// The first request timeout after the load. A consumer must leave a hung broker before the run stops waiting for
-/// progress, or the records that it has not read remain unchecked.
+/// The request timeout once the load has ended, until a request first times out. It is short because a consumer must
+/// abandon a hung broker before the run stops waiting for progress. Otherwise its unread records remain unchecked.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -91,7 +92,8 @@ impl Consumer {
         self.source.on_connect(node);
     }
 
-    /// A coordinator connection that the last tick opened. Register it under [`COORDINATOR`].
+    /// Returns the coordinator connection that the last [`Consumer::tick`] opened, if any. The caller must register
+    /// it with epoll under [`COORDINATOR`].
     pub(super) fn new_coordinator_socket(&mut self) -> Option<&TcpStream> {
         self.source.new_coordinator_socket()
     }
@@ -106,7 +108,8 @@ impl Consumer {
         self.source.start();
     }
 
-    /// Signals the end of the load. Repeating consumers stop, and the others read to the end.
+    /// Signals the end of the load. Consumers that reread old records in a loop stop, and all other consumers read to
+    /// the end of the log.
     pub(super) fn drain(&mut self) {
         self.request_timeout = self.request_timeout.min(DRAIN_TIMEOUT);
         self.stopped = matches!(self.role, Role::Again | Role::CatchUp);
@@ -133,7 +136,7 @@ impl Consumer {
             .map_or(u64::MAX, |sent_ns| sent_ns + (self.request_timeout + 2 * self.one_way).as_nanos() as u64)
     }
 
-    /// Serves the group membership and sends a request on every idle connection.
+    /// Sends and handles any due group requests, and sends a fetch on every idle connection.
     pub(super) fn tick(
         &mut self,
         run: &RunContext,
@@ -146,7 +149,7 @@ impl Consumer {
                 self.readable(node, run, tally)?;
             }
             if self.deadline_ns(node, run) <= now_ns {
-                // A broker that is only slow gets the full time on the next attempt.
+                // Restore the full timeout, so that a broker that is merely slow has enough time on the next attempt.
                 self.request_timeout = fetch_timeout(run);
                 self.disconnect(node, run, tally, SocketError::Io(ErrorKind::TimedOut.into()).into())?;
             }

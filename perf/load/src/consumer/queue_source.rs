@@ -23,7 +23,8 @@ pub(super) struct QueueSource {
     max_records: i32,
     /// One fetcher per connected node.
     fetchers: BTreeMap<usize, ShareFetcher>,
-    /// Fetching waits for the load, or the first member would drain a preloaded backlog while the others join.
+    /// Whether the load has started. Fetching waits until then, because the first member would otherwise consume all
+    /// preloaded records while the other members join.
     started: bool,
 }
 
@@ -75,7 +76,7 @@ impl RecordSource for QueueSource {
 
     fn start(&mut self) {
         self.started = true;
-        // Members that joined later have changed the assignment.
+        // Send a heartbeat at once, because members that joined after this one have changed its assignment.
         self.member.heartbeat_now();
     }
 

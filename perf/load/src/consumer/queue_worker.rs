@@ -32,7 +32,7 @@ impl AcceptedRecords {
     pub(super) fn settle(self, acceptance: Acceptance, tally: &mut RunCounters) {
         tally.checker.accept(self.queue, &self.offsets, acceptance);
         if matches!(acceptance, Acceptance::Refused) {
-            // The broker delivers these records again.
+            // The broker will deliver these records again, so add them back to the lag.
             tally.recorder.correct_lag(clock::now_ns(), self.offsets.count() as i64);
         }
         match acceptance {
@@ -61,7 +61,8 @@ pub(super) struct QueueWorker {
     free_ns: u64,
     /// The records that have not been counted yet: at most one fetch per leader.
     in_progress: VecDeque<Completion>,
-    /// Grows by the release fraction with each first delivery, and a release costs 1.
+    /// Spreads the configured fraction of released records evenly. Each first delivery adds that fraction, and each
+    /// release subtracts 1.
     release_credit: f64,
 }
 
@@ -98,7 +99,8 @@ impl QueueWorker {
         }
     }
 
-    /// Checks, measures and acknowledges the records of a partition with the flat index `flat`.
+    /// Checks, measures and acknowledges one partition's acquired records. `flat` is the partition's index across all
+    /// topics.
     pub(super) fn process(
         &mut self,
         (topic_id, flat): (Uuid, usize),
@@ -124,7 +126,8 @@ impl QueueWorker {
             if let Some(planned_ns) = stamp.map(|stamp| run.local_ns(stamp.planned_ns)) {
                 tally.recorder.latency(LatencyKind::EndToEnd, planned_ns, planned_ns, began_ns);
             } else {
-                // Records of other clients were never part of the lag.
+                // Another client wrote this record, so it was never counted in the lag. Reading it must not reduce
+                // the lag.
                 tally.recorder.correct_lag(received_ns, 1);
             }
             let bytes = value.len() + record.key.map_or(0, <[u8]>::len);

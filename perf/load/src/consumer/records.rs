@@ -7,7 +7,7 @@ use crate::group::positions::Position;
 use crate::interval::{Counts, LatencyKind};
 use crate::run::{RunContext, RunCounters};
 
-/// The limit for one decompressed batch, far above any batch that the generator sends.
+/// The maximum size of one decompressed batch, far above that of any batch that the generator sends.
 const DECOMPRESSED_BYTES_MAX: usize = 512 << 20;
 
 /// Reads the partitions of one response.
@@ -17,7 +17,7 @@ pub(super) struct RecordReader<'a> {
     received_ns: u64,
     /// The counts for the current partition.
     counts: Counts,
-    /// A partition that had records, which identifies the broker.
+    /// One of the response's partitions that had records. The fetch latency is attributed to that partition's leader.
     partition: Option<usize>,
 }
 
@@ -72,7 +72,7 @@ impl RecordReader<'_> {
         self.partition = Some(partition);
     }
 
-    /// Returns `None` if the batch is corrupt.
+    /// Checks and measures the records of one batch. Returns `None` if the batch is corrupt.
     fn read_batch(
         &mut self,
         header: &BatchHeader,
@@ -92,7 +92,8 @@ impl RecordReader<'_> {
             let value = record.value.unwrap_or_default();
             self.counts.records_out += 1;
             self.counts.bytes_out += (value.len() + record.key.map_or(0, <[u8]>::len)) as u64;
-            // The last fetch of a pass can overshoot. The tailing groups check those records.
+            // A consumer that rereads old records can fetch beyond its end offset `until`. Skip those records here,
+            // because the groups that follow the producers check them.
             if record.offset.0 < position.until
                 && let Some(stamp) = tally.checker.record(position.session, value)
                 && self.role == Role::Tail
@@ -100,7 +101,7 @@ impl RecordReader<'_> {
                 let planned_ns = self.run.local_ns(stamp.planned_ns);
                 tally.recorder.latency(LatencyKind::EndToEnd, planned_ns, planned_ns, self.received_ns);
             } else {
-                // Records of other clients were never part of the lag.
+                // Records of other clients were never counted in the lag, so reading them must not reduce the lag.
                 self.counts.lag_correction += 1;
             }
         }

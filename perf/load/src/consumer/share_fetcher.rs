@@ -14,7 +14,8 @@ use crate::clock::now_ns;
 use crate::interval::LatencyKind;
 use crate::run::{RunContext, RunCounters};
 
-/// The delay after an error. Java's client waits longer, which would count against the broker.
+/// The delay before a retry after an error. Java's client waits longer, but a longer wait would make the broker's
+/// results look worse.
 const BACKOFF_NS: u64 = 10_000_000;
 
 #[derive(Debug, Default)]
@@ -25,11 +26,12 @@ pub(super) struct ShareFetcher {
     acknowledgements: Acknowledgements,
     /// The partitions of the request in flight. The response may omit those with neither records nor an error.
     requested: Vec<PartitionId>,
-    /// The records of the previous response.
+    /// The accepted records of the previous response, which the broker has not confirmed yet.
     accepted: BTreeMap<PartitionId, AcceptedRecords>,
-    /// The earliest time at which their locks can expire.
+    /// The earliest time at which the locks on the records in `accepted` can expire.
     locked_until_ns: u64,
-    /// Set while those records are being processed, and after an error.
+    /// The time until which no request is sent. It is set while the records in `accepted` are being processed, and
+    /// after an error.
     paused_until_ns: Option<u64>,
     sent_ns: Option<u64>,
     correlation_id: i32,
@@ -48,8 +50,8 @@ impl ShareFetcher {
         self.paused_until_ns
     }
 
-    /// Whether the fetcher holds records below the `ends` offsets. Later records are ignored, because other clients
-    /// may keep writing to an existing topic.
+    /// Returns whether the fetcher has unconfirmed records below the `ends` offsets. Later records are ignored,
+    /// because other clients may keep writing to an existing topic.
     pub(super) fn holds_records_below(&self, ends: &[i64]) -> bool {
         self.accepted.values().any(|records| records.start_below(ends))
     }
@@ -160,7 +162,8 @@ impl ShareFetcher {
         for (id, data) in partitions(response) {
             let Some(records) = accepted.remove(&id) else { continue };
             let acceptance = match data.acknowledge_error_code {
-                // Brokers also report success for an expired lock if the start offset has passed the record.
+                // Trust a success only while the locks are valid. Brokers also report success for an expired lock if
+                // the start offset has passed the record.
                 ErrorCode::None if now_ns < self.locked_until_ns => Acceptance::Confirmed,
                 ErrorCode::InvalidRecordState => Acceptance::Refused,
                 _ => Acceptance::Unknown,
@@ -176,8 +179,8 @@ impl ShareFetcher {
     }
 }
 
-/// Whether this error means that the partition's leader has changed. That excludes coordinator errors, which a leader
-/// passes on.
+/// Returns whether this error means that the partition's leader has changed. Coordinator errors do not count, because
+/// the leader only forwards them.
 fn has_moved(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -17,7 +17,7 @@ pub(super) trait RecordSource: std::fmt::Debug {
 
     fn on_disconnect(&mut self, node: usize, tally: &mut RunCounters);
 
-    /// A coordinator connection that the last tick opened.
+    /// Returns the coordinator connection that the last `tick` opened, if any.
     fn new_coordinator_socket(&mut self) -> Option<&TcpStream>;
 
     /// Returns the member's identity, or `None` outside a group.
@@ -38,7 +38,7 @@ pub(super) trait RecordSource: std::fmt::Debug {
     /// Returns when the consumer next has work to do even without a socket event.
     fn next_due_ns(&self, now_ns: u64) -> u64;
 
-    /// Serves the group membership and timers.
+    /// Sends and handles any due group requests, and handles expired timers.
     fn tick(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) -> Result<(), LoadError>;
 
     /// When the request in flight to a leader was sent.

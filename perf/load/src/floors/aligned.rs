@@ -4,10 +4,10 @@ use std::ops::{Deref, DerefMut};
 
 use crate::random::Random;
 
-/// An alignment of addresses, file positions and lengths that satisfies direct I/O on all current devices.
+/// The alignment of addresses, file positions and lengths. It satisfies direct I/O on all current devices.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
 
-/// A fixed-size buffer of random bytes, so that no device can compress them or detect zeroes.
+/// A fixed-size, block-aligned buffer. It holds random bytes, so that no device can compress them or detect zeroes.
 #[derive(Debug)]
 pub(super) struct AlignedBuffer {
     bytes: Vec<u8>,

@@ -15,7 +15,7 @@ pub struct Budget {
     pub throughput: Duration,
     /// Duration of a latency test, which needs enough samples for the tail percentiles.
     pub latency: Duration,
-    /// Duration of a fixed-rate test. p99.99 needs 100,000 samples.
+    /// Duration of a fixed-rate test, which needs 100,000 samples to measure p99.99.
     pub at_rate: Duration,
     /// Size of each scratch file, which limits how much a test on newly allocated space writes.
     pub space_bytes: u64,
@@ -60,8 +60,8 @@ impl Budget {
     }
 }
 
-/// Ends a loop after a time or a number of bytes. The time limit always allows one operation, because on a busy
-/// machine it may expire before the thread is scheduled, which would leave no result.
+/// A time and byte limit for a measurement loop. The time limit always allows one operation: on a busy machine, the
+/// time could otherwise expire before the thread is scheduled, leaving no result.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LoopLimit {
     begun: Instant,
@@ -76,7 +76,8 @@ impl LoopLimit {
         LoopLimit { begun: Instant::now(), time, bytes, asked: false }
     }
 
-    /// Returns whether `moved` has reached the byte limit or the time has expired.
+    /// Returns whether the loop must end, because the bytes `moved` have reached the byte limit or the time has
+    /// expired.
     pub(super) fn is_over(&mut self, moved: u64) -> bool {
         let first = !std::mem::replace(&mut self.asked, true);
         moved >= self.bytes || (!first && self.begun.elapsed() >= self.time)

@@ -5,14 +5,15 @@ use crate::cpus::usable_cpus;
 /// The CPUs to pin the server and the client to. `None` leaves that side unpinned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Cores {
-    /// The CPU of the server, which represents the broker.
+    /// The CPU to pin the test's server thread to. That thread plays the role of the broker.
     pub server: Option<usize>,
-    /// The CPU of the client, which represents the load generator.
+    /// The CPU to pin the test's client thread to. That thread plays the role of the load generator.
     pub client: Option<usize>,
 }
 
 impl Cores {
-    /// Returns whether each side has its own CPU, so that one can busy-poll without starving the other.
+    /// Returns whether the server and the client run on different CPUs, so that either can busy-poll without starving
+    /// the other.
     #[must_use]
     pub fn has_separate_cpus(self) -> bool {
         match (self.server, self.client) {

@@ -218,8 +218,8 @@ pub fn stream(
         Ok(sample)
     };
     match direction {
-        // `between` returns its client's measurements, so the receiver must be the client. Swap the cores too, so
-        // that each side stays on its own.
+        // `between` returns the measurements of its client, so the receiver must act as the client. Swap the CPUs
+        // too, so that the receiver still runs on the server's CPU.
         Direction::In => between(Cores { server: cores.client, client: cores.server }, send, receive),
         Direction::Out => between(cores, send, receive),
     }

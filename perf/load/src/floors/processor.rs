@@ -11,7 +11,8 @@ use super::budget::LoopLimit;
 use super::disk::on_thread;
 use super::sample::Sample;
 
-/// Much larger than a core's caches, so that copies read and write main memory.
+/// The size of the memory region that is copied. It is much larger than a core's caches, so that copies read and
+/// write main memory.
 const REGION_BYTES: usize = 64 << 20;
 
 /// Maximum payload of a TLS record.

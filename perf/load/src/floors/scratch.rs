@@ -21,14 +21,14 @@ const REMOVE_PAUSE: Duration = Duration::from_millis(50);
 pub enum FileAllocation {
     /// Empty, so each write extends the file.
     Extending,
-    /// Allocated but unwritten, so each write converts an extent.
+    /// Preallocated but unwritten, so each write makes the file system mark an extent as written.
     Allocated,
     /// Already written, so writes only change data.
     Recycled,
 }
 
 impl FileAllocation {
-    /// The name used in file names and floor IDs.
+    /// Returns this state's name, as used in file names and in the IDs of hardware tests.
     pub fn word(self) -> &'static str {
         match self {
             FileAllocation::Extending => "extending",
@@ -48,7 +48,7 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// Takes over the empty directory `dir` and removes it on drop. Each file has `file_bytes`.
+    /// Takes over the empty directory `dir` and removes it on drop. Each scratch file has a size of `file_bytes`.
     pub fn new(dir: PathBuf, file_bytes: u64) -> Scratch {
         Scratch { dir, file_bytes, made: 0, recycled: None }
     }
@@ -58,7 +58,8 @@ impl Scratch {
         self.file_bytes
     }
 
-    /// Opens a file in the state `space` for direct I/O. `Recycled` always opens the same file.
+    /// Opens a file for direct I/O, in the allocation state given by `space`. With `Recycled`, every call opens the
+    /// same file.
     pub fn open(&mut self, space: FileAllocation, dsync: bool) -> io::Result<File> {
         let flags = OFlags::DIRECT | if dsync { OFlags::DSYNC } else { OFlags::empty() };
         let open = |path: &Path| {

@@ -45,7 +45,7 @@ pub(super) struct GroupChannel {
     group: String,
     coordinator: Coordinator,
     in_flight: Option<SentRequest>,
-    /// When the current attempt is abandoned for a new connection.
+    /// When the current attempt times out and the request is retried on a new connection.
     deadline_ns: u64,
 }
 
@@ -68,7 +68,8 @@ impl GroupChannel {
         self.coordinator.take_moves()
     }
 
-    /// When a busy channel must be polled even without a socket event.
+    /// Returns when the channel must be polled even without a socket event. It applies only while the channel is not
+    /// idle.
     pub(super) fn next_due_ns(&self, now_ns: u64) -> u64 {
         self.coordinator.next_due_ns(now_ns).min(self.deadline_ns)
     }
@@ -132,7 +133,7 @@ impl GroupChannel {
 
     fn await_response(&mut self, request: SentRequest, now_ns: u64) {
         let timeout = match request.api {
-            // The coordinator holds these until the slowest member has rejoined.
+            // Allow more time, because the coordinator delays these responses until the slowest member has rejoined.
             ApiKey::JoinGroup | ApiKey::SyncGroup => SESSION_TIMEOUT + CALL_TIMEOUT,
             _ => CALL_TIMEOUT,
         };

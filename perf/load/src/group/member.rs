@@ -1,8 +1,9 @@
-//! A group member that never blocks. It applies assignments to a consumer's positions and commits them.
+//! A consumer group member that never blocks. It applies assignments to a consumer's positions, and commits those
+//! positions.
 //!
-//! Like Java's consumer with auto-commit, it commits all its partitions periodically and before giving any up. A revoked
-//! partition's commit carries the time of the revocation as metadata, so that the next owner can measure the pause even
-//! on another host.
+//! Like Java's consumer with auto-commit, it commits all its partitions periodically and before giving any up. The
+//! commit of a revoked partition carries the time of the revocation as metadata, so that the partition's next
+//! consumer can measure the rebalance pause, even on another host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpStream;
@@ -27,18 +28,18 @@ use crate::{LoadError, clock};
 /// After the load, how often a member commits and checks whether its group has finished.
 const DRAIN_POLL_NS: u64 = 100_000_000;
 
-/// A member's place in the workload.
+/// A member's group, subscription and start offsets in the workload.
 #[derive(Debug)]
 pub(crate) struct MemberConfig {
     pub(crate) membership: Membership,
     pub(crate) group_id: String,
     pub(crate) reader_group: ReaderGroup,
-    /// Unique within the group.
+    /// The member's index, which is unique within the group.
     pub(crate) index: usize,
     /// The size of the group over all workers.
     pub(crate) members: usize,
     pub(crate) topics: Range<usize>,
-    /// Where partitions without a committed offset start, if not at 0.
+    /// The start offset of each partition for when it has no committed offset. Unlisted partitions start at 0.
     pub(crate) origins: BTreeMap<usize, i64>,
 }
 
@@ -65,12 +66,14 @@ pub(crate) struct Member {
     /// Revoked partitions that await their last commit.
     revoked: Vec<(usize, Position)>,
     revoked_ns: u64,
-    /// Set from the loss of all partitions until the next assignment.
+    /// When the member stopped reading because of a rebalance. It is set from the loss of all partitions until the
+    /// next assignment.
     paused_ns: Option<u64>,
-    /// Set until the first assignment.
+    /// When the member started. It is set only until the first assignment.
     started_ns: Option<u64>,
     commit_due_ns: u64,
-    /// Records read since the last successful commit, and how many of them the commit in flight covers.
+    /// The number of records read since the last successful commit. `committing` counts those that the commit in
+    /// flight covers.
     uncommitted: u64,
     committing: u64,
     /// After the load, when to fetch the group's offsets next.
@@ -107,12 +110,12 @@ impl Member {
         self.channel.new_socket()
     }
 
-    /// The flat indexes of all subscribed partitions.
+    /// Returns the indexes of all subscribed partitions, in the run's numbering across all topics.
     pub(crate) fn subscription(&self, run: &RunContext) -> Range<usize> {
         run.plan.partition_range(self.config.topics.clone())
     }
 
-    /// Whether the member has the share that it will have once all members have joined.
+    /// Returns whether the member has as many partitions as it will have once all members have joined.
     pub(crate) fn is_ready(&self, positions: &Positions, run: &RunContext) -> bool {
         let owned = positions.iter().len();
         self.is_stable() && self.protocol.is_fair_share(owned, self.config.members, &run.topics)
@@ -122,8 +125,8 @@ impl Member {
         self.protocol.is_joined() && self.acquiring.is_empty() && self.revoked.is_empty()
     }
 
-    /// Whether the whole group has committed `ends`. The member's own positions are not enough, because a partition may
-    /// be between two owners.
+    /// Returns whether the whole group has committed the `ends` offsets. The member's own positions are not enough,
+    /// because a partition may be moving between two members.
     pub(crate) fn has_group_reached(&self, ends: &[i64]) -> bool {
         self.group_offsets
             .as_ref()
@@ -214,7 +217,8 @@ impl Member {
                 ProtocolEvent::Assigned(target) => {
                     self.reassign(target, positions, tally, now_ns);
                     if !self.revoked.is_empty() {
-                        // With KIP-848, a member that only gives up partitions does not pause.
+                        // Record the rebalance with a pause of zero. With KIP-848, a member that only gives up
+                        // partitions keeps reading the others.
                         tally.recorder.rebalanced(now_ns, now_ns);
                     }
                     ErrorCode::None
@@ -256,7 +260,8 @@ impl Member {
                 self.reassign(BTreeSet::new(), positions, tally, now_ns);
                 let may_commit = request.api == ApiKey::Heartbeat && code == ErrorCode::RebalanceInProgress;
                 if !may_commit {
-                    // The next owners read these records again.
+                    // The next consumers of these partitions will read the uncommitted records again, so add them
+                    // back to the lag.
                     tally.recorder.correct_lag(now_ns, std::mem::take(&mut self.uncommitted) as i64);
                     self.revoked.clear();
                 }
@@ -279,7 +284,8 @@ impl Member {
         self.revoked_ns = now_ns;
         self.revoked.iter().for_each(|(_, position)| tally.checker.revoke(position.session));
         if !self.revoked.is_empty() {
-            // With KIP-848, the next owner waits until a heartbeat confirms the revocation.
+            // Send a heartbeat at once. With KIP-848, a partition's next consumer waits until a heartbeat confirms
+            // the revocation.
             self.protocol.heartbeat_now();
         }
         target.retain(|partition| !positions.contains(*partition));
@@ -339,7 +345,7 @@ impl Member {
         }
     }
 
-    /// Starts the acquired partitions at their committed offsets.
+    /// Handles an OffsetFetch response by starting the newly assigned partitions at their committed offsets.
     fn on_offsets(
         &mut self,
         response: &offset_fetch::Response<'_>,
@@ -370,7 +376,8 @@ impl Member {
             let revoked_at = committed.get(&partition).and_then(|c| c.metadata?.parse().ok());
             self.paused_ns =
                 revoked_at.map(|stamp| run.local_ns(stamp)).into_iter().chain(self.paused_ns).min();
-            // Overwrites the revocation time, so that no later owner measures from it.
+            // Commit at once to overwrite the revocation time in the offset metadata, so that no later consumer
+            // measures its pause from that time.
             self.commit_due_ns = 0;
         }
         ErrorCode::None

@@ -10,15 +10,16 @@ pub(crate) struct Position {
     pub(crate) session: SessionId,
     /// The next offset to fetch.
     pub(crate) offset: i64,
-    /// Where a repeating consumer starts over; `i64::MAX` for the others.
+    /// The offset at which a consumer that rereads old records starts over. `i64::MAX` for other consumers.
     pub(crate) until: i64,
 }
 
-/// A flat partition index and the session in which it was assigned. It becomes invalid on revocation, so a late Fetch
-/// response is ignored even if the partition has been assigned again.
+/// Identifies one assignment of a partition to a consumer, by the partition's index across all topics and a session
+/// ID. The handle becomes invalid on revocation, so a late Fetch response is ignored even if the partition has been
+/// assigned again.
 pub(crate) type PartitionHandle = (usize, SessionId);
 
-/// Positions by flat partition index.
+/// A consumer's read positions, by partition index across all topics.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     by_partition: FxHashMap<usize, Position>,
@@ -57,7 +58,8 @@ impl Positions {
         self.unrouted.push(handle);
     }
 
-    /// Offers each unrouted partition to `route`, which returns whether a connection took it.
+    /// Offers each partition that no connection fetches to `route`, which returns whether a connection took the
+    /// partition.
     pub(crate) fn route(&mut self, mut route: impl FnMut(PartitionHandle) -> bool) {
         self.unrouted.retain(|handle| !route(*handle));
     }

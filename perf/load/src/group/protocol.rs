@@ -17,12 +17,13 @@ use crate::topics::Topics;
 /// Kafka's default `heartbeat.interval.ms`. With KIP-848 the broker sets the interval.
 const HEARTBEAT_NS: u64 = 3_000_000_000;
 
-/// Members learn of rebalances through heartbeats, so a short interval outside the measurement settles groups quickly.
+/// The heartbeat interval outside the measurement. Members learn of rebalances through heartbeats, so a short
+/// interval makes groups stabilize quickly.
 const SETTLING_HEARTBEAT_NS: u64 = 250_000_000;
 
 /// The result of a JoinGroup, SyncGroup or heartbeat request.
 pub(super) enum ProtocolEvent {
-    /// The member's complete assignment, as flat partition indexes.
+    /// The member's complete assignment, as partition indexes across all topics.
     Assigned(BTreeSet<usize>),
     /// No new assignment; the code may be an error.
     Status(ErrorCode),
@@ -70,12 +71,13 @@ impl RebalanceProtocol {
         self.due_ns = 0;
     }
 
-    /// Joins again after the coordinator returned `code`.
+    /// Resets the member so that its next request joins the group again. `code` is the error that the coordinator
+    /// returned.
     pub(super) fn rejoin(&mut self, code: ErrorCode) {
         self.membership.rejoin(code);
     }
 
-    /// Whether a balanced group of `members` could assign this many partitions to one member.
+    /// Returns whether a balanced assignment among `members` members could give `owned` partitions to one of them.
     pub(super) fn is_fair_share(&self, owned: usize, members: usize, topics: &Topics) -> bool {
         let counts = || self.topics.clone().map(|topic| topics.partition_count(topic));
         let by_topic = counts().map(|count| count / members).sum::<usize>()
@@ -193,8 +195,8 @@ impl RebalanceProtocol {
     }
 }
 
-/// Converts an assignment to flat partition indexes. Ignores partitions that were added during the run, because no
-/// producer writes to them.
+/// Converts an assignment to partition indexes across all topics. Ignores partitions that were added during the run,
+/// because no producer writes to them.
 fn assigned(topics: &Topics, by_topic: impl Iterator<Item = (Option<usize>, Vec<i32>)>) -> ProtocolEvent {
     let flat =
         by_topic.flat_map(|(topic, list)| list.into_iter().filter_map(move |p| topics.flat(topic?, p)));

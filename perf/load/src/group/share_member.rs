@@ -44,9 +44,10 @@ pub(crate) struct ShareMember {
     channel: GroupChannel,
     heartbeat_due_ns: u64,
     progress_due_ns: u64,
-    /// When the load ended. The lag in a response to an earlier request may omit records.
+    /// When the load ended. Responses to requests sent before then are ignored, because their lag may omit the last
+    /// records.
     drain_ns: u64,
-    /// The group's progress, by flat partition index.
+    /// The group's progress in each partition, by partition index across all topics.
     progress: Vec<(usize, ShareProgress)>,
 }
 

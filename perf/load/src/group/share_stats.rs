@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Records of all share consumers over the whole run, including the warm-up and the drain.
+/// Delivery counts of all share consumers over the whole run, including the warm-up and the time after the load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ShareStats {

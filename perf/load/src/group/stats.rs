@@ -8,13 +8,14 @@ use crate::interval::{LATENCY_NS_MAX, histogram_serde, latency_histogram};
 /// Totals over group members. Durations are in nanoseconds. All but `join` cover only the measured window.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GroupStats {
-    /// From sending OffsetCommit to its successful response, including retries.
+    /// The time from sending OffsetCommit to its successful response, including retries.
     #[serde(with = "histogram_serde")]
     pub commit: Histogram<u64>,
-    /// From a member's start to its first assignment.
+    /// The time from a member's start to its first assignment.
     #[serde(with = "histogram_serde")]
     pub join: Histogram<u64>,
-    /// From the revocation of partitions until their next owner can fetch; one sample per member and rebalance.
+    /// The time from the revocation of partitions until their next consumer can fetch. There is one sample per member
+    /// and rebalance.
     #[serde(with = "histogram_serde")]
     pub rebalance_pause: Histogram<u64>,
     /// Records between the fetch offset and the high watermark, per partition and fetch. Unlike Java's `records-lag`, this

@@ -13,7 +13,8 @@ use super::handlers::RequestOutcome;
 /// The initial receive buffer, small because there may be thousands of idle clients.
 const INBOX_BYTES_MIN: usize = 1 << 10;
 
-/// Up to this size, the buffer doubles whenever reads fill it. Beyond, it grows only for a request that does not fit.
+/// Up to this size, the receive buffer doubles whenever reads fill it. Above this size, it grows only for a request
+/// that does not fit.
 const INBOX_BYTES_BUSY: usize = 256 << 10;
 
 /// Maximum request size.
@@ -33,7 +34,8 @@ pub(super) struct Connection {
     start: usize,
     end: usize,
     outbox: Outbox,
-    /// The deadline of the fetch at the front of the inbox, if it is waiting for records.
+    /// The deadline of the first request in the receive buffer, if that request is a fetch that is waiting for
+    /// records.
     waits_until: Option<Instant>,
 }
 
@@ -126,7 +128,7 @@ impl Connection {
     }
 }
 
-/// Responses that have not been written to the socket yet. `pieces` come before `tail`.
+/// Responses that have not been written to the socket yet. The bytes in `pieces` are sent before those in `tail`.
 #[derive(Debug, Default)]
 struct Outbox {
     pieces: VecDeque<Bytes>,
@@ -138,7 +140,7 @@ struct Outbox {
 }
 
 impl Outbox {
-    /// Queues an encoded response, and splices `records` into its gaps.
+    /// Queues an encoded response, and inserts `records` into the gaps that the encoder left for record bytes.
     fn push(&mut self, out: &Writer, mut records: VecDeque<Vec<Bytes>>) {
         self.bytes += out.total_bytes();
         for segment in out.segments() {

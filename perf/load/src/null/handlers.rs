@@ -1,4 +1,5 @@
-//! Handles the requests that producers and consumers without a group need.
+//! The null broker's request handlers. They cover what producers need, and what consumers need if they do not use a
+//! group.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -26,9 +27,11 @@ const WAIT_MS_MAX: i32 = 5_000;
 /// The result of handling a request.
 #[derive(Debug)]
 pub(super) enum RequestOutcome {
-    /// The response, if one is required, has been encoded. These record bytes must be spliced into its gaps.
+    /// The response, if one is required, has been encoded. The sender must insert these record bytes into the gaps
+    /// that the encoder left.
     Now(VecDeque<Vec<Bytes>>),
-    /// No records are available. Retry when some arrive, or at this deadline.
+    /// No records are available for a fetch. The caller must retry the request when records arrive, or at this
+    /// deadline.
     Later(Instant),
 }
 
@@ -219,8 +222,8 @@ fn append(request: &produce::Request<'_>, state: &mut State, reply: impl FnOnce(
     reply(&produce::Response { responses: List::of(&topics), ..Default::default() });
 }
 
-/// Responds to a fetch if records are available or the fetch is `due`. Returns the record bytes of each partition
-/// that has any.
+/// Responds to a fetch if records are available or its wait has expired (`due`). Returns the record bytes of each
+/// partition that has any.
 fn read(
     request: &fetch::Request<'_>,
     state: &State,
@@ -262,7 +265,7 @@ fn read_partition<'a>(
     budget: &mut usize,
     records: &mut VecDeque<Vec<Bytes>>,
 ) -> fetch::PartitionData<'a> {
-    // A fetch beyond the end waits; only dropped offsets are out of range.
+    // Only offsets below the log start offset are out of range. A fetch beyond the log end waits for records.
     let out_of_range = wanted.fetch_offset < log.start;
     let bytes_max = usize::try_from(wanted.partition_max_bytes).unwrap_or(0).min(*budget);
     let found: Vec<Bytes> = if out_of_range || *budget == 0 {

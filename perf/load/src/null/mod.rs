@@ -74,7 +74,7 @@ impl NullBroker {
             let server = Server::new(index, Arc::clone(&broker.shared), listener.take())?;
             std::thread::Builder::new().name("null-broker".into()).spawn(move || {
                 pin(options.core.filter(|_| index == 0));
-                // A failure closes the thread's connections, which the clients report.
+                // Ignore the error. A failure closes this thread's connections, so the clients will report it.
                 drop(server.run(options.spin && index == 0));
             })?;
         }

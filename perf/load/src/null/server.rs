@@ -1,4 +1,5 @@
-//! The null broker's threads. Each serves its own connections; the first also accepts and distributes new ones.
+//! The null broker's threads. Each thread serves its own connections. The first thread also accepts new connections
+//! and distributes them.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,10 +17,10 @@ use super::handlers::answer;
 use super::state::State;
 use crate::poll::Poll;
 
-/// The longest sleep, and so the precision of a delayed fetch's deadline.
+/// The maximum time that a thread sleeps. It determines how precisely a delayed fetch's deadline is met.
 const SLEEP_MAX: Duration = Duration::from_millis(2);
 
-/// Poll tokens; those of connections count from zero.
+/// The poll tokens that do not belong to a connection. The tokens of connections count up from zero.
 const LISTENER: usize = usize::MAX;
 const MAILBOX: usize = usize::MAX - 1;
 
@@ -68,7 +69,8 @@ impl Mailbox {
         self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wakes the thread. Edge-triggered epoll reports every write, so the counter is never read.
+    /// Wakes the thread through its eventfd. Edge-triggered epoll reports every write, so the eventfd's counter never
+    /// needs to be read.
     fn wake(&self) -> io::Result<()> {
         rustix::io::write(&self.event, &1u64.to_ne_bytes())?;
         Ok(())
@@ -168,7 +170,8 @@ impl Server {
         Ok(())
     }
 
-    /// Handles a connection's requests. A connection that fails is closed, which its client reports.
+    /// Handles a connection's requests. After an error, the connection is closed and it is left to the client to
+    /// report the failure.
     fn serve(&mut self, token: usize) {
         let Some(connection) = &mut self.connections[token] else { return };
         let served = connection.serve(&mut self.out, |frame, deadline, out| {

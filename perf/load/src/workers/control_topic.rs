@@ -1,4 +1,4 @@
-//! Blocking appends to and reads from the single partition of the control topic.
+//! Blocking appends to and reads from the control topic, a single-partition topic through which workers coordinate.
 
 use std::time::Duration;
 
@@ -14,10 +14,12 @@ use crate::LoadError;
 use crate::clock::wall_ms;
 use crate::plan::Plan;
 
-/// The request timeout. It is short enough to find a new leader before the other workers consider this one lost.
+/// The request timeout. It is short enough for a worker to find a new leader before the other workers consider that
+/// worker lost.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bounds a fetch and a decompressed batch. The largest record, with an offset per partition, is below 1 MiB.
+/// The maximum size of a fetch and of a decompressed batch. The largest control record, which has an offset per
+/// partition, is below 1 MiB.
 const BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug)]
@@ -26,7 +28,8 @@ pub(super) struct ControlTopic {
     id: Uuid,
     brokers: Vec<String>,
     access: ConnectionConfig,
-    /// Dropped after any error, so that the next request looks up the leader again.
+    /// The connection to the partition's leader. It is dropped after any error, so that the next request looks up the
+    /// leader again.
     leader: Option<Client>,
     position: i64,
 }
@@ -76,7 +79,7 @@ impl ControlTopic {
         Ok(())
     }
 
-    /// Returns the next records without waiting for any.
+    /// Returns the control records that are available now, without waiting for more.
     pub(super) fn read(&mut self) -> Result<Vec<ControlRecord>, LoadError> {
         let mut leader = self.take_leader()?;
         let max_bytes = BYTES_MAX as i32;

@@ -24,10 +24,12 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between fetches while waiting for other workers.
 const POLL_WAITING: Duration = Duration::from_millis(20);
 
-/// The time between fetches under load, which they should not disturb.
+/// The time between fetches of the control topic during the load. It is long, so that these fetches do not disturb
+/// the load.
 const POLL_RUNNING: Duration = Duration::from_millis(250);
 
-/// How long the control topic may be unavailable at a barrier. It covers a leader election.
+/// How long the control topic may be unavailable while a worker waits at a barrier. This is long enough for a leader
+/// election.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// The handle of the thread that talks to the other workers.
@@ -45,7 +47,8 @@ impl WorkerLink {
         worker: Worker,
         events: Sender<SupervisorEvent>,
     ) -> Result<WorkerLink, LoadError> {
-        // Starts like the data topics, so that one prefixed ACL covers both, and stays within Kafka's 249 characters.
+        // The control topic's name starts like those of the data topics, so that one prefixed ACL covers them all.
+        // The prefix is truncated to stay within Kafka's limit of 249 characters.
         let name = format!("{:.230}-workers-{:08x}", plan.topic, worker.run_id);
         let mut session = WorkerSession {
             topic: ControlTopic::open(client, plan, name)?,
@@ -73,7 +76,7 @@ impl WorkerLink {
     }
 
     pub(super) fn arrive(&self, state: BarrierState) {
-        // If the thread has ended, it has reported why.
+        // Ignore a send error. If the coordination thread has ended, it has already reported the reason.
         let _ = self.arrivals.send(state);
     }
 
@@ -91,8 +94,8 @@ struct WorkerSession {
     workload: u32,
     incarnation: u64,
     heartbeat_due: Instant,
-    /// An arrival that has not been read back yet. It is repeated with each heartbeat, because the broker under test may
-    /// lose acknowledged records.
+    /// This worker's barrier arrival message, until it has been read back from the control topic. It is resent with
+    /// each heartbeat, because the broker under test may lose acknowledged records.
     arrival: Option<ControlMessage>,
     arrival_sent: bool,
     /// This worker is at a barrier.
@@ -101,7 +104,7 @@ struct WorkerSession {
 }
 
 impl WorkerSession {
-    /// Runs until the link is dropped.
+    /// Exchanges messages with the other workers until the [`WorkerLink`] is dropped.
     fn serve(&mut self, arrivals: &Receiver<BarrierState>) -> Result<(), LoadError> {
         let mut reached = Instant::now();
         loop {
@@ -124,7 +127,8 @@ impl WorkerSession {
     }
 
     fn exchange(&mut self) -> Result<(), LoadError> {
-        // Reading first keeps a misconfigured worker from disturbing a run in progress.
+        // Read before appending anything, so that a misconfigured worker is rejected before it can disturb a run in
+        // progress.
         self.read()?;
         if let Some(reason) = self.roster.rejection(self.slice.index, self.incarnation) {
             return Err(LoadError::Workers(format!("worker {} {reason}", self.slice.index)));

@@ -6,11 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::barrier::BarrierState;
 
-/// A worker is lost once another has sent this many heartbeats since its last message.
+/// A worker counts as lost once any other worker has sent this many heartbeats since the silent worker's last
+/// message.
 pub(super) const LOST_HEARTBEATS: u32 = 10;
 
-/// Like `LOST_HEARTBEATS`, for a worker that has not started yet, which may be waiting for a node or a container
-/// image.
+/// Like `LOST_HEARTBEATS`, but for a worker that has not started yet. The limit is higher, because that worker may be
+/// waiting for a node or a container image.
 const JOIN_HEARTBEATS: u32 = 300;
 
 /// One record of the control topic. Retries may duplicate it.
@@ -19,7 +20,7 @@ pub(super) struct ControlRecord {
     pub(super) worker: usize,
     /// A checksum of the settings on which workers must agree.
     pub(super) workload: u32,
-    /// Distinguishes processes that claim the same index. The first one keeps it.
+    /// Distinguishes processes that use the same worker index. Only the first such process takes part in the run.
     pub(super) incarnation: u64,
     pub(super) message: ControlMessage,
 }
@@ -37,7 +38,7 @@ struct Member {
     /// Whether the worker has left or is lost.
     gone: bool,
     arrived: bool,
-    /// The heartbeats of each worker since this member's last message.
+    /// For each worker, the number of heartbeats that it has sent since this member's last message.
     silence: Vec<u32>,
 }
 
@@ -48,7 +49,7 @@ pub(super) struct Roster {
     pub(super) barrier: u64,
     sum: BarrierState,
     pub(super) budget_spent: bool,
-    /// The worker that left last, and therefore cleans up.
+    /// The worker that left the run last, and must therefore delete the topics.
     pub(super) last: Option<usize>,
 }
 
@@ -58,7 +59,8 @@ impl Roster {
         Roster { members, barrier: 0, sum: BarrierState::default(), budget_spent: false, last: None }
     }
 
-    /// Applies the next record. Returns the sum of all states if it completes a barrier.
+    /// Applies the next record of the control topic. If the record completes a barrier, returns the sum of all
+    /// workers' states.
     pub(super) fn apply(&mut self, record: &ControlRecord) -> Option<BarrierState> {
         let member = self.members.get_mut(record.worker)?;
         if *member.incarnation.get_or_insert(record.incarnation) != record.incarnation || member.gone {
@@ -108,13 +110,13 @@ impl Roster {
         self.members.iter().filter(|member| member.incarnation.is_some() && !member.gone)
     }
 
-    /// Whether `worker` can leave without orphaning the topics: it is the last, or another worker has sent a message since
-    /// its own last heartbeat.
+    /// Returns whether `worker` can leave without the risk that no worker deletes the topics. That is the case if it
+    /// is the last worker, or if another worker has sent a message since the last heartbeat of `worker`.
     pub(super) fn may_leave(&self, worker: usize) -> bool {
         self.running().count() <= 1 || self.running().filter(|member| member.silence[worker] == 0).count() > 1
     }
 
-    /// Why this process cannot take part, if it cannot.
+    /// Returns the reason why this process may not join the run as `worker`, or `None` if it may.
     pub(super) fn rejection(&self, worker: usize, incarnation: u64) -> Option<&'static str> {
         let member = &self.members[worker];
         if member.incarnation.is_some_and(|first| first != incarnation) {

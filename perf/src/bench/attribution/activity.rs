@@ -3,10 +3,11 @@
 /// The default period of a CPU quota in Linux, Docker and Kubernetes.
 const QUOTA_PERIOD_S: f64 = 0.1;
 
-/// A core that is this busy leaves requests in their sockets, where no stage measures them.
+/// The busy fraction at which a core counts as saturated. Such a core leaves requests waiting in their sockets, where
+/// the broker's stage timings do not measure them.
 const SATURATED_SHARE: f64 = 0.9;
 
-/// Seconds that Produce requests spent in groups of stages.
+/// The seconds that Produce requests spent in the broker's processing stages, with related stages added together.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct StageSeconds {
     /// The `parse`, `append` and `commit` stages.
@@ -18,8 +19,8 @@ pub(super) struct StageSeconds {
 }
 
 impl StageSeconds {
-    /// Returns the time after the local commit. The `acknowledge` stage omits this time for a request that spans
-    /// cores.
+    /// Returns the time that requests spent after the local commit. It is also derived from the total, because the
+    /// `acknowledge` stage omits this time for a request that spans cores.
     pub(super) fn after_commit(&self) -> f64 {
         self.acknowledge.max(self.total - self.queue - self.disk)
     }
@@ -34,14 +35,15 @@ impl StageSeconds {
     }
 }
 
-/// The change in a broker's counters. Consecutive spans overlap by the age of the counters when they were read.
+/// The change in a broker's counters between two readings, called a *span*. Consecutive spans overlap slightly,
+/// because the counters are already somewhat old when they are read.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct BrokerActivity {
     pub(super) start_s: f64,
     pub(super) end_s: f64,
-    /// The longest time between two successful readings.
+    /// The longest time between two successful readings of the broker's counters.
     pub(super) reading_gap_s: f64,
-    /// The time of the reading that showed [`Self::longest_delay_s`].
+    /// The time at which the counters that showed [`Self::longest_delay_s`] were read.
     pub(super) delay_read_s: f64,
     pub(super) restarted: bool,
     /// The longest time that any request spent in each group of stages.
@@ -54,7 +56,7 @@ pub(super) struct BrokerActivity {
     pub(super) busy_s: f64,
     /// CPU time of all cores.
     pub(super) busy_total_s: f64,
-    /// The longest delay of a core's timers between two readings.
+    /// The longest stall of any core between two readings of the counters, measured as the delay of its timers.
     pub(super) stall_s: f64,
     pub(super) exceeded_client_quota: bool,
     pub(super) cpu_limit: Option<f64>,
@@ -89,7 +91,7 @@ impl BrokerActivity {
         }
     }
 
-    /// The longest request or stall.
+    /// Returns the duration of the slowest request or the longest core stall, whichever is greater.
     pub(super) fn longest_delay_s(&self) -> f64 {
         self.slowest.total.max(self.stall_s)
     }
@@ -111,11 +113,12 @@ impl BrokerActivity {
     pub(super) fn throttle_pause_s(&self) -> f64 {
         let active_cores = ratio(self.busy_total_s, self.busy_s).max(1.0);
         let pause_s = ratio(self.throttled_s / active_cores, self.throttled_periods as f64);
-        // Threads other than the cores add to the throttled time, but no pause outlasts its period.
+        // Cap the pause at one quota period. The estimate can be too high, because the broker's other threads also
+        // add to the throttled time.
         pause_s.min(ratio(self.clock_s, self.periods as f64).max(QUOTA_PERIOD_S))
     }
 
-    /// The most that throttling can have added to one wait of `wait_s`.
+    /// Returns the maximum time that CPU throttling can have added to a single wait of `wait_s` seconds.
     pub(super) fn throttled_within(&self, wait_s: f64) -> f64 {
         self.throttle_pause_s() * (wait_s / QUOTA_PERIOD_S).ceil().min(self.throttled_periods as f64)
     }

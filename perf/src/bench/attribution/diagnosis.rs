@@ -15,15 +15,15 @@ use crate::report::attribution::{AttributedInterval, LatencyCause, LatencyPeak};
 use crate::report::events::{EventKind, TimelineEvent};
 use crate::report::units;
 
-/// The share of a latency that the metrics must account for.
+/// The fraction of a latency peak that a cause must account for in the broker's metrics.
 const EXPLAINED_SHARE: f64 = 0.5;
 
-/// The share of a latency that the disk must account for. It is below one half, because a request on a slow disk
-/// queues for the previous flush before its own begins.
+/// The fraction of a latency peak that disk time must account for to be its cause. It is below one half, because a
+/// request on a slow disk also queues for the previous flush before its own flush begins.
 const DISK_SHARE: f64 = 0.4;
 
-/// The share of a latency that a stall must account for. It is below one half, because a stall is measured only from
-/// when the core's next timer was due.
+/// The fraction of a latency peak that a core's stall must account for to be its cause. It is below one half, because
+/// a stall is measured only from when the core's next timer was due.
 const STALL_SHARE: f64 = 0.33;
 
 /// The properties of the load that the diagnosis rules need.
@@ -35,7 +35,7 @@ pub(super) struct LoadContext<'a> {
     pub(super) waits_for_followers: bool,
     pub(super) is_transactional: bool,
     pub(super) events: &'a [TimelineEvent],
-    /// The Produce requests that can be in flight to one broker.
+    /// The maximum number of Produce requests that can be in flight to one broker.
     pub(super) in_flight_max: f64,
     /// The client-side delay from `--linger` and `--rtt`.
     pub(super) client_delay_s: f64,
@@ -82,8 +82,8 @@ struct Diagnosis<'a> {
 }
 
 impl Diagnosis<'_> {
-    /// Returns the window in which the slowest record may have been acknowledged. The last interval includes
-    /// responses after its end.
+    /// Returns the time window in which the slowest record may have been acknowledged. For the run's last interval,
+    /// the window is extended, because that interval also includes responses that arrive after its end.
     fn completion(&self) -> EvidenceWindow {
         let drain_s = if self.interval.end_s >= self.load.end_s { self.response_s } else { 0.0 };
         EvidenceWindow { end_s: self.interval.end_s + drain_s, ..self.interval }
@@ -123,7 +123,8 @@ impl Diagnosis<'_> {
         if total < EXPLAINED_SHARE * self.response_s {
             return None;
         }
-        // Earlier stages are recorded as they end, and so possibly in earlier spans.
+        // Extend the window backwards by the request's duration. Each stage is recorded when it ends, so the
+        // request's earlier stages may appear in earlier readings.
         let end_s = span.end_s.min(self.completion().end_s);
         let window = EvidenceWindow { start_s: span.start_s - total, end_s, ..self.interval };
         let (id, activity) = (broker.id(), broker.activity(window));
@@ -149,7 +150,8 @@ impl Diagnosis<'_> {
         let (cause, stage, seconds) = if stages.disk >= DISK_SHARE * stages.total {
             (LatencyCause::Disk, "in journal writes and flushes", stages.disk)
         } else if self.load.is_transactional && stages.queue >= after_commit {
-            // A wait for the coordinator counts as `append`, and as `parse` for the connection's later requests.
+            // The cause is ambiguous. A wait for the transaction coordinator counts as the `append` stage, and as the
+            // `parse` stage for the connection's later requests, so it looks like queueing.
             (LatencyCause::Unexplained, "queued or waiting for the transaction coordinator", stages.queue)
         } else if stages.queue >= after_commit {
             (LatencyCause::Queueing, "queued before the journal write", stages.queue)
@@ -158,11 +160,11 @@ impl Diagnosis<'_> {
         } else {
             (LatencyCause::Queueing, "waiting for a core or an earlier response", after_commit)
         };
-        // The maxima of consecutive stages can belong to different requests.
+        // Cap the time at the total. It is a sum of per-stage maxima, which can belong to different requests.
         (cause, stage, seconds.min(stages.total))
     }
 
-    /// Another broker whose own metrics account for the leader's wait.
+    /// Looks for another broker whose own metrics explain the leader's wait for followers.
     fn slow_follower(&self, leader: i32, window: EvidenceWindow, wait_s: f64) -> Option<Finding> {
         let others = || self.brokers.iter().filter(|broker| broker.id() != leader);
         let impaired = others().filter_map(|broker| {
@@ -185,7 +187,8 @@ impl Diagnosis<'_> {
     }
 
     fn before_broker(&self) -> Option<Finding> {
-        // The evidence of these rules is indirect, so any other plausible explanation rules them out.
+        // The rules below rely on indirect evidence, so do not apply them if there is any other plausible
+        // explanation.
         let is_doubtful = self.is_client_delay()
             || self.during_wait().any(|(_, activity)| activity.restarted || activity.exceeded_client_quota);
         if is_doubtful {
@@ -214,14 +217,15 @@ impl Diagnosis<'_> {
         Some(Finding::at(id, cause, evidence))
     }
 
-    /// A broker without metrics for the wait, preferably one that failed during it.
+    /// Returns a broker that has no metrics for the time in which the slowest record waited, preferring one that
+    /// failed during that time.
     fn metrics_gap(&self) -> Option<(i32, MetricsGap)> {
         let window = EvidenceWindow { start_s: self.wait_start_s(), ..self.interval };
         let gaps = self.brokers.iter().filter_map(|broker| Some((broker.id(), broker.gap(window)?)));
         gaps.min_by_key(|(_, gap)| !gap.is_new_outage)
     }
 
-    /// A leader change during the wait, or else an unavailable leader.
+    /// Returns a leader change that happened while the slowest record waited, or else a leader outage in that time.
     fn leader_event(&self) -> Option<&TimelineEvent> {
         let coinciding = self.load.events.iter().filter(|event| {
             let start_s = self.load.start_s + event.start_s;
@@ -232,8 +236,8 @@ impl Diagnosis<'_> {
         coinciding.min_by_key(|event| event.kind != EventKind::LeaderChange)
     }
 
-    /// Adds a coinciding failover to the finding, and stops blaming a broker that may only have been waiting for that
-    /// failover.
+    /// Adds any failover that coincides with the latency peak to the finding. Also withdraws the blame from a broker
+    /// that may only have been waiting for that failover.
     fn with_failover(&self, mut finding: Finding) -> Finding {
         let event = self.leader_event();
         if matches!(finding.cause, LatencyCause::Queueing | LatencyCause::Unexplained) {

@@ -7,16 +7,18 @@ use super::reading::StageReading;
 use super::window::EvidenceWindow;
 use crate::report::container::BrokerContainer;
 
-/// The maximum number of spans. It keeps them shorter than the report's intervals, however long the run is.
+/// The maximum number of activity spans (periods between two readings) that are kept per broker. It is high enough
+/// that spans stay shorter than the report's intervals, however long the run is.
 pub(super) const SPANS_MAX: usize = 4 * INTERVALS_MAX;
 
-/// The spans kept before the measurement, whose start may be announced late.
+/// The number of activity spans that are kept from before the measurement. Some are needed because the start of the
+/// measurement may be announced late.
 const WARM_UP_SPANS_MAX: usize = 64;
 
-/// A time without usable metrics.
+/// A period for which a broker has no usable metrics.
 #[derive(Debug)]
 pub(super) struct MetricsGap {
-    /// Whether the broker failed at a time when the failure could have caused the peak.
+    /// Whether the broker failed at a time when that failure could have caused the latency peak.
     pub(super) is_new_outage: bool,
     pub(super) description: String,
 }
@@ -43,8 +45,8 @@ impl BrokerHistory {
     pub(super) fn record(&mut self, reading: StageReading) {
         if let Some(latest) = &self.latest {
             let span = reading.since(latest);
-            // If the broker was paused during a poll, the reading's timestamp is too early by the length of the
-            // pause.
+            // Keep the start times in ascending order. If the broker was paused during a poll, the reading's
+            // timestamp is too early by the length of the pause.
             let start_s = self.spans.last().map_or(span.start_s, |last| last.start_s.max(span.start_s));
             self.spans.push(BrokerActivity { start_s, ..span });
         }
@@ -63,12 +65,14 @@ impl BrokerHistory {
         self.error = Some(error);
     }
 
-    /// Drops old spans, so that a long preload or warm-up does not reduce the resolution of the measurement.
+    /// Drops old activity spans, so that a long preload or warm-up does not reduce the time resolution of the
+    /// measurement.
     pub(super) fn discard_warm_up(&mut self) {
         self.spans.drain(..self.spans.len().saturating_sub(WARM_UP_SPANS_MAX));
     }
 
-    /// Whether another reading is needed to cover the time up to `end_s`, and is likely to succeed.
+    /// Returns whether to wait for another reading of the broker's counters: the readings do not cover the time up to
+    /// `end_s` yet, and the last poll did not fail.
     pub(super) fn awaits_reading(&self, end_s: f64) -> bool {
         self.error.is_none() && !self.covers(end_s)
     }
@@ -90,7 +94,7 @@ impl BrokerHistory {
         self.spans(window).reduce(BrokerActivity::merge).unwrap_or_default()
     }
 
-    /// Why the metrics do not cover all of `window`.
+    /// Returns the reason why the broker's metrics do not cover all of `window`, or `None` if they do.
     pub(super) fn gap(&self, window: EvidenceWindow) -> Option<MetricsGap> {
         let id = self.id;
         let gap = |description| Some(MetricsGap { is_new_outage: false, description });
@@ -128,7 +132,8 @@ impl BrokerHistory {
         }
     }
 
-    /// The limits and the throttling between two times; `None` if there were neither.
+    /// Returns the broker's container limits and CPU throttling between `start_s` and `end_s`, or `None` if it had
+    /// neither.
     pub(super) fn container(&self, start_s: f64, end_s: f64) -> Option<BrokerContainer> {
         let BrokerActivity { cpu_limit, memory_limit_bytes, periods, throttled_periods, throttled_s, .. } =
             self.overlapping(start_s, end_s).reduce(BrokerActivity::merge)?;

@@ -20,10 +20,11 @@ use crate::report::json::RunReport;
 /// The polling interval, which is half of a report's shortest interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The interval after the load, while waiting for the cores to publish their last requests.
+/// The polling interval after the load, while waiting for the broker's cores to publish the counters of their last
+/// requests.
 const FINAL_POLL_INTERVAL: Duration = Duration::from_millis(80);
 
-/// How long after the load the last readings may arrive.
+/// How long to wait after the load for the last readings of the brokers' counters.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The run's handle to the polling threads. Dropping it ends the polling.
@@ -72,7 +73,7 @@ impl StageMonitor {
         }
     }
 
-    /// Waits for the last readings, until [`FINISH_TIMEOUT`] after the load.
+    /// Waits for the last readings of the brokers' counters, for at most [`FINISH_TIMEOUT`] after the load.
     pub(in crate::bench) fn finish(&self) {
         let end_s = self.pollers.end_load();
         let is_pending = |state: &mut PollState| {
@@ -85,7 +86,8 @@ impl StageMonitor {
         ));
     }
 
-    /// Adds the containers and the attribution to a report that already describes the cluster.
+    /// Adds the brokers' container limits and the causes of latency peaks to a report that already describes the
+    /// cluster.
     pub(in crate::bench) fn annotate(&self, report: &mut RunReport, plan: &Plan, intervals: &[Interval]) {
         let state = self.pollers.lock();
         let brokers = &state.brokers;
@@ -187,7 +189,7 @@ impl StagePollers {
         Ok(StageReading { requested_s, received_s, page })
     }
 
-    /// Triggers the last readings, and returns when the load ended.
+    /// Makes the polling threads take their last readings, and returns the time at which the load ended.
     fn end_load(&self) -> f64 {
         let end_s = *self.lock().load_ended_s.get_or_insert(self.now_s());
         self.changed.notify_all();

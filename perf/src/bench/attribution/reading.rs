@@ -37,7 +37,7 @@ struct CgroupCounters {
     throttled_s: f64,
 }
 
-/// A page, and the times between which the broker built it.
+/// One reading of the `/stages` page, with the times at which it was requested and received.
 #[derive(Debug)]
 pub(super) struct StageReading {
     pub(super) requested_s: f64,
@@ -46,7 +46,7 @@ pub(super) struct StageReading {
 }
 
 impl StageReading {
-    /// The counters include everything before this time.
+    /// Returns the time up to which the counters in this reading are complete.
     pub(super) fn complete_until_s(&self) -> f64 {
         self.requested_s - self.page.cores.iter().map(|core| core.age_s).fold(0.0, f64::max)
     }
@@ -78,7 +78,8 @@ impl StageReading {
             busy_total_s: per_core(|core| core.busy_s).sum(),
             stall_s: per_core(|core| core.stalled_s).fold(0.0, f64::max),
             exceeded_client_quota: now.quota_throttled_requests > before.quota_throttled_requests,
-            // Nested cgroups can each be throttled in the same period.
+            // Raise `periods` to at least `throttled_periods`, which can be higher because nested cgroups can each be
+            // throttled in the same period.
             periods: now.cgroup.periods.saturating_sub(before.cgroup.periods).max(throttled_periods),
             throttled_periods,
             throttled_s: (now.cgroup.throttled_s - before.cgroup.throttled_s).max(0.0),
@@ -88,7 +89,8 @@ impl StageReading {
 }
 
 impl StagesPage {
-    /// Folds the latency and the count of each bucket's requests since `before`.
+    /// For each stage, folds `step` over the histogram buckets that gained requests since `before`. `step` receives
+    /// the accumulator, the bucket's latency in seconds and its number of new requests.
     fn fold_requests(&self, before: &StagesPage, step: fn(f64, f64, u64) -> f64) -> StageSeconds {
         let stage = |name: &str| {
             let earlier = before.produce_us.get(name);

@@ -1,4 +1,4 @@
-//! Scripted `/stages` pages on a fake clock, from readings to a diagnosis.
+//! Tests the diagnosis of latency peaks, using scripted `/stages` responses and a fake clock.
 
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ const LOAD: LoadContext<'static> = LoadContext {
     client_delay_s: 0.0,
 };
 
-/// The clients saw 800 ms between second 10 and second 11.
+/// A peak latency of 800 ms, which the clients measured between seconds 10 and 11.
 const PEAK: LatencyPeak =
     LatencyPeak { start_s: 10.0, length_s: 1.0, response_max_us: 8e5, service_max_us: 8e5 };
 
@@ -45,7 +45,7 @@ impl ScriptedBroker {
         add_seconds(&mut self.page["cores"][0][counter], seconds);
     }
 
-    /// Throttles all five periods since the last reading.
+    /// Adds five CPU quota periods, in each of which the broker is throttled for `pause_s`.
     fn throttle(&mut self, pause_s: f64) {
         let cgroup = &mut self.page["cgroup"];
         cgroup["cpu_limit"] = json!(0.1);
@@ -63,7 +63,8 @@ fn add_seconds(counter: &mut Value, seconds: f64) {
     *counter = json!(counter.as_f64().unwrap() + seconds);
 }
 
-/// Reads a lightly loaded broker twice a second. `script` gets the time of each reading.
+/// Simulates polling a lightly loaded broker twice a second. Before each poll, `script` receives the time and may
+/// change the broker.
 fn history_of(id: i32, readings: usize, script: impl Fn(f64, &mut ScriptedBroker)) -> BrokerHistory {
     let page = json!({
         "node_id": id, "incarnation": 1, "quota_throttled_requests": 0,
@@ -95,7 +96,7 @@ fn healthy(id: i32) -> BrokerHistory {
     history(id, |_, _| {})
 }
 
-/// A script with one request of 780 ms that is first seen at `at`.
+/// Returns a script that adds one request of 780 ms in `stage` to the reading at time `at`.
 fn slow(at: f64, stage: &'static str) -> impl Fn(f64, &mut ScriptedBroker) {
     move |now, broker| broker.serve(u64::from(now == at), 780, &[stage, "total"])
 }
@@ -141,14 +142,14 @@ fn a_delay_outside_the_brokers_is_unexplained() {
 }
 
 #[test]
-fn the_last_interval_includes_responses_after_the_measurement() {
+fn the_last_interval_is_diagnosed_with_responses_after_the_measurement_ends() {
     let brokers = [history(1, slow(12.0, "flush"))];
     assert_eq!(diagnose(PEAK, LOAD, &brokers).cause, Unexplained);
     assert_eq!(diagnose(PEAK, LoadContext { end_s: 11.0, ..LOAD }, &brokers).cause, Disk);
 }
 
 #[test]
-fn a_flush_is_not_blamed_for_throttling_or_a_pause() {
+fn a_slow_flush_is_not_blamed_if_the_broker_was_throttled_or_paused() {
     let flushing = |also: fn(f64, &mut ScriptedBroker)| {
         [history(1, |now, broker| {
             slow(10.5, "flush")(now, broker);
@@ -193,7 +194,7 @@ fn overload_is_found_although_no_request_is_slow() {
 }
 
 #[test]
-fn missing_metrics_are_named_and_explain_nothing() {
+fn missing_metrics_leave_the_peak_unexplained_and_are_reported() {
     let with = |script: fn(f64, &mut ScriptedBroker)| {
         let second = history(2, |now, broker| {
             slow(10.5, "flush")(now, broker);
@@ -223,7 +224,8 @@ fn a_long_run_keeps_its_peaks_and_counts_in_bounded_memory() {
     assert_eq!(healthy(1).container(0.0, f64::MAX), None);
 }
 
-/// Like SIGSTOP: the pending poll gets the old counters, and the next one shows the stall.
+/// Simulates a broker that SIGSTOP pauses. The poll that waits during the pause gets the old counters, and the next
+/// poll shows the stall.
 fn stopped(id: i32, from_s: f64, length_s: f64) -> BrokerHistory {
     history(id, |now, broker| {
         let until_s = from_s + length_s;
@@ -235,7 +237,7 @@ fn stopped(id: i32, from_s: f64, length_s: f64) -> BrokerHistory {
 }
 
 #[test]
-fn a_later_pause_or_failure_is_not_blamed() {
+fn a_broker_pause_or_failure_after_the_peak_is_not_blamed() {
     for length_s in [1.5, 4.0, 9.0] {
         assert_cause(&[stopped(2, 11.0, length_s)], Unexplained, None, "do not cover");
         assert_cause(&[stopped(2, 12.0, length_s)], Unexplained, None, "check the network");
@@ -246,7 +248,7 @@ fn a_later_pause_or_failure_is_not_blamed() {
 }
 
 #[test]
-fn a_follower_is_blamed_for_the_start_of_a_pause_that_outlasts_the_peak() {
+fn a_follower_pause_that_outlasts_the_peak_is_still_blamed() {
     for length_s in [1.5, 3.0, 9.0] {
         let brokers = [history(1, slow(10.5, "acknowledge")), stopped(2, 9.5, length_s)];
         assert_cause(&brokers, Replication, Some(2), "waiting for followers");
@@ -254,7 +256,7 @@ fn a_follower_is_blamed_for_the_start_of_a_pause_that_outlasts_the_peak() {
 }
 
 #[test]
-fn a_request_that_took_longer_than_the_peak_is_not_its_evidence() {
+fn a_request_slower_than_the_peak_latency_does_not_explain_the_peak() {
     let earlier =
         || history(1, |now, broker| broker.serve(u64::from(now == 10.5), 5_000, &["flush", "total"]));
     assert_cause(&[earlier()], Unexplained, None, "another delay");

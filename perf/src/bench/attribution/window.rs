@@ -1,20 +1,21 @@
-//! Decides which spans of a broker's activity can be related to a latency peak.
+//! Decides whether a broker's activity in a period (a *span*) can explain a latency peak.
 
 use super::activity::BrokerActivity;
 
-/// How much the gap between two readings may exceed the length of the peak.
+/// How many seconds the gap between two readings of a broker's counters may exceed the peak latency.
 const READING_GAP_SLACK_S: f64 = 3.0;
 
-/// How long a core takes to publish its counters and the monitor to poll them.
+/// The time that a core needs to publish its counters, plus the time until the benchmark polls them.
 const READING_LAG_S: f64 = 0.75;
 
-/// How long before a failure a broker's last counters can have been published.
+/// The maximum time between a broker's last publication of its counters and its failure.
 const OUTAGE_SLACK_S: f64 = 1.0;
 
-/// A broker can overstate a delay by this factor: it rounds up, and stops its clock after it has responded.
+/// A broker's metrics can overstate a delay by this factor, because the broker rounds up and stops timing a request
+/// only after responding.
 const OVERSTATEMENT: f64 = 1.25;
 
-/// The time in which to look for evidence.
+/// The period in which broker activity is searched for the cause of a latency peak.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EvidenceWindow {
     pub(super) start_s: f64,
@@ -24,7 +25,7 @@ pub(super) struct EvidenceWindow {
 }
 
 impl EvidenceWindow {
-    /// Whether an overlapping span describes the peak, rather than an incident before or after it.
+    /// Returns whether `span`, which overlaps the window, shows the peak rather than an earlier or later incident.
     pub(super) fn admits(&self, span: &BrokerActivity) -> bool {
         self.has_readings(span) && self.fits_length(span) && self.fits_time(span)
     }
@@ -34,8 +35,8 @@ impl EvidenceWindow {
         span.reading_gap_s <= self.peak_s + READING_GAP_SLACK_S
     }
 
-    /// Whether the span's delays are short enough: a longer delay would have caused a higher peak. Stalls get extra
-    /// slack, because short ones add up between two readings.
+    /// Returns whether the delays in `span` are short enough to explain the peak. A longer delay would have caused a
+    /// higher peak. Stalls may be a little longer, because several short stalls add up between two readings.
     fn fits_length(&self, span: &BrokerActivity) -> bool {
         let delay_max_s = OVERSTATEMENT * self.peak_s;
         span.slowest.total <= delay_max_s && span.stall_s <= delay_max_s + delay_max_s.min(READING_LAG_S)
@@ -54,12 +55,14 @@ impl EvidenceWindow {
             .then(|| span.reading_gap_s.max(span.stall_s))
     }
 
-    /// Whether a broker that was last seen at `seen_s` may have failed too late to cause half of the peak.
+    /// Returns whether a broker that last responded at `seen_s` may have failed so late that its failure explains
+    /// less than half of the peak latency.
     pub(super) fn precedes_outage(&self, seen_s: f64) -> bool {
         seen_s + (self.peak_s / 2.0).max(READING_LAG_S) > self.end_s
     }
 
-    /// Whether a broker that was last seen at `seen_s` had failed before the window, and so has left the ISR.
+    /// Returns whether a broker that last responded at `seen_s` failed before the window, and has therefore left the
+    /// ISR.
     pub(super) fn follows_outage(&self, seen_s: f64) -> bool {
         seen_s < self.start_s - OUTAGE_SLACK_S
     }

@@ -96,7 +96,7 @@ fn run_id(text: &str) -> Result<String, String> {
 fn unix_ms(text: &str) -> Result<i64, &'static str> {
     let seconds = text.parse::<u32>().ok().map(|seconds| i64::from(seconds) * 1_000);
     let ms = seconds.or_else(|| calendar::parse_unix_ms(text));
-    // The common clock counts nanoseconds.
+    // Reject a time that overflows in nanoseconds, the unit of the workers' shared clock.
     ms.filter(|ms| ms.checked_mul(1_000_000).is_some())
         .ok_or("expected Unix seconds or a time such as 2030-01-31T12:00:00Z")
 }

@@ -14,11 +14,12 @@ use serde::de::DeserializeOwned;
 /// An idle sender writes an empty line this often.
 const HEARTBEAT: Duration = Duration::from_millis(500);
 
-/// The longest message. A result grows with the number of producer and partition pairs.
+/// The maximum size of a message. It is large because a worker's result grows with the number of producers times
+/// partitions.
 const MESSAGE_BYTES_MAX: u64 = 2 << 30;
 
-/// Writes messages on a new thread, so that a stalled connection does not block the caller. The queue is bounded in
-/// time: both ends give up on a silent connection.
+/// Writes messages on a new thread, so that a stalled connection does not block the caller. The queue needs no size
+/// limit, because both ends close a silent connection after a timeout.
 pub(super) fn spawn_writer<T: Serialize + Send + 'static>(
     mut output: impl Write + Send + 'static,
 ) -> io::Result<Sender<T>> {
@@ -37,7 +38,8 @@ pub(super) fn spawn_writer<T: Serialize + Send + 'static>(
     Ok(sender)
 }
 
-/// When the peer last sent anything. Bytes count rather than messages, because a large message can take a long time.
+/// The time at which the peer last sent a byte. Bytes are tracked instead of messages, because a large message can
+/// take long to arrive.
 #[derive(Clone, Debug)]
 pub(super) struct Liveness(Arc<AtomicU64>);
 

@@ -17,7 +17,7 @@ pub(super) struct ClockOffset {
 /// The probes of one worker.
 #[derive(Debug, Default)]
 pub(super) struct ClockSync {
-    /// The lower and upper bound from each probe of the current round.
+    /// The lower and upper bound on the clock offset from each probe of the current round.
     round: Vec<(i64, i64)>,
     estimate: Option<ClockOffset>,
 }
@@ -35,7 +35,7 @@ impl ClockSync {
         *error_ns = offset_ns.abs_diff(low).max(offset_ns.abs_diff(high)).max(*error_ns);
     }
 
-    /// `None` until the first round is complete.
+    /// Returns the estimated clock offset, or `None` until the first round of probes is complete.
     pub(super) fn estimate(&self) -> Option<ClockOffset> {
         self.estimate
     }
@@ -45,7 +45,8 @@ impl ClockSync {
 mod tests {
     use super::*;
 
-    /// One probe takes 100 ns out and 300 ns back; the others are also queued.
+    /// Records one round of clock probes. The fastest takes 100 ns to the worker and 300 ns back, and the others have
+    /// additional queueing delays.
     fn round(sync: &mut ClockSync, worker_ahead_ns: i64) {
         for probe in 0..PROBES_PER_ROUND as i64 {
             let (sent, queued) = (probe * 1_000_000, if probe == 7 { 0 } else { 50_000 });
@@ -54,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_covers_asymmetry_and_later_drift() {
+    fn the_clock_error_bound_covers_network_asymmetry_and_later_drift() {
         let mut sync = ClockSync::default();
         assert_eq!(sync.estimate(), None);
         round(&mut sync, 9_000);

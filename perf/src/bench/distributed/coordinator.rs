@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_millis(100);
 const PENDING_LOGINS_MAX: usize = 8;
 
 struct WorkerState {
-    /// `None` before the login and once the connection has ended.
+    /// The connection to the worker. `None` before the SSH login and after the connection has ended.
     link: Option<RemoteWorker>,
     summary: WorkerSummary,
     /// The accumulated progress, which replaces the result if the worker is lost.
@@ -31,7 +31,7 @@ struct WorkerState {
     result: Option<SliceResult>,
 }
 
-/// The workers of one load. Dropping it disconnects and thereby stops them.
+/// Controls the workers of one load. Dropping it closes their connections, which stops them.
 pub(super) struct Coordinator<'a> {
     args: DistributedArgs,
     job: Job,
@@ -45,7 +45,7 @@ pub(super) struct Coordinator<'a> {
 }
 
 impl<'a> Coordinator<'a> {
-    /// `job` is completed with each worker's index and clock offset.
+    /// Creates a coordinator that sends `job` to each worker, with that worker's index and clock offset filled in.
     pub(super) fn new(
         args: &DistributedArgs,
         plan: &Plan,
@@ -95,7 +95,7 @@ impl<'a> Coordinator<'a> {
         let mut stopping = false;
         while self.links().next().is_some() {
             self.step().into_iter().for_each(|progress| watch(self, progress));
-            // Without one of the workers, the others would measure a different load.
+            // Stop all workers if one ends early, because the others would then measure a different load.
             if !stopping
                 && (stop.load(Ordering::Relaxed) || self.workers.iter().any(WorkerState::ended_early))
             {
@@ -106,8 +106,8 @@ impl<'a> Coordinator<'a> {
         self.outcome()
     }
 
-    /// Logs in to the hosts, a few at a time. After a failure it goes on until `--ssh-timeout`, so that one attempt
-    /// usually reports all unusable hosts.
+    /// Logs in to the hosts, a few at a time. If a login fails, the others continue until `--ssh-timeout`, so that
+    /// one attempt usually reports all unusable hosts.
     fn connect(&mut self, stop: &AtomicBool) -> anyhow::Result<()> {
         let (clock, started) = (CommonClock::new(0), Instant::now());
         let mut waiting = 0..self.workers.len();
@@ -148,7 +148,8 @@ impl<'a> Coordinator<'a> {
         }
     }
 
-    /// Handles at most one event, and all timeouts. Returns combined progress.
+    /// Handles at most one worker event and checks all timeouts. Returns any progress reports, merged over the
+    /// workers.
     fn step(&mut self) -> Vec<Progress> {
         let mut combined = Vec::new();
         if let Ok((index, event)) = self.events.recv_timeout(POLL) {
@@ -187,7 +188,7 @@ impl<'a> Coordinator<'a> {
         None
     }
 
-    /// The end of a connection is an error only if the worker has not finished.
+    /// Handles the end of a worker's connection, which is an error only if the worker has not finished.
     fn disconnected(&mut self, index: usize, reason: WorkerError) -> Option<Progress> {
         let worker = &mut self.workers[index];
         worker.link = None;

@@ -33,7 +33,7 @@ pub(super) struct RemoteWorker {
     timeout: Duration,
     clock: CommonClock,
     sync: ClockSync,
-    /// `None` while a probe is in flight.
+    /// When the next clock probe is due. `None` while a probe is in flight.
     probe_due_ns: Option<u64>,
 }
 
@@ -69,12 +69,13 @@ impl RemoteWorker {
         let _ = self.output.send(message);
     }
 
-    /// `None` until the worker is ready for a job.
+    /// Returns the worker's clock offset, or `None` if it has not been measured yet. The worker cannot start a job
+    /// before then.
     pub(super) fn clock_offset(&self) -> Option<ClockOffset> {
         self.sync.estimate()
     }
 
-    /// Returns the messages that concern the load.
+    /// Handles version checks, clock probes and disconnects. Returns any other message from the worker to the caller.
     pub(super) fn handle(&mut self, event: LinkEvent) -> Result<Option<WorkerMessage>, WorkerError> {
         let (exit_code, message) = match event {
             LinkEvent::Version(version) if version == build() => {

@@ -25,7 +25,7 @@ pub(in crate::bench) struct WorkerSummary {
     pub(super) clock_error_us: Option<f64>,
 }
 
-/// Lists `count` workers in `report`. Those without a summary are lost.
+/// Lists `count` workers in `report`. A worker without an entry in `summaries` is marked as lost.
 pub(in crate::bench) fn annotate(report: &mut RunReport, summaries: &[WorkerSummary], count: usize) {
     let facts = |index| match summaries.iter().find(|summary| summary.facts.index == index) {
         Some(summary) => summary.facts.clone(),
@@ -52,7 +52,7 @@ pub(in crate::bench) struct WorkerFile {
     pub(in crate::bench) run_id: String,
     pub(in crate::bench) load: LoadSpec,
     pub(in crate::bench) summary: WorkerSummary,
-    /// The worker's own report, for its description of the load and the cluster.
+    /// The worker's own report, which describes the load and the cluster.
     pub(in crate::bench) report: RunReport,
     pub(in crate::bench) result: SliceResult,
 }
@@ -87,7 +87,8 @@ impl WorkerFile {
         found.extend((self.build != other.build).then_some("the ringlog version"));
         found
             .extend((self.result.slice.count != other.result.slice.count).then_some("the number of workers"));
-        // Catches a stale file from an earlier run with the same ID. Workers agree on the start of the window.
+        // All workers of a run have the same start time, so a different one reveals a stale file from an earlier run
+        // with the same ID.
         let both_measured = [self, other].iter().all(|file| file.summary.facts.records_per_s > 0.0);
         let same_start = self.report.started_unix_ms == other.report.started_unix_ms;
         found.extend((both_measured && !same_start).then_some("the start time"));
@@ -119,7 +120,8 @@ pub(in crate::bench) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<Worker
     Ok(files.into_iter().map(|(_, file)| file).collect())
 }
 
-/// The file itself, or the results in a directory and its direct subdirectories. A worker that died early leaves none.
+/// Returns `path` if it is a file, and otherwise the result files in that directory and its direct subdirectories. A
+/// worker that died early has no result file.
 fn find(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if path.is_file() {
         return Ok(vec![path.to_owned()]);

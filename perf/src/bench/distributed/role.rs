@@ -27,9 +27,9 @@ use crate::report::{Run, folder};
 pub(in crate::bench) enum Role {
     /// Generates the whole load.
     Local,
-    /// `--worker`.
+    /// Generates one slice of the load (`--worker`).
     Worker { worker: Worker, run_id: String, clock_error_us: Option<f64>, load: OnceLock<LoadSpec> },
-    /// `--hosts`. The load thread updates `workers` for interim reports.
+    /// Controls the workers on `--hosts`. The thread that runs the load updates `workers` for interim reports.
     Coordinator { count: usize, workers: Mutex<Vec<WorkerSummary>> },
 }
 

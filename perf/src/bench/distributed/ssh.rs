@@ -33,9 +33,10 @@ impl SshProcess {
         if let Some(file) = &args.ssh_config {
             command.arg("-F").arg(file);
         }
-        // In a separate process group, ssh survives Ctrl-C and can deliver the partial result. It cannot prompt there.
+        // A separate process group lets ssh survive Ctrl-C and deliver the partial result. ssh cannot prompt the user
+        // from such a group, so use batch mode.
         command.process_group(0).args(["-T", "-o", "BatchMode=yes", "-o", "RemoteCommand=none"]);
-        // Ends an ssh process that has lost both the coordinator and the network.
+        // Keepalives make ssh exit by itself if the coordinator has died and the network is down.
         command.args(["-o", &format!("ServerAliveInterval={}", args.timeout().as_secs())]);
         command.args(["--", host, &remote_command(args.remote_binary.as_deref().unwrap_or("ringlog"))]);
         let spawned = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
@@ -50,7 +51,7 @@ impl SshProcess {
         Ok((process, input, output))
     }
 
-    /// Explains why the output ended, and returns the matching exit code.
+    /// Returns an exit code and a message that explain why `ssh` closed its output.
     pub(super) fn diagnose(&mut self) -> (u8, String) {
         let status = process::end_within(&mut self.child, EXIT_WAIT).ok().flatten();
         let stderr = self.stderr.recv_timeout(EXIT_WAIT).unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::exit;
 
 const SILENCE_POLL: Duration = Duration::from_millis(250);
 
-/// How long a worker without a coordinator may take to drain and to delete topics.
+/// How long a worker that has lost its coordinator may take to finish in-flight requests and delete its topics.
 const CLEANUP_MAX: Duration = Duration::from_secs(90);
 
 /// Responds to clock probes and watches the coordinator on background threads.
@@ -78,7 +78,7 @@ fn read(
     }
 }
 
-/// Returns when the coordinator is lost.
+/// Handles the coordinator's messages, and returns once the connection closes or times out.
 fn watch(
     messages: &Receiver<CoordinatorMessage>,
     liveness: &Liveness,

@@ -59,7 +59,7 @@ impl CommandRun {
         Ok(CommandRun { command, log_name, log, started: None, state: ProcessState::Pending })
     }
 
-    /// Returns true once, when the command becomes due.
+    /// Starts the command if it is due and has not started yet. Returns whether this call started it.
     pub(super) fn start_if_due(&mut self, elapsed: Duration) -> bool {
         if self.started.is_some() || elapsed < self.command.at {
             return false;
@@ -76,15 +76,17 @@ impl CommandRun {
         Command::new("/bin/sh")
             .args(["-c", "--", &self.command.line])
             .stdin(Stdio::null())
-            // A daemon that the command starts would keep an inherited pipe open after the run.
+            // Write to a log file instead of a pipe, because a daemon that the command starts would keep the pipe
+            // open after the run.
             .stdout(self.log.try_clone()?)
             .stderr(self.log.try_clone()?)
-            // Ctrl-C must not end `stop; sleep 10; start` halfway.
+            // Use a separate process group, so that Ctrl-C cannot interrupt a command such as `stop; sleep 10; start`
+            // halfway.
             .process_group(0)
             .spawn()
     }
 
-    /// Returns when the command exited, from the start of the measurement.
+    /// Checks whether the command has exited, and returns its exit time relative to the start of the measurement.
     pub(super) fn poll(&mut self) -> Option<Duration> {
         if let ProcessState::Running { child, since } = &mut self.state {
             self.state = match child.try_wait().transpose()? {

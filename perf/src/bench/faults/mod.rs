@@ -27,10 +27,10 @@ use command::CommandRun;
 pub use command::ScheduledCommand;
 use recovery::RecoveryTracker;
 
-/// The most commands in one run. Each keeps two sets of histograms.
+/// The maximum number of `--at` commands in one run. It is limited because each command needs two sets of histograms.
 const COMMANDS_MAX: usize = 64;
 
-/// Refuses commands that could not be run or assessed.
+/// Rejects `--at` commands that could not be run, or whose effect could not be measured.
 pub(super) fn check(commands: &[ScheduledCommand], plan: &Plan, slos: &[Slo]) -> anyhow::Result<()> {
     let count = commands.len();
     ensure!(
@@ -106,8 +106,8 @@ impl FaultInjector {
         report.faults = Some(Faults { before, normal, recovery_s, commands });
     }
 
-    /// Returns why the run did not test what the user planned. Commands that are still running are left alone, because
-    /// they may be about to undo a fault.
+    /// Returns a message for each `--at` command that did not run as planned. Commands that are still running are not
+    /// killed, because they may be about to undo a fault.
     pub(super) fn finish(&mut self) -> Vec<String> {
         self.commands.iter_mut().filter_map(CommandRun::finish).collect()
     }

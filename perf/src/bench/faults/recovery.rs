@@ -1,7 +1,7 @@
-//! Finds the disturbance that follows each command.
+//! Finds the period of abnormal latency or throughput (the *disturbance*) that follows each `--at` command.
 //!
-//! The intervals before the first command define what is normal. The tracker sees intervals as they complete, so its
-//! resolution stays at one interval when a long run's timeline is coarsened.
+//! The intervals before the first command define what is normal. The tracker processes each interval as it completes,
+//! so it keeps its precision even if a long run's intervals are later merged for the report.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use crate::report::faults::{FaultEffect, FaultPeriod, NormalRange};
 const BASELINE_INTERVALS: usize = 300;
 /// One baseline interval in this many is ignored as an outlier.
 const OUTLIER_EVERY: usize = 10;
-/// A normal p99 is within this factor of the baseline's, or within the margin.
+/// A p99 latency counts as normal if it is at most this factor, or `LATENCY_MARGIN_US`, above the baseline's p99.
 const LATENCY_FACTOR: f64 = 2.0;
 const LATENCY_MARGIN_US: f64 = 10_000.0;
-/// The smallest normal share of the baseline's throughput.
+/// Throughput counts as normal if it reaches at least this fraction of the baseline's throughput.
 const THROUGHPUT_SHARE: f64 = 0.8;
 /// A disturbance may begin this long after the command exits, which covers Kafka's 45 s session timeout.
 const ONSET_MAX: Duration = Duration::from_secs(60);
 /// After this much normal operation, a later spike is no longer attributed to the command.
 const GAP_MAX: Duration = Duration::from_secs(10);
-/// This many consecutive disturbed intervals are a lasting disturbance instead of a spike, and count however late
-/// they begin.
+/// This many consecutive abnormal intervals count as a lasting disturbance instead of a spike. A lasting disturbance
+/// is attributed to the command however late it begins.
 const LASTING_INTERVALS: usize = 5;
 
 /// The figures by which an interval is judged.
@@ -67,7 +67,7 @@ fn extend(period: &mut Option<Interval>, interval: &Interval) {
     }
 }
 
-/// The intervals from one command to the next.
+/// The measurement intervals from the start of one `--at` command to the start of the next.
 #[derive(Default)]
 struct CommandWindow {
     started: Duration,
@@ -77,7 +77,8 @@ struct CommandWindow {
 }
 
 impl CommandWindow {
-    /// Treats all intervals so far as disturbed, if a disturbance that began at `since` can be due to this command.
+    /// Counts all intervals so far as part of this command's disturbance, if the command can have caused the abnormal
+    /// results that began at `since`.
     fn attribute(&mut self, since: Duration, is_lasting: bool) {
         let latest = match (self.exited, &self.during) {
             (None, _) => Duration::MAX,
@@ -99,12 +100,14 @@ pub(super) struct RecoveryTracker {
     baseline: VecDeque<NormalRange>,
     disturbed_in_a_row: usize,
     windows: Vec<CommandWindow>,
-    /// The windows that take new intervals. Commands that start in the same interval share it and the following ones.
+    /// The indexes of the `windows` that receive new intervals. There are several if several commands started in the
+    /// same interval.
     current: std::ops::Range<usize>,
 }
 
 impl RecoveryTracker {
-    /// `lowest_rate_share` is below 1 if the load itself plans a drop in throughput.
+    /// Creates a tracker. `lowest_rate_share` is the load's lowest planned rate divided by its highest, so that a
+    /// planned drop counts as normal.
     pub(super) fn new(lowest_rate_share: f64) -> Self {
         RecoveryTracker { lowest_rate_share, ..RecoveryTracker::default() }
     }
@@ -164,8 +167,8 @@ impl RecoveryTracker {
         })
     }
 
-    /// Returns the effect of each command that has started. A disturbance that outlasts its window ends in a later
-    /// one.
+    /// Returns the effect of each command that has started. If a disturbance lasts beyond the start of the next
+    /// command, its recovery time extends to the later recovery.
     pub(super) fn effects(&self) -> Vec<FaultEffect> {
         let effect = |(index, window): (usize, &CommandWindow)| {
             let recovered = self.windows[index..].iter().find_map(|window| window.after.as_ref());
@@ -185,8 +188,9 @@ mod tests {
 
     use super::*;
 
-    /// Plays one character per second: `.` is normal, `s` slow, `0` a full stall, `2` a stall of one broker in three, `c` a
-    /// stall of the consumers, and `L` has records that waited for 15 s. Commands are `(start, exit)` in seconds.
+    /// Feeds the tracker one interval of a second per character of `trace`. `.` is normal, `s` is slow, `0` is a full
+    /// stall, `2` is a stall of one broker in three, `c` is a stall of the consumers, and `L` has records that waited
+    /// for 15 s. Commands are `(start, exit)` in seconds.
     fn tracked(trace: &str, commands: &[(u64, u64)], lowest_rate_share: f64) -> RecoveryTracker {
         let mut tracker = RecoveryTracker::new(lowest_rate_share);
         for (second, symbol) in (0..).zip(trace.chars()) {
@@ -237,7 +241,7 @@ mod tests {
             ("..................s.", Some(16.0)),
             ("...s..............s.", Some(1.0)),
             ("...s..............sssss", None),
-            // A few partitions were stalled all along.
+            // Records that waited for 15 s show that a few partitions were stalled the whole time.
             ("...s..............L.", Some(16.0)),
             ("000....", None),
         ] {
@@ -259,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spike_in_the_baseline_hides_nothing_and_a_planned_drop_is_normal() {
+    fn a_baseline_spike_hides_no_disturbance_and_a_planned_rate_drop_is_normal() {
         assert_eq!(recovery("..L.......ss.", &[(10, 10)]), [Some(2.0)]);
         assert_eq!(tracked("...222", &[(3, 3)], 0.6).effects()[0].recovery_s, Some(0.0));
     }

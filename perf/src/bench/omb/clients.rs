@@ -33,13 +33,14 @@ pub(super) fn apply(
 ) -> anyhow::Result<Vec<String>> {
     let mut ignored = BTreeSet::new();
     for (client, own) in [(Client::Producer, producer), (Client::Consumer, consumer)] {
-        // Unlike Kafka's consumer, OMB's driver commits manually by default.
+        // OMB's driver commits offsets manually by default, unlike Kafka's consumer.
         let mut given = read("enable.auto.commit=false");
         for (text, is_common) in [(common, true), (own, false)] {
             for (name, value) in read(text) {
                 check_supported(&name, &value)?;
                 let property = if is_common { properties::find(&name) } else { client.find(&name) };
-                // Only share groups limit the records per fetch, and OMB uses consumer groups.
+                // Ignore `max.poll.records`, because the load generator applies it only to share groups and OMB uses
+                // consumer groups.
                 if property.is_some() && name != "max.poll.records" {
                     given.push((name, value));
                 } else {
@@ -57,7 +58,7 @@ fn check_supported(name: &str, value: &str) -> anyhow::Result<()> {
         || name.starts_with("ssl.")
         || (name == "security.protocol" && value != "PLAINTEXT")
     {
-        // The value may be a secret.
+        // Do not print the value, because it may be a secret.
         bail!(
             "{name}: TLS and SASL settings are not supported in a driver file; pass them with --command-config"
         );

@@ -40,8 +40,9 @@ const KEYS: u64 = 10_000;
 /// Rates at or above this value mean "as fast as possible". OMB's `max-rate-*.yaml` workloads use 10,000,000.
 const UNTHROTTLED: f64 = 10_000_000.0;
 
-/// Recorded in reports, so that comparisons can warn when the same file produced different loads. A report without a
-/// revision combined all topics into one and used no consumer groups. Revision 2 used Poisson arrivals.
+/// The revision of the rules that translate OMB files. Reports record it, so that comparisons can warn if the same
+/// file produced different loads. Runs without a revision combined all topics into one and used no consumer groups.
+/// Revision 2 used Poisson arrivals.
 const REVISION: u32 = 3;
 
 /// The default `max.request.size` of Java's producer.
@@ -57,7 +58,7 @@ pub struct Omb {
     pub knobs: LoadOptions,
     /// Whether to search for the highest sustainable rate, as `producerRate: 0` requests.
     pub search: bool,
-    /// One sentence for each deviation from the files.
+    /// One sentence for each way in which the translated load differs from the OMB files.
     pub notes: Vec<String>,
 }
 
@@ -342,7 +343,7 @@ impl Omb {
             self.knobs.random_share = Some(Fraction(w.random_bytes_ratio.clamp(0.0, 1.0)));
             self.knobs.payload_pool = w.randomized_payload_pool_size.filter(|size| *size > 0);
         } else if w.size_distribution().is_some() {
-            // OMB then ignores the payload file and sends zeros.
+            // With a size distribution, OMB ignores the payload file and sends zeros.
             self.knobs.random_share = Some(Fraction(0.0));
         } else if let Some(file) = &w.payload_file {
             // The path is relative to the root of OMB's checkout.
@@ -378,7 +379,7 @@ impl Omb {
         Ok(())
     }
 
-    /// Applies the behavior that a driver's code fixes, whatever its properties are.
+    /// Applies the behavior that is hard-coded in the OMB driver class and that its properties cannot change.
     fn take_driver_class(&mut self, d: &Driver) -> anyhow::Result<()> {
         let class = &d.driver_class;
         if class.ends_with(".KafkaBenchmarkDriver") || class.ends_with(".swarm.RedpandaBenchmarkDriver") {
@@ -391,7 +392,7 @@ impl Omb {
         }
         self.knobs.commit_interval = Some(DurationArg(REDPANDA_COMMIT_INTERVAL));
         if class.ends_with(".tx.RedpandaBenchmarkDriver") {
-            // Despite its name, the setting counts records.
+            // Despite its name, `requestsPerTransaction` counts records.
             let records =
                 d.requests_per_transaction.context("this driverClass requires requestsPerTransaction")?;
             self.knobs.transactional = Some(TransactionSizeArg(TransactionSize::Records(records)));

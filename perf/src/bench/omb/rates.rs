@@ -1,8 +1,8 @@
-//! Translates `producerRateList` of AutoMQ's fork into a rate plan.
+//! Translates `producerRateList`, from AutoMQ's fork of the OpenMessaging Benchmark, into a rate plan.
 //!
-//! The fork changes the rate linearly between entries, on a 24-hour cycle. An entry is either `[minutes, rate]` since the
-//! start or `[hour, minute, rate]` on the wall clock. The second form starts at its earliest entry here, so that the load
-//! does not depend on when a run or a worker starts.
+//! The fork changes the rate linearly between entries, on a 24-hour cycle. An entry is either `[minutes, rate]` since
+//! the start or `[hour, minute, rate]` on the wall clock. Ringlog starts a wall-clock list at its earliest entry, so
+//! that the load does not depend on when a run or a worker starts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use load::plan::Stage;
 
 use crate::bench::quantity::RatePlan;
 
-/// The number of steps per ramp. It keeps the rate's error within 5 % of the ramp's height, and the plan short enough
-/// to print.
+/// The number of constant-rate steps that approximate a linear rate change. Ten steps keep the error within 5 % of
+/// the change, and the plan short enough to print.
 pub(super) const RAMP_STEPS: u32 = 10;
 
 /// The maximum number of entries, enough for one every quarter of an hour.

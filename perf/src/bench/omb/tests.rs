@@ -93,7 +93,7 @@ fn unsupported_settings_are_rejected_with_a_one_line_error() {
     assert!(producer("acks=two").contains("acks: expected all, 1 or 0"));
 }
 
-/// The plan for a driver file on three brokers.
+/// Returns the load plan that a driver file with this `class` and `body` gives on three brokers.
 fn driver_plan(class: &str, body: &str) -> Plan {
     let driver = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&driver, format!("driverClass: io.driver.{class}BenchmarkDriver\n{body}"))
@@ -131,7 +131,7 @@ fn consumer_groups_follow_the_driver() {
     }
 }
 
-/// Reads a workload whose first lines are `lines`. They replace the defaults with the same keys.
+/// Reads a test workload in which the YAML `lines` replace the default lines with the same keys.
 fn workload(lines: &str) -> anyhow::Result<Omb> {
     let defaults = std::fs::read_to_string(file("workloads/search.yaml")).unwrap();
     let kept = defaults.lines().filter(|line| !lines.contains(line.split(':').next().unwrap()));
@@ -147,7 +147,7 @@ fn records_are_paced_evenly_and_numbers_may_be_quoted() {
 }
 
 #[test]
-fn errors_name_the_key_and_where_it_is_wrong() {
+fn errors_name_the_invalid_key_and_its_location() {
     for (lines, key, place) in [
         ("name: a\nmessageSize: 1KB", "messageSize: ", "line 2"),
         ("producerRateList:\n- [0, 5]\n- [1, -5]", "producerRateList: ", "line 3"),

@@ -32,7 +32,8 @@ impl RemoteArgs {
         self.broker_admin.iter().flat_map(|value| ["--broker-admin".to_string(), value.to_string()]).collect()
     }
 
-    /// The override for a broker. One that names it wins over a general one, and a later one over an earlier one.
+    /// Returns the override for broker `id`. An override for that ID wins over one for all brokers, and later
+    /// overrides win over earlier ones.
     pub(super) fn override_for(&self, id: i32) -> Option<&AdminOverride> {
         let last = |wanted| self.broker_admin.iter().rfind(|value| value.broker_id() == wanted);
         last(Some(id)).or_else(|| last(None))

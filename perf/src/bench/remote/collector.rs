@@ -1,4 +1,5 @@
-//! The observer's background threads: one for the cluster, and one per broker so that a slow broker delays no other.
+//! The background threads that observe a remote cluster. One describes the cluster, and each broker has its own, so
+//! that a slow broker does not delay the others.
 
 use std::sync::Arc;
 use std::thread;
@@ -18,8 +19,8 @@ use crate::bench::attribution::StagePollers;
 use crate::exit::sentence;
 use crate::report::remote::{RemoteBroker, TopicDurability};
 
-/// Readings during the measurement serve partial reports and brokers that fail. Each wakes the broker's cores, so they
-/// are about as rare as Prometheus scrapes.
+/// The time between readings of a broker during the measurement, which are needed for partial reports and in case the
+/// broker fails. Each reading wakes the broker's cores, so readings are about as rare as Prometheus scrapes.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The maximum number of brokers to sample, which limits the number of threads.
@@ -38,7 +39,8 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    /// Starts the threads. They are never joined, because a name lookup cannot be cancelled, and end with the window.
+    /// Starts the background threads, which exit when the measurement ends. They are never joined, because a DNS
+    /// lookup cannot be cancelled.
     pub(super) fn start(self: &Arc<Self>) {
         let collector = Arc::clone(self);
         let spawned = thread::Builder::new().name("observer".to_string()).spawn(move || {
@@ -64,7 +66,8 @@ impl Collector {
 
     fn describe_topics(&self) -> anyhow::Result<()> {
         let mut client = Client::connect_any(&self.bootstrap, &self.access)?;
-        // Stored first, because DescribeConfigs needs a permission that the user may lack.
+        // Store the replication factor first, because the following DescribeConfigs request needs a permission that
+        // the user may lack.
         let replication_factor = configs::replication_factor(&mut client, &self.topics)?;
         self.shared.update(|state| state.cluster.topic.replication_factor = replication_factor);
         let settings = configs::topic_settings(&mut client, &self.topics)?;

@@ -71,7 +71,7 @@ pub(super) fn replication_factor(client: &mut Client, topics: &[String]) -> anyh
     Ok(factors.into_iter().min())
 }
 
-/// The weakest settings of `topics`, without the replication factor.
+/// Returns the least durable value of each durability setting among `topics`. The replication factor is left unset.
 pub(super) fn topic_settings(client: &mut Client, topics: &[String]) -> anyhow::Result<TopicDurability> {
     let mut all = Vec::new();
     for chunk in topics.chunks(TOPICS_PER_REQUEST) {
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_that_differ_are_described_by_the_weakest_values() {
+    fn topics_with_different_settings_report_the_least_durable_values() {
         let topic =
             |pairs: &[(&str, &str)]| pairs.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
         let found = weakest(&[

@@ -36,10 +36,10 @@ pub(super) fn admin_settings(
     Ok(configs.remove(LISTEN).map(|listen| AdminSettings { listen, tls }))
 }
 
-/// The admin address of the broker that clients reach at `advertised`.
+/// Returns the admin address of the broker that clients reach at `advertised`.
 ///
 /// # Errors
-/// Why there is none to contact, worded for the report.
+/// If the broker has no admin endpoint that can be contacted. The message is shown in the report.
 pub(super) fn admin_address(
     advertised: &str,
     settings: anyhow::Result<Option<AdminSettings>>,
@@ -61,7 +61,8 @@ pub(super) fn admin_address(
     if bound.ip().is_unspecified() || host_ips.contains(&bound.ip()) {
         return Ok(format!("{scheme}{host}:{}", bound.port()));
     }
-    // Another host's loopback address would lead to an unrelated service on this machine.
+    // Reject the loopback address of a broker on another host, because it would reach an unrelated service on this
+    // machine.
     ensure!(
         !bound.ip().to_canonical().is_loopback() || host_ips.iter().any(IpAddr::is_loopback),
         "admin.listen={bound} accepts only local connections; bind it to a reachable address, or forward the \
@@ -91,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_follows_from_the_brokers_settings() {
+    fn the_admin_address_is_derived_from_the_brokers_settings() {
         for (advertised, listen, tls, expected) in [
             ("192.0.2.1:9092", "0.0.0.0:7000", false, "192.0.2.1:7000"),
             ("[2001:db8::1]:9092", "[::]:7000", true, "https://[2001:db8::1]:7000"),
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flag_works_without_permission_to_read_settings() {
+    fn the_broker_admin_flag_works_without_permission_to_read_settings() {
         let denied = || Err(anyhow::anyhow!("CLUSTER_AUTHORIZATION_FAILED"));
         let port = "7000".parse().expect("a port");
         assert_eq!(admin_address("192.0.2.1:9092", denied(), Some(&port)).expect("given"), "192.0.2.1:7000");

@@ -1,4 +1,4 @@
-//! The run's handle on the observation of a remote cluster.
+//! The interface through which a run starts, stops and reads the observation of a remote cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ impl RemoteObserver {
         }
         let mut topics = plan.topic_names();
         if !plan.existing_topic {
-            // The run creates all topics with the same settings.
+            // The run creates all topics with the same settings, so reading the first topic's settings is enough.
             topics.truncate(1);
         }
         let collector = Arc::new(Collector {

@@ -11,7 +11,8 @@ use crate::bench::stages::BrokerMetricsSnapshot;
 use crate::exit::sentence;
 use crate::report::remote::RemoteBroker;
 
-/// The kernel's boot time, from which a process's start time is computed, is rounded to seconds.
+/// Two readings of a broker's start time may differ by this much without a restart, because it is computed from the
+/// kernel's boot time, which is rounded to seconds.
 const START_TIME_TOLERANCE_S: f64 = 1.5;
 
 /// Returns the body of a path of the admin endpoint.
@@ -27,7 +28,7 @@ struct Reading {
     rss_bytes: Option<f64>,
     metrics: BrokerMetricsSnapshot,
     backlog: Option<BacklogReading>,
-    /// `None` for a version without `/host`.
+    /// The broker's `/host` response, or `None` if its version lacks that endpoint.
     host: Option<HostSnapshot>,
 }
 
@@ -137,7 +138,8 @@ mod tests {
     use super::*;
     use crate::report::data::MachineFingerprint;
 
-    /// The pages of broker 1 of cluster `c`, which is a quarter busy and writes two sectors per second.
+    /// Returns the admin pages of a fake broker 1 in cluster `c`. The broker is 25 % busy and writes two sectors per
+    /// second.
     fn pages(started_s: u32, uptime_s: u32) -> impl Fn(&str) -> anyhow::Result<String> {
         let busy = f64::from(uptime_s) / 4.0;
         let metrics = format!(
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_cover_the_window_and_survive_a_restart() {
+    fn figures_cover_the_measurement_and_survive_a_broker_restart() {
         let mut sampler = sampler(1, "c");
         assert!(sampler.sample(&pages(500, 100)) && sampler.sample(&pages(500, 108)));
         let broker = sampler.broker.clone();

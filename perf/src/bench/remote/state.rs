@@ -21,9 +21,9 @@ pub(super) enum Window {
 pub(super) struct Observations {
     pub(super) window: Window,
     pub(super) cluster: RemoteCluster,
-    /// Whether the attempt to read the topics' settings is over.
+    /// Whether the attempt to read the topics' settings has finished, successfully or not.
     pub(super) described: bool,
-    /// For each sampled broker, whether a final reading is worth waiting for.
+    /// For each sampled broker, whether the final report should still wait for that broker's last reading.
     pub(super) awaited: Vec<bool>,
 }
 

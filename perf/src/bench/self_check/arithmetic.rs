@@ -94,8 +94,8 @@ mod tests {
 
     use super::*;
 
-    /// The p99 row of a minute with one record per millisecond, in which the broker stops for `stop_ms`. A stop of one second
-    /// is expected.
+    /// Simulates a minute with one record per millisecond in which the broker pauses for `stop_ms`. Returns the p99
+    /// result, checked against an expected pause of one second.
     fn p99_after_a_stop_of(stop_ms: u64) -> Row {
         const MS: u64 = 1_000_000;
         let (second, stopped) = (Duration::from_secs(1), 20_000..20_000 + stop_ms);

@@ -41,7 +41,8 @@ const PERCENTILES: [(&str, f64); 2] = [("p99", 0.99), ("p99.9", 0.999)];
 /// Record size. It is small because the check measures latency, not throughput.
 const RECORD_BYTES: u64 = 100;
 
-/// Large enough for all records scheduled during the pause, so that the producer catches up immediately.
+/// The batch size. It is large enough for all records scheduled during the pause, so that the producer catches up
+/// immediately.
 const BATCH_BYTES: u64 = 512 << 10;
 
 /// Arguments of `ringlog bench self-check`.

@@ -2,8 +2,8 @@
 
 use crate::report::curve::{CurvePoint, LimitingFactor, bracket, is_futile};
 
-/// The rate to try next; `None` if the result is within `tolerance`, or if lower rates cannot be assessed either. `max` itself
-/// is never tried, because every queue grows at it.
+/// Returns the next rate to try, or `None` if the result is within `tolerance` or lower rates would be inconclusive
+/// too. `max` itself is never tried, because queues always grow at the maximum rate.
 pub(super) fn next_rate(points: &[CurvePoint], max: f64, tolerance: f64) -> Option<f64> {
     let (best, next) = bracket(points);
     let low = best.map_or(0.0, |point| point.records_per_s);
@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_ends_when_lower_rates_cannot_be_assessed() {
+    fn a_search_ends_when_lower_rates_would_be_inconclusive() {
         for (second, ends) in
             [(Some(Generator), true), (Some(Samples), true), (Some(Latency), false), (None, false)]
         {

@@ -18,12 +18,13 @@ use crate::exit;
 use crate::report::curve::{self, CurveDocument, CurveLimit, CurvePoint, LimitingFactor};
 use crate::report::terminal;
 
-/// The default duration and warm-up of a rate. They are shorter than a single run's, because there are many rates.
+/// The default duration and warm-up of the run at each rate. They are shorter than for a single benchmark, because a
+/// sweep has many runs.
 const POINT_WINDOW: Duration = Duration::from_secs(10);
 const POINT_WARM_UP: Duration = Duration::from_secs(3);
 
-/// A search starts at no more than this multiple of what queue workers can process. A run lasts until its backlog is consumed,
-/// which could take hours at half of the producers' maximum.
+/// A search with share groups starts at no more than this multiple of the rate that their consumers can process. A
+/// run lasts until all records are consumed, which could take hours at half of the producers' maximum rate.
 const QUEUE_OVERLOAD_MAX: f64 = 3.0;
 
 /// The rate of one run.
@@ -41,9 +42,9 @@ pub(super) struct Sweep {
     json: bool,
     distributed: bool,
     limit: Option<CurveLimit>,
-    /// The records per second that the workers of a share group can process.
+    /// The records per second that the consumers of a share group can process.
     queue_capacity: Option<f64>,
-    /// `None` until the first run has described the system.
+    /// The results so far. `None` until the first run has finished.
     document: Option<CurveDocument>,
     max_records_per_s: Option<f64>,
     interrupted: bool,
@@ -126,7 +127,8 @@ impl Sweep {
         if let Some(maximum) = self.max_records_per_s {
             return Ok(maximum);
         }
-        // Slow workers would take far too long to consume a closed loop's records.
+        // Disable the simulated processing time, or the share consumers would take far too long to consume the
+        // records of a closed loop.
         let processing_time = self.queue_capacity.map(|_| DurationArg(Duration::ZERO));
         let knobs = LoadOptions {
             processing_time,
@@ -152,7 +154,8 @@ impl Sweep {
     /// Runs one rate and saves the sweep as partial, so that a killed process leaves its results.
     fn run(&mut self, rate: Rate) -> anyhow::Result<()> {
         let rate = match rate {
-            // Workers on several hosts cannot calibrate within a run.
+            // Use an absolute rate if the maximum is already known, or if the load is distributed, because workers on
+            // several hosts cannot measure the maximum within a run.
             Rate::OfMax(share) if self.distributed || self.max_records_per_s.is_some() => {
                 Rate::Records(share * self.maximum()?)
             }
@@ -171,7 +174,7 @@ impl Sweep {
         };
         let refused = !outcome.errors.is_empty() || outcome.unanswered > 0;
         let mut point = curve::assess(&run, &name, planned, self.limit.as_ref(), refused);
-        // The schema marks an interrupted run by the absence of a limiting factor.
+        // In `curve.json`, an interrupted run has no limiting factor.
         point.stopped_by.take_if(|factor| outcome.interrupted && *factor == LimitingFactor::Incomplete);
         let document = self.document.get_or_insert_with(|| CurveDocument {
             run_id: self.session.run_id().to_string(),
@@ -214,7 +217,7 @@ fn save(session: &BenchSession, document: &CurveDocument) -> anyhow::Result<()> 
     curve::write(out, document).with_context(|| format!("cannot write curve.json to {}", out.display()))
 }
 
-/// The options with this rate and no other.
+/// Returns `knobs` with all rate options replaced by `rate`.
 fn at(knobs: &LoadOptions, rate: Rate) -> LoadOptions {
     let mut knobs = knobs.clone().unpaced();
     match rate {

@@ -25,7 +25,8 @@ const UNKNOWN_OPERATION: &str = "The log does not say what was timed, so it is d
 const UNKNOWN_UNIT: &str =
     "The log does not state its unit, so nanoseconds are assumed. Set it with --hlog-unit.";
 
-/// Returns one source for all tags that Ringlog knows, and one for each other tag.
+/// Parses an interval log. The tags that Ringlog knows form one source together, and every other tag forms its own
+/// source.
 pub(super) fn parse(
     text: &str,
     input: &InputArgument,
@@ -133,7 +134,8 @@ fn add_interval(total: &mut Histogram<u64>, payload: &str, unit: TimeUnit) -> an
 mod tests {
     use super::*;
 
-    /// Written by HdrHistogram 2.2.2 for Java. Untagged: 1 to 1,000, then 1,001 to 2,000. `READ`: 100 samples of 500.
+    /// A log written by HdrHistogram 2.2.2 for Java. Its two untagged intervals hold the values 1 to 1,000 and 1,001
+    /// to 2,000. The tag `READ` has 100 samples of 500.
     const JAVA_LOG: &str = include_str!("../../../examples/data/java.hlog");
 
     fn median_us(source: &Source) -> f64 {

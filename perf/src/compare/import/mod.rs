@@ -45,13 +45,13 @@ pub fn read(input: &InputArgument, default_unit: Option<TimeUnit>) -> anyhow::Re
     sources.with_context(|| format!("cannot import {path}"))
 }
 
-/// `None` unless the input is the directory of a search or curve, or its `curve.json`.
+/// Returns the input as a sweep if it is the directory of a search or curve, or its `curve.json`.
 pub fn sweep(input: &InputArgument) -> Option<SweepInput> {
     let modified = |name| input.path.join(name).metadata().and_then(|file| file.modified()).ok();
     let dir = if input.path.ends_with("curve.json") {
         input.path.parent()
     } else {
-        // A directory that was reused for a single run holds both files.
+        // If a sweep's directory was reused for a single run, it holds both files, so the newer file decides.
         (modified("curve.json") > modified("report.json")).then_some(input.path.as_path())
     };
     let dir = dir.filter(|_| !input.has_log_options())?;
@@ -59,7 +59,8 @@ pub fn sweep(input: &InputArgument) -> Option<SweepInput> {
     Some(SweepInput { dir: dir.to_path_buf(), name: input.name.clone() })
 }
 
-/// `None` for a file to import. A run's `report.json` stands for its directory.
+/// Returns the run directory that `path` names, or `None` if `path` is a file to import. A run's `report.json`
+/// selects its directory.
 fn run_directory(path: &Path) -> Option<&Path> {
     let missing_file = path.extension().is_some_and(|extension| extension == "hlog" || extension == "json");
     if path.is_dir() || !(path.exists() || missing_file) {

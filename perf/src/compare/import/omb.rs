@@ -37,7 +37,8 @@ const NAMED: [(&str, f64); 7] = [
     ("Max", 100.0),
 ];
 
-/// A listed quantile stands for a lower one if their tails differ by at most this share. OMB's steps are about 1 % apart.
+/// If an OMB result lacks a quantile, a higher one is used if the fraction of samples above it differs by at most
+/// this share. OMB's listed quantiles are about 1 % apart by that measure.
 const TAIL_TOLERANCE: f64 = 0.05;
 /// The longest plausible latency, which is one day.
 const PLAUSIBLE_MS_MAX: f64 = 86_400_000.0;
@@ -116,7 +117,7 @@ fn distribution(mut points: Vec<(f64, f64)>) -> Option<Distribution> {
     };
     let [p50, p90, p99, p999, p9999] = STANDARD_PERCENTILES.map(|percentile| at(percentile.quantile));
     let summary = LatencySummary { count: None, p50, p90, p99, p999, p9999, max: at(1.0) };
-    // Without a sample count, the maximum has no position on the percentile axis.
+    // Do not plot the maximum, because its position on the percentile axis depends on the unknown sample count.
     points.retain(|(quantile, _)| *quantile < 1.0);
     (!points.is_empty()).then_some(Distribution::Quantiles { points, summary })
 }

@@ -1,20 +1,22 @@
 //! Detects changes in one metric over successive runs.
 //!
-//! A value is marked if it lies outside the prediction interval of the preceding unmarked values, and differs from their
-//! geometric mean by more than a threshold. Logarithms are used because benchmark noise is proportional.
+//! The baseline consists of the preceding values that showed no change. A value is *marked* as a regression or
+//! improvement if it lies outside the baseline's prediction interval, and differs from the baseline's geometric mean
+//! by more than a threshold. Logarithms are used because benchmark noise is proportional.
 
 use serde::Serialize;
 
 use crate::compare::stats::BetterDirection;
 
-/// Runs needed for a baseline. As many consecutive marks in one direction start a new baseline.
+/// The minimum number of runs in a baseline. This many consecutive regressions, or consecutive improvements, become
+/// the new baseline.
 pub const BASELINE_RUNS_MIN: usize = 3;
 /// The maximum number of runs in a baseline. Older runs are dropped, because a machine's performance drifts.
 pub const BASELINE_RUNS_MAX: usize = 10;
 /// The 99th percentile of Student's t distribution for each baseline size.
 const STUDENT_T: [f64; BASELINE_RUNS_MAX - BASELINE_RUNS_MIN + 1] =
     [6.965, 4.541, 3.747, 3.365, 3.143, 2.998, 2.896, 2.821];
-/// Stands in for zero, which has no logarithm.
+/// The value that replaces zero, because zero has no logarithm.
 const VALUE_MIN: f64 = 1e-6;
 
 /// How a value relates to its baseline.
@@ -45,9 +47,9 @@ pub struct Assessment {
 pub(super) struct ChangeDetector {
     better: BetterDirection,
     threshold: f64,
-    /// Logarithms of recent unmarked values.
+    /// Logarithms of the recent values that were neither regressions nor improvements.
     baseline: Vec<f64>,
-    /// The latest consecutive values with the same mark, as logarithms.
+    /// Logarithms of the latest consecutive values that changed in the same direction.
     streak: Vec<(TrendChange, f64)>,
 }
 
@@ -80,7 +82,8 @@ impl ChangeDetector {
         let runs = self.baseline.len() as f64;
         let mean = self.baseline.iter().sum::<f64>() / runs;
         let variance = self.baseline.iter().map(|log| (log - mean).powi(2)).sum::<f64>() / (runs - 1.0);
-        // The constant keeps rounding errors from marking identical values when the threshold is zero.
+        // Add 1e-9, so that rounding errors cannot make identical values count as a change when the threshold is
+        // zero.
         let spread = (t * (variance * (1.0 + 1.0 / runs)).sqrt() + 1e-9).exp();
         let baseline = mean.exp();
         let low = baseline * spread.recip().min(1.0 - self.threshold).max(0.0);
@@ -126,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn noise_and_small_changes_are_not_marked() {
+    fn noise_and_small_changes_are_not_reported_as_changes() {
         assert_eq!(marks(Lower, &[100, 130, 80, 140, 75, 120, 90, 135, 85, 110, 140, 80]), "???.........");
         assert_eq!(marks(Lower, &[100, 100, 100, 104]), "???.");
     }

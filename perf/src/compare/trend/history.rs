@@ -50,7 +50,7 @@ impl RunHistory {
         Ok(history)
     }
 
-    /// Computes those of `metrics` that need a run's histograms.
+    /// Reads each run's histograms to compute the percentiles in `metrics` that `report.json` lacks.
     pub fn read_percentiles(&mut self, metrics: &[String]) {
         let latencies = metrics.iter().filter_map(|name| LatencyMetric::parse(name));
         let wanted: Vec<_> = latencies.filter(|metric| !metric.is_stored()).collect();

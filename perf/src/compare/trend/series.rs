@@ -15,11 +15,11 @@ use crate::report::data::Verdict;
 use crate::report::identity;
 use crate::report::json::RunReport;
 
-/// Plotted in addition to the default primary metrics.
+/// Metrics that are plotted in addition to the default primary metrics, but do not affect the verdict.
 const INFORMATIONAL: [&str; 2] = ["produce_p50", "end_to_end_p99"];
 
-/// A series is no longer being run once another series of its workload has this many later runs. One later run may just be
-/// the next step of the same job.
+/// A series counts as superseded once another series of the same workload has this many newer runs. A single newer
+/// run may just be the next step of the same job.
 const SUPERSEDING_RUNS: usize = 2;
 
 /// The user's choices.
@@ -27,7 +27,7 @@ const SUPERSEDING_RUNS: usize = 2;
 pub struct TrendOptions {
     /// Metrics that determine the verdict; empty for the defaults.
     pub metrics: Vec<String>,
-    /// The smallest change that is marked, as a share.
+    /// The smallest relative change that counts as a regression or improvement.
     pub threshold: f64,
     /// Group runs by workload name alone.
     pub force: bool,
@@ -40,11 +40,11 @@ pub struct TrendDocument {
     pub schema_version: u32,
     /// Always `trend`.
     pub kind: &'static str,
-    /// The smallest change that is marked, as a share.
+    /// The smallest relative change that counts as a regression or improvement.
     pub threshold: f64,
     /// The most serious state of any series. An unreadable report counts as a run without a verdict.
     pub status: TrendStatus,
-    /// Failing series first, then the most recent.
+    /// The series, with failing ones first and then the most recently run.
     pub series: Vec<TrendSeries>,
     /// Reports that could not be read.
     pub warnings: Vec<String>,
@@ -58,7 +58,7 @@ pub enum TrendStatus {
     DataCheckFailed,
     /// A primary metric regressed.
     Regression,
-    /// The run is partial, lacks the primary metrics, or has too few predecessors.
+    /// The run is partial, lacks the primary metrics, or has too few earlier runs to compare with.
     NoVerdict,
     /// No primary metric regressed.
     NoRegression,
@@ -71,9 +71,9 @@ pub struct TrendSeries {
     pub workload: String,
     /// The series' heading.
     pub title: String,
-    /// The properties that separate it from other series of the same workload.
+    /// The properties that distinguish this series from other series of the same workload.
     pub variant: BTreeMap<String, String>,
-    /// The state of its latest run.
+    /// The state of the series' latest run.
     pub status: TrendStatus,
     /// The runs. There is at least one.
     pub runs: Vec<TrendRun>,
@@ -103,9 +103,9 @@ pub struct TrendMetric {
     pub metric: String,
     /// The metric's display name.
     pub label: String,
-    /// Unit of its values.
+    /// The unit of the metric's values.
     pub unit: String,
-    /// Whether it determines the verdict.
+    /// Whether this metric determines the verdict.
     pub primary: bool,
     /// One per run; `None` if the run lacks the metric.
     pub points: Vec<Option<TrendPoint>>,
@@ -116,12 +116,13 @@ pub struct TrendMetric {
 pub struct TrendPoint {
     /// The measured value.
     pub value: f64,
-    /// `None` without a baseline, and for runs that are partial or failed their data check.
+    /// The comparison with the baseline. `None` without a baseline, and for runs that are partial or failed their
+    /// data check.
     pub assessment: Option<Assessment>,
 }
 
 impl TrendPoint {
-    /// How it relates to its baseline, if it has one.
+    /// Returns how this value compares with its baseline, if there is a baseline.
     pub fn change(&self) -> Option<TrendChange> {
         self.assessment.map(|assessment| assessment.change)
     }
@@ -161,8 +162,9 @@ impl TrendDocument {
         }
     }
 
-    /// Whether the newest run has no verdict although the directory has a baseline. A new directory, a retired series and an
-    /// old unreadable report do not count, because they would fail a nightly job that has nothing to fix.
+    /// Returns whether the newest run has no verdict although some series in the directory has a baseline. A
+    /// directory without any baseline, a superseded series or an old unreadable report does not make this true,
+    /// because a nightly job would then fail with nothing to fix.
     pub fn newest_run_is_unassessed(&self) -> bool {
         let newest =
             self.series.iter().max_by_key(|series| series.runs.last().map(|run| run.started_unix_ms));
@@ -172,7 +174,8 @@ impl TrendDocument {
     }
 }
 
-/// Returns the overall status. Superseded series do not block it, because they will never get a verdict.
+/// Returns the most serious status of any series. A superseded series without a verdict is ignored, because it will
+/// never get one.
 fn overall_status(all: &[TrendSeries], history: &RunHistory) -> TrendStatus {
     let started =
         |series: &TrendSeries, back| series.runs.iter().nth_back(back).map(|run| run.started_unix_ms);

@@ -1,11 +1,11 @@
-//! A trend as text. The page uses the same phrases.
+//! Formats a trend report as text. The HTML page uses the same phrases.
 
 use super::detector::{BASELINE_RUNS_MIN, TrendChange};
 use super::series::{TrendDocument, TrendMetric, TrendPoint, TrendSeries, TrendStatus};
 use crate::compare::writer::TextFormat;
 use crate::report::{calendar, units};
 
-/// A table lists this many recent runs, and as many earlier runs with a regression.
+/// The number of recent runs that a table lists. It also lists up to this many earlier runs with a regression.
 const RECENT_RUNS: usize = 10;
 
 /// A status as a headline.
@@ -18,7 +18,7 @@ pub fn headline(status: TrendStatus) -> &'static str {
     }
 }
 
-/// The size of a series, what sets it apart, and the state of its latest run.
+/// Describes a series by its number of runs, its distinguishing properties and the state of its latest run.
 pub fn describe(series: &TrendSeries) -> String {
     let mut parts =
         vec![format!("{} run{}", series.runs.len(), if series.runs.len() == 1 { "" } else { "s" })];
@@ -32,7 +32,7 @@ pub fn describe(series: &TrendSeries) -> String {
     parts.join(" · ")
 }
 
-/// For a marked point, a phrase such as `regression +20.0 %`.
+/// Describes a regression or improvement, such as `regression +20.0 %`. Returns `None` for any other point.
 pub fn mark(point: &TrendPoint) -> Option<String> {
     let assessment = point.assessment?;
     let name = match assessment.change {

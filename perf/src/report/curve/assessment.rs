@@ -11,7 +11,8 @@ use crate::report::{Run, units, validity};
 /// Why a rate does not pass, with the measured values as text.
 type Objection = (LimitingFactor, String);
 
-/// The point for the run in subdirectory `name`. `refused` says whether requests were rejected or received no response.
+/// Assesses the run in subdirectory `name` and returns its point on the curve. `refused` says whether requests were
+/// rejected or received no response.
 pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, refused: bool) -> CurvePoint {
     let report = &run.document;
     let consumers = ConsumerProgress::of(report);
@@ -58,15 +59,17 @@ fn objection(
     if refused {
         return Some((Refused, Refused.words().to_string()));
     }
-    // A growing queue also breaks the limits, so it is named first.
+    // Report a missed rate or lagging consumers first, because the resulting backlog also violates the latency
+    // limits.
     let found =
         [missed_rate(report), lagging(report, consumers), limit.and_then(|limit| exceeded(run, limit))];
     let found =
         found.into_iter().flatten().chain(violated_slos(report)).min_by_key(|(factor, _)| *factor == Samples);
     let (late, steal) = (report.validity.late_share, report.validity.steal_share.unwrap_or(0.0));
     let Some((factor, text)) = found else {
-        // Latency counts from the schedule, so late sends and steal time can only make results worse. A rate that passes
-        // despite them is sustainable, as is one at which the cluster even cleared a backlog from the warm-up.
+        // Latency is measured from the scheduled send, so late sends and steal time can only make results worse. A
+        // rate that passes despite them is sustainable. So is a rate that the cluster exceeded because it also
+        // cleared a backlog from the warm-up.
         let cleared_backlog = !report.validity.kept_up();
         let excused: usize = [validity::is_late(late), validity::is_steal_excessive(steal), cleared_backlog]
             .map(usize::from)
@@ -83,7 +86,8 @@ fn objection(
             consumers.records_per_s / report.throughput.records_per_s + stalled
                 >= 1.0 - validity::RATE_TOLERANCE
         }),
-        // Stalls delay only the records in flight during them, and by no more than their total length.
+        // Blame steal time only if it can explain the excess latency. A stall delays only the records in flight
+        // during it, and by no more than the total stall time.
         _ => {
             !exceeded_without(run, limit, stalled + late, 0.0)
                 && !exceeded_without(run, limit, late, stalled * report.throughput.wall_s * 1e6)
@@ -133,7 +137,8 @@ fn lagging(report: &RunReport, consumers: Option<ConsumerProgress>) -> Option<Ob
     Some((LimitingFactor::Consumers, format!("consumers fell behind, at {consumed} of {produced} records/s")))
 }
 
-/// Checking each half rules out steadily growing latency.
+/// Checks the latency limit over the whole run and over each half. Checking the halves catches latency that grows
+/// steadily.
 fn exceeded(run: &Run, limit: &CurveLimit) -> Option<Objection> {
     let (first, second) = run.intervals.split_at(run.intervals.len() / 2);
     let parts = [(&run.intervals[..], ""), (first, " in the first half"), (second, " in the second half")];

@@ -8,21 +8,22 @@ use serde::{Deserialize, Serialize};
 use crate::bench::quantity::DurationArg;
 use crate::report::json::{IntervalDocument, RunReport};
 
-/// Consumers may miss the rate by the same share as producers.
+/// The fraction by which consumers may miss the rate. It equals the producers' tolerance.
 const GROWTH_SHARE_MAX: f64 = 0.01;
-/// The records in flight vary by about this much traffic, or this many records, without any backlog.
+/// Backlog growth is ignored up to this many seconds of traffic, or up to `JITTER_RECORDS`, because the number of
+/// records in flight varies that much.
 const JITTER_S: f64 = 0.05;
 const JITTER_RECORDS: f64 = 10.0;
-/// The shortest final pause that counts as falling behind. A shorter one that happens to span the end of the
-/// measurement only affects latency.
+/// Consumers that pause at the end of the measurement count as falling behind only if the pause is at least this
+/// long. A shorter pause only affects latency.
 const FINAL_PAUSE_S: f64 = 0.5;
 
-/// How the consumers followed the producers.
+/// The consumers' throughput, and whether they kept up with the producers.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct ConsumerProgress {
     /// Records consumed per second; the mean over the groups.
     pub records_per_s: f64,
-    /// False if their backlog grew.
+    /// False if the consumers' backlog grew.
     pub kept_up: bool,
 }
 
@@ -36,10 +37,10 @@ impl ConsumerProgress {
         for (index, interval) in report.intervals.iter().enumerate() {
             backlog.push(backlog[index] + interval.records_in as f64 - interval.records_out as f64 / groups);
         }
-        // Records that were never read have no latency.
+        // Records that were never read have no end-to-end latency, so latency cannot confirm a backlog in that case.
         let skipped = report.check.found.expired > 0 || report.check.found.unchecked > 0;
-        // Transactions and long fetch waits deliver in bursts, which can resemble growth when sampled once per interval. A
-        // real backlog also delays the records, by about as much as it grew.
+        // Transactions and long fetch waits deliver records in bursts, which can look like a growing backlog. A real
+        // backlog also raises end-to-end latency by about as much as it grew, so check the latency too.
         let grew = backlog_growth_s(report, &backlog).is_some_and(|growth_s| {
             skipped || latency_growth_s(&report.intervals).is_none_or(|delay_s| delay_s > growth_s / 2.0)
         });
@@ -48,15 +49,16 @@ impl ConsumerProgress {
     }
 }
 
-/// The rate that the workers of a share group can process. Earlier releases counted a record when it was fetched, which hides
-/// the backlog inside the workers.
+/// Returns the rate at which the consumers of a share group can process records. It caps the reported rate, because
+/// earlier releases counted a record when it was fetched, which hid records still waiting to be processed.
 fn queue_capacity(report: &RunReport) -> Option<f64> {
     let time: DurationArg = report.share_groups.and(report.setting("load.processing-time"))?.parse().ok()?;
     Some(f64::from(report.load.consumers) / time.0.as_secs_f64())
 }
 
-/// How far the smallest backlog of the last third exceeds that of the first third, in seconds of traffic; `None` within the
-/// tolerance. Comparing the smallest values ignores a pause from which the consumers recover.
+/// Returns the growth of the consumers' backlog in seconds of traffic, or `None` if it is within the tolerance. It
+/// compares the smallest backlog in the first and last third of the run, which ignores pauses from which the
+/// consumers recover.
 fn backlog_growth_s(report: &RunReport, backlog: &[f64]) -> Option<f64> {
     let third = report.intervals.len() / 3;
     let last_third = report.intervals.len() - third;
@@ -67,8 +69,8 @@ fn backlog_growth_s(report: &RunReport, backlog: &[f64]) -> Option<f64> {
     (growth > JITTER_RECORDS && growth_s > JITTER_S.max(GROWTH_SHARE_MAX * elapsed_s)).then_some(growth_s)
 }
 
-/// Whether the consumers fell behind within the last third and had not recovered by its end, as when a fetch quota has used up
-/// its burst allowance. Both backlog and latency must exceed their earlier peaks.
+/// Returns whether the consumers fell behind in the last third of the run and did not recover, for example because a
+/// fetch quota began to throttle them. Both the backlog and the latency must exceed their earlier peaks.
 fn ended_behind(report: &RunReport, backlog: &[f64], skipped: bool) -> bool {
     let (earlier, last) = report.intervals.split_at(report.intervals.len() - report.intervals.len() / 3);
     let excess =

@@ -1,4 +1,4 @@
-//! `curve.json`, and what follows from its points.
+//! The contents of `curve.json`, and the results that are derived from its tested rates.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,8 @@ pub const CURVE_SCHEMA_VERSION: u32 = 1;
 /// Maximum number of rates in one search or curve.
 pub const POINTS_MAX: usize = 64;
 
-/// The maximum number of limit percentiles to plot. Further limits are checked but not plotted.
+/// The maximum number of percentiles to plot because a latency limit names them. Further limits are checked but not
+/// plotted.
 const LIMITED_PERCENTILES_MAX: usize = 4;
 
 /// The command that ran.
@@ -63,10 +64,10 @@ pub struct CurveDocument {
     /// The highest sustainable rate.
     #[serde(default)]
     pub sustainable: SearchResult,
-    /// False if the release that saved it ignored consumers and `--slo`.
+    /// False if the file was saved by a release that ignored consumers and `--slo`.
     #[serde(default)]
     pub consumers_assessed: bool,
-    /// Whether it ended before its last rate.
+    /// Whether the sweep ended before testing its last rate.
     pub partial: bool,
     /// The result for each rate, in the order of measurement.
     pub points: Vec<CurvePoint>,
@@ -88,11 +89,11 @@ pub struct CurveLimit {
 pub struct SearchResult {
     /// The highest planned rate that passed; 0 if none did.
     pub records_per_s: f64,
-    /// Its acknowledged megabytes (10^6) of keys and values per second.
+    /// The acknowledged throughput at that rate, in MB (10^6 bytes) of keys and values per second.
     pub mb_per_s: f64,
     /// The next higher rate that was tested.
     pub next_records_per_s: Option<f64>,
-    /// Why that rate did not pass.
+    /// Why the next higher rate did not pass.
     pub stopped_by: Option<LimitingFactor>,
     /// The result as printed.
     pub sentence: String,
@@ -157,7 +158,8 @@ impl CurveDocument {
         bracket(&self.points).0
     }
 
-    /// Whether the system may sustain much more than its highest sustainable rate, because the next rate did not fail.
+    /// Returns whether the result is only a lower bound on the sustainable rate, because the next higher rate was
+    /// untested or inconclusive.
     pub fn is_lower_bound(&self) -> bool {
         bracket(&self.points).1.is_none_or(|next| next.status() != RateStatus::Failed)
     }
@@ -170,7 +172,7 @@ impl CurveDocument {
         }
     }
 
-    /// Whether the sweep found a sustainable rate. A failed data check at any rate fails it.
+    /// Returns whether the sweep found a sustainable rate. A failed data check at any rate fails the whole sweep.
     pub fn status(&self) -> RateStatus {
         if self.highest_sustainable().is_some() && !self.data_check_failed() {
             RateStatus::Passed
@@ -186,7 +188,8 @@ impl CurveDocument {
         self.points.iter().any(|point| point.stopped_by == Some(LimitingFactor::Data))
     }
 
-    /// The exit code of a sweep that ended without an error. A curve without limits only measures.
+    /// Returns the exit code of a sweep that ended without an error. A curve without latency limits succeeds even if
+    /// no rate was sustainable.
     pub fn exit_code(&self) -> u8 {
         match self.status() {
             _ if self.data_check_failed() => exit::DATA_CHECK,
@@ -243,8 +246,8 @@ impl CurveDocument {
         latency_limits(self.limit.as_ref(), self.slos())
     }
 
-    /// The percentile that summarizes these sweeps: that of the first limit, or else the highest up to p99 for which most
-    /// rates have enough samples.
+    /// Returns the percentile to show in summaries of these sweeps. It is the percentile of the first latency limit,
+    /// or else the highest up to p99 for which most rates have enough samples.
     pub fn main_percentile(sweeps: &[&Self]) -> Percentile {
         let points = || sweeps.iter().flat_map(|sweep| &sweep.points);
         let limited =
@@ -292,7 +295,8 @@ pub fn bracket(points: &[CurvePoint]) -> (Option<&CurvePoint>, Option<&CurvePoin
     (best, above(best.map_or(0.0, |best| best.records_per_s)).min_by(by_rate))
 }
 
-/// Whether the host or the load generator spoiled every rate, so that further rates would be spoiled too.
+/// Returns whether CPU steal time or the load generator invalidated every tested rate, so that testing further rates
+/// is pointless.
 pub fn is_futile(points: &[CurvePoint]) -> bool {
     let disturbed = |point: &CurvePoint| {
         matches!(point.stopped_by, Some(LimitingFactor::Host | LimitingFactor::Generator))

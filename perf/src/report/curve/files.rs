@@ -24,10 +24,12 @@ pub fn write(dir: &Path, curve: &CurveDocument) -> io::Result<()> {
     folder::write_atomically(&dir.join("index.html"), page::curve(curve))
 }
 
-/// Reads the `curve.json` in `dir`. If its release ignored consumers and `--slo`, its rates are assessed again.
+/// Reads the `curve.json` in `dir`. If it was saved by a release that ignored consumers and `--slo`, its rates are
+/// assessed again.
 ///
 /// # Errors
-/// The file cannot be read; `InvalidData` if it is too large, malformed or of another schema.
+/// If the file cannot be read. The error is `InvalidData` if the file is too large, is malformed or has another
+/// schema version.
 pub fn read(dir: &Path) -> io::Result<CurveDocument> {
     let path = dir.join("curve.json");
     let refused =

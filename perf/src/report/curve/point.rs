@@ -26,19 +26,19 @@ pub struct CurvePoint {
     pub late_share: f64,
     /// Whether the rate is sustainable.
     pub held: bool,
-    /// Why it is not; `None` if it is, or if the run was interrupted.
+    /// Why the rate is not sustainable. `None` if it is sustainable, or if the run was interrupted.
     pub stopped_by: Option<LimitingFactor>,
-    /// The same reason as text, with the measured values.
+    /// The reason in `stopped_by` as text, with the measured values.
     #[serde(default)]
     pub reason: Option<String>,
     /// Scheduled send to acknowledgement.
     pub response_us: Option<Percentiles>,
     /// Scheduled send to the consumer.
     pub end_to_end_us: Option<Percentiles>,
-    /// Percentiles that a limit names and `response_us` lacks.
+    /// Response time percentiles that a latency limit requires but that are not in `response_us`.
     #[serde(default)]
     pub other_response_us: BTreeMap<String, f64>,
-    /// Percentiles that a limit names and `end_to_end_us` lacks.
+    /// End-to-end percentiles that a latency limit requires but that are not in `end_to_end_us`.
     #[serde(default)]
     pub other_end_to_end_us: BTreeMap<String, f64>,
     /// `None` without consumers.
@@ -114,7 +114,7 @@ pub fn rate_text(records_per_s: f64) -> String {
     units::grouped(records_per_s.round() as u64)
 }
 
-/// The latencies that a point has.
+/// The kinds of latency that are recorded for each tested rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PointLatency {
     /// Scheduled send to acknowledgement.
@@ -124,7 +124,7 @@ pub enum PointLatency {
 }
 
 impl PointLatency {
-    /// Both, in the order of charts and columns.
+    /// Both kinds of latency, in the order of charts and columns.
     pub const ALL: [Self; 2] = [Self::Response, Self::EndToEnd];
 
     /// Returns the name for column headings.

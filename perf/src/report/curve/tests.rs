@@ -1,4 +1,4 @@
-//! Which rates are sustainable, and what follows for a sweep.
+//! Tests which rates count as sustainable, and the resulting verdict of a sweep.
 
 use super::LimitingFactor::{Consumers, Data, Generator, Host, Incomplete, Latency, Rate, Samples, Slo};
 use super::*;
@@ -45,7 +45,7 @@ fn a_pause_or_bursty_delivery_is_not_a_growing_backlog() {
     };
     assert_eq!(factor(500.0, recovered), None);
     assert_eq!(factor(500.0, |report| report.intervals[9].records_out = 0), None);
-    // One burst slips past the sampling time, and latency stays flat.
+    // One burst of records arrives just after an interval ends, and latency stays flat.
     assert_eq!(factor(500.0, |report| report.intervals[5].records_out = 0), None);
     let expired =
         |report: &mut RunReport| (report.intervals[5].records_out, report.check.found.expired) = (0, 500);
@@ -62,7 +62,7 @@ fn consumers_that_stop_late_in_the_run_did_not_keep_up() {
 }
 
 #[test]
-fn a_few_late_sends_do_not_excuse_a_slow_median() {
+fn a_few_late_sends_do_not_explain_a_high_median_latency() {
     let mut run = SYSTEM.run(500.0);
     for (late_share, expected) in [(0.02, Latency), (0.6, Generator)] {
         run.document.validity.late_share = late_share;
@@ -71,7 +71,7 @@ fn a_few_late_sends_do_not_excuse_a_slow_median() {
 }
 
 #[test]
-fn queue_workers_cannot_sustain_more_than_they_can_process() {
+fn share_consumers_cannot_sustain_a_rate_above_their_processing_capacity() {
     let queue = |report: &mut RunReport| {
         (report.share_groups, report.load.consumers) = (Some(Default::default()), 2);
         report.settings =
@@ -81,7 +81,7 @@ fn queue_workers_cannot_sustain_more_than_they_can_process() {
 }
 
 #[test]
-fn every_limit_must_be_measured_and_hold() {
+fn a_rate_passes_only_if_every_limit_is_measured_and_met() {
     assert_eq!(factor(500.0, |report| report.slo = vec![missed_slo(None)]), Some(Samples));
     assert_eq!(factor(500.0, |report| report.slo = vec![missed_slo(None), missed_slo(Some(2e3))]), Some(Slo));
     let run = SYSTEM.run(500.0);
@@ -91,7 +91,7 @@ fn every_limit_must_be_measured_and_hold() {
 }
 
 #[test]
-fn a_failure_that_the_client_may_have_caused_is_not_assessed() {
+fn a_failure_that_the_load_generator_may_have_caused_is_inconclusive() {
     let late = |report: &mut RunReport| {
         (report.validity.late_share, report.validity.reasons) = (0.5, vec!["late".into()])
     };
@@ -105,7 +105,7 @@ fn a_failure_that_the_client_may_have_caused_is_not_assessed() {
 }
 
 #[test]
-fn steal_time_excuses_only_a_failure_of_its_own_size() {
+fn steal_time_is_blamed_only_if_it_is_large_enough_to_explain_the_failure() {
     let steal = |report: &mut RunReport| report.validity.steal_share = Some(0.04);
     assert_eq!(
         [1_050.0, 1_500.0, 2_100.0, 8_000.0].map(|rate| factor(rate, steal)),
@@ -150,7 +150,7 @@ fn partial_invalid_and_corrupt_runs_never_pass() {
 }
 
 #[test]
-fn the_result_and_exit_code_follow_from_the_points() {
+fn the_sweep_result_and_exit_code_are_derived_from_the_tested_rates() {
     let report = SYSTEM.run(1.0).document;
     for (factors, rate, code, words) in [
         ([None, None], 200.0, 0, "no higher rate was tested"),

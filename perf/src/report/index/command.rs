@@ -36,7 +36,8 @@ pub(in crate::report) fn run(args: &IndexArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Resolves `..` and symbolic links in the directory of `file`, because the page's links are relative to it.
+/// Returns the path to write the page to, with `..` and symbolic links in its directory resolved, because the page's
+/// links are relative to that directory.
 fn destination(file: &Path) -> anyhow::Result<PathBuf> {
     if let Ok(metadata) = file.symlink_metadata() {
         ensure!(
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn directory_names_stay_text_and_are_linked_byte_for_byte() {
+    fn directory_names_are_escaped_and_linked_byte_for_byte() {
         let dir = tempfile::tempdir().unwrap();
         save(&dir.path().join(OsStr::from_bytes(b"x:<i> #?%\"\xff")), "{");
         fs::create_dir(dir.path().join("pages")).unwrap();

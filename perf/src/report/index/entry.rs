@@ -57,15 +57,15 @@ pub struct IndexEntry {
     /// The report's page, or its JSON document if it has none.
     #[serde(skip)]
     pub link: PathBuf,
-    /// The command that wrote it.
+    /// The command that wrote the report.
     pub kind: ReportKind,
-    /// Whether it is a run inside a report of another kind.
+    /// Whether this is a run that belongs to another kind of report, such as a comparison.
     pub nested: bool,
     /// Whether the report could be read. If not, `detail` has the reason.
     pub readable: bool,
     /// The report's result; never empty.
     pub badges: Vec<Badge>,
-    /// When it started.
+    /// The report's start time, in milliseconds since the Unix epoch.
     pub started_unix_ms: Option<u64>,
     /// The workload's name.
     pub workload: String,
@@ -73,7 +73,8 @@ pub struct IndexEntry {
     pub detail: String,
     /// The brokers under test.
     pub target: String,
-    /// A run's achieved rate, or the highest sustainable rate of a curve or search, to which the other figures then belong.
+    /// A run's achieved rate. For a curve or search, it is the highest sustainable rate, and the other figures were
+    /// measured at that rate.
     pub records_per_s: Option<f64>,
     /// The achieved throughput.
     pub mb_per_s: Option<f64>,
@@ -113,7 +114,8 @@ impl IndexEntry {
         }
     }
 
-    /// A rate is a measurement rather than a verdict, so its badge is neutral.
+    /// Summarizes a curve or search. The badge of a sustainable rate is neutral, because a rate is a measurement
+    /// rather than a verdict.
     pub(super) fn of_curve(curve: &CurveDocument) -> IndexEntry {
         let best = curve.highest_sustainable();
         let result = match curve.status() {

@@ -55,7 +55,8 @@ impl RunIndex {
         let mut queue = VecDeque::from([root.clone()]);
         let mut index =
             RunIndex { schema_version: 1, kind: "index", root, entries: Vec::new(), warnings: Vec::new() };
-        // A link to a parent of the root would otherwise add the root's siblings.
+        // Treat the root's ancestors as visited, or a symbolic link to one of them would add reports from outside the
+        // root.
         let mut seen: BTreeSet<_> = index.root.ancestors().skip(1).filter_map(inode).collect();
         while let Some(next) = queue.pop_front() {
             if inode(&next).is_some_and(|inode| !seen.insert(inode)) {
@@ -89,7 +90,8 @@ impl RunIndex {
             let file = folder::current(dir, name);
             Some((file.symlink_metadata().ok()?.modified().ok(), file, kind))
         });
-        // If a directory was used for several kinds of report, its page shows the latest.
+        // Sort the documents newest first. If a directory holds several kinds of report, its `index.html` belongs to
+        // the newest.
         let mut found = Vec::from_iter(found);
         found.sort_by_key(|(modified, ..)| Reverse(*modified));
         let mut page = Some(folder::current(dir, "index.html")).filter(|page| page.is_file());
@@ -105,7 +107,8 @@ impl RunIndex {
         }
     }
 
-    /// Marks the runs that belong to another report. A comparison takes its title and start time from them.
+    /// Marks the runs that belong to another report, and gives each comparison the workload name and start time of
+    /// its runs.
     fn link_nested_runs(&mut self) {
         let dir = |entry: &IndexEntry| self.root.join(&entry.path);
         let (runs, parents): (Vec<_>, Vec<_>) =
@@ -134,7 +137,7 @@ fn enqueue_children(dir: &Path, queue: &mut VecDeque<PathBuf>) -> std::io::Resul
     for child in fs::read_dir(dir)? {
         let child = child?;
         let (kind, path) = (child.file_type()?, child.path());
-        // A report is staged in these directories while it is written.
+        // Skip `.ringlog-` directories, which hold reports that are still being written.
         if kind.is_dir() && !child.file_name().as_encoded_bytes().starts_with(b".ringlog-") {
             queue.push_front(path);
         } else if kind.is_symlink() && path.is_dir() {
@@ -145,7 +148,7 @@ fn enqueue_children(dir: &Path, queue: &mut VecDeque<PathBuf>) -> std::io::Resul
 }
 
 fn summarize(dir: &Path, file: &Path, kind: ReportKind) -> anyhow::Result<IndexEntry> {
-    // Opening a named pipe would block.
+    // Accept only regular files, because opening a named pipe would block.
     ensure!(
         file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.len() <= DOCUMENT_BYTES_MAX),
         "{} is not a regular file of at most {DOCUMENT_BYTES_MAX} bytes",

@@ -20,7 +20,7 @@ const WIDTH_MIN: f64 = 3.0;
 /// Maximum number of lines per kind of event. More would obscure the chart.
 const LINES_MAX: usize = 12;
 
-/// Everything that is marked in a latency chart over time.
+/// The events that are marked in a chart of latency over time.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Marks<'a> {
     pub(super) background: &'a [BrokerEvent],
@@ -28,7 +28,7 @@ pub(super) struct Marks<'a> {
 }
 
 impl Marks<'_> {
-    /// The additional height of the drawing.
+    /// Returns the extra height that the event rows add to the chart.
     pub(super) fn height(self) -> f64 {
         height(self.background)
     }

@@ -2,7 +2,7 @@
 
 use super::stacked::labelled;
 
-/// The size limit of a capacity page. It has several charts for every rate, which take about 100 KB.
+/// The size limit of a capacity page. It is large because the charts of each rate take about 100 KB.
 pub(super) const RATE_PAGE_BYTES_MAX: usize = 12_000_000;
 
 const OMITTED: &str =
@@ -10,7 +10,7 @@ const OMITTED: &str =
 
 /// The bytes that remain for the optional parts of a page.
 pub(super) struct ByteBudget {
-    /// `None` once a part did not fit.
+    /// The remaining bytes, or `None` once a part did not fit.
     left: Option<usize>,
 }
 
@@ -19,7 +19,8 @@ impl ByteBudget {
         Self { left: Some(bytes) }
     }
 
-    /// The rendered HTML, or a note if it does not fit.
+    /// Renders an optional part of the page and deducts its size from the budget. Returns a note instead if it does
+    /// not fit.
     pub(super) fn spend(&mut self, render: impl FnOnce() -> String) -> String {
         let Some(left) = self.left else { return OMITTED.to_string() };
         let html = render();

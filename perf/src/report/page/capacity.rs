@@ -17,10 +17,10 @@ use crate::report::curve::{CurvePoint, PointLatency, RateStatus, rate_text};
 use crate::report::percentile::Percentile;
 use crate::report::{calendar, identity, units};
 
-/// The part of the size limit that is kept for the summary, the notes and the navigation of 64 systems.
+/// The bytes of the page's size limit that are reserved for the summary, notes and navigation, with up to 64 systems.
 const RESERVED_BYTES: usize = 4_000_000;
 
-/// Renders the page for the directory `here`, from which it links to the runs.
+/// Renders the capacity page. Its links to the runs are relative to the directory `here`.
 pub fn page(document: &CapacityDocument, here: &Path) -> String {
     let title = match &document.systems[..] {
         [only] => format!("Capacity of {}", only.name),
@@ -163,7 +163,7 @@ fn chart(
         .figure(prefix)
 }
 
-/// Both latencies, with a tab for each percentile.
+/// Renders the produce and end-to-end latency charts, with a tab for each percentile.
 fn latency(document: &CapacityDocument, budget: &mut ByteBudget) -> String {
     let sweeps = || document.systems.iter().map(|system| &system.sweep);
     let draw = |latency: PointLatency, percentile: Percentile| {
@@ -177,7 +177,7 @@ fn latency(document: &CapacityDocument, budget: &mut ByteBudget) -> String {
     };
     let main = document.main_percentile();
     let mut charts = BTreeMap::new();
-    // The main percentile has the first claim on the budget.
+    // Render the main percentile first, so that it is the last to be omitted if the page grows too large.
     for percentile in [main].into_iter().chain(rate_table::plotted_percentiles(sweeps())) {
         charts.entry(percentile).or_insert_with(|| {
             budget.spend(|| PointLatency::ALL.map(|latency| draw(latency, percentile)).concat())

@@ -14,11 +14,11 @@ use crate::report::quantile::{SAMPLES_BEYOND_MIN, STANDARD_PERCENTILES, has_enou
 use crate::report::units;
 
 const HEIGHT: f64 = 470.0;
-/// The most nines on the percentile axis, because more labels do not fit. Curves of more than 10^9 samples end at its
-/// edge.
+/// The highest percentile on the axis, as a number of nines (3 is 99.9 %). More labels do not fit, so curves of more
+/// than 10^9 samples end at the edge.
 const NINES_MAX: f64 = 9.0;
 
-/// Points per decade, which gives one every few pixels.
+/// Points per power of ten on the percentile axis, which gives one point every few pixels.
 const STEPS_PER_NINE: u32 = 48;
 /// Points per decade for the thin lines of individual runs.
 const RUN_STEPS_PER_NINE: u32 = 12;
@@ -119,7 +119,7 @@ pub(super) fn nines(quantile: f64) -> f64 {
     -(1.0 - quantile).log10()
 }
 
-/// Joins precomputed quantiles and returns the end of the line.
+/// Draws a line through precomputed quantiles, and returns the coordinates of its end.
 pub(super) fn draw_quantiles(
     out: &mut String,
     class: &str,
@@ -202,7 +202,8 @@ pub(super) fn band(out: &mut String, series: &Series<'_>, axes: PercentileAxes) 
     }
 }
 
-/// Draws a curve and returns its end. Unless `detailed`, it has fewer points and no markers.
+/// Draws a curve and returns the coordinates of its end. Unless `detailed` is set, the curve has fewer points and no
+/// markers.
 pub(super) fn draw(
     out: &mut String,
     series: &Series<'_>,

@@ -17,11 +17,12 @@ const BAND: Band = Band { top: 34.0, bottom: 308.0 };
 
 const BINS_MIN: usize = 30;
 const BINS_MAX: usize = 120;
-/// Limits the bins of all outlines together, and with them the size of a page that compares many runs.
+/// The maximum total number of bins over all histograms in a chart. It limits the size of a page that compares many
+/// runs.
 const CHART_BINS_MAX: usize = 1_200;
 /// The vertical axis spans at most this many decades below 100 %.
 const DECADES_MAX: i32 = 5;
-/// Keeps a bin with a single sample visible.
+/// The minimum height of a bin, which keeps a bin with a single sample visible.
 const BIN_HEIGHT_MIN: f64 = 3.0;
 /// The quantile at which the axis starts. Starting at the minimum would let a few samples stretch the axis over empty
 /// decades.
@@ -31,7 +32,7 @@ const AXIS_START: f64 = 0.000_1;
 pub(super) const CAPTION: &str = "The share of samples at each latency, with both axes logarithmic. Separate peaks \
     mean that some records take a slower path, such as a slow broker or a retry.";
 
-/// The bins and scales that all outlines of one chart share.
+/// The bins and scales that all histograms of one chart share.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DistributionAxes {
     range: (f64, f64),
@@ -40,7 +41,7 @@ pub(super) struct DistributionAxes {
 }
 
 impl DistributionAxes {
-    /// Opens a drawing whose axes fit these histograms; `None` without samples.
+    /// Starts a chart whose axes fit these histograms. Returns `None` if there are no samples.
     pub(super) fn open<'a>(
         out: &mut String,
         histograms: impl Iterator<Item = &'a Histogram<u64>>,
@@ -49,7 +50,7 @@ impl DistributionAxes {
         let low = all.iter().map(|&h| value_ns(h, AXIS_START).max(h.min_nz()).min(h.max())).min()?;
         let range = log_range(low as f64, all.iter().map(|&h| h.max()).max()? as f64);
         let samples = all.iter().map(|h| h.len()).max()? as f64;
-        // With few samples, narrow bins would show noise as peaks.
+        // Use fewer bins if there are few samples, because narrow bins would show noise as peaks.
         let bins = (samples.sqrt() as usize).min(CHART_BINS_MAX / all.len()).clamp(BINS_MIN, BINS_MAX);
         let decades = (samples.log10().ceil() as i32).clamp(1, DECADES_MAX);
         let upward = Scale::logarithmic((0.1_f64.powi(decades), 1.0), BAND.upwards());

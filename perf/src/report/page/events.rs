@@ -10,11 +10,12 @@ use super::table::{number, table, text};
 use crate::report::events::{EventKind, TimelineEvent};
 use crate::report::units;
 
-/// Bounds the size of a page.
+/// The maximum number of events to mark, which limits the size of the page.
 const MARKS_MAX: usize = 200;
-/// Keeps a short event visible in a long run.
+/// The minimum width of a mark, which keeps a short event visible in a long run.
 const WIDTH_MIN: f64 = 1.0;
-/// The space for a mark's number on a phone, and for its number and name on a wide screen.
+/// The width needed for an event's number on a phone. `NAME_WIDTH` is the width for its number and name on a wide
+/// screen.
 const NUMBER_WIDTH: f64 = 34.0;
 const NAME_WIDTH: f64 = 130.0;
 const ROW_HEIGHT: f64 = 22.0;
@@ -56,7 +57,8 @@ pub(super) fn draw(out: &mut String, events: &[TimelineEvent], across: Scale, ba
     }
 }
 
-/// Lists the events of a run that lasted `end_s`, with times as on its axis; empty without events.
+/// Lists the events of a run that lasted `end_s`, with times formatted as on the charts' time axis. Empty if there
+/// are no events.
 pub(super) fn list(events: &[TimelineEvent], end_s: f64) -> String {
     let rows = numbered(events).enumerate().map(|(index, (event, mark))| {
         let start =

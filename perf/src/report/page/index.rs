@@ -9,10 +9,10 @@ use super::{listing, shell};
 use crate::report::index::{IndexEntry, RunIndex};
 use crate::report::{calendar, units};
 
-/// Text near the start of every index, by which a later run recognizes it.
+/// Text near the start of every index page. `report index` overwrites only files that contain it.
 pub(crate) const INDEX_SIGNATURE: &str = "<meta name=\"generator\" content=\"ringlog report index\">";
 
-/// Renders the page for the directory `here`, which must be a canonical path.
+/// Renders the index page. Its links are relative to the directory `here`, which must be a canonical path.
 pub fn page(index: &RunIndex, here: &Path) -> String {
     let name = index.root.file_name().unwrap_or(index.root.as_os_str()).to_string_lossy();
     let unreadable = index.entries.iter().filter(|entry| !entry.readable).count();

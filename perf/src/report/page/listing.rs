@@ -5,7 +5,7 @@ use std::path::Path;
 use super::facts::shortened;
 use super::html::{address, escaped};
 
-/// Limits that bound a page's size. The JSON output is complete.
+/// Limits on the number and length of notes, which bound a page's size. The JSON output is not truncated.
 const NOTES_MAX: usize = 100;
 const NOTE_CHARACTERS_MAX: usize = 400;
 

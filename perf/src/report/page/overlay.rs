@@ -14,11 +14,12 @@ use crate::compare::source::{LatencySummary, Operation, Source};
 use crate::report::identity::DEFAULT_WORKLOAD;
 use crate::report::units;
 
-/// Limits that bound the page's size. The JSON output is complete.
+/// Limits on table cells and on the list of differences, which bound the page's size. The JSON output is not
+/// truncated.
 const CELL_CHARACTERS_MAX: usize = 100;
 const DIFFERENCES_BYTES_MAX: usize = 60_000;
 
-/// Renders the page for the directory `here`, from which it links to the runs.
+/// Renders the overlay page. Its links to the runs are relative to the directory `here`.
 pub fn page(document: &OverlayDocument, sources: &[Source], here: &Path) -> String {
     let title = title(document);
     let mut charts = charts(sources).into_iter().map(|(operation, curves)| {

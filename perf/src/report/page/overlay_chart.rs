@@ -10,14 +10,16 @@ use crate::compare::overlay::{short_names, source_id};
 use crate::compare::source::{Distribution, Operation, Source};
 use crate::report::quantile::value_ns;
 
-/// The style sheet's colours `c0`… and dash patterns `d0`….
+/// The number of colour classes (`c0`…) and dash pattern classes (`d0`…) in the style sheet.
 const COLOURS: usize = 10;
 const DASHES: usize = 4;
-/// With more curves, single runs and sample markers would hide the lines.
+/// Individual runs and sample markers are drawn only in charts with at most this many curves, because they would
+/// otherwise hide the lines.
 const DETAILED_CURVES_MAX: usize = 5;
-/// A phone scales a chart to a third of its size, so it gets a taller one.
+/// The CSS class and height of each chart layout. Phones get a taller chart, because they scale it to a third of its
+/// size.
 const LAYOUTS: [(&str, f64); 2] = [("broad", 500.0), ("narrow", 960.0)];
-/// Characters of a name that fit next to the chart, into a legend with two columns, and into a table.
+/// The maximum lengths of a source's name next to the chart, in a two-column legend and in a table.
 const END_LABEL_MAX: usize = 13;
 const LEGEND_NAME_MAX: usize = 45;
 const NAME_MAX: usize = 120;
@@ -34,7 +36,7 @@ pub(super) fn classes(index: usize) -> String {
     format!("source r{index} c{} d{}", index % COLOURS, index / COLOURS % DASHES)
 }
 
-/// A sample of a source's line, with its letter and name.
+/// Renders a legend entry, with a sample of the source's line style, its letter and its name.
 pub(super) fn key(index: usize, name: &str) -> String {
     format!(
         r#"<svg class="swatch" aria-hidden="true"><path class="line own" d="M1 5H27"/></svg><b>{}</b> {}"#,
@@ -165,7 +167,7 @@ fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distributi
     };
     let mut drawn: Vec<_> = curves.iter().map(draw).collect();
     drawn.sort_by(|(_, _, a), (_, _, b)| a.1.total_cmp(&b.1));
-    // The lowest label must clear the last number of the axis.
+    // Keep the lowest label from overlapping the last tick label of the horizontal axis.
     let margin = frame::Band { bottom: axes.band.bottom - 10.0, ..axes.band };
     let positions = frame::spread_labels(margin, drawn.iter().map(|(_, _, (_, y))| *y));
     let labels_fit = positions.first().is_some_and(|y| *y >= axes.band.top / 2.0);
@@ -191,7 +193,8 @@ fn end_label(html: &str, end: (f64, f64), y: f64) -> String {
     )
 }
 
-/// The number of nines that a curve spans, and its lowest and highest latency.
+/// Returns the highest percentile of a curve as a number of nines (3 is 99.9 %), and the curve's lowest and highest
+/// latency.
 fn extent(distribution: &Distribution) -> (f64, f64, f64) {
     /// The quantile at which the axis starts. Starting at the minimum would let a few samples stretch the logarithmic
     /// axis over empty decades.

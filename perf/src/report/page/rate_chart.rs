@@ -15,11 +15,11 @@ pub(super) const STYLE: &str = concat!("<style>\n", include_str!("rates.css"), "
 /// Explains the markers.
 const MARKERS: &str =
     "◉ highest sustainable rate &ensp; ●&nbsp;passed &ensp; ✕&nbsp;failed &ensp; ○&nbsp;not&nbsp;assessed";
-/// Values that span a larger factor get a logarithmic axis.
+/// An axis is logarithmic if its largest value exceeds its smallest by more than this factor.
 const LINEAR_SPAN_MAX: f64 = 30.0;
-/// Keeps the axes finite for any saved file.
+/// The range to which plotted values are clamped, so that the axes stay finite whatever a saved file contains.
 const AXIS_RANGE: (f64, f64) = (1e-3, 1e15);
-/// Characters of a name that fit next to the chart, and into its legend.
+/// The maximum lengths of a name next to the chart and in the legend.
 const END_LABEL_MAX: usize = 16;
 const NAME_MAX: usize = 45;
 
@@ -59,7 +59,7 @@ impl RateMetric {
     }
 }
 
-/// One figure of one sweep.
+/// The line that shows one metric of one sweep against the rate.
 pub(super) struct RateLine<'a> {
     /// Selects the colour.
     index: usize,
@@ -69,7 +69,7 @@ pub(super) struct RateLine<'a> {
 }
 
 impl<'a> RateLine<'a> {
-    /// `None` if no rate has the figure.
+    /// Creates the line, or returns `None` if the metric was not measured at any rate.
     pub(super) fn new(
         index: usize,
         name: &str,
@@ -105,7 +105,7 @@ impl RateChart<'_> {
         }
         let title = format!("{prefix}{}", self.metric.title());
         let height = if matches!(self.metric, RateMetric::Latency(_)) { 400.0 } else { 300.0 };
-        // A phone scales a chart to a third of its size, so it gets a taller one.
+        // Draw a taller version for phones, because they scale a chart to a third of its size.
         let (broad, narrow) = (self.svg(&title, height, 1.0), self.svg(&title, 2.0 * height, 2.4));
         let key = |line: &RateLine<'_>| {
             format!(
@@ -153,7 +153,8 @@ impl RateChart<'_> {
                 }
             }
             if labels_fit {
-                // A leader line would suggest that the figure stays flat at rates that were not tested.
+                // Do not connect the label to its line, because that would suggest that the metric stays flat at
+                // untested rates.
                 let (x, y, name) =
                     (RIGHT + 14.0, place(label_y), escaped(&elided(&line.name, END_LABEL_MAX)));
                 let _ = write!(out, r#"<text class="name own" x="{x}" y="{y}" dy=".34em">{name}</text>"#);
@@ -169,7 +170,8 @@ impl RateChart<'_> {
     }
 
     fn value_axis(&self, out: &mut String, band: Band, title: &str) -> Scale {
-        /// Room for a limit's label between its line and the top of the plot area.
+        /// The axis extends to at least this multiple of each limit, to leave space for the label above the limit's
+        /// line.
         const LIMIT_HEADROOM: f64 = 2.0;
         let limits = self.limits.iter().flat_map(|(limit, _)| [*limit, limit * LIMIT_HEADROOM]);
         let (low, high) = extent(
@@ -212,7 +214,8 @@ impl RateChart<'_> {
         scale
     }
 
-    /// Labels stay inside the plot area, clear of the axis title and of each other.
+    /// Draws a horizontal line for each limit. The labels stay inside the plot area and do not overlap the axis title
+    /// or each other.
     fn draw_limits(&self, out: &mut String, band: Band, upward: Scale, zoom: f64) {
         let mut limits: Vec<_> = self
             .limits
@@ -257,7 +260,7 @@ impl RateChart<'_> {
             RateStatus::Failed => r#"<path class="cross" d="M-4 -4l8 8m0 -8l-8 8"/>"#,
             RateStatus::NotAssessed => r#"<circle class="hollow own" r="3.8"/>"#,
         };
-        // The tables have the same links, so the keyboard skips the markers.
+        // Keyboard navigation skips the markers, because the tables have the same links.
         let _ = write!(
             out,
             r#"<a href="{}" tabindex="-1" transform="translate({x} {y}) scale({zoom})"><title>{} at {} records/s: {} ({})</title><circle class="hit" r="9"/>{shape}</a>"#,

@@ -13,7 +13,7 @@ use crate::compare::overlay::charts;
 use crate::compare::source::{Distribution, Operation, Source, SourceFacts};
 use crate::report::curve::{CurvePoint, rate_text};
 
-/// The address of a point's histograms. `rates` are those of the document.
+/// Returns the URL fragment that shows a point's histograms. `rates` lists all tested rates in ascending order.
 pub(super) fn link(rates: &[f64], point: &CurvePoint) -> String {
     format!("#rate-{}", rates.partition_point(|rate| *rate < point.records_per_s))
 }
@@ -80,7 +80,8 @@ fn panel(document: &CapacityDocument, points: &[Option<usize>], here: &Path) -> 
     out
 }
 
-/// A system without a point has no curves, but still takes its letter and colour.
+/// Converts a system's results at point `at` to a chart source. If `at` is `None`, the source has no curves but keeps
+/// its letter and colour.
 fn source(system: &SystemCapacity, at: Option<usize>) -> Source {
     let curve = |(_, operation): (&str, Operation)| {
         Some((operation, Distribution::Samples(operation.samples(&system.samples[at?])?.clone())))

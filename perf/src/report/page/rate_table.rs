@@ -40,7 +40,7 @@ pub(super) fn status_class(status: RateStatus) -> &'static str {
     }
 }
 
-/// The usual percentiles and those that the limits of these sweeps name.
+/// Returns the percentiles to plot: the default ones, and any that a latency limit of these sweeps uses.
 pub(super) fn plotted_percentiles<'a>(
     sweeps: impl Iterator<Item = &'a CurveDocument>,
 ) -> BTreeSet<Percentile> {
@@ -48,7 +48,7 @@ pub(super) fn plotted_percentiles<'a>(
     limited.chain(STANDARD_PERCENTILES.map(Percentile::from)).collect()
 }
 
-/// One point of a table.
+/// The table row of one tested rate.
 pub(super) struct RateRow<'a> {
     /// The first cell, as HTML.
     pub(super) label: String,
@@ -57,7 +57,7 @@ pub(super) struct RateRow<'a> {
     pub(super) point: &'a CurvePoint,
 }
 
-/// A latency with its JSON key, for the point at `key`.
+/// Renders one latency of the point whose JSON path is `key`, tagged with the latency's own JSON key.
 pub(super) fn latency_figure(
     key: &str,
     point: &CurvePoint,

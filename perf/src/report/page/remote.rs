@@ -7,7 +7,7 @@ use crate::report::json::RunReport;
 use crate::report::remote::RemoteBroker;
 use crate::report::units;
 
-/// The share of the page's size limit for the details of all brokers: about twenty of them.
+/// The maximum total size of the per-broker details on the page, which is enough for about twenty brokers.
 const DETAILS_BYTES_MAX: usize = 400_000;
 
 /// Renders the section on a remote cluster. It is empty for a run without `--brokers`.

@@ -56,7 +56,7 @@ const OPERATIONS: [Operation; 3] = [
     },
 ];
 
-/// Fetch latency, which is shown only for read-only runs because it includes the long-poll wait.
+/// Fetch latency. It includes the long-poll wait, so it is shown only for runs that produce nothing.
 const FETCH: [Operation; 1] = [Operation {
     key: "fetch_us",
     class: "s2",

@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use super::html::escaped;
 use super::stacked::labelled;
 
-/// The size limit of a page, unless it states its own.
+/// The default size limit of a page.
 pub const PAGE_BYTES_MAX: usize = 2_000_000;
 
 const STYLE: &str = include_str!("style.css");
@@ -25,7 +25,8 @@ pub(super) fn html_within(bytes_max: usize, title: &str, sections: &[String]) ->
     out
 }
 
-/// A page that may run `script` and no other code. `head` is HTML. The caller bounds its size.
+/// Renders a page whose content security policy allows only `script` to run. `head` is HTML. The caller must limit
+/// the page's size.
 pub(super) fn scripted(title: &str, head: &str, sections: &[String], script: &str) -> String {
     let hash = BASE64_STANDARD.encode(digest(&SHA256, script.as_bytes()));
     document(

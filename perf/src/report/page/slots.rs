@@ -12,7 +12,7 @@ const HEIGHT: f64 = 230.0;
 const BAND: Band = Band { top: 34.0, bottom: 190.0 };
 /// The axis is logarithmic if the values differ by more than this factor.
 const LINEAR_FACTOR_MAX: f64 = 8.0;
-/// Maximum number of slots per chart.
+/// Maximum number of runs per chart.
 pub(super) const SLOTS_DRAWN_MAX: usize = 120;
 
 /// One slot in the chart, which is one run on one broker.
@@ -86,7 +86,7 @@ pub(super) fn slots(slots: &[Slot<'_>], name: &str, latency: bool) -> String {
     out
 }
 
-/// Shades every other pair, and draws the pair numbers below.
+/// Shades every other pair of runs, and draws the pair numbers below.
 fn pairs(out: &mut String, slots: &[Slot<'_>], across: Scale) {
     let mut start = 0;
     while start < slots.len() {
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_slot_is_hollow_and_a_slot_without_a_value_is_marked() {
+    fn an_invalid_run_is_drawn_hollow_and_a_run_without_a_value_is_marked() {
         let drawn = slots(
             &[slot(1, Some(5.0), true), slot(1, Some(4.0), false), slot(2, None, false)],
             "MB/s",

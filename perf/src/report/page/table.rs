@@ -9,7 +9,7 @@ use crate::report::units;
 /// Characters shown of a text that came from another host.
 const TEXT_SHOWN_MAX: usize = 400;
 
-/// The share of the page's size limit for one table or list.
+/// The maximum size of one table or list on the page.
 pub(super) const LIST_BYTES_MAX: usize = 60_000;
 
 /// Untrusted text of any length as HTML.

@@ -187,7 +187,7 @@ pub(super) struct RunLine {
     pub(super) name: &'static str,
     /// The CSS class.
     pub(super) class: &'static str,
-    /// Points of seconds since the start of the measurement, and value.
+    /// The line's points, as pairs of seconds since the start of the measurement and the value.
     pub(super) points: Vec<(f64, f64)>,
 }
 
@@ -215,7 +215,7 @@ pub(super) struct TimeSeries {
     pub(super) class: &'static str,
     /// The label at the end of the line.
     pub(super) name: &'static str,
-    /// Points of seconds since the start of the measurement, and value.
+    /// The line's points, as pairs of seconds since the start of the measurement and the value.
     pub(super) points: Vec<(f64, f64)>,
 }
 

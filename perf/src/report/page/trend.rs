@@ -16,12 +16,12 @@ use crate::report::{calendar, units};
 const NAME_MAX: usize = 100;
 const DESCRIPTION_MAX: usize = 600;
 
-/// Renders the page for the directory `here`, from which it links to the runs.
+/// Renders the trend page. Its links to the runs are relative to the directory `here`.
 pub fn page(document: &TrendDocument, here: &Path) -> String {
     let mut sections = vec![header(document), note_list(&document.warnings)];
     for (index, series) in document.series.iter().enumerate() {
         let html = section(index, series, here);
-        // The remainder is for the style sheet and for the labels that `shell` adds to table cells.
+        // Leave a quarter of the size limit for the style sheet and for the labels that `shell` adds to table cells.
         if sections.iter().chain([&html]).map(String::len).sum::<usize>() > PAGE_BYTES_MAX / 4 * 3 {
             let omitted = document.series.len() - index;
             sections.push(note_list(&[format!(

@@ -16,7 +16,7 @@ use crate::report::{calendar, units};
 pub(super) const RUNS_DRAWN_MAX: usize = 120;
 const HEIGHT: f64 = 250.0;
 const BAND: Band = Band { top: 34.0, bottom: 214.0 };
-/// As many dates as fit on a phone.
+/// The maximum number of date labels, which is as many as fit on a phone.
 const DATES_MAX: usize = 4;
 
 /// The style class of a point.
@@ -28,7 +28,7 @@ pub(super) fn class(point: &TrendPoint) -> &'static str {
     }
 }
 
-/// Returns nothing if none of the drawn runs has the metric.
+/// Draws one metric over the most recent runs. Returns an empty string if none of them has the metric.
 pub(super) fn chart(runs: &[TrendRun], metric: &TrendMetric) -> String {
     let drawn = runs.len().saturating_sub(RUNS_DRAWN_MAX)..runs.len();
     let points: Vec<_> = drawn.clone().filter_map(|index| Some((index, metric.points[index]?))).collect();

@@ -23,7 +23,7 @@ const DRAWN_BYTES_MAX: usize = PAGE_BYTES_MAX / 2;
 /// Once the page reaches this size, further rows are omitted and appear only in `versus.json`.
 const ROWS_BYTES_MAX: usize = PAGE_BYTES_MAX * 3 / 4;
 
-/// Renders the page. Samples are read from the slots' directories in `dir`, and unreadable ones are listed on the
+/// Renders the page. Samples are read from the run directories in `dir`, and unreadable directories are listed on the
 /// page.
 pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
     let mut sections = vec![header(document), overview(document)];

@@ -1,4 +1,4 @@
-//! Renders the details of one row of a `bench versus` comparison.
+//! Renders the details of one scenario (a *row*) of a `bench versus` comparison.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -104,7 +104,8 @@ fn unpinned(row: &RowDocument, index: usize, compared: &MetricComparison) -> Str
     format!("<td>{} · {}</td>", of(Side::Ours), of(Side::Theirs))
 }
 
-/// Draws a row's per-slot values, percentile curves and warm-ups. Samples are read from the slots' directories.
+/// Draws a scenario's per-run values, percentile curves and warm-ups. Samples are read from the run directories in
+/// `dir`.
 pub(super) fn drawings(row: &RowDocument, dir: &Path) -> String {
     let mut out = String::new();
     let mut figures = |drawing: String, caption: &str| {
@@ -170,7 +171,7 @@ fn name(row: &RowDocument, side: Side) -> &str {
     }
 }
 
-/// The samples of one broker in one row.
+/// The latency samples of one broker in one scenario.
 struct Samples {
     side: Side,
     merged: LatencySet,
@@ -179,7 +180,7 @@ struct Samples {
 }
 
 impl Samples {
-    /// Reads and merges one side's samples. Failed slots have no report and are skipped.
+    /// Reads and merges one side's samples. Failed runs have no report and are skipped.
     fn of(row: &RowDocument, side: Side, dir: &Path) -> Self {
         let mut out = Self { side, merged: LatencySet::default(), runs: Vec::new(), unread: Vec::new() };
         let reported = |slot: &&SlotDocument| slot.side == side && slot.verdict != "failed";
@@ -196,7 +197,7 @@ impl Samples {
     }
 }
 
-/// Renders links to the slots' pages that exist. Links are relative to `dir`, which also holds this page.
+/// Renders a link to each run's page, if that page exists. Links are relative to `dir`, which also holds this page.
 pub(super) fn links(row: &RowDocument, dir: &Path) -> String {
     let link = |slot: &SlotDocument| {
         let page = dir.join(&slot.folder).join("index.html");

@@ -1,4 +1,5 @@
-//! The consumer group list and the page of one group. Unknown lag comes first, and then the greatest.
+//! The consumer group list and the page of one group. Entries with unknown lag are listed first, followed by the
+//! others in descending order of lag.
 
 use std::cmp::Reverse;
 

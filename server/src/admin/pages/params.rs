@@ -1,4 +1,5 @@
-//! Reads and writes query strings. Names travel there and not in the path, because a group may be called `..`.
+//! Reads and writes query strings. Topic and group names are passed in the query string instead of the path, because
+//! a group may be called `..`.
 
 use std::collections::BTreeMap;
 

@@ -1,14 +1,15 @@
-//! Tables with paging. Only the visible rows are rendered, so the size of a page does not depend on the cluster's.
+//! Tables with paging. Only the visible rows are rendered, so the size of a page does not depend on the size of the
+//! cluster.
 
 use super::html::{Html, number, text};
 use super::params::Params;
 
-/// Rows per page in a page's main table, and in its other tables.
+/// The rows shown at a time in a page's main table (`LONG`) and in its other tables (`SHORT`).
 pub(super) const LONG: usize = 50;
 pub(super) const SHORT: usize = 10;
 
 pub(super) struct Table<const N: usize> {
-    /// The heading. In lower case, it is also the name of the table's page parameter.
+    /// The table's heading. In lower case, it is also the query parameter that selects which rows to show.
     pub(super) title: &'static str,
     pub(super) columns: [&'static str; N],
     /// The number of leading text columns. The others are aligned as numbers.

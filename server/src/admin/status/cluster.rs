@@ -72,7 +72,8 @@ impl ClusterStatus {
         })
     }
 
-    /// Each group with its coordinator. A fenced broker may not know that it has been replaced, so it is skipped.
+    /// Returns each group with its coordinator. Reports from fenced brokers are skipped, because such a broker may
+    /// not know that it is no longer the coordinator.
     pub(crate) fn groups(&self) -> BTreeMap<&str, (NodeId, &GroupReport)> {
         let live = self.reports.iter().filter(|(node, _)| self.image.is_live(**node));
         live.flat_map(|(&node, report)| {

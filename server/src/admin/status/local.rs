@@ -120,7 +120,8 @@ struct ReportBuilder {
 impl ReportBuilder {
     fn add_process(&mut self, state: &AdminState) {
         let (mut cores, report) = (state.read(), &mut self.report);
-        // The pages count unhealthy partitions once, from the metadata, instead of once per replica.
+        // Clear the per-replica partition counts, because the pages count each unhealthy partition once, from the
+        // metadata.
         cores.iter_mut().for_each(|core| core.partitions = PartitionCounts::default());
         let health = health::of(state.log_dirs(), &cores);
         report.version = crate::VERSION.to_owned();

@@ -1,11 +1,11 @@
-//! The status query and a broker's report. Both travel between releases as JSON, so field names are part of the
-//! inter-broker protocol, and every field has a default.
+//! The status query and a broker's report. Brokers of different releases exchange them as JSON, so field names are
+//! part of the inter-broker protocol, and every field has a default.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Narrows a report to one topic or group, and adds its details.
+/// A query that limits a broker's report to one topic or group, and requests the details of that topic or group.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct StatusQuery {
@@ -35,7 +35,7 @@ pub(crate) struct BrokerReport {
     pub(crate) disk_free_bytes: u64,
     pub(crate) traffic: Traffic,
     pub(crate) topics: BTreeMap<String, TopicTotals>,
-    /// The partitions of the queried topic that the broker leads.
+    /// The partitions that belong to the queried topic and that the broker leads.
     pub(crate) partitions: BTreeMap<i32, PartitionLog>,
     /// The groups that the broker coordinates.
     pub(crate) groups: BTreeMap<String, GroupReport>,
@@ -65,7 +65,8 @@ pub(crate) type LatencyBuckets = BTreeMap<u64, u64>;
 pub(crate) struct TopicTotals {
     /// The number of partitions that the broker leads.
     pub(crate) led: usize,
-    /// The offsets in those partitions. This includes transaction markers and compacted records.
+    /// The number of offsets in the partitions that the broker leads. It includes transaction markers and records
+    /// removed by compaction.
     pub(crate) records: u64,
     /// The size of all local replicas.
     pub(crate) bytes: u64,
@@ -86,13 +87,13 @@ pub(crate) struct GroupReport {
     pub(crate) protocol: String,
     /// The number of committed offsets.
     pub(crate) partitions: usize,
-    /// The number of committed offsets that are missing from `lag`.
+    /// The number of committed offsets whose lag is unknown, and which `lag` therefore excludes.
     pub(crate) unknown: usize,
     pub(crate) lag: i64,
     pub(crate) age_ms: Option<i64>,
-    /// The group's members. Only the queried group has them.
+    /// The group's members. Empty unless the query names this group.
     pub(crate) members: Vec<MemberReport>,
-    /// The group's offsets by topic. Only the queried group has them.
+    /// The group's offsets by topic. Empty unless the query names this group.
     pub(crate) offsets: BTreeMap<String, Vec<OffsetReport>>,
 }
 

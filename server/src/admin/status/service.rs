@@ -21,7 +21,8 @@ const CORE_TIMEOUT: Duration = STATUS_TIMEOUT.saturating_add(Duration::from_secs
 /// An encoded query, and the channel for the metadata and the encoded reports.
 type Request = (Bytes, mpsc::Sender<(ClusterStatus, Vec<(NodeId, Bytes)>)>);
 
-/// The channel to core 0. Each admin thread waits for its response, which limits the queue.
+/// The channel for status queries to core 0. Its queue stays short, because each admin thread waits for a response
+/// before it sends another query.
 #[derive(Default, Debug)]
 pub(crate) struct StatusService(OnceLock<UnboundedSender<Request>>);
 
@@ -44,7 +45,7 @@ impl StatusService {
             let core = core.clone();
             async move {
                 let reports = core.status.collect(&query).await;
-                // The admin thread may have timed out.
+                // Ignore a send error, because the admin thread may have timed out.
                 let _ = respond.send((metadata_view(&core), reports));
             }
         })

@@ -1,11 +1,12 @@
-//! Errors and warnings in the terms of a Compose file.
+//! Phrases configuration errors and warnings in terms of a container's environment variables.
 
 use metadata::config::{ConfigError, Layer, broker};
 
 use super::environment::Environment;
 use crate::config::known::is_service_link;
 
-/// Parts of the names of variables that configure the JVM, or that this folder's other files read.
+/// Substrings that identify variables that are not broker settings. Such variables configure the JVM, or are read by
+/// other `container` modules.
 const NOT_SETTINGS: [&str; 11] = [
     "_OPTS",
     "_JMX_",
@@ -20,7 +21,7 @@ const NOT_SETTINGS: [&str; 11] = [
     "KAFKA_CLIENT_PASSWORDS",
 ];
 
-/// The error's message, followed by the variables of the settings that it mentions.
+/// Returns the error's message, followed by the environment variables that set the settings mentioned in it.
 pub(in crate::config) fn explain(env: &Environment<'_>, layers: &[Layer], error: &ConfigError) -> String {
     let assignments: Vec<_> = env.assignments().collect();
     let is_bitnami = assignments.iter().any(|(variable, ..)| variable.starts_with("KAFKA_CFG_"));
@@ -50,7 +51,8 @@ pub(in crate::config) fn explain(env: &Environment<'_>, layers: &[Layer], error:
     format!("{error} (environment: {})", variables.join(", "))
 }
 
-/// A warning about `KAFKA_*` variables without effect. If none is a setting, they are probably meant for another program.
+/// Returns a warning that lists the `KAFKA_*` variables that have no effect. There is no warning if no variable is a
+/// broker setting, because the variables are then probably meant for another program.
 pub(in crate::config) fn ignored_variables(env: &Environment<'_>) -> Option<String> {
     let used: Vec<_> = env.assignments().map(|(variable, ..)| variable).collect();
     let is_ignored = |name: &&str| {

@@ -10,7 +10,8 @@ use crate::config::known::is_known;
 
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
-/// Users mount files in either directory. Bitnami's image copies the first over the second.
+/// The directories in which users of Bitnami's image mount configuration files. Files in the first take precedence,
+/// because that image copies them over the second.
 const BITNAMI_CONFIG_DIRS: [&str; 2] = ["bitnami/kafka/config", "opt/bitnami/kafka/config"];
 
 pub(in crate::config) struct Environment<'a> {
@@ -42,7 +43,7 @@ impl<'a> Environment<'a> {
         BITNAMI_CONFIG_DIRS.iter().map(|dir| self.root.join(dir).join(name)).find(|path| path.exists())
     }
 
-    /// The settings that variables name directly.
+    /// Returns the broker settings that environment variables set directly by name.
     pub(in crate::config) fn settings(&self) -> BTreeMap<String, String> {
         self.assignments().map(|(_, setting, value)| (setting, value)).collect()
     }

@@ -1,12 +1,13 @@
-//! Kafka's images copy variables into a properties file, so Compose files use that format's escapes.
+//! Decodes properties-file escapes in environment variables. Compose files use these escapes, because Kafka's images
+//! copy the variables into a properties file.
 
 use auth::jaas::LoginModule;
 
 /// Endings of the names of settings that hold a secret or a data directory.
 const LITERAL_ENDINGS: [&str; 5] = [".password", ".secret", ".secret.key", "log.dir", "log.dirs"];
 
-/// Decodes a setting's value, unless that would change a credential, principal or directory that works as written. Existing
-/// deployments depend on those.
+/// Decodes the escapes in a setting's value. A credential, principal or directory that works as written is left
+/// unchanged, because existing deployments depend on the literal value.
 pub(super) fn decode_setting(setting: &str, value: &str) -> String {
     let decoded = decode(value);
     let is_literal = if setting.ends_with("sasl.jaas.config") {
@@ -20,8 +21,8 @@ pub(super) fn decode_setting(setting: &str, value: &str) -> String {
     if is_literal { value.to_owned() } else { decoded }
 }
 
-/// Decodes the escapes. A value with any other backslash, such as the regex `\w+`, was not written for a properties file, and
-/// is kept whole.
+/// Decodes properties-file escapes. A value with a backslash that starts no such escape, such as the regex `\w+`, is
+/// returned unchanged, because it was not written for a properties file.
 pub(super) fn decode(value: &str) -> String {
     try_decode(value).unwrap_or_else(|| value.to_owned())
 }

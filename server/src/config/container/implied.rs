@@ -1,4 +1,4 @@
-//! Settings that conventions add below the explicit ones.
+//! The settings that the conventions of Kafka's container images imply. Explicit settings take precedence over them.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ pub(super) struct ImpliedSettings<'a> {
 }
 
 impl<'a> ImpliedSettings<'a> {
-    /// `layers` are ordered weakest first.
+    /// Collects the explicit settings from `layers`, which are ordered from the lowest precedence to the highest.
     pub(super) fn new(layers: &'a [Layer]) -> Self {
         let values = layers.iter().flat_map(|layer| &layer.values);
         Self {
@@ -19,7 +19,7 @@ impl<'a> ImpliedSettings<'a> {
         }
     }
 
-    /// The effective value, ignoring defaults.
+    /// Returns the explicit value of a setting, or else its implied value. Defaults are ignored.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.explicit.get(name).copied().or_else(|| self.added.get(name).map(String::as_str))
     }
@@ -42,7 +42,8 @@ impl<'a> ImpliedSettings<'a> {
         listeners.filter_map(move |listener| listener_protocol(map, listener.trim().split_once("://")?.0))
     }
 
-    /// The added settings, which must precede all explicit layers.
+    /// Returns the implied settings as a layer, which the caller must give a lower precedence than all explicit
+    /// layers.
     pub(super) fn into_layer(self) -> Layer {
         Layer { origin: Origin::File, values: self.added }
     }

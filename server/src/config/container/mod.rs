@@ -26,13 +26,14 @@ use implied::ImpliedSettings;
 use metadata::Credentials;
 use metadata::config::Layer;
 
-/// Returns the settings that the conventions add to `layers`, and the SCRAM users to create.
+/// Returns the settings that the container images' conventions add to `layers`, and the SCRAM users to create.
 pub(super) fn implied_settings(
     env: &Environment<'_>,
     layers: &[Layer],
 ) -> Result<(Layer, Credentials), String> {
     let mut settings = ImpliedSettings::new(layers);
-    // Bitnami's image, with its `KAFKA_CFG_` variables, keeps Kafka's default listener instead.
+    // Derive the default `listeners` from the advertised ports. Bitnami's image, which uses `KAFKA_CFG_` variables,
+    // keeps Kafka's default listener instead.
     if env.get("KAFKA_ADVERTISED_LISTENERS").is_some() {
         let advertised = settings.get("advertised.listeners").unwrap_or_default();
         let listeners: Option<Vec<_>> =

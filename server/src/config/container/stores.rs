@@ -1,4 +1,4 @@
-//! Key stores, trust stores and their passwords, at the paths where the images expect them.
+//! Finds key stores, trust stores and their passwords at the paths where Kafka's container images expect them.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,8 @@ use auth::config_file;
 use super::environment::Environment;
 use super::implied::ImpliedSettings;
 
-/// Where the Apache and Confluent images look for the files in `*_FILENAME` and `*_CREDENTIALS`.
+/// The directory in which the Apache and Confluent images look for the files that the `*_FILENAME` and
+/// `*_CREDENTIALS` variables name.
 const SECRETS_DIR: &str = "etc/kafka/secrets";
 
 pub(super) fn add(env: &Environment<'_>, settings: &mut ImpliedSettings<'_>) -> Result<(), String> {
@@ -36,7 +37,8 @@ fn add_secrets(
         Some((variable, path))
     };
     let location = format!("ssl.{store}.location");
-    // Next to an explicit location, these variables are often leftovers that name no file.
+    // If the store's location is set explicitly, tolerate missing files. The `*_FILENAME` and `*_CREDENTIALS`
+    // variables are then often leftovers.
     let is_optional = !settings.for_any_listener(&location).is_empty();
     let find = |subject: &str, suffix: &str| match locate(subject, suffix) {
         Some((_, path)) if path.exists() => Ok(Some(path)),
@@ -76,7 +78,7 @@ fn add_bitnami(env: &Environment<'_>, settings: &mut ImpliedSettings<'_>) -> Res
     for name in ["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"] {
         settings.add(name, password.as_deref());
     }
-    // Unlike Kafka, this image requires client certificates by default.
+    // Unlike Kafka, Bitnami's image requires client certificates by default.
     settings.add("ssl.client.auth", Some("required"));
     for (_, name, mode) in env.client_auth() {
         settings.add(&name, Some(mode));

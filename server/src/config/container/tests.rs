@@ -1,4 +1,4 @@
-//! Environments of each image, loaded below a temporary root directory.
+//! Tests the environment variables of each container image, with a temporary directory as the file system root.
 
 use auth::tls::ClientAuth;
 use metadata::config::{AlterOp, StoreSource, TlsSettings};
@@ -6,7 +6,7 @@ use metadata::config::{AlterOp, StoreSource, TlsSettings};
 use super::escapes;
 use crate::config::{Config, ConfigSources};
 
-/// `variables` are `NAME=VALUE`, separated by white space.
+/// Loads a configuration from `files` and `variables`, which are `NAME=VALUE` pairs separated by white space.
 fn load(variables: &str, files: &[(&str, &str)]) -> Result<Config, String> {
     let root = tempfile::tempdir().unwrap();
     for (path, text) in files {
@@ -49,7 +49,7 @@ fn values_may_use_properties_escapes() {
 }
 
 #[test]
-fn credentials_and_directories_that_work_as_written_are_not_decoded() {
+fn escapes_are_not_decoded_in_credentials_and_paths_that_are_valid_as_written() {
     assert_eq!(load(r"KAFKA_LOG_DIRS=/a\tb", &[]).unwrap().broker.log_dirs, [r"/a\tb"]);
     for (setting, literal) in [
         ("ssl.key.password", r"a\nb"),
@@ -81,7 +81,7 @@ fn stores_and_passwords_come_from_the_secrets_directory() {
 }
 
 #[test]
-fn a_reload_request_may_repeat_the_location_and_passwords() {
+fn altering_a_keystore_location_or_password_accepts_only_the_current_value() {
     let variables =
         "KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_KEYSTORE_LOCATION=/keys KAFKA_SSL_KEYSTORE_PASSWORD=hush";
     let settings = load(variables, &[]).unwrap().broker;
@@ -99,7 +99,7 @@ fn a_reload_request_may_repeat_the_location_and_passwords() {
 }
 
 #[test]
-fn bitnami_certificates_require_client_certificates_by_default() {
+fn bitnami_keystore_makes_client_certificates_required_by_default() {
     let files = [
         ("opt/bitnami/kafka/config/certs/kafka.keystore.pem", "chain"),
         ("opt/bitnami/kafka/config/certs/kafka.keystore.key", "key"),

@@ -1,4 +1,5 @@
-//! Bitnami's `KAFKA_CLIENT_USERS` and `KAFKA_CLIENT_PASSWORDS`. That image's default password is public, so it is never used.
+//! Reads SASL users from Bitnami's `KAFKA_CLIENT_USERS` and `KAFKA_CLIENT_PASSWORDS`. The default password of
+//! Bitnami's image is publicly known, so Ringlog never uses it.
 
 use auth::jaas::LoginModule;
 use auth::sasl::Mechanism;
@@ -17,7 +18,7 @@ const MECHANISMS: &str = "sasl.enabled.mechanisms";
 /// record.
 const NAME_BYTES_MAX: usize = 1024;
 
-/// Adds the users for PLAIN, and returns their credentials for the enabled SCRAM mechanisms.
+/// Adds Bitnami's users to the SASL/PLAIN settings, and returns their credentials for the enabled SCRAM mechanisms.
 pub(super) fn add(env: &Environment<'_>, settings: &mut ImpliedSettings<'_>) -> Result<Credentials, String> {
     let users = read(env)?;
     if !users.is_empty() || env.bitnami_file("kafka_jaas.conf").is_some() {

@@ -51,8 +51,8 @@ pub fn bind(addr: SocketAddr, cores: usize) -> std::io::Result<(SocketAddr, Vec<
     Ok((addr, doors))
 }
 
-/// Checks that `addr` is free. With `SO_REUSEPORT`, the real sockets would silently share the port with another
-/// broker.
+/// Checks that `addr` is free. The listening sockets use `SO_REUSEPORT`, so without this check they would silently
+/// share the port with another broker.
 fn probe(addr: SocketAddr) -> std::io::Result<()> {
     let probe = socket(addr)?;
     probe.bind(&SockAddr::from(addr))?;

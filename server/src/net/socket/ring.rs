@@ -1,5 +1,5 @@
-//! Sockets on the core's ring. Reads and writes are ordinary non-blocking system calls, and the ring reports
-//! readiness.
+//! Sockets driven by the core's io_uring or epoll instance, which reports readiness. Reads and writes are ordinary
+//! non-blocking system calls.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -30,7 +30,7 @@ enum Port {
 pub struct RingSocket {
     stream: Stream,
     zero_copy: ZeroCopySender,
-    /// The bytes that the socket has accepted on this core.
+    /// The number of bytes that have been written to the socket on this core.
     sent: Cell<u64>,
 }
 
@@ -126,20 +126,23 @@ impl RingSocket {
         self.zero_copy.reset_if_pinned(self.fd());
     }
 
-    /// While buffers are pinned, returns the stream position that the peer has acknowledged. Notifications are too
-    /// coarse to distinguish a slow reader from a stalled one, because one can cover megabytes.
+    /// Returns the stream position that the peer has acknowledged, or `None` if zero-copy sends pin no buffers.
+    /// Zero-copy completion notifications cannot distinguish a slow reader from a stalled one, because a single
+    /// notification can cover megabytes.
     pub fn acknowledged_while_pinned(&self) -> Option<u64> {
         self.zero_copy.is_pinned().then(|| {
             let mut unacknowledged: libc::c_int = 0;
             // SAFETY: TIOCOUTQ writes one `c_int`. It cannot fail on a socket that is not listening.
             unsafe { libc::ioctl(self.fd().as_raw_fd(), libc::TIOCOUTQ, &raw mut unacknowledged) };
-            // The queue may include bytes that another core sent before the connection migrated.
+            // The subtraction can wrap, because the send queue may include bytes that another core sent before the
+            // connection migrated.
             self.sent.get().wrapping_sub(unacknowledged as u64)
         })
     }
 
     /// Appends up to `bytes_max` received bytes to `into`, which must have that much spare capacity. Unlike
-    /// [`Socket::poll_receive`], this does not need a zeroed buffer. Returns `None` on glommio's rings, which do.
+    /// [`Socket::poll_receive`], this does not need a zeroed buffer. Returns `None` on glommio's rings, which cannot
+    /// read into uninitialized memory.
     pub fn poll_append(
         &self,
         cx: &mut Context<'_>,
@@ -171,7 +174,7 @@ impl RingSocket {
     /// Enables `TCP_NODELAY` and keepalive on a new connection.
     fn tuned(self) -> io::Result<RingSocket> {
         rustix::net::sockopt::set_tcp_nodelay(self.fd(), true)?;
-        // Best effort, as in Kafka.
+        // As in Kafka, a failure to enable keepalive is ignored.
         let _ = rustix::net::sockopt::set_socket_keepalive(self.fd(), true);
         Ok(self)
     }
@@ -249,7 +252,8 @@ impl Socket for RingSocket {
     fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         const FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
         let bytes = match parts {
-            // Saves the kernel from copying in a message header and a slice list.
+            // For a single slice, `send` is cheaper than `sendmsg`, because the kernel need not copy a message header
+            // and a slice list.
             [part] => rustix::net::send(self.fd(), part, FLAGS)?,
             _ => rustix::net::sendmsg(self.fd(), parts, &mut SendAncillaryBuffer::default(), FLAGS)?,
         };

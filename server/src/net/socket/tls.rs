@@ -14,7 +14,8 @@ use crate::runtime::{MovingSocket, begin_work, fair};
 use crate::tls::TlsSession;
 
 thread_local! {
-    /// Serializes the handshakes on a core, so that other clients' requests wait for at most one signature at a time.
+    /// Serializes the TLS handshakes on a core, so that other clients' requests are delayed by at most one signing
+    /// operation at a time.
     static HANDSHAKES: Rc<futures_util::lock::Mutex<()>> = Rc::default();
 }
 

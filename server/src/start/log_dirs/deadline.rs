@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 /// How long a directory may take for one startup step. It equals the timeout of a disk operation in a running broker.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Runs `job` for all inputs concurrently. A job that misses the deadline keeps its thread, and its result is an error.
+/// Runs `job` for all inputs concurrently. If a job misses the deadline, its result is an error and its thread is
+/// left running.
 pub(super) fn run_each<I: Send + 'static, T: Send + 'static>(
     inputs: Vec<I>,
     deadline: Duration,

@@ -20,7 +20,8 @@ use crate::start::node_file::{self, DataDirIdentity, DirContents};
 #[derive(Debug)]
 pub(in crate::start) struct LockedDirs {
     metadata: DataDir,
-    /// Set once the metadata directory is open. Opening removes the clean shutdown marker, so it happens only once.
+    /// The metadata directory's identity, set once the directory is open. It is cached because opening removes the
+    /// clean shutdown marker, and so must happen only once.
     identity: Option<DataDirIdentity>,
     /// Whether the metadata directory is a separate `metadata.log.dir`, which hosts no replicas.
     pub(in crate::start) is_metadata_only: bool,
@@ -34,13 +35,13 @@ struct ExtraDir {
     dir: SurveyedDir,
     /// The lock, or the reason that the directory is offline.
     lock: Result<DataDir, String>,
-    /// Set once the directory is open.
+    /// The directory's identity, set once the directory is open.
     identity: Option<DataDirIdentity>,
 }
 
 impl LockedDirs {
-    /// Locks and checks every directory. A failure is tolerated only in a previously used directory that does not
-    /// hold the metadata.
+    /// Locks and checks every log directory. A failure is fatal, unless the failed directory has been used before and
+    /// is not the metadata directory.
     pub(in crate::start) fn lock(config: &Config) -> Result<LockedDirs, StartError> {
         let (metadata, others, is_metadata_only) = select(config)?;
         let limits = engine::node::space_limits(&config.broker, 1);
@@ -65,7 +66,7 @@ impl LockedDirs {
         Ok(LockedDirs { metadata, identity: None, is_metadata_only, extras, known })
     }
 
-    /// The directories that are online, the metadata directory first.
+    /// Returns the online directories, starting with the metadata directory.
     pub(in crate::start) fn online(&self) -> Vec<&Path> {
         let extras = self.extras.iter().filter_map(|extra| extra.lock.as_ref().ok());
         std::iter::once(&self.metadata).chain(extras).map(DataDir::path).collect()
@@ -100,7 +101,8 @@ impl LockedDirs {
         Ok(*self.identity.insert(node_file::open(path, node)?))
     }
 
-    /// Points the online data directories at a replaced metadata directory, once the broker has started with it.
+    /// Records the ID of a replacement metadata directory in each online data directory. Call this once the broker
+    /// has started with the replacement.
     pub(in crate::start) fn adopt_extras(&self, metadata_directory: Uuid) {
         for ExtraDir { dir, .. } in self.extras.iter().filter(|extra| extra.lock.is_ok()) {
             if dir.identity().is_some_and(|stored| stored.metadata_directory != Some(metadata_directory))
@@ -111,8 +113,8 @@ impl LockedDirs {
         }
     }
 
-    /// Opens the other directories once the metadata directory has its identity. `shards` has a count for each online
-    /// directory. Also returns whether any of them was not shut down cleanly.
+    /// Opens the directories other than the metadata directory, which must already be open. `shards` has the shard
+    /// count of each online directory. Returns the directories, and whether any of them was shut down uncleanly.
     pub(in crate::start) fn open_extras(
         &mut self,
         shards: &[usize],
@@ -162,7 +164,8 @@ impl LockedDirs {
     }
 }
 
-/// Returns the metadata directory, the other directories, and whether the former is missing from `log.dirs`.
+/// Returns the metadata directory, the other directories, and whether the metadata directory is separate from
+/// `log.dirs`.
 fn select(config: &Config) -> Result<(PathBuf, Vec<SurveyedDir>, bool), StartError> {
     let settings = &config.broker;
     let mut dirs = survey(&settings.log_dirs)?;

@@ -48,7 +48,7 @@ fn check_file_system(data: &Path) -> Result<(), StartError> {
         let problem = format!(
             "the file system of {shown} does not support fallocate: choose a directory on ext4 or XFS"
         );
-        // Existing data, such as a backup, may still be readable.
+        // Only warn if the directory already has data, such as a backup, because that data may still be readable.
         if !data.join("topics").exists() {
             return Err(StartError::precondition(problem));
         }
@@ -57,7 +57,8 @@ fn check_file_system(data: &Path) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Releases the ballast if the disk is nearly full, because recovery needs a little space.
+/// Releases the ballast, a file that reserves disk space, if the disk is nearly full. Recovery needs a little free
+/// space.
 fn release_ballast(data: &Path, limits: SpaceLimits) -> Result<(), StartError> {
     let failed = |e| {
         StartError::precondition(format!(

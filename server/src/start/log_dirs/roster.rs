@@ -1,7 +1,8 @@
-//! `log-dirs.json` in the metadata directory: the other directories of the previous start.
+//! The file `log-dirs.json` in the metadata directory, which lists the other log directories that the broker had at
+//! its previous startup.
 //!
-//! It distinguishes a failed disk from a mistyped new one, and an unmounted disk from a replaced one. Data safety does
-//! not depend on it, so a corrupt file is ignored.
+//! The list distinguishes a failed disk from a mistyped new path, and an unmounted disk from a replaced one. Data
+//! safety does not depend on the file, so a corrupt one is ignored.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,8 @@ pub(super) struct KnownDir {
 }
 
 impl KnownDir {
-    /// Whether `path` has fallen back to the file system that contains this directory's former mount point.
+    /// Returns whether this directory's disk is unmounted, which is the case if `path` is now on a file system above
+    /// the directory's former mount point.
     pub(super) fn is_unmounted(&self, path: &Path) -> bool {
         let current = mount_point(path);
         current != self.mount_point && self.mount_point.starts_with(current)

@@ -21,7 +21,8 @@ pub struct StoredDirs {
     pub node: Option<NodeId>,
     /// The directory that holds the metadata, or would hold it for a new broker.
     pub metadata: PathBuf,
-    /// Every listed directory with its ID in the metadata, if it has one. The metadata directory is first.
+    /// Every listed directory, with the ID by which the metadata refers to it, if any. The metadata directory is
+    /// first.
     pub all: Vec<(PathBuf, Option<Uuid>)>,
     /// The last known paths of the broker's directories that were not listed.
     pub omitted: Vec<PathBuf>,
@@ -41,7 +42,7 @@ impl StoredDirs {
         let mut others = survey(&paths)?;
         let first = take_metadata_dir(&mut others, 0)?;
         let node = first.identity().map(|identity| identity.node);
-        // The output of a command names a single directory as the user wrote it.
+        // If there is only one directory, keep its path as the user wrote it, because commands print that path.
         let metadata = if others.is_empty() { paths[0].to_owned() } else { first.path };
         let mut all = vec![(metadata.clone(), Some(METADATA_DIRECTORY))];
         all.extend(
@@ -54,8 +55,9 @@ impl StoredDirs {
         Ok(StoredDirs { node, metadata, all, omitted })
     }
 
-    /// Compares the start counters as a start does. Returns each stale path with its cause and remedies.
-    /// `metadata_index` is that of the last entry in the metadata log.
+    /// Detects directories that were replaced by an older copy, by comparing their start counters as broker startup
+    /// does. Returns each stale path with the cause and the remedies. `metadata_index` is the index of the last entry
+    /// in the metadata log.
     #[must_use]
     pub fn stale(&self, metadata_index: u64) -> Vec<(PathBuf, String)> {
         let Ok(own) = node_file::replica_key(&self.metadata) else { return Vec::new() };

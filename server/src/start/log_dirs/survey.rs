@@ -73,7 +73,8 @@ pub(super) fn take_metadata_dir(
     }
 }
 
-/// If `dirs` has data directories of one broker but no metadata, removes and returns an empty directory for it.
+/// Chooses an empty directory to replace a lost metadata directory, and removes it from `dirs`. Returns `None` if any
+/// directory may hold metadata, or if the directories do not belong to one broker.
 pub(super) fn take_replacement(dirs: &mut Vec<SurveyedDir>, preferred: usize) -> Option<SurveyedDir> {
     let may_have_metadata =
         |dir: &SurveyedDir| dir.has_metadata() || matches!(dir.contents, DirContents::Unreadable(_));
@@ -105,8 +106,8 @@ fn conflict(a: &SurveyedDir, b: &SurveyedDir) -> Option<String> {
     Some(format!("the log directories {} and {} {problem}", a.configured.display(), b.configured.display()))
 }
 
-/// Returns an error message if `dir` belongs to another broker. It must not be opened, because recovery drops the
-/// partitions that the metadata does not name.
+/// Returns an error message if `dir` belongs to another broker. Such a directory must not be opened, because recovery
+/// would drop the partitions that this broker's metadata does not list.
 fn foreign(dir: &SurveyedDir, metadata: &SurveyedDir) -> Option<String> {
     let (identity, owner) = (dir.identity()?, metadata.identity()?);
     (identity.metadata_directory != Some(owner.directory) && identity.origin != owner.origin).then(|| {
@@ -120,7 +121,8 @@ fn foreign(dir: &SurveyedDir, metadata: &SurveyedDir) -> Option<String> {
     })
 }
 
-/// A broker is new only if all of its directories are empty. Otherwise, its metadata disk may just be unmounted.
+/// Returns an error message if the metadata directory is missing although the broker is not new. A broker is new only
+/// if all of its directories are empty; otherwise its metadata disk may just be unmounted.
 fn missing_metadata(dirs: &[SurveyedDir]) -> Option<String> {
     let unreadable = dirs.iter().filter(|_| dirs.len() > 1).find_map(|dir| match &dir.contents {
         DirContents::Unreadable(reason) => {

@@ -46,7 +46,7 @@ impl Host {
 }
 
 #[test]
-fn identity_survives_reordering_renaming_and_a_corrupt_node_file() {
+fn directory_identity_survives_reordering_renaming_and_a_corrupt_node_file() {
     let host = Host::new();
     let id = host.open("a,b").extras[0].id;
     fs::rename(host.path("b"), host.path("c")).unwrap();
@@ -66,7 +66,7 @@ fn only_a_second_directory_raises_the_format_version() {
 }
 
 #[test]
-fn unsafe_lists_are_refused_before_anything_is_formatted() {
+fn unsafe_directory_lists_are_rejected_before_anything_is_formatted() {
     let host = Host::new();
     host.open("a,b");
     host.open("x,y");
@@ -94,7 +94,7 @@ fn unsafe_lists_are_refused_before_anything_is_formatted() {
 }
 
 #[test]
-fn a_known_directory_may_fail_and_its_replacement_gets_a_new_id() {
+fn a_previously_used_directory_may_fail_and_its_replacement_gets_a_new_id() {
     let host = Host::new();
     let id = host.open("a,b").extras[0].id;
     fs::remove_dir_all(host.path("b")).unwrap();
@@ -136,7 +136,7 @@ fn metadata_log_dir_applies_only_to_a_new_broker() {
 }
 
 #[test]
-fn a_cluster_member_keeps_its_data_directory_with_a_new_or_returning_metadata_directory() {
+fn a_data_directory_keeps_its_id_when_the_metadata_directory_is_replaced_or_restored() {
     let mut host = Host::new();
     let flags = [
         ("interbroker.listen", "127.0.0.1:9192"),

@@ -88,7 +88,8 @@ fn partitions_are_served_in_request_order_up_to_max_bytes() {
         parts.iter().filter(|p| !p.values.is_empty()).map(|p| p.index).collect()
     };
     let all = |order: [i32; 4]| order.map(|p| (p, 0, 1 << 20));
-    // Use a new connection for each fetch, because later fetches on a connection rotate the first partition.
+    // Use a new connection for each fetch, because the broker rotates which partition it serves first in a
+    // connection's later fetches.
     let one = fetch_all(&mut broker.client(), 0, 1, &all([0, 2, 1, 3]));
     assert_eq!(held(&one), [2], "the first that has anything, whatever its size");
     let two = fetch_all(&mut broker.client(), 0, 21_000, &all([3, 2, 1, 0]));

@@ -121,7 +121,8 @@ fn invalid_assignments_do_not_affect_other_members() {
     while first.heartbeat(&mut one) == ErrorCode::None {}
     let leader = first.join(&mut one, Join::default()).who;
     let other = TestGroupMember::new("g").joined(&mut two, 3).who;
-    // The follower's assignments must be ignored. The leader assigns to unknown members, and to itself twice.
+    // The follower sends assignments, which must be ignored. The leader's assignments name unknown members, and name
+    // the leader twice.
     other.send_sync(&mut two, &[(&leader.member, b"stolen"), (&other.member, b"mine, all of it")]);
     let lies: [(&str, &[u8]); 4] =
         [("stranger", b"x"), (&leader.member, b"first"), ("", b"y"), (&leader.member, b"second")];

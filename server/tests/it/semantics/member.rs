@@ -211,7 +211,7 @@ pub(crate) fn ready(client: &mut Client, group: &str) {
     }
 }
 
-/// Creates a stable group with one member, whose assignment is the bytes `all`.
+/// Creates a stable group with one member, whose assignment is the byte string `b"all"`.
 pub(crate) fn alone(client: &mut Client, group: &str) -> TestGroupMember {
     let joined = TestGroupMember::new(group).join(client, Join::default());
     assert_eq!((joined.error, joined.leads), (ErrorCode::None, true));

@@ -28,8 +28,8 @@ fn only_the_expected_features_are_advertised() {
         let body = client.call(version, &request);
         let response = api_versions::Response::decode(version, &mut Reader::new(&body)).unwrap();
         assert_eq!(response.error_code, ErrorCode::None);
-        // Clients rely on `transaction.version` 2 to mean that EndTxn bumps the producer epoch (KIP-890), which the
-        // broker does.
+        // Clients take `transaction.version` 2 to mean that EndTxn bumps the producer epoch (KIP-890). Ringlog
+        // implements that bump, so it can advertise the feature.
         let features: Vec<(&str, i16)> =
             response.finalized_features.iter().map(|f| (f.name.as_ref(), f.max_version_level)).collect();
         assert_eq!(features, [("transaction.version", 2), ("share.version", 2), ("streams.version", 1)]);

@@ -1,5 +1,5 @@
-//! Tests the security, quota and transaction APIs on a broker where none of these are in use. The responses must
-//! match Kafka's, so that its tools and consoles work.
+//! Tests the security, quota and transaction APIs on a broker that uses none of these features. The responses must
+//! match Kafka's, so that Kafka's tools and consoles work.
 
 use std::borrow::Cow;
 

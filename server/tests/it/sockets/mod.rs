@@ -70,7 +70,7 @@ async fn all(socket: &impl Socket, len: usize) -> Vec<u8> {
     bytes
 }
 
-/// The byte with which the peer reports that it reached the end of its input.
+/// The byte that the peer appends to report that it reached the end of its input.
 const END: u8 = b'.';
 
 /// Returns everything that the peer has read. See [`reads_to_end`].
@@ -103,8 +103,8 @@ fn fill(socket: &impl Socket) -> usize {
     }
 }
 
-/// Spawns a thread that reads `theirs` to the end, and returns a connection over which it sends back the data.
-/// Joining the thread instead would block the executor.
+/// Spawns a thread that reads `theirs` to the end, and returns a second connection over which the thread sends back
+/// the data. Joining the thread to get the data would block the executor.
 async fn reads_to_end<L: Listener>(port: &Port<L>, mut theirs: TcpStream) -> L::Socket {
     let (heard, mut tells) = port.pair().await;
     std::thread::spawn(move || {

@@ -7,7 +7,7 @@ use metadata::{CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
 use super::entry::{ALLOW, ANY, AclEntry, DENY, OPERATIONS, PATTERNS};
 use crate::cli::exit::UsageError;
 
-/// The flags that select ACL entries. Principals are not split at commas, because distinguished names contain them.
+/// The flags that select ACL entries. Principals are not split at commas, because distinguished names contain commas.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct AclFlags {
     /// Principal to allow: NAME, User:NAME, or * for all users; may be repeated
@@ -82,8 +82,8 @@ impl AclFlags {
                 _ if PatternType::from_code(filter.pattern).is_none() => {
                     "--pattern literal or --pattern prefixed"
                 }
-                // Other commands treat `*` as a glob. In an ACL it would be literal, so a deny entry would match no
-                // topic.
+                // Reject a topic name that contains `*`. Other commands treat `*` as a glob, but an ACL would treat
+                // it literally, so a deny entry would match no topic.
                 AclEntry { name: Some(name), resource, .. }
                     if *resource == ResourceType::Topic as i8 && name != WILDCARD && name.contains('*') =>
                 {

@@ -1,5 +1,5 @@
-//! Tracks the activity that a capture observes: rates derived from end offsets, and the records that remain to be
-//! sampled.
+//! Tracks the activity that `ringlog bench capture` observes: write rates derived from end offsets, and the records
+//! that remain to be sampled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -27,7 +27,7 @@ pub(super) struct ActiveGroup {
     pub(super) topics: BTreeSet<String>,
 }
 
-/// Statements, each with the topics or brokers that it applies to.
+/// Notes for the capture's report, each with the topics or brokers that it applies to.
 #[derive(Default)]
 pub(super) struct Notes(BTreeMap<String, BTreeSet<String>>);
 
@@ -36,7 +36,7 @@ impl Notes {
         self.0.entry(statement.into()).or_default().insert(subject.into());
     }
 
-    /// One line per statement, safe for a terminal and for a comment.
+    /// Returns one line per note, escaped so that it is safe in a terminal and in a comment of the workload file.
     pub(super) fn lines(&self) -> Vec<String> {
         const SUBJECTS_SHOWN: usize = 5;
         let line = |(statement, subjects): (&String, &BTreeSet<String>)| {
@@ -62,7 +62,7 @@ pub(super) struct PartitionActivity {
 }
 
 impl PartitionActivity {
-    /// The time between the first and the last end offset.
+    /// Returns the seconds between the first and the last observation of the partition's end offset.
     pub(super) fn observed_s(&self) -> f64 {
         self.seen_s.end - self.seen_s.start
     }
@@ -77,7 +77,7 @@ impl PartitionActivity {
 pub(super) struct SampleRange {
     pub(super) partition: i32,
     pub(super) offsets: Range<i64>,
-    /// The number of the topic's offsets that it stands for.
+    /// The number of the topic's new offsets that this sample represents.
     pub(super) represents: f64,
 }
 
@@ -86,21 +86,23 @@ pub(super) struct SampleRange {
 pub(super) struct TopicActivity {
     pub(super) partition_count: usize,
     pub(super) replicas: usize,
-    /// Partitions whose end offset was never available are absent.
+    /// The activity of each partition. A partition is omitted if its end offset was never available.
     pub(super) partitions: BTreeMap<i32, PartitionActivity>,
     pub(super) sample: Sample,
     pub(super) times_sampled: u32,
-    /// Reading is not retried, because each denial appears in the cluster's audit log.
+    /// Whether the broker denied access to the topic. Fetches are then not retried, because each denial appears in
+    /// the cluster's audit log.
     pub(super) is_denied: bool,
 }
 
 impl TopicActivity {
-    /// Records an end offset. Returns the partition's offsets per second since the previous one.
+    /// Records a partition's end offset. Returns the offsets written per second since the partition's previous end
+    /// offset was recorded.
     pub(super) fn observe(&mut self, partition: i32, end: i64, at_s: f64) -> f64 {
         let first =
             PartitionActivity { first_end: end, unsampled: end..end, written: 0.0, seen_s: at_s..at_s };
         let seen = self.partitions.entry(partition).or_insert(first);
-        // The end moves back if the log is truncated or the topic is recreated.
+        // The end offset decreases if the log is truncated or the topic is recreated. Count that as no writes.
         let written = (end - seen.unsampled.end).max(0) as f64;
         let interval_s = at_s - std::mem::replace(&mut seen.seen_s.end, at_s);
         seen.written += written;
@@ -108,7 +110,8 @@ impl TopicActivity {
         if written > 0.0 { written / interval_s } else { 0.0 }
     }
 
-    /// Offsets per second of each partition, over the time for which it was observed.
+    /// Returns each partition's write rate in offsets per second, averaged over the time for which the partition was
+    /// observed.
     pub(super) fn rates(&self) -> Vec<f64> {
         let active = |index| self.partitions.get(&index).filter(|seen| seen.written > 0.0);
         (0..self.partition_count as i32)
@@ -121,10 +124,12 @@ impl TopicActivity {
         self.partitions.values().map(PartitionActivity::pending).sum()
     }
 
-    /// Chooses at most `fetches` partitions to represent the pending offsets. If there are more, each is chosen with a
-    /// probability proportional to its traffic (systematic sampling).
+    /// Chooses at most `fetches` offset ranges to sample, which together represent all unsampled offsets. If more
+    /// partitions than that have new records, each partition is chosen with a probability proportional to its traffic
+    /// (systematic sampling).
     pub(super) fn take_ranges(&mut self, fetches: usize) -> Vec<SampleRange> {
-        /// Steps of the golden ratio choose different partitions each time.
+        /// The step by which the sampling phase advances. Using the golden ratio selects different partitions in each
+        /// round.
         const PHASE_STEP: f64 = 0.618_033_988_749_895;
         self.times_sampled += 1;
         let step = self.pending() / fetches as f64;
@@ -159,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn few_fetches_represent_many_partitions_by_their_traffic() {
+    fn sampled_ranges_are_weighted_by_the_traffic_that_they_represent() {
         let mut topic = TopicActivity::default();
         for partition in 0..=100 {
             topic.observe(partition, 0, 0.0);

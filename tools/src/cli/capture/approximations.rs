@@ -1,4 +1,4 @@
-//! Lists how a replay differs from the captured load.
+//! Lists the ways in which replaying the generated workload file differs from the captured load.
 
 use load::plan::PARTITIONS_MAX;
 use load::stamp::STAMP_BYTES;
@@ -8,13 +8,15 @@ use super::activity::{Notes, Observation};
 use super::model::{ASSUMED_RECORD_BYTES, TOPICS_MAX, TopicModel, Workload};
 use super::sample::PRODUCERS_MAX;
 
-/// Smaller deviations are not reported.
+/// The smallest relative difference between the replay and the captured load that is reported.
 const TOLERANCE: f64 = 0.05;
 
-/// The minimum number of sampled batches. With fewer, their mean size is often off by more than 10 %.
+/// The number of sampled batches that a reliable estimate needs. With fewer batches, the mean batch size is often off
+/// by more than 10 %.
 const BATCHES_MIN: u64 = 30;
 
-/// One line per approximation, beginning with those that are specific to this capture.
+/// Returns one line for each way in which the replay differs from the captured load, starting with those that are
+/// specific to this capture.
 pub(super) fn list(seen: &Observation, workload: &Workload<'_>) -> Vec<String> {
     let mut notes = Notes::default();
     for topic in &workload.topics {

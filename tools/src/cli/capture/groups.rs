@@ -9,8 +9,8 @@ use super::activity::{ActiveGroup, Observation};
 use crate::cli::cluster::Cluster;
 use crate::cli::group::{list_on, membership, view};
 
-/// The time limit for the search. Groups are described one at a time, and a cluster can have many thousands of
-/// abandoned ones.
+/// The time limit for finding the active groups. Groups are described one at a time, and a cluster can have many
+/// thousands of abandoned groups.
 const SEARCH_MAX: Duration = Duration::from_secs(30);
 
 const INCOMPLETE: &str = "Some consumer groups were not counted";
@@ -42,8 +42,9 @@ pub(super) fn find(cluster: &mut Cluster, failed: &BTreeSet<i32>, seen: &mut Obs
     }
 }
 
-/// A group consumes a topic if a member is assigned to it, or if it committed a record written during the capture. The
-/// latter covers consumers that assign partitions themselves, as Flink's do.
+/// Describes a group to find the captured topics that it consumes. A topic counts if a member is assigned to it, or
+/// if the group committed an offset for a record written during the capture. The second rule covers consumers that
+/// assign partitions themselves, as Flink's do.
 fn describe(
     cluster: &mut Cluster,
     coordinator: i32,

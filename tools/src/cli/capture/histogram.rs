@@ -1,11 +1,12 @@
-//! Condenses sizes or counts into the weighted classes of a workload file.
+//! Summarizes sizes or counts as the weighted value ranges that a workload file uses.
 
 use std::collections::BTreeMap;
 
 use load::plan::{Sizes, WeightedSize};
 use load::profile::Distribution;
 
-/// Smaller values get a class each, because rounding would shift their mean by several percent.
+/// Each value below this limit gets its own bucket, because rounding such small values would shift their mean by
+/// several percent.
 const EXACT_BELOW: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +30,8 @@ impl Histogram {
         (bucket.min, bucket.max) = (bucket.min.min(value), bucket.max.max(value));
     }
 
-    /// One range per bucket, centred on the bucket's mean so that the overall mean is kept. Weights are percentages.
+    /// Returns one value range per bucket, centred on the bucket's mean so that the overall mean is preserved. The
+    /// weights are percentages.
     pub(super) fn distribution(&self) -> Option<Distribution> {
         let total: f64 = self.0.values().map(|bucket| bucket.weight).sum();
         let class = |bucket: &Bucket| {
@@ -49,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn classes_keep_the_mean_and_the_modes_of_skewed_values() {
+    fn the_distribution_preserves_the_mean_and_the_modes_of_skewed_values() {
         let mut histogram = Histogram::default();
         for (value, weight) in [(130, 90.0), (250, 9.0), (50_000, 1.0)] {
             histogram.add(value, weight);

@@ -53,7 +53,8 @@ const DURATION_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// `ringlog bench capture`
 #[derive(clap::Args, Clone, Debug)]
-// Global options would be copied to `ringlog bench`, which has its own `--profile` and `--json`.
+// Make the options non-global. Otherwise clap would copy them to `ringlog bench`, which has its own `--profile` and
+// `--json`.
 #[command(mut_args(|arg| arg.global(false)))]
 pub(super) struct CaptureArgs {
     /// Topics to capture: NAME, NAME* or ^REGEX; may be repeated [default: all except those that begin with __]

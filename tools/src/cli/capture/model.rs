@@ -10,23 +10,24 @@ use load::profile::{Distribution, TopicProfile};
 use super::activity::{Observation, TopicActivity};
 use super::sample::{PROBE_CODEC, PRODUCERS_MAX, Sample};
 
-/// The most topics in a workload. Each active one needs its own producer, with a connection per broker.
+/// The maximum number of topics in a workload. Each active topic needs its own producer, with a connection to every
+/// broker.
 pub(super) const TOPICS_MAX: usize = 1_000;
 
 /// A batch of this size stays below Kafka's default `max.message.bytes`, even if a codec expands it.
 pub(super) const BATCH_BYTES_DEFAULT_MAX: usize = 1_000_000;
 
-/// Producers without idempotence cannot be counted. One is assumed for this many batches per second, which is one batch
-/// per default `linger.ms`.
+/// The assumed batch rate of a non-idempotent producer, which is one batch per default `linger.ms`. Such producers
+/// cannot be counted, so their number is estimated from this rate.
 const BATCHES_PER_PRODUCER: f64 = 200.0;
 
-/// Partitions count as even if each is this close to their mean rate.
+/// A topic's traffic counts as evenly spread if each partition's rate is within this fraction of the mean rate.
 const EVEN_TOLERANCE: f64 = 0.05;
 
-/// The record size of a topic without samples.
+/// The record size that is assumed for a topic from which no records were sampled.
 pub(super) const ASSUMED_RECORD_BYTES: usize = 1024;
 
-/// The transaction length if no fetch contained two markers of one producer.
+/// The transaction duration that is assumed if no fetch contained two transaction markers from the same producer.
 const ASSUMED_TRANSACTION_MS: f64 = 1_000.0;
 
 /// Traffic per second. All fields but `records` are 0 for a topic without samples.
@@ -76,7 +77,7 @@ impl Sum for Rates {
     }
 }
 
-/// A source topic and the profile that imitates it.
+/// A captured topic, and the load generator profile that imitates it.
 pub(super) struct TopicModel<'a> {
     pub(super) name: &'a str,
     pub(super) source: &'a TopicActivity,
@@ -85,7 +86,7 @@ pub(super) struct TopicModel<'a> {
     /// The busiest partition's rate divided by the mean.
     pub(super) skew: f64,
     pub(super) profile: TopicProfile,
-    /// The compression ratio that the profile reaches.
+    /// The compression ratio that the load generator achieves when it replays this topic.
     pub(super) replayed_ratio: f64,
 }
 
@@ -114,8 +115,8 @@ impl<'a> TopicModel<'a> {
         TopicModel { name, source, rates, groups, skew, profile, replayed_ratio: 1.0 }
     }
 
-    /// Fits the profile's random share to the sampled compression ratio. This includes uncompressed topics, so that a
-    /// replay with `--compression` is realistic.
+    /// Chooses the incompressible fraction of each generated value to match the sampled compression ratio. This is
+    /// also done for uncompressed topics, so that a replay with `--compression` is realistic.
     fn fit_compression(&mut self, batch_bytes: usize) {
         let (profile, sample) = (&mut self.profile, &self.source.sample);
         let Some(batch_records) = &profile.batch_records else { return };
@@ -143,7 +144,7 @@ impl<'a> TopicModel<'a> {
 /// The consumers of a replay, in which every group reads every topic.
 #[derive(Debug, PartialEq)]
 pub(super) struct Consumers {
-    /// How often the source's groups read the average byte.
+    /// The average number of consumer groups that read each byte in the captured cluster.
     pub(super) fan_out: f64,
     pub(super) groups: usize,
     pub(super) members: usize,
@@ -154,7 +155,7 @@ pub(super) struct Consumers {
 pub(super) struct Workload<'a> {
     /// The topics, busiest first.
     pub(super) topics: Vec<TopicModel<'a>>,
-    /// Topics beyond the limits of a workload.
+    /// The topics that are left out because the workload would exceed its limits.
     pub(super) omitted: Vec<TopicModel<'a>>,
     pub(super) total: Rates,
     /// The limit on an uncompressed batch.
@@ -165,7 +166,7 @@ pub(super) struct Workload<'a> {
 }
 
 impl<'a> Workload<'a> {
-    /// `None` if no records were written.
+    /// Builds the workload for a capture. Returns `None` if no records were written during the capture.
     pub(super) fn of(seen: &'a Observation) -> Option<Workload<'a>> {
         let mut topics: Vec<_> =
             seen.topics.iter().map(|(name, topic)| TopicModel::new(name, topic, seen)).collect();
@@ -201,7 +202,8 @@ fn transaction_ms(topics: &[TopicModel<'_>]) -> u64 {
     (mean as u64).clamp(1, TRANSACTION_TIME_MAX.as_millis() as u64)
 }
 
-/// Keeps the bytes read and the number of consumers close to the source's.
+/// Chooses the replay's consumer groups, so that the bytes read and the number of consumers are close to those of the
+/// captured cluster.
 fn consumers(seen: &Observation, topics: &[TopicModel<'_>], is_transactional: bool) -> Option<Consumers> {
     let read: f64 = topics.iter().map(|topic| topic.replayed_bytes_per_s() * topic.groups as f64).sum();
     let fan_out = read / topics.iter().map(TopicModel::replayed_bytes_per_s).sum::<f64>();
@@ -242,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_count_by_the_bytes_that_they_read() {
+    fn consumer_groups_are_weighted_by_the_bytes_that_they_read() {
         let mut seen = Observation::default();
         for (name, written, groups) in [("busy", 90_000, 2), ("quiet", 10_000, 10)] {
             seen.topics.insert(name.to_owned(), topic(&[written], &[]));
@@ -254,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn unusual_topics_give_a_valid_file_that_names_its_approximations() {
+    fn unusual_topics_produce_a_valid_workload_file_that_lists_its_approximations() {
         let mut seen = Observation::default();
         seen.topics.extend((0..TOPICS_MAX).map(|index| (format!("idle-{index}"), topic(&[0], &[]))));
         assert!(Workload::of(&seen).is_none());

@@ -17,7 +17,7 @@ use crate::cli::cluster::Cluster;
 use crate::cli::names::hint;
 use crate::cli::pattern::Pattern;
 
-/// Polls per capture, as far as the bounds on their interval allow.
+/// The target number of end offset polls per capture. The minimum and maximum polling intervals take precedence.
 const POLLS: u32 = 20;
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The longest polling interval, well below the ten minutes after which brokers close idle connections.
@@ -27,7 +27,8 @@ const INTERVAL_MAX: Duration = Duration::from_secs(60);
 const FINAL_SAMPLING: Duration = Duration::from_secs(5);
 const STOP_CHECK: Duration = Duration::from_millis(50);
 
-/// A topic's allowance is split into fetches of at least this size, so that most hold several batches.
+/// The bytes to sample from a topic are split into fetches of at least this size, so that most fetches return several
+/// batches.
 const SPLIT_BYTES: u64 = 128 << 10;
 const FETCHES_PER_TOPIC_MAX: u64 = 16;
 /// Kafka's default `batch.size`.
@@ -48,17 +49,19 @@ impl TopicFilter<'_> {
     }
 }
 
-/// A running capture. After the start, failures become notes, so that one broker or topic cannot end it.
+/// A running capture. Once it has started, failures are recorded as notes, so that one failing broker or topic cannot
+/// end the capture.
 pub(super) struct Observer<'a> {
     cluster: Cluster,
     filter: TopicFilter<'a>,
     /// The selected topics in the latest metadata.
     metadata: Vec<TopicInfo>,
-    /// Brokers that are skipped until the next poll.
+    /// The brokers that have failed, and are skipped until the next poll.
     failed: BTreeSet<i32>,
     started: Instant,
     bytes_max: u64,
-    /// A broker returns the first batch whatever its size, so a fetch needs this much of the limit to be left.
+    /// The size of the largest batch seen so far. A fetch is sent only if this much of `--max-bytes` remains, because
+    /// a broker returns the first batch regardless of its size.
     largest_batch: u64,
     codecs: Codecs,
     seen: Observation,
@@ -118,7 +121,7 @@ impl<'a> Observer<'a> {
             }
             self.seen.peak_rate = self.seen.peak_rate.max(rate);
             due = end.min(Instant::now() + interval);
-            // The limit is spent evenly, so that the samples cover the whole capture.
+            // Spread the `--max-bytes` budget evenly over time, so that the samples cover the whole capture.
             let allowed = self.bytes_max as f64 * (self.seen.seconds / duration.as_secs_f64()).min(1.0);
             self.sample(allowed as u64, || Instant::now() >= due || stop.load(Ordering::Relaxed));
         }
@@ -174,8 +177,9 @@ impl<'a> Observer<'a> {
         self.seen.problems.add(format!("Some requests to broker {broker} failed"), error.to_string());
     }
 
-    /// Samples topics with new records until `allowed` bytes have been read in total. Topics that have been sampled
-    /// least go first. Half of the bytes are shared equally and half by traffic.
+    /// Samples the topics that have new records, until `allowed` bytes have been read in total. The least sampled
+    /// topics go first. Half of the byte budget is divided equally between the topics, and the other half in
+    /// proportion to their traffic.
     fn sample(&mut self, allowed: u64, is_late: impl Fn() -> bool) {
         let pending = |(index, info): (usize, &TopicInfo)| {
             let topic =
@@ -215,7 +219,8 @@ impl<'a> Observer<'a> {
         }
     }
 
-    /// Fetches without a session and with `read_uncommitted`, because aborted records are load too.
+    /// Fetches one sample without a fetch session. It uses `read_uncommitted`, because aborted records also
+    /// contribute to the load.
     fn fetch(
         &mut self,
         info: &TopicInfo,

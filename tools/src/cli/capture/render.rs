@@ -13,10 +13,11 @@ use super::model::{BATCH_BYTES_DEFAULT_MAX, Rates, TopicModel, Workload};
 use crate::cli::{output, table::table};
 use crate::printable::printable;
 
-/// The busiest topics in the table. The file and the JSON output have all of them.
+/// The maximum number of topics in the summary table, which shows the busiest ones. The workload file and the JSON
+/// output list all topics.
 const ROWS_MAX: usize = 20;
 
-/// At least three significant digits, so that no small weight becomes 0.
+/// Formats a number with at least three significant digits, so that a small weight is not rounded to 0.
 fn number(value: f64) -> String {
     let decimals = if value > 0.0 { (2.0 - value.log10().floor()) as usize } else { 0 };
     format!("{value:.decimals$}")
@@ -154,7 +155,7 @@ pub(super) fn print_text(seen: &Observation, workload: &Workload<'_>, notes: &[S
     ));
 }
 
-/// Unknown figures are NaN, which becomes `null`.
+/// Converts traffic rates to JSON. Unknown values become `null`.
 fn figures(rates: Rates) -> Value {
     let is_known = rates.batches > 0.0 || rates.records == 0.0;
     json!({

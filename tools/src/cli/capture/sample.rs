@@ -1,4 +1,4 @@
-//! Statistics of the batches fetched from one topic. They contain no record content.
+//! Statistics about the batches fetched from one topic. The statistics contain no record contents.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,10 +7,10 @@ use load::stamp::STAMP_BYTES;
 
 use super::histogram::Histogram;
 
-/// The most that one batch may decompress to.
+/// The maximum decompressed size of a batch.
 const INFLATED_BYTES_MAX: usize = 64 << 20;
 
-/// The most producers per topic that are counted and replayed.
+/// The maximum number of producers per topic that are counted and replayed.
 pub(super) const PRODUCERS_MAX: usize = 100;
 
 /// Uncompressed batches are compressed with this codec to measure their compressibility.
@@ -25,7 +25,8 @@ pub(super) struct Codecs {
     deflater: Deflater,
 }
 
-/// The floating-point sums are weighted by the traffic that each fetch represents, so only their ratios are meaningful.
+/// Statistics about one topic's sampled batches. The floating-point sums are weighted by the traffic that each fetch
+/// represents, so only their ratios are meaningful.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sample {
     /// The unweighted number of data batches.
@@ -44,11 +45,13 @@ pub(super) struct Sample {
     pub(super) record_bytes: f64,
     /// The bytes added by padding tiny records to the load generator's minimum record size.
     pub(super) padding_bytes: f64,
-    /// Whole batches: as stored, decompressed, and with [`PROBE_CODEC`] where they had no codec.
+    /// The total size of the batches as stored. `plain_bytes` is their decompressed size, and `probed_bytes` is their
+    /// size if the uncompressed batches are compressed with [`PROBE_CODEC`].
     pub(super) stored_bytes: f64,
     pub(super) plain_bytes: f64,
     pub(super) probed_bytes: f64,
-    /// The sum and the number of the intervals between a producer's transaction markers in one partition.
+    /// The total time between consecutive transaction markers of the same producer in one partition.
+    /// `marker_intervals` counts those intervals.
     pub(super) marker_intervals_ms: f64,
     pub(super) marker_intervals: f64,
     plain_bytes_by_codec: [f64; CODECS.len()],
@@ -68,14 +71,14 @@ pub(super) fn batches(mut bytes: &[u8]) -> impl Iterator<Item = (&BatchHeader, &
 
 fn record_bytes(record: Record<'_>) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-    // A header also has two length fields.
+    // Add two bytes for the length fields of each record header's key and value.
     let headers: usize = record.headers.map(|header| 2 + header.key.len() + length(header.value)).sum();
     length(record.key) + length(record.value) + headers
 }
 
 impl Sample {
-    /// Adds the batches below offset `end`, as representatives of `represents` offsets. Returns false if any data could
-    /// not be decoded.
+    /// Adds the batches below offset `end` to the sample, weighted so that they count as `represents` offsets in
+    /// total. Returns false if any data could not be decoded.
     pub(super) fn add(&mut self, bytes: &[u8], end: i64, represents: f64, codecs: &mut Codecs) -> bool {
         let wanted = || batches(bytes).take_while(|(header, _)| header.base_offset().0 < end);
         let offsets: f64 =
@@ -156,8 +159,9 @@ impl Sample {
         if self.batches_read == 0 { 1.0 } else { 1.0 - self.markers / self.offsets }
     }
 
-    /// The codec to replay, and its fraction of the bytes. Any significant codec takes precedence over no compression,
-    /// because only a codec can reproduce the topic's overall ratio.
+    /// Returns the codec for the replay, and the fraction of the sampled bytes that use it. Any codec with a
+    /// significant fraction is preferred to no compression, because an uncompressed replay cannot reproduce the
+    /// topic's overall compression ratio.
     pub(super) fn codec(&self) -> (Codec, f64) {
         const SIGNIFICANT: f64 = 0.02;
         let fractions =
@@ -183,7 +187,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn each_fetch_counts_for_the_traffic_that_it_represents() {
+    fn each_fetch_is_weighted_by_the_traffic_that_it_represents() {
         let (mut sample, codecs) = (Sample::default(), &mut Codecs::default());
         assert!(sample.add(&batch(Codec::Lz4, 2, 97), 9, 900.0, codecs));
         assert!(sample.add(&batch(Codec::None, 50, 997), 9, 100.0, codecs));
@@ -192,7 +196,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn markers_and_truncated_or_corrupt_batches_are_not_records() {
+    fn markers_and_truncated_or_corrupt_batches_are_not_counted_as_records() {
         let (mut sample, codecs) = (Sample::default(), &mut Codecs::default());
         let (mut data, mut marker) = (batch(Codec::Gzip, 3, 50), batch(Codec::None, 1, 6));
         marker[21..23].copy_from_slice(&Attributes::CONTROL.to_be_bytes());

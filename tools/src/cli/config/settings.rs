@@ -63,7 +63,7 @@ pub(in crate::cli) struct Setting {
 }
 
 /// Returns each resource's settings, limited to `names` if given. A broker's settings are requested from that broker,
-/// because only it knows its static configuration.
+/// because no other broker knows its static configuration.
 pub(in crate::cli) fn settings(
     cluster: &mut Cluster,
     resources: &[Resource],

@@ -148,7 +148,7 @@ impl Member {
         self.stays(cluster, response.error_code, "heartbeat to")
     }
 
-    /// Commits how far the partitions were printed. Returns false if the group is rebalancing.
+    /// Commits the offsets of the records that have been printed. Returns false if the group is rebalancing.
     pub(super) fn commit(&mut self, cluster: &mut Cluster, cursors: &mut [Cursor]) -> anyhow::Result<bool> {
         let mut by_topic: BTreeMap<&str, Vec<offset_commit::Partition<'_>>> = BTreeMap::new();
         for cursor in cursors.iter().filter(|c| c.next != c.committed) {

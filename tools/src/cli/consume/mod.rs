@@ -259,8 +259,8 @@ fn as_member(
 }
 
 /// Returns each partition's starting position: the group's committed offset, or else `begin`. If no other member has
-/// committed since this one did, it resumes after the last printed record, because a commit may have been lost in a
-/// broker failure.
+/// committed since this member's last commit, the position is after the last printed record, because a commit may
+/// have been lost in a broker failure.
 fn resume(
     cluster: &mut Cluster,
     reader: &Reader<'_>,

@@ -30,8 +30,8 @@ const INFLATED_BYTES_MAX: usize = 512 << 20;
 /// which is too long for interactive use.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// The refresh interval is at least this multiple of the last refresh's duration, which bounds the time spent on
-/// refreshes.
+/// The metadata refresh interval is at least this multiple of the last refresh's duration, which bounds the share of
+/// time spent on refreshes.
 const LOOK_SHARE: u32 = 100;
 
 /// The read position in one partition.
@@ -61,7 +61,7 @@ pub(super) struct Reader<'a> {
     look_took: Duration,
     /// The index of the cursor to fetch first. It rotates, so that a busy partition cannot starve the others.
     turn: usize,
-    /// When the brokers became unavailable, if they still are.
+    /// The time at which the brokers became unavailable, or `None` while they are available.
     away_since: Option<Instant>,
 }
 
@@ -218,7 +218,7 @@ impl<'a> Reader<'a> {
             // There is nothing to fetch: this group member has no assignment, or no topic matches the pattern yet.
             sleep(Duration::from_millis(FETCH_WAIT_MS as u64));
         }
-        // Leaders are fetched from one at a time, so keep the wait short if there are several.
+        // The leaders are polled one at a time, so keep the wait short if there are several.
         let wait_ms =
             if by_leader.len() == 1 && !self.args.exit { FETCH_WAIT_MS } else { FETCH_WAIT_MS / 10 };
         let mut has_moved = false;
@@ -381,7 +381,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Returns false, and prints nothing, once `--count` is reached.
+    /// Prints a record. Returns false without printing once `--count` is reached.
     pub(super) fn print(&mut self, record: &ConsumedRecord<'_>) -> io::Result<bool> {
         if self.left == 0 {
             return Ok(false);

@@ -22,8 +22,8 @@ use crate::cli::cluster::Cluster;
 use crate::cli::exit::INTERRUPTED;
 use crate::cli::format::ConsumedRecord;
 
-/// The number of records per fetch. It is fewer than Java's 500, so that a slow pipe can take them before their locks
-/// expire.
+/// The number of records per fetch. It is lower than the Java client's 500, so that the records can be written to a
+/// slow pipe before their acquisition locks expire.
 const RECORDS_PER_FETCH: u64 = 100;
 
 /// The acquire mode in which a broker locks no more records than requested (KIP-1206).
@@ -32,8 +32,8 @@ const RECORD_LIMIT: i8 = 1;
 /// With `--exit`, the time between checks of the group's lag.
 const END_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Kafka reports no start offset before the first acknowledgement. With `--exit`, such a partition counts as finished
-/// after this long without records.
+/// With `--exit`, a partition without a known start offset counts as finished after this long without records. Kafka
+/// reports no start offset before the first acknowledgement.
 const UNKNOWN_START_WAIT: Duration = Duration::from_secs(5);
 
 struct ShareConsumer<'a> {
@@ -43,13 +43,13 @@ struct ShareConsumer<'a> {
     membership: ShareMembership,
     /// The share sessions, by broker ID.
     sessions: BTreeMap<i32, ShareSession>,
-    /// The bounds of each partition at startup; `None` until the group's start offsets are set.
+    /// The log start and end offsets of each partition at startup. `None` until the group's start offsets are set.
     bounds: Option<Vec<Cursor>>,
     heartbeat_due: Instant,
     end_check_due: Instant,
     /// When the consumer last had records, an error or no assignment.
     idle_since: Instant,
-    /// Whether the broker has not confirmed the latest acknowledgement.
+    /// Whether the latest acknowledgement still awaits the broker's confirmation.
     unconfirmed: bool,
 }
 
@@ -69,7 +69,8 @@ pub(super) fn run(cluster: &mut Cluster, args: &ConsumeArgs, group: &str) -> any
         unconfirmed: false,
     };
     let code = consumer.consume();
-    // If this fails, the brokers release the locks on disconnect and the member's session times out.
+    // Ignore a failure to close. The brokers release the record locks on disconnect, and the member's session times
+    // out.
     let _ = consumer.close();
     code
 }
@@ -98,7 +99,8 @@ impl ShareConsumer<'_> {
         Ok(0)
     }
 
-    /// Fetches once from each leader. Returns true if `--exit` is satisfied.
+    /// Fetches once from each leader. Returns true if `--exit` is set and the group has finished the existing
+    /// records.
     fn poll(&mut self, refresh: bool) -> anyhow::Result<bool> {
         if refresh || self.reader.is_look_due() {
             self.reader.look(self.cluster)?;
@@ -115,12 +117,12 @@ impl ShareConsumer<'_> {
             self.idle_since = Instant::now();
             return Ok(false);
         }
-        // An idle leader must not delay the others.
+        // Keep the wait short if there are several leaders, so that an idle leader does not delay the others.
         let wait_ms = match leaders.len() {
             1 if !self.args.exit => FETCH_WAIT_MS,
             _ => FETCH_WAIT_MS / 10,
         };
-        // A failed leader must not block the others either.
+        // Fetch from every leader even if one fails, so that a failed leader does not block the others.
         let mut result = Ok(());
         for (leader, partitions) in leaders {
             if self.reader.remaining() > 0 && result.as_ref().err().is_none_or(can_retry) {

@@ -1,4 +1,4 @@
-//! Where a share group starts, and whether it has reached the end.
+//! Sets a share group's start offsets, and checks whether the group has reached the end of its partitions.
 
 use client::share::offsets::{GroupProgress, progress, progress_request, set_start_offsets};
 use client::{ClientError, refused};
@@ -16,7 +16,8 @@ pub(super) fn group_progress(cluster: &mut Cluster, group: &str) -> Result<Group
         .map_err(|code| refused(format!("describe the offsets of share group {group}"), code, None))
 }
 
-/// Applies `--offset` to the partitions that the group has never read, unless the group has its own policy.
+/// Applies `--offset` to the partitions that the share group has never read, unless the group sets
+/// `share.auto.offset.reset`.
 pub(super) fn initialize(
     cluster: &mut Cluster,
     reader: &Reader<'_>,
@@ -47,7 +48,7 @@ fn has_reset_policy(cluster: &mut Cluster, group: &str) -> Result<bool, ClientEr
     let resource = Resource { kind: RESOURCE_GROUP, name: group.to_owned() };
     match settings(cluster, &[resource], Some(&["share.auto.offset.reset".to_owned()]), false) {
         Ok(found) => Ok(found.iter().flat_map(|(_, all)| all).any(|setting| setting.source == SOURCE_GROUP)),
-        // A consumer's ACLs do not include DescribeConfigs.
+        // Only warn, because a consumer's ACLs do not normally allow DescribeConfigs.
         Err(ClientError::Refused { code: ErrorCode::GroupAuthorizationFailed, .. }) => {
             eprintln!("warning: not authorized to read the settings of group {group}; starting at --offset");
             Ok(false)

@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 
 use super::redact::{self, Redactor};
 
-/// An archive that appears at its path once it is complete.
+/// A debug archive that is being written. The file appears at its final path only once it is complete.
 pub(super) struct Bundle<'a> {
     path: &'a Path,
     archive: tar::Builder<GzEncoder<NamedTempFile>>,
@@ -52,7 +52,7 @@ impl<'a> Bundle<'a> {
             .with_context(|| format!("cannot write {}", self.path.display()))
     }
 
-    /// Completes the archive and returns the errors of its sources.
+    /// Completes the archive, and returns an error message for each input that could not be collected.
     pub(super) fn finish(mut self) -> anyhow::Result<Vec<String>> {
         self.add("errors.txt", Ok(self.errors.join("\n")))?;
         let file = self.archive.into_inner().and_then(GzEncoder::finish);

@@ -159,7 +159,8 @@ fn add_cluster(bundle: &mut Bundle<'_>, connection: &ConnectionArgs) -> anyhow::
     Ok(())
 }
 
-/// A command of this binary. Running it as a child gives the bundle its documented JSON output.
+/// Builds a command that runs this binary with `--format json`. Using a child process gives the bundle exactly the
+/// documented JSON output.
 fn ringlog<const N: usize>(words: [&str; N]) -> std::io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(words).args(["--format", "json"]);

@@ -12,14 +12,16 @@ const HIDDEN: &str = "[hidden]";
 /// The shortest secret value to hide in logs. Replacing shorter values would mostly hit unrelated text.
 const KNOWN_VALUE_BYTES_MIN: usize = 4;
 
-/// Shorter values of unknown settings stay in logs, because most are words such as `true` or `INFO`.
+/// The shortest value of an unknown setting to hide in logs. Shorter values are kept, because most are words such as
+/// `true` or `INFO`.
 const UNKNOWN_SETTING_BYTES_MIN: usize = 16;
 
-/// Parts of the names of settings that may hold secrets. `opts` covers JVM options.
+/// A setting may hold a secret if its name contains one of these words. `opts` covers JVM options.
 const SECRET_WORDS: [&str; 10] =
     ["pass", "pwd", "secret", "token", "jaas", "key", "credential", "user.info", "opts", "hmac"];
 
-/// Endings of the names of settings that only describe a secret.
+/// A setting whose name has one of these suffixes holds no secret itself, but only describes one, such as its
+/// location.
 const PUBLIC_ENDINGS: [&str; 5] = [".location", ".filename", ".type", ".algorithm", ".ms"];
 
 /// Secrets that are recognizable in any text, each with its replacement.
@@ -31,13 +33,13 @@ static PATTERNS: LazyLock<[(Regex, &str); 7]> = LazyLock::new(|| {
         (r"((?-u:\b)(?:Bearer|Basic) )\S+", "${1}[hidden]"),
         (r"eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_.-]+", HIDDEN),
         (r"(LoginModule\s+(?i-u:required|requisite|sufficient|optional)).*", "$1 [hidden]"),
-        // Quoting varies, so the rest of the line is hidden.
+        // Hide the rest of the line, because the end of the secret depends on quoting, which varies.
         (r#"((?i-u:pass(words?|phrase)?|secret([._]key)?|token)(\\?"\s*:| ?=)).*"#, "${1}[hidden]"),
     ]
     .map(|(pattern, replacement)| (Regex::new(pattern).expect("the pattern is valid"), replacement))
 });
 
-/// Hides the values of secret settings, and remembers them in order to find them in logs.
+/// Hides the values of secret settings, and remembers those values so that they can be hidden in logs too.
 #[derive(Default)]
 pub(super) struct Redactor {
     /// The known secrets, longest first, because one secret may contain another.
@@ -63,8 +65,8 @@ impl Redactor {
         lines
     }
 
-    /// Like [`Self::settings`], for a configuration file. A broken line continuation turns JAAS options and the lines of a
-    /// private key into entries, so those are hidden along with their names.
+    /// Like [`Self::settings`], for a configuration file. After a broken line continuation, JAAS options and the
+    /// lines of a private key are parsed as settings, so both the names and the values of such entries are hidden.
     pub(super) fn file_settings(&mut self, mut settings: Vec<(String, String)>) -> String {
         for (name, value) in &mut settings {
             let is_setting = name == "listeners"
@@ -78,7 +80,7 @@ impl Redactor {
         self.settings(settings)
     }
 
-    /// Remembers a value, the items of a list and the quoted options of a JAAS entry.
+    /// Remembers `value` as a secret, along with its comma-separated items and its quoted JAAS options.
     fn remember(&mut self, value: &str) {
         let parts = [value].into_iter().chain(value.split(',')).chain(value.split('"').skip(1).step_by(2));
         self.secrets.extend(parts.filter(|part| part.len() >= KNOWN_VALUE_BYTES_MIN).map(str::to_owned));
@@ -92,7 +94,8 @@ impl Redactor {
     }
 }
 
-/// Whether a name from a file or the environment is a broker setting. Any other may hold a plug-in's credentials.
+/// Returns whether a name from a file or the environment is a known broker setting. An unknown setting may hold a
+/// plug-in's credentials.
 fn is_known(name: &str) -> bool {
     let dotted = |name: &str| name.to_ascii_lowercase().replace("__", ".").replace('_', ".");
     let name = dotted(name);
@@ -116,7 +119,8 @@ pub(in crate::cli) fn text(text: &str) -> String {
         .fold(text.to_owned(), |text, (pattern, with)| pattern.replace_all(&text, *with).into_owned())
 }
 
-/// Applies [`text`] to each string of a JSON document, and hides the `value` of objects that name a secret.
+/// Applies [`text`] to each string of a JSON document, and hides the `value` field of any object whose name is that
+/// of a secret setting.
 pub(super) fn json(document: &str) -> serde_json::Result<String> {
     let mut value = serde_json::from_str(document)?;
     redact_value(&mut value);
@@ -174,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn json_stays_valid() {
+    fn redacted_json_stays_valid() {
         let redacted = json(r#"[{"name": "a.secret", "value": "hunter2"}, "token=hunter2", 7]"#).unwrap();
         assert!(!redacted.contains("hunter2"), "{redacted}");
         assert_eq!(serde_json::from_str::<Value>(&redacted).unwrap()[2], 7);

@@ -25,12 +25,13 @@ pub(super) fn environment() -> Vec<(String, String)> {
 
 /// The settings of a configuration file, without its comments.
 pub(super) fn config_file(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
-    // A syntax error may quote a line with a secret.
+    // Discard the parser's error message, because it may quote a line that contains a secret.
     server::config::file_settings(path)
         .map_err(|_| anyhow!("cannot read {}; `ringlog doctor --config` shows why", path.display()))
 }
 
-/// A command's JSON output. Health checks print it even if they exit with an error.
+/// Runs a command and returns its JSON output. The exit code is ignored, because health checks print JSON even when
+/// they fail.
 pub(super) fn json_output(command: &mut Command) -> anyhow::Result<String> {
     let output = command.output()?;
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&output.stdout).is_ok();
@@ -57,7 +58,8 @@ pub(super) fn file_tail(path: &Path) -> anyhow::Result<String> {
             file.seek(SeekFrom::Start(skipped))?;
         }
         file.take(LOG_BYTES_MAX).read_to_end(&mut bytes)?;
-        // A partial line could hold a secret without the name that identifies it.
+        // Drop a partial first line, because it could contain a secret without the name by which the redactor would
+        // recognize it.
         Ok(String::from_utf8_lossy(&bytes).split_inclusive('\n').skip(usize::from(skipped > 0)).collect())
     };
     read().with_context(|| format!("cannot read {}", path.display()))

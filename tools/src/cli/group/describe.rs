@@ -62,7 +62,8 @@ fn number(n: Option<i64>) -> String {
     n.map_or(NOTHING.to_owned(), |n| n.to_string())
 }
 
-/// The group's partitions. Members are listed below the table if they share partitions or the terminal is narrow.
+/// Formats the group's partitions as a table. Members are listed below the table if they share partitions or the
+/// terminal is narrow.
 fn partitions(view: &GroupDescription, room: Option<usize>) -> String {
     const HEADS: [&str; 10] =
         ["TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "SECONDS", "MEMBER", "CLIENT", "HOST"];

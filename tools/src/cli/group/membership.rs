@@ -12,7 +12,7 @@ use wire::{
 
 use crate::cli::cluster::Cluster;
 
-/// The type of a share group.
+/// The group type name of a share group.
 pub(in crate::cli) const SHARE: &str = "share";
 
 /// A group as its coordinator describes it.
@@ -32,7 +32,7 @@ pub(in crate::cli) struct Member {
     pub(super) instance: Option<String>,
     pub(super) client_id: String,
     pub(super) host: String,
-    /// In a streams group, the input partitions of the active tasks.
+    /// The member's assigned partitions. In a streams group, these are the input partitions of its active tasks.
     pub(in crate::cli) parts: AssignedPartitions,
     pub(super) tasks: Option<StreamsTasks>,
 }
@@ -50,7 +50,7 @@ type Describer = fn(&mut Client, &str) -> Described;
 
 const NOT_FOUND: (ErrorCode, Option<Membership>) = (ErrorCode::GroupIdNotFound, None);
 
-/// The describe APIs to try. Each reports a group of another type as not found.
+/// The describe APIs to try in turn, one per group type. Each API reports a group of any other type as not found.
 const DESCRIBERS: [(ApiKey, Describer); 4] = [
     (ApiKey::ConsumerGroupDescribe, consumer),
     (ApiKey::DescribeGroups, classic),
@@ -89,7 +89,8 @@ fn classic(client: &mut Client, group: &str) -> Described {
         instance: m.group_instance_id.map(Cow::into_owned),
         client_id: m.client_id.into_owned(),
         host: m.client_host.into_owned(),
-        // Other protocols, such as Kafka Connect's, have their own assignment format.
+        // Treat an undecodable assignment as empty, because other protocols, such as Kafka Connect's, have their own
+        // assignment format.
         parts: decode_assignment(&m.member_assignment).unwrap_or_default(),
         tasks: None,
     });
@@ -167,7 +168,8 @@ fn task_names(tasks: &[TaskIds<'_>]) -> Vec<String> {
         .collect()
 }
 
-/// A task reads its partition of each input topic. The result may name partitions that a smaller topic lacks.
+/// Returns the partitions that streams tasks read: task N reads partition N of each input topic. If the topics have
+/// different partition counts, the result may include partitions that do not exist.
 fn input_partitions(subtopologies: &[Subtopology<'_>], tasks: &[TaskIds<'_>]) -> AssignedPartitions {
     let mut inputs = AssignedPartitions::default();
     for ids in tasks {

@@ -26,7 +26,7 @@ pub(super) fn read(file: &Path, group: &str) -> anyhow::Result<BTreeMap<NamedPar
 /// The column index of each field.
 #[derive(Clone, Copy)]
 struct Columns {
-    /// Kafka's tool adds a group column when it exports several groups.
+    /// The index of the group column, which `kafka-consumer-groups` adds when it exports several groups.
     group: Option<usize>,
     topic: usize,
     partition: usize,
@@ -108,8 +108,8 @@ fn parse(text: &str, group: &str) -> Result<BTreeMap<NamedPartition, i64>, Strin
 
 const LINE: &str = "expected topic,partition,offset";
 
-/// Parses a number that consists only of digits. Spreadsheets write large numbers like `1.2E+11`, which has lost
-/// precision.
+/// Parses a number that consists only of digits. Scientific notation such as `1.2E+11`, which spreadsheets use for
+/// large numbers, is rejected because it has lost precision.
 fn digits(what: &str, cell: &str) -> Result<i64, String> {
     let number = cell.parse::<i64>().ok().filter(|_| cell.bytes().all(|b| b.is_ascii_digit()));
     number.ok_or_else(|| format!("{cell:?} is not a valid {what}: {LINE}, with digits only in numbers"))

@@ -85,7 +85,8 @@ pub(super) fn view(cluster: &mut Cluster, group: &str) -> Result<GroupDescriptio
     })
 }
 
-/// A subtopology has as many tasks as its largest input topic has partitions, so some tasks skip the smaller topics.
+/// Removes nonexistent partitions from the streams members' assignments. A subtopology has one task per partition of
+/// its largest input topic, so some tasks have no partition in the smaller topics.
 fn remove_missing_inputs(members: &mut [Member], topics: &[TopicInfo]) {
     for member in members.iter_mut().filter(|member| member.tasks.is_some()) {
         for topic in topics {
@@ -159,7 +160,7 @@ fn rows(
 
 type ByPartition = BTreeMap<NamedPartition, i64>;
 
-/// A share group's start offsets, and its lag where the broker reports it.
+/// Returns a share group's start offset in each partition, and its lag if the broker reports it.
 pub(super) fn share_offsets(
     cluster: &mut Cluster,
     coordinator: i32,

@@ -154,7 +154,7 @@ fn forget(cluster: &mut Cluster, leaving: DepartingBroker, stop: &AtomicBool) ->
 /// Cordons or uncordons a broker. Does nothing if the broker is down or does not support the setting.
 pub(super) fn cordon(cluster: &mut Cluster, node: i32, changes: &[ConfigChange]) -> anyhow::Result<()> {
     let broker = Resource { kind: RESOURCE_BROKER, name: node.to_string() };
-    // A starting broker is listed in the metadata shortly before it accepts connections.
+    // Retry, because a starting broker is listed in the metadata shortly before it accepts connections.
     let altered = patiently(cluster, |cluster| {
         if cluster.members.contains_key(&node) { apply(cluster, &broker, changes, false) } else { Ok(()) }
     });

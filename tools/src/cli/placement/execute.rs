@@ -1,5 +1,5 @@
-//! Executes a reassignment plan step by step, until it completes or is interrupted. In both cases, it leaves no
-//! reassignment in progress and no throttle in place.
+//! Executes a reassignment plan step by step, until the plan completes or is interrupted. In both cases, no
+//! reassignment is left in progress and no throttle is left in place.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -13,7 +13,8 @@ use wire::{alter_replica_log_dirs as alter, describe_log_dirs as describe};
 use super::execute::{LOOK_EVERY, PlanOutcome, patiently};
 use crate::cli::cluster::Cluster;
 
-/// How often a move is requested. A broker may forget one when it restarts.
+/// The maximum number of times that a move is requested. Retries are needed because a broker may forget a move when
+/// it restarts.
 const ATTEMPTS_MAX: usize = 3;
 
 /// A log directory of a broker.
@@ -61,7 +62,7 @@ impl LogDirTarget {
         Ok(())
     }
 
-    /// Moves the replicas here and waits for them.
+    /// Moves the replicas of `partitions` to this log directory, and waits for the moves to complete.
     pub(super) fn move_replicas(
         &self,
         cluster: &mut Cluster,

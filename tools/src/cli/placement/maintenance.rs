@@ -59,7 +59,7 @@ struct EnableArgs {
 #[derive(Serialize)]
 struct MaintenanceStatus {
     id: i32,
-    /// `None` if the broker is unreachable.
+    /// Whether the broker is in maintenance mode, or `None` if it is unreachable.
     maintenance: Option<bool>,
     #[serde(flatten)]
     leadership: Leadership,
@@ -69,7 +69,7 @@ struct MaintenanceStatus {
 #[derive(Serialize)]
 struct Leadership {
     leaders: usize,
-    /// The number of led partitions that have no other replica, so that their leadership cannot move.
+    /// The number of partitions that the broker leads as their only replica. Their leadership cannot move.
     unreplicated: usize,
 }
 

@@ -45,7 +45,7 @@ pub(in crate::cli) struct MoveArgs {
 #[derive(Clone, Debug)]
 struct PartitionTarget {
     index: i32,
-    /// `None` keeps the current replicas.
+    /// The partition's new replicas, or `None` to keep the current ones.
     replicas: Option<Vec<NodeId>>,
 }
 
@@ -133,7 +133,7 @@ pub(in crate::cli) fn run(
     Ok(code)
 }
 
-/// Checks all targets before anything moves, and returns those that change a replica list.
+/// Validates all requested assignments before any partition moves, and returns the moves that change a replica list.
 fn plan(cluster: &Cluster, survey: &ClusterSurvey, args: &MoveArgs) -> anyhow::Result<Vec<PartitionMove>> {
     let topic = &args.topic;
     let of_topic = survey.places.iter().enumerate().filter(|(_, (name, _))| name == topic);

@@ -85,7 +85,7 @@ pub(super) fn told(end: PlanOutcome) -> u8 {
     }
 }
 
-/// Waits for reassignments that were already in progress, and removes any throttles that they left.
+/// Waits for reassignments that were already in progress, and removes any throttles that a killed run left behind.
 pub(super) fn clean_up(cluster: &mut Cluster, stop: &AtomicBool) -> anyhow::Result<PlanOutcome> {
     let under_way = patiently(cluster, moves)?.len();
     if under_way > 0 {

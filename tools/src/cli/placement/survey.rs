@@ -36,14 +36,16 @@ pub(super) struct ClusterSurvey {
 }
 
 impl ClusterSurvey {
-    /// Balances the totals of all brokers, then the replicas and preferred leaders of each topic.
+    /// Plans a rebalance that first evens out the overall load of the brokers, and then each topic's replicas and
+    /// preferred leaders.
     pub(super) fn plan_rebalance(&self) -> RebalancePlan {
         let (brokers, partitions, topics) = (&self.members, &self.holdings, &self.topics());
         let replicas = spread_replicas(brokers, partitions, topics, plan(brokers, partitions));
         spread_leaders(brokers, partitions, topics, replicas)
     }
 
-    /// Empties the leaving broker and evens out the preferred leaders. No other replicas move.
+    /// Plans moving all replicas off the departing broker, and evens out the preferred leaders. No other replicas
+    /// move.
     pub(super) fn plan_decommission(&self) -> RebalancePlan {
         let drained = plan_decommission(&self.members, &self.holdings);
         spread_leaders(&self.members, &self.holdings, &self.topics(), drained)
@@ -114,7 +116,8 @@ pub(super) fn survey(
     Ok(ClusterSurvey { members, holdings, places, leaderless })
 }
 
-/// The live brokers that accept new replicas. A broker that cannot be asked is included, and the controller decides.
+/// Returns the live brokers that accept new replicas. A broker that cannot be queried is included, which leaves the
+/// decision to the controller.
 pub(in crate::cli) fn uncordoned_brokers(cluster: &mut Cluster) -> Vec<i32> {
     let mut nodes = cluster.nodes();
     nodes.retain(|node| !disk(cluster, *node, &mut HashMap::new()).is_ok_and(|disk| disk.is_cordoned));
@@ -147,7 +150,8 @@ fn disk(
             None,
         ));
     }
-    // A broker's capacity is the sum over its directories. It counts as cordoned only if all of them are.
+    // A broker's capacity is the sum over its log directories. The broker counts as cordoned only if all its
+    // directories are cordoned.
     let (mut rooms, mut is_cordoned) = (Some(0), !answer.results.is_empty());
     for dir in answer.results {
         let mut held = 0;

@@ -1,7 +1,8 @@
-//! Replication throttles for a rebalance, set through Kafka's settings and removed afterwards.
+//! Sets replication throttles for a rebalance through Kafka's settings, and removes them afterwards.
 //!
-//! A forgotten throttle slows every later catch-up, but an operator's throttle must survive. So this tool appends its entries to a
-//! topic's replica lists after a marker entry, by which a later run recognises what a killed run left behind.
+//! A leftover throttle would slow every later replica catch-up, but a throttle that an operator set must be kept.
+//! This tool therefore appends a marker entry, followed by its own entries, to each topic's throttled replica lists.
+//! If the tool is killed, a later run uses the marker to find and remove those entries.
 
 use std::collections::BTreeSet;
 
@@ -14,17 +15,18 @@ use crate::cli::config::change::{ConfigChange, apply};
 use crate::cli::config::settings::{Resource, Setting, is_set, settings};
 use crate::printable::printable;
 
-/// The throttle rate settings. They are set cluster-wide, because a broker that is down when the moves end would keep
-/// a rate of its own.
+/// The throttle rate settings. They are set cluster-wide, because a per-broker rate could not be removed from a
+/// broker that is down when the moves end.
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 
 /// The topic settings that list the throttled replicas as `PARTITION:BROKER`.
 const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
-/// The start of the marker entry: a partition that cannot exist. It is followed by 1 if this tool created the rates, otherwise by 0.
+/// The prefix of the marker entry, after which a throttled replica list holds this tool's entries. It names a
+/// partition that cannot exist, and is followed by 1 if this tool created the rate settings, otherwise by 0.
 const MARKER: &str = "2147483647:";
 
-/// The leader's and the follower's value of `RATES` or `LISTS`; empty if not set.
+/// The leader and follower values of the settings in `RATES` or `LISTS`. An unset value is empty.
 type ThrottleValues = [String; 2];
 
 /// A partition that is being reassigned, with the brokers that send and receive it.
@@ -35,12 +37,12 @@ pub(super) struct ThrottledMove<'a> {
     pub(super) to: Vec<i32>,
 }
 
-/// The throttles that this run has set.
+/// The replication throttles that the current command has set.
 #[derive(Default)]
 pub(super) struct Throttle {
     /// Bytes per second; 0 is unlimited.
     rate: u64,
-    /// The rates to restore, once this run has replaced them.
+    /// The original throttle rates, saved so that they can be restored. `None` until this command has replaced them.
     previous_rates: Option<ThrottleValues>,
     topics: BTreeSet<String>,
 }
@@ -50,7 +52,7 @@ impl Throttle {
         Throttle { rate, ..Throttle::default() }
     }
 
-    /// Throttles these reassignments in place of those of the previous step.
+    /// Throttles these reassignments, replacing the throttles of the plan's previous step.
     pub(super) fn limit(
         &mut self,
         cluster: &mut Cluster,
@@ -78,12 +80,13 @@ impl Throttle {
             self.topics.insert(topic.clone());
             replace_own_entries(cluster, topic, &entries)?;
         }
-        // The rates are set after the markers and removed before them, so that a kill leaves no rate without a marker.
+        // Set the rates after the marker entries, and remove them before the markers. A killed run then never leaves
+        // a rate without the marker that the next run needs to clean it up.
         write(cluster, &all_brokers(), RATES, &RATES.map(|_| self.rate.to_string()))?;
         self.retain_topics(cluster, &topics)
     }
 
-    /// Restores the settings that this run found.
+    /// Restores the throttle settings to the values that they had before this command changed them.
     pub(super) fn clear(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
         if let Some(previous) = &self.previous_rates {
             write(cluster, &all_brokers(), RATES, previous)?;
@@ -101,7 +104,8 @@ impl Throttle {
     }
 }
 
-/// Removes the throttles of a run that was killed, and returns whether there were any. No reassignment may be in progress.
+/// Removes the throttles that a killed run left behind, and returns whether there were any. Call this only when no
+/// reassignment is in progress.
 pub(super) fn remove_leftovers(cluster: &mut Cluster) -> Result<bool, ClientError> {
     let mut leftovers = Throttle::default();
     for (topic, lists) in throttled_topics(cluster)? {
@@ -116,7 +120,8 @@ pub(super) fn remove_leftovers(cluster: &mut Cluster) -> Result<bool, ClientErro
     leftovers.clear(cluster).map(|()| found)
 }
 
-/// Removes the cluster-wide rates and every topic's lists, an operator's too, and returns whether there were any.
+/// Removes the cluster-wide throttle rates and every topic's throttled replica lists, including those that an
+/// operator set. Returns whether there were any.
 pub(super) fn remove_all(cluster: &mut Cluster) -> Result<bool, ClientError> {
     let (topics, unset) = (throttled_topics(cluster)?, ThrottleValues::default());
     let has_rates = read(cluster, &all_brokers(), RATES)? != unset;

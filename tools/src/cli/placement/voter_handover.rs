@@ -1,5 +1,5 @@
-//! Preserves the metadata quorum when a broker leaves. If the majority depends on that broker, the voter set is
-//! changed first.
+//! Preserves the metadata quorum when a broker is removed. If the quorum would have no majority without that broker,
+//! the voter set is changed first.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
@@ -21,8 +21,8 @@ const TIMEOUT_MS: i32 = 30_000;
 /// The timeout of the whole handover.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The time for the active controller to notify the other voters that a voter change is complete. Until then, they
-/// still depend on the old voter set.
+/// The time allowed for the active controller to notify the other voters that a voter change is complete. Until they
+/// are notified, those voters still depend on the old voter set.
 const TOLD_WITHIN: Duration = Duration::from_secs(1);
 
 /// A voter's node ID and directory ID.
@@ -59,12 +59,12 @@ pub(super) fn hand_over(cluster: &mut Cluster, node: i32, stop: &AtomicBool) -> 
     Ok(PlanOutcome::Stopped)
 }
 
-/// Takes the next step of the handover. Returns true if the handover is complete.
+/// Takes the next step in making the quorum independent of `node`. Returns true once no step remains.
 fn next_step(cluster: &mut Cluster, node: i32, quorum: &Quorum) -> Result<bool, ClientError> {
     let own = quorum.voters.iter().find(|(voter, _)| *voter == node);
     let controllers =
         cluster.dedicated_controllers()?.into_iter().filter(|(_, controller)| !controller.is_fenced);
-    // Dedicated controllers come first, because they are the preferred replacements.
+    // List dedicated controllers first, because they are preferred as replacement voters.
     let live: Vec<i32> =
         controllers.map(|(id, _)| id).chain(cluster.nodes()).filter(|id| *id != node).collect();
     // Only reachable voters count toward the remaining majority.

@@ -96,8 +96,8 @@ impl LineSplitter {
         }
     }
 
-    /// Rejects a first line that looks like UTF-16 without a byte-order mark, which would be sent with a zero byte
-    /// next to every character.
+    /// Rejects a first line that looks like UTF-16 without a byte-order mark. Such input would otherwise be sent with
+    /// a zero byte next to every character.
     fn check_first(&self, begin: usize, end: usize) -> anyhow::Result<()> {
         if self.number > 1 || self.ends != RecordTerminator::Lines {
             return Ok(());

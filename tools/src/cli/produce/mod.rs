@@ -34,15 +34,15 @@ use super::connect::ConnectionArgs;
 use super::escape::Delimiter;
 use super::exit::{FAILED, UsageError};
 
-/// Buffered records are sent if no further input arrives for this long. It allows for the brief pauses of a bulk
-/// writer on a pipe.
+/// Buffered records are sent if no further input arrives for this long. The delay keeps the brief pauses of a bulk
+/// writer on a pipe from splitting batches.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// Once records have been buffered for this long, they are sent as soon as no more input is ready.
 const GATHER_MAX: Duration = Duration::from_millis(100);
 
-/// The idle time after which connections are closed. Brokers would otherwise close them, after ten minutes by
-/// default.
+/// The idle time after which the producer closes its connections. Otherwise the brokers would close them, after ten
+/// minutes by default.
 const REST: Duration = Duration::from_secs(60);
 
 /// The arguments of `ringlog produce`.
@@ -128,7 +128,8 @@ fn encoding(label: &str) -> Result<&'static Encoding, String> {
 pub fn run(args: &ProduceArgs) -> anyhow::Result<u8> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     request_auto_creation(cluster.first(), args.topic())?;
-    // Offline partitions do not matter to a producer that names another one.
+    // Wait for the topic's leaders, unless `--partition` names a partition that has a leader. Other offline
+    // partitions then do not matter.
     let topics = cluster.existing(&[args.topic().to_owned()]).unwrap_or_default();
     if !topics
         .iter()

@@ -8,8 +8,8 @@ use crate::cli::exit::UsageError;
 /// The `--partition` value that partitions by key, ignoring any partition in the input.
 pub(super) const BY_KEY: i32 = -1;
 
-/// Returns a record's partition. In order of precedence, it comes from `option`, from the record's input line, from
-/// the key's hash as in Kafka's default partitioner, or round-robin from `turn`.
+/// Returns a record's partition. In order of precedence, it comes from `option` (`--partition`), from the record's
+/// input line, from the key's hash as in Kafka's default partitioner, or from the round-robin counter `turn`.
 ///
 /// # Errors
 /// If the input line names a partition that does not exist.

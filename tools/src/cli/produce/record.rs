@@ -72,7 +72,7 @@ struct JsonRecord {
     #[serde(default)]
     key: Value,
     key_base64: Option<String>,
-    /// `None` if the field is missing, which is an error. An explicit null is a tombstone.
+    /// The record's value. A missing field gives `None` and is an error, whereas an explicit null is a tombstone.
     #[serde(default, deserialize_with = "present")]
     value: Option<Value>,
     value_base64: Option<String>,
@@ -233,7 +233,8 @@ fn from_hex(text: &[u8]) -> Result<Vec<u8>, String> {
         .ok_or_else(|| "invalid hexadecimal: expected two hex digits per byte".to_owned())
 }
 
-/// Decodes standard or URL-safe base64, with or without padding. No input is ambiguous between these variants.
+/// Decodes standard or URL-safe base64, with or without padding. Trying each variant in turn is safe, because no
+/// input decodes differently in two of them.
 fn from_base64(text: &[u8]) -> Result<Vec<u8>, String> {
     let text = text.trim_ascii();
     let decode = |with: GeneralPurpose| with.decode(text);

@@ -40,7 +40,8 @@ const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
 /// The first Produce version that adds a partition to the transaction implicitly.
 const PRODUCE_THAT_ADDS: i16 = 12;
 
-/// The transaction timeout, which must cover the whole input. It is the maximum that brokers allow by default.
+/// The transaction timeout, which must be long enough to send the whole input. It is the maximum that brokers allow
+/// by default.
 const TRANSACTION_TIMEOUT_MS: i32 = 900_000;
 
 /// The number of rejected lines to report individually. Any others are only counted.
@@ -117,7 +118,7 @@ impl<'a> Sender<'a> {
 
     fn ask_for_limit(&mut self) {
         const LIMIT: &str = "max.message.bytes";
-        // The limit is optional, because the broker rejects oversized batches anyway.
+        // Ignore a failure to read the limit, because the broker rejects oversized batches anyway.
         let told = topic_configs(self.cluster.first(), &self.topic.name, &[LIMIT]).unwrap_or_default();
         self.batch_bytes_max = told.get(LIMIT).and_then(|value| value.parse().ok()).unwrap_or(usize::MAX);
     }
@@ -205,7 +206,7 @@ impl<'a> Sender<'a> {
     fn flush(&mut self, partition: i32) -> anyhow::Result<()> {
         let Some(open) = self.open.remove(&partition) else { return Ok(()) };
         self.gathered -= open.bytes;
-        // This is a stack, so the next batch to send is last.
+        // `waiting` is a stack, so its last element is the next batch to send.
         let mut waiting = vec![open.records];
         while let Some(mut records) = waiting.pop() {
             let count = records.len();
@@ -314,8 +315,8 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Returns whether the record alone exceeds the batch size limit. This is always false with compression, which
-    /// may make it fit.
+    /// Returns whether the record alone exceeds the batch size limit. With compression this is always false, because
+    /// the compressed record may fit.
     fn is_too_long(&mut self, record: &Record) -> bool {
         let bare = |sender: &Self| record.payload_bytes() + HEADER_BYTES > sender.batch_bytes_max;
         if self.args.compression.0 != base::record::Codec::None || !bare(self) {

@@ -7,9 +7,9 @@ use client::metadata::{NamedPartition, PartitionInfo, TopicInfo};
 /// The target replicas of each partition.
 pub(super) type Plan = BTreeMap<NamedPartition, Vec<i32>>;
 
-/// Plans `factor` replicas for each partition of `topics`. New replicas go to the brokers with the fewest, counted
-/// over all topics in `there`. Replicas are removed only if a partition has too many, starting with those that are
-/// out of sync.
+/// Plans `factor` replicas for each partition of `topics`. New replicas go to the brokers that host the fewest
+/// replicas, counted over all topics in `there`. Replicas are removed only if a partition has too many, starting with
+/// those that are out of sync.
 ///
 /// # Errors
 /// If there are too few `nodes`, which are the brokers that accept new replicas.
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn new_replicas_go_to_the_brokers_with_the_fewest() {
+    fn new_replicas_go_to_the_brokers_with_the_fewest_replicas() {
         let topics = [topic(&[(1, &[1], &[1]), (1, &[1], &[1]), (2, &[2, 3], &[2, 3])])];
         let plan = plan(&[1, 2, 3, 4], &topics, &topics, 2).unwrap();
         let replicas: Vec<_> = plan.into_values().collect();

@@ -36,9 +36,11 @@ pub(super) struct ReplayedPartition {
     log_start: Offset,
     pub(super) head: ::storage::log::Segments,
     broken: bool,
-    /// Whether the log ends at a torn extent.
+    /// Whether replay of this partition stopped at a torn extent, which is a batch that was written directly to the
+    /// segment but never flushed.
     ended: bool,
-    /// The base offset of a committed compacted segment. A crash may have left the old segment's files in its place.
+    /// The base offset of a compacted segment whose swap was committed. After a crash, the files at that offset may
+    /// still be those of the old segment.
     pub(super) swapped: Option<Offset>,
 }
 
@@ -117,7 +119,8 @@ fn verify_data_dir<W: Write>(
         }
     }
     for key in hosted {
-        // A partition created after the checkpoint is entirely in the journal, which can be that of any core.
+        // A partition created after the checkpoint exists only in a journal. That can be any core's journal, so
+        // `u16::MAX` stands for an unknown core.
         known
             .entry(*key)
             .or_insert_with(|| ReplayedPartition::new(u16::MAX, PartitionState::new(*key, LeaderEpoch(0))));
@@ -141,12 +144,13 @@ fn verify_data_dir<W: Write>(
         verify_partition(root, known, &mut opener, report, out)?;
     }
     let found = match discrepancies(root, hosted) {
-        // Reported above.
+        // The unsupported format has already been reported above.
         Err(RecoveryError::NewerFormat(_)) => Vec::new(),
         found => found?,
     };
     for Discrepancy { file, kind } in found {
-        // Reading a listed segment has already reported where it ends.
+        // Skip the files of known segments, because verifying each segment has already reported a missing or short
+        // file.
         if kind == DiscrepancyKind::Unlisted || SegmentFile::parse(file.base()).is_none() {
             report.damage(out, &disk.path(&file).display().to_string(), None, &format!("{file} {kind}"))?;
         }
@@ -167,7 +171,8 @@ impl ReplayedPartition {
         }
     }
 
-    /// Returns whether journal entries from `core` with this ownership generation apply to the partition.
+    /// Returns whether journal entries from `core` apply to the partition. Their `generation` must equal the
+    /// partition's ownership generation, which is raised to invalidate older entries.
     fn takes(&self, core: u16, generation: u32) -> bool {
         let is_here = self.core == core || self.core == u16::MAX;
         let is_open = !self.broken && !self.ended && !self.state.quarantined;
@@ -301,7 +306,7 @@ async fn replay<W: Write>(
                 let what = "a flushed journal frame is corrupt";
                 report.damage(out, &disk.path(&file).display().to_string(), Some(position), what)?;
             }
-            // Missing relaxed frames that were never flushed are not corruption.
+            // Missing frames of relaxed topics are not corruption if they were never flushed.
             ReadFrame::Unflushed { .. } => unflushed[lane] = true,
         }
     }
@@ -318,9 +323,9 @@ async fn replay<W: Write>(
     Ok(())
 }
 
-/// Returns whether a journal entry should be applied, and verifies the segment blocks of an extent. If they are
-/// invalid and no flush mark covers them, the partition's log ends there, as in recovery. If a flush mark covers
-/// them, they are reported as corrupt.
+/// Returns whether a journal entry should be applied. For an extent, which is a batch written directly to its
+/// segment, this verifies the segment blocks. Invalid blocks are reported as corrupt if a flush mark proves that they
+/// were durable. Otherwise they are a torn write, and the partition's log ends there, as in recovery.
 async fn holds<W: Write>(
     disk: &ReadOnlyDisk,
     core: u16,
@@ -354,8 +359,8 @@ async fn holds<W: Write>(
     Ok(false)
 }
 
-/// Checks a partition against a journaled log end offset. A shorter log has lost records in a corrupt frame, and
-/// recovery would quarantine it.
+/// Checks a partition against a log end offset that the journal recorded. If the replayed log is shorter, records
+/// were lost in a corrupt frame, and recovery would quarantine the partition.
 fn check_journaled_log_end<W: Write>(
     core: u16,
     told: &LogEnd,
@@ -387,7 +392,7 @@ fn apply<W: Write>(
 ) -> anyhow::Result<()> {
     let place = &entry.place;
     let Some(known) = known.get_mut(&place.key) else { return Ok(()) };
-    // State entries are applied before the replay.
+    // Skip state entries (partition snapshots), because they were already applied before the replay.
     if entry.kind == EntryKind::State || !known.takes(core, place.generation) {
         return Ok(());
     }

@@ -17,7 +17,8 @@ use crate::log::files::{files, read_small};
 use crate::log::indexes::ScannedBatches;
 use crate::log::lines::LinePrinter;
 
-/// The tail of a file that is stored elsewhere. It replaces the file's own bytes from position `at` onward.
+/// The last bytes of a file, as stored in the checkpoint or the journal. They replace the file's own bytes from
+/// position `at` onward.
 #[derive(Clone, Debug)]
 pub(super) struct Overlay {
     /// The file position at which the overlay starts.
@@ -32,11 +33,11 @@ pub(super) struct ExpectedSegment {
     pub(super) base: Offset,
     /// The segment's size and end offset, or `None` to accept whatever the file holds.
     pub(super) size_and_end: Option<(u64, Offset)>,
-    /// The overlay for the `.log` file.
+    /// The tail of the `.log` file, from the checkpoint or the journal.
     pub(super) log: Option<Overlay>,
-    /// The overlay for the `.index` file.
+    /// The tail of the `.index` file, from the checkpoint or the journal.
     pub(super) offsets: Option<Overlay>,
-    /// The overlay for the `.timeindex` file.
+    /// The tail of the `.timeindex` file, from the checkpoint or the journal.
     pub(super) times: Option<Overlay>,
     /// Whether compaction wrote the segment. After a crash, some of its files may still have their `.cleaned` names.
     pub(super) cleaned: bool,
@@ -50,7 +51,7 @@ pub(super) struct ExpectedSegment {
 }
 
 impl ExpectedSegment {
-    /// Creates the expectation for a segment of which nothing is known but its file.
+    /// Creates the expected state of a segment for which only the file is available, without a checkpoint.
     pub(super) fn file(base: Offset) -> ExpectedSegment {
         ExpectedSegment {
             base,
@@ -103,8 +104,8 @@ pub(super) fn verify_directory<W: Write>(
     verify_small_files(dir, report, out)
 }
 
-/// Verifies the auxiliary files of a partition. They are rebuilt rather than replayed, so they only need to be
-/// well-formed.
+/// Verifies the auxiliary files of a partition. Recovery rebuilds these files instead of replaying the journal onto
+/// them, so they only need to be well-formed.
 pub(super) fn verify_small_files<W: Write>(
     dir: &Path,
     report: &mut Report,
@@ -132,7 +133,7 @@ pub(super) fn verify_small_files<W: Write>(
 }
 
 /// Verifies one segment. Batches must be contiguous and have valid checksums, increasing offsets and non-decreasing
-/// leader epochs. The entries of both indexes must point to them.
+/// leader epochs. Every entry of the offset index and the time index must point to a batch.
 pub(super) fn verify_segment<W: Write>(
     dir: &Path,
     expected: &ExpectedSegment,
@@ -203,8 +204,8 @@ pub(super) fn verify_segment<W: Write>(
     verify_index::<TimeEntry, W>(&path, times.as_ref(), check, report, out)
 }
 
-/// Returns a reader for the segment with its overlay applied, and its length. Returns `None` if the file is missing
-/// or too short.
+/// Returns a reader for the segment and the segment's length, including any tail from the checkpoint or the journal.
+/// Returns `None` if the file is missing or too short.
 fn open(
     path: &Path,
     expected: &ExpectedSegment,
@@ -218,7 +219,8 @@ fn open(
     };
     let overlay = expected.log.as_ref().map_or(&[][..], |o| &o.bytes).to_vec();
     if !path.try_exists().with_context(|| path.display().to_string())? {
-        // A segment that fits in its open block needs no file.
+        // A segment smaller than one block may have no file, because its only block is kept in the checkpoint or the
+        // journal.
         return Ok(end
             .filter(|_| on_disk == 0)
             .map(|end| (Box::new(Cursor::new(overlay)) as Box<dyn Read>, end)));
@@ -255,8 +257,8 @@ fn verify_index<E: Entry, W: Write>(
     Ok(())
 }
 
-/// Reads a whole index with its overlay applied. Kafka preallocates the index of an active segment, so trailing
-/// zeroes are ignored if there is no overlay.
+/// Reads a whole index, and replaces its tail with `overlay` if there is one. Without an overlay, trailing zeroes are
+/// ignored, because Kafka preallocates the index of an active segment.
 fn index_bytes<E: Entry>(path: &Path, overlay: Option<&Overlay>) -> anyhow::Result<Option<Vec<u8>>> {
     let mut bytes = if path.exists() { read_small(path)? } else { Vec::new() };
     match overlay {

@@ -13,7 +13,7 @@ pub(crate) struct Report {
     pub(crate) segments: u64,
     /// The number of batches whose checksum was verified.
     pub(crate) batches: u64,
-    /// The total size of those batches.
+    /// The total size of the verified batches.
     pub(crate) bytes: u64,
     /// The number of index files checked.
     pub(crate) indexes: u64,
@@ -21,7 +21,8 @@ pub(crate) struct Report {
     pub(crate) frames: u64,
     /// The number of batches that exist only in the journal.
     pub(crate) batches_in_journal: u64,
-    /// Verified segment bytes that were read from retained journal files.
+    /// The number of verified segment bytes that were read from journal files, because they have not been copied to
+    /// the segments yet.
     pub(crate) backlog_bytes: u64,
     /// Corruptions found.
     pub(crate) damages: u64,

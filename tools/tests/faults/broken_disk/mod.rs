@@ -18,8 +18,8 @@ fn start(data: &Path, set: &[&str]) -> Process {
     Process::start(data, "0", &[&SETTINGS, set].concat())
 }
 
-/// Produces one batch on a new connection. The broker closes the connection if the outcome is unknown, which is
-/// returned as a storage error.
+/// Produces one batch on a new connection. If the broker closes the connection because the outcome of the write is
+/// unknown, this returns a storage error.
 fn try_produce(broker: &Process, topic: &str, value: &str) -> Result<i64, ErrorCode> {
     let mut line = Client::try_connect(broker.addr).expect("a connection");
     let frame = line.produce_frame(9, topic, 0, -1, &batch(&[value.as_bytes()]));

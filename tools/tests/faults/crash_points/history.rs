@@ -1,5 +1,5 @@
-//! The client workload for the crash tests. It records what the broker acknowledged, and checks that after every
-//! restart.
+//! The client workload for the crash tests. It records what the broker acknowledged, and checks after every restart
+//! that none of it was lost.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,9 +17,9 @@ use crate::process::Process;
 
 const GROUPS: usize = 3;
 
-/// The producers. Two share a partition, one writes batches large enough for extents, one writes to a compacted
-/// topic, and one to a topic that is trimmed with DeleteRecords. One writes to a relaxed topic, which must also
-/// survive a kill.
+/// The producers' configurations. Two producers share a partition, and one writes batches large enough to go directly
+/// to the segment (extents). The others write to a compacted topic, a topic that is trimmed with DeleteRecords, and a
+/// relaxed topic, whose records must also survive a kill.
 const SHAPES: [Shape; 7] = [
     shape("log", 0, 9_000, 0, 3),
     shape("log", 0, 150, 0, 3),
@@ -37,7 +37,8 @@ const fn shape(topic: &'static str, partition: i32, bytes: usize, keys: u32, res
 /// The pause between requests for the commit, DeleteRecords and admin clients.
 const REST: Duration = Duration::from_millis(5);
 
-/// The number of `partition:broker` pairs in a setting's value, which makes it about as long as allowed.
+/// The number of `partition:broker` pairs in a setting's value. It makes the value about as long as the broker
+/// allows.
 const PAIRS: usize = 4000;
 
 /// The size of one config change, which sets six values of `PAIRS` pairs each.
@@ -49,7 +50,7 @@ const METADATA_BYTES: u64 = ::metadata::LOG_BYTES_MAX - CHANGE_BYTES;
 /// The number of records that DeleteRecords leaves in the topic `young`.
 const YOUNG: i64 = 30;
 
-/// An increasing value, with the last one sent and the last one acknowledged.
+/// An increasing value that a client writes, tracked as the last value sent and the last value acknowledged.
 #[derive(Clone, Copy, Default, Debug)]
 struct Counted {
     acknowledged: i64,
@@ -95,7 +96,7 @@ impl History {
             client.create_topic("relaxed", 1, &[small[0], ("flush.messages", "1000000")]),
             ErrorCode::None
         );
-        // Segments of at least a mebibyte are kept for reuse when they are full.
+        // Use segments above 1 MiB, so that the broker keeps their files for reuse after deleting them.
         let cut = [("segment.bytes", "1500000"), ("retention.bytes", "3145728")];
         assert_eq!(client.create_topic("young", 1, &cut), ErrorCode::None);
         let lanes = SHAPES.iter().enumerate().map(|(i, &shape)| Lane::open(&mut client, i, shape)).collect();
@@ -171,8 +172,8 @@ impl Seen {
         Seen { logs, commits, topics: topics(&mut client) }
     }
 
-    /// Returns the differences from another snapshot. Compares the records of topic `log` only, because compaction
-    /// and retention can change other topics.
+    /// Returns the differences from another snapshot. Records are compared only for the topic `log`, because
+    /// compaction and retention can change the other topics.
     pub(crate) fn differs(&self, other: &Seen) -> Vec<String> {
         let mut found = Vec::new();
         for ((topic, partition, one), (_, _, another)) in self.logs.iter().zip(&other.logs) {
@@ -290,8 +291,8 @@ fn administer(addr: SocketAddr, names: &mut Names) -> Result<(), Gone> {
     }
 }
 
-/// Returns a setting value that differs from the previous turn's, because an unchanged value is not written to the
-/// metadata log.
+/// Returns a setting value that differs from the value for the previous `turn`, because an unchanged value is not
+/// written to the metadata log.
 fn pairs(turn: u32) -> String {
     let pairs: Vec<String> = (0..PAIRS).map(|partition| format!("{}:{}", partition % 3, turn % 2)).collect();
     pairs.join(",")

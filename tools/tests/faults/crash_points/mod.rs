@@ -90,11 +90,13 @@ impl Place {
         Process::run(&mut self.command(Phase::Start)).expect("a broker")
     }
 
-    /// Writes to a new topic, and then restores the metadata from before its creation.
+    /// Creates a stray replica, which the metadata does not list. It writes to a new topic, and then restores the
+    /// metadata from before the topic was created.
     fn add_stray(&self) {
         let (meta, older) = (self.data().join("meta"), self.dir.path().join("older"));
         copy_all(&meta, &older);
-        // A newer start counter would make the broker refuse that metadata.
+        // Save the start counter and restore it too. Otherwise the broker would detect that the restored metadata is
+        // stale, and refuse to start.
         let counter_file = self.data().join("start-counter");
         let counter = fs::read(&counter_file).expect("the start counter");
         let process = self.start();
@@ -106,7 +108,8 @@ impl Place {
         fs::write(counter_file, counter).expect("the start counter is restored");
     }
 
-    /// Asserts that the stray replica was set aside, and returns the directory of its topic.
+    /// Asserts that the broker moved aside the replica that its metadata does not list, and returns the directory of
+    /// that replica's topic.
     fn assert_stray_is_set_aside(&self) -> PathBuf {
         const TOPIC_ID_LENGTH: usize = 36;
         let has_record = |entry: &fs::DirEntry| {
@@ -121,7 +124,8 @@ impl Place {
     /// Starts a broker that kills itself at the failpoint of `case`.
     fn start_doomed(&self, case: &Case) -> Result<Process, Ended> {
         let mut command = self.command(case.phase);
-        // A busy machine builds a backlog, and segments with deferred blocks are neither reused nor preallocated.
+        // Disable deferred segment writes, which a busy machine can trigger. Segments with deferred blocks are
+        // neither reused nor preallocated, so these steps would not be reached.
         if ["rename free", "allocate log"].iter().any(|step| case.step.ends_with(step)) {
             command.args(["--set", "journal.backlog_bytes=0"]);
         }
@@ -205,8 +209,8 @@ fn dies(process: &mut Process, case: &Case) {
     assert_eq!(status.signal(), Some(Signal::KILL.as_raw()), "{case}: {}", process.said());
 }
 
-/// Runs one case until its broker has died. Filling a metadata log is slow, so `full` is created once, by the first
-/// case that needs it.
+/// Runs one case until its broker has died. `full` is a directory with a nearly full metadata log. It is slow to
+/// create, so it is created once, by the first case that needs it.
 fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History) {
     match case.phase {
         Phase::First => {
@@ -227,8 +231,8 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
             let place = if is_full { Place::copy_of(&full.place) } else { Place::new() };
             let mut process = place.start_doomed(case).expect("it is not armed yet");
             let mut history = if is_full { full.history.clone() } else { History::begin(&process) };
-            // Arm the failpoint immediately in this phase. The second change fills the metadata log, so waiting would
-            // require filling another one.
+            // If the metadata log is nearly full, arm the failpoint immediately. The second config change fills the
+            // log, so arming later would require filling another log.
             let warm = if is_full { 0 } else { WARM };
             let (begun, mut armed) = (Instant::now(), false);
             history.run(process.addr, |acknowledged| {
@@ -275,7 +279,7 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
             for _ in 0..LARGE_FILE_BYTES.div_ceil(batch.len() as u64) {
                 assert_eq!(client.produce("large", 0, -1, &batch).0, ErrorCode::None);
             }
-            // A clean shutdown writes the whole segment.
+            // Shut down cleanly, so that the whole segment is written to its file.
             process.stop();
             let mut process = place.start_doomed(case).expect("it is not armed yet");
             let mut client = process.client();
@@ -303,10 +307,11 @@ fn check(place: &Place, mut history: History, phase: Phase) {
     let process = place.start();
     let seen = history.check(&process);
     if phase == Phase::Stray {
-        // The topic was not deleted, so the broker keeps its directory.
+        // The stray replica's topic was never deleted, so the broker keeps the topic's empty directory.
         fs::remove_dir(place.assert_stray_is_set_aside()).expect("the stray topic's directory is empty");
     }
-    // A metadata snapshot discards the deletion records, so files of deleted topics can remain in that phase.
+    // In the `Full` phase, a metadata snapshot discards the topic deletion records, so files of deleted topics can
+    // remain.
     if phase != Phase::Full {
         leaves_no_deleted_topics(place, &process);
     }

@@ -15,8 +15,8 @@ pub(crate) enum Phase {
     Start,
     /// The broker shuts down.
     Stop,
-    /// The broker recovers a directory with a half-deleted file, and with checkpoint files that were once much
-    /// longer.
+    /// The broker recovers a directory that has a half-deleted file, and checkpoint files that are much longer than
+    /// their current contents.
     Leftovers,
     /// The broker recovers with fewer cores.
     Shrink,
@@ -24,8 +24,8 @@ pub(crate) enum Phase {
     Stray,
     /// The broker deletes a topic with a segment that is too large to remove at once.
     Delete,
-    /// The broker copies a backlog whose maps are missing. The `backlog` tests run these cases, because they need a
-    /// slow disk.
+    /// The broker copies deferred records from journal files to segments, after the maps of those journal files were
+    /// lost. The `backlog` tests run these cases, because they need a slow disk.
     Backfill,
 }
 use Phase::{Backfill, Delete, First, Full, Leftovers, Load, Shrink, Start, Stop, Stray};
@@ -46,8 +46,8 @@ impl fmt::Display for Case {
     }
 }
 
-/// The steps that modify the disk. Each lists the phases in which it occurs, and the highest occurrence that a case
-/// may pick.
+/// The I/O steps that modify the disk. Each entry lists the phases in which the step occurs, and for each phase the
+/// highest occurrence of the step at which a case may crash.
 #[rustfmt::skip]
 const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("makedir core-dir", &[(First, 2)]),
@@ -62,9 +62,9 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("allocate journal", &[(First, 2)]),
     ("write journal", &[(First, 1), (Load, 60)]),
     ("flush journal", &[(First, 1), (Load, 60)]),
-    // A clean stop removes the files of the relaxed lane.
+    // A clean shutdown removes the journal files of relaxed topics.
     ("remove journal", &[(Stop, 2)]),
-    // The guard file of the relaxed lane.
+    // This step writes the guard file that accompanies the journal files of relaxed topics.
     ("replace journal", &[(First, 1)]),
     ("replace map", &[(Backfill, 1)]),
     ("remove map", &[(Backfill, 1)]),
@@ -130,7 +130,7 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("truncate dead", &[(Leftovers, 1)]),
     ("remove dead", &[(Leftovers, 1)]),
     ("replace scrub", &[(Stop, 1)]),
-    // The list of relaxed topics.
+    // This step writes the list of relaxed topics.
     ("replace metadata", &[(First, 1)]),
 ];
 
@@ -156,9 +156,9 @@ pub(crate) fn cases() -> Vec<Case> {
     cases
 }
 
-/// Returns the moments of a step at which to crash. Crashing after a step usually equals crashing before the same
-/// task's next step, so by default it is tested only if other code relies on the step immediately. `EVERY_DEATH=1`
-/// tests it for all steps.
+/// Returns when to crash relative to an I/O step: before, inside or after it. Crashing after a step usually equals
+/// crashing before the same task's next step, so by default "after" is tested only if other code relies on the step
+/// immediately. `EVERY_DEATH=1` tests "after" for all steps.
 fn moments(step: &str) -> &'static [&'static str] {
     let (action, _) = step.split_once(' ').expect("an action and a file");
     match action {

@@ -46,8 +46,8 @@ fn the_first_start_after_an_unreported_write_error_succeeds() {
         let files = std::fs::read_dir(rig.data().join("cores/0")).expect("the core's directory");
         let files = files.map(|entry| entry.expect("an entry").path().display().to_string());
         let failed = files.filter(|path| path.contains("journal-relaxed-")).filter(|path| {
-            // Another test's sync may have written the pages, so dirty one again. A direct read then forces its
-            // writeback, but leaves the error stored for the next flush.
+            // Another test's sync may have written the pages, so dirty one page again. A direct read then forces that
+            // page's writeback, which fails and leaves the error pending for the next flush.
             let dd = |args: [&str; 2]| {
                 let output = Command::new("dd")
                     .args([&format!("if={path}"), "bs=4096", "count=1"])
@@ -99,8 +99,8 @@ fn hung_disk_is_detected_by_timeout_and_the_broker_recovers_with_it() {
     };
     assert_eq!([readable(0), readable(1)], [20, 20]);
     for client in &mut waiting {
-        // The partition's own core closes the connection, because it has already encoded the response. A connection
-        // on another core gets an error response instead.
+        // A connection on the partition's own core is closed, because that core has already encoded the response. A
+        // connection on another core gets an error response instead.
         if let Some(body) = client.receive_unless_closed(ApiKey::Produce, 9) {
             assert_eq!(
                 crate::harness::produced(9, &body).0,
@@ -205,13 +205,13 @@ fn power_loss_under_load_loses_no_acknowledged_records() {
     process.stop();
 }
 
-/// These batches are written as extents to a reused segment file, and rely on the journal's flush for durability. The
-/// test uses one producer and one core, because any other flush would also flush the disk's cache and hide a missing
-/// one.
+/// These batches are written directly to a reused segment file (as extents), and rely on the journal's flush for
+/// durability. The test uses one producer and one core, because any other flush would also flush the disk's cache and
+/// hide a missing flush.
 #[test]
 fn power_loss_loses_no_extents_in_a_reused_segment_file() {
     let mut rig = Rig::with(Fault::PowerLoss);
-    // A segment with deferred blocks would not be reused.
+    // Disable deferred segment writes, because the file of a segment with deferred blocks is never reused.
     let settings =
         [&SETTINGS[..], &["log.retention.check.interval.ms=50", "journal.backlog_bytes=0"]].concat();
     let process = Process::start(&rig.data(), "0", &settings);
@@ -228,7 +228,8 @@ fn power_loss_loses_no_extents_in_a_reused_segment_file() {
         end += 1;
     };
     (0..20).for_each(|_| append(&mut client));
-    // Otherwise this segment could take the file that is meant for the next one.
+    // Wait until the first segment has its own file. Otherwise it could take the recycled file that is meant for the
+    // next segment.
     until("the first segment has a file", || process.metric("ringlog_segment_bytes_total") > 0);
     for _ in 0..30 {
         assert_eq!(client.produce("old", 0, -1, &batch(&[&value(255)])).0, ErrorCode::None);
@@ -236,7 +237,7 @@ fn power_loss_loses_no_extents_in_a_reused_segment_file() {
     until("a file is kept", || process.metric("ringlog_reusable_bytes") > 0);
     (0..8).for_each(|_| append(&mut client));
     until("the next segment has taken it", || process.metric("ringlog_reusable_bytes") == 0);
-    // Append more records, so that the flushes from the segment roll do not cover the last ones.
+    // Append more records, so that the last records are not made durable by the flushes of the segment roll.
     (0..10).for_each(|_| append(&mut client));
     rig.cut_power();
     process.kill();

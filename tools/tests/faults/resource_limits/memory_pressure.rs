@@ -14,8 +14,8 @@ use crate::process::{PATIENCE, Process};
 use crate::resource_limits::SMALL;
 use crate::resource_limits::memory::{LIMIT, MemoryCgroup};
 
-/// Per producer: the minimum value size in bytes (some values are 25% larger), and the number of records that must be
-/// acknowledged while the other clients compete for memory.
+/// For each producer, the minimum value size in bytes and the number of records that must be acknowledged while the
+/// other clients compete for memory. Values can be up to 25% larger than the minimum.
 const SIZES: [(usize, u64); 6] =
     [(100, 200), (3000, 200), (60_000, 60), (300_000, 6), (1 << 20, 5), (3_300_000, 4)];
 
@@ -74,7 +74,8 @@ fn is_closed(stream: &TcpStream) -> bool {
     }
 }
 
-/// Keeps `count` connections open that misbehave as `begin` defines. Reopens any that the broker closes.
+/// Keeps `count` misbehaving connections open, and reopens any that the broker closes. `begin` defines how each
+/// connection misbehaves.
 fn besiege(
     addr: SocketAddr,
     over: &AtomicBool,

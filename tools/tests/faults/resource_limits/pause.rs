@@ -13,7 +13,8 @@ use crate::resource_limits::SMALL;
 
 const SESSION_MS: i32 = 2500;
 
-/// Longer than the session timeout, and than the two seconds after which a broker detects a pause.
+/// The duration of the pause. It exceeds both the session timeout and the two seconds after which a broker detects
+/// that it was paused.
 const PAUSE: Duration = Duration::from_secs(6);
 
 const GROUPS: usize = 6;

@@ -72,7 +72,7 @@ fn record_apis(listener: TcpListener, broker: SocketAddr) -> Arc<Mutex<BTreeSet<
 }
 
 #[test]
-fn a_capture_only_reads_within_its_limit_and_stores_no_content() {
+fn a_capture_sends_only_read_requests_respects_max_bytes_and_stores_no_record_contents() {
     let (dir, listener) = (directory(), TcpListener::bind("127.0.0.1:0").unwrap());
     let (file, proxy) = (dir.path().join("load.toml"), listener.local_addr().unwrap());
     let advertised = format!("advertised.listeners=PLAINTEXT://{proxy}");
@@ -115,7 +115,7 @@ fn a_capture_only_reads_within_its_limit_and_stores_no_content() {
 }
 
 #[test]
-fn a_topic_without_the_read_permission_keeps_its_rate() {
+fn the_record_rate_of_a_topic_is_captured_even_without_read_permission() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let (dir, world) = (directory(), World::with("0", &[authorizer, "allow.everyone.if.no.acl.found=true"]));
     world.topic("orders", &[0]);
@@ -149,7 +149,8 @@ fn a_replay_resembles_its_source_and_leaves_the_source_topics_alone() {
     assert_eq!(source["topics"][0]["groups"], 1, "{source}");
     let before = client.batches("orders", 0);
 
-    // The open loop's depth keeps its connections free on a slow machine too. A closed loop sends full batches.
+    // The open loop uses a large `--depth`, so that it does not run out of in-flight requests even on a slow machine.
+    // The closed loop sends full batches.
     for (name, rate, records) in
         [("open", "3000 --arrivals fixed --depth 1000", 2_500), ("closed", "0 --rtt 20ms", 30_000)]
     {

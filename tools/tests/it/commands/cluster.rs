@@ -72,7 +72,7 @@ fn unreachable_broker_appears_in_status_output_metrics_and_health() {
         assert!(home.contains("Broker 3 is offline"), "{home}");
         assert!(home.contains("3 partitions are below min.insync.replicas"), "{home}");
     }
-    // One broker out of three has no quorum, and must report that.
+    // With only one of its three brokers left, the cluster has no quorum, and the broker must report that.
     drop(worlds.pop());
     until("nobody leads the metadata", || {
         let told = worlds[0].json(&["cluster"]);
@@ -98,7 +98,8 @@ fn broker_addresses_are_accepted_in_common_forms() {
     let [(_one, one), (_two, two)] = [0, 1].map(|_| refusing_address("127.0.0.1:0").expect("a free port"));
     world.ok(&["topic", "create", "orders"]);
     let port = world.address.rsplit(':').next().expect("a port");
-    // `localhost` resolves to this IPv6 address first, but the broker listens on IPv4.
+    // Make the IPv6 address refuse connections. `localhost` resolves to it first, so the client must fall back to
+    // IPv4, where the broker listens.
     let _six = refusing_address(&format!("[::1]:{port}"));
     let lists = [
         format!("{one}, {}", world.address),

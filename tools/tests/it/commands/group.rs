@@ -109,7 +109,7 @@ fn topic_and_group_names_can_be_passed_as_kafka_style_options() {
 }
 
 #[test]
-fn names_that_clients_chose_cannot_control_the_terminal() {
+fn client_chosen_names_cannot_inject_terminal_control_characters() {
     const NAME: &str = "é\u{1b}c\u{9b}\u{202e}\nforged";
     let world = World::start();
     world.topic("orders", &[1]);

@@ -78,7 +78,8 @@ fn deleted_records_do_not_count_towards_lag() {
     let world = World::with("0", &["admin.listen=127.0.0.1:0"]);
     world.topic("orders", &[5, 5]);
     world.ok(&["group", "reset-offsets", "pay", "-t", "orders", "--to-offset", "1", "--execute"]);
-    // This scrape caches the timestamp of the first unread record, which is valid only while that record exists.
+    // This scrape makes the broker cache the timestamp of the first unread record. The cached value must not be used
+    // after that record is deleted.
     assert_eq!(value(&page_with_lag(&world), "group_lag", 0), 4.0);
     let before = server::runtime::clock::now().wall.0;
     let below = ["--delete-records-before", "0:5", "--delete-records-before", "1:3"];

@@ -27,7 +27,7 @@ fn the_current_profile_applies_unless_other_brokers_are_given() {
     assert!(run("profile create one").err.contains("already exists"));
     assert!(run("profile set broker=a").err.contains("did you mean brokers"));
 
-    // These brokers reject SASL, so a command succeeds only if it does not send the credentials.
+    // These brokers reject SASL, so a command succeeds only if it does not use this profile's credentials.
     ok(&format!("profile create sasl -b {} -X user=bob -X pass=hunter2", first.address));
     assert_ne!(run("cluster id").code, Some(0));
     assert_eq!(ok(&format!("cluster id -b {}", second.address)), second_id);

@@ -121,7 +121,7 @@ fn reset_is_rejected_while_the_group_has_members() {
 }
 
 #[test]
-fn new_group_can_be_given_offsets_but_not_shifted() {
+fn a_new_group_can_be_reset_to_an_offset_but_not_with_shift_by() {
     let world = world();
     let args = ["group", "reset-offsets", "new", "-t", "orders"];
     world.refused(&[&args[..], &["--shift-by", "1"]].concat(), 1, "has no committed offset to shift from");

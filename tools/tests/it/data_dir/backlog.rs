@@ -1,4 +1,5 @@
-//! `ringlog log` reads deferred ranges from their journal files.
+//! Tests that `ringlog log` reads records that are still only in journal files, because their copy to the segment was
+//! deferred.
 
 use std::fs;
 use std::time::Duration;
@@ -43,7 +44,7 @@ fn with_backlog() -> tempfile::TempDir {
 }
 
 #[test]
-fn dump_and_verify_read_the_backlog_with_and_without_maps() {
+fn dump_and_verify_read_journal_only_records_with_and_without_journal_map_files() {
     let dir = with_backlog();
     let (damages, report) = verify(dir.path());
     assert_eq!((damages, report["batches"].as_u64()), (0, Some(3 * ROUNDS)), "{report}");

@@ -94,7 +94,7 @@ fn segment_corruption_is_reported_with_cause_and_position() {
 }
 
 #[test]
-fn index_corruption_is_reported_with_the_entry() {
+fn index_corruption_is_reported_with_the_corrupt_entry() {
     let dir = data_dir(1, true);
     let file = partition(dir.path(), "00000000000000000000.index");
     change(&file, |bytes| bytes[8 * 3 + 7] ^= 1);
@@ -170,7 +170,7 @@ fn lines_of_later(dir: &Path) -> Vec<String> {
 
 #[test]
 fn journal_corruption_is_classified_as_in_recovery() {
-    // Corrupt the file header. As in recovery, the first frame substitutes for it.
+    // Corrupt the file header. As in recovery, the header is then reconstructed from the first frame.
     let dir = data_dir(2, false);
     let sound = crate::data_dir::verify(dir.path()).1["batchesInJournal"].clone();
     for file in used(&dir.path().join("cores/0")) {

@@ -1,18 +1,20 @@
-//! The report's counts match the brokers', and each delay is attributed to the broker that caused it.
+//! Tests that the benchmark report's record counts match the brokers' own counts, and that each delay is attributed
+//! to the broker that caused it.
 
 use std::time::Duration;
 
 use super::run::{Run, bench};
 use super::state::{ClusterState, Health};
 
-/// Schedules one record per partition every 10 ms. The window outlasts every fault, because later events are not marked.
+/// Flags that schedule one record per partition every 10 ms. The measurement lasts longer than any fault, because the
+/// report does not mark events after the measurement ends.
 const STEADY: &str = "--rate 300 --warmup 0s --duration 4s";
 const SCHEDULED: u64 = 1200;
 
 const VICTIM: usize = 2;
 
-/// A fault starts at the victim's 20th record, and ends when both other brokers have accepted 100. It never ends if the
-/// generator stops writing to them.
+/// The stage of an injected fault. The fault starts at the affected broker's 20th record, and ends when both other
+/// brokers have accepted 100 records. It never ends if the load generator stops writing to those brokers.
 #[derive(PartialEq)]
 enum Fault {
     Pending,
@@ -20,7 +22,8 @@ enum Fault {
     Over,
 }
 
-/// The minimum duration of a fault: 80 records of the schedule, less one batch and the offset between partitions.
+/// The minimum duration of a fault. This is the scheduled time for 80 records per partition, minus one batch and the
+/// time shift between the partitions' schedules.
 const FAULT_MS_MIN: f64 = 750.0;
 
 fn fault(cluster: &ClusterState) -> Fault {
@@ -35,7 +38,8 @@ fn assert_failover(run: &Run) {
     run.assert_delivered(SCHEDULED);
     assert_eq!([run.get("failover.partitions"), run.get("failover.lost")], [1, 0]);
     run.assert_at_least("failover.pause_ms", FAULT_MS_MIN);
-    // Histograms keep three significant digits.
+    // Convert to microseconds with a factor of 999 instead of 1000, because histograms keep only three significant
+    // digits.
     run.assert_at_least("per_broker.2.produce.response_us.max", run.number("failover.pause_ms") * 999.0);
     assert!(run.number("per_broker.2.throughput.records") < run.brokers[VICTIM].records as f64);
     let changes = run.events("leader_change");
@@ -76,7 +80,8 @@ fn a_stalled_broker_does_not_stop_the_others_and_all_its_delayed_records_count()
         run.assert_delivered(SCHEDULED);
         assert!(run.get("failover").is_null());
         run.assert_at_least("per_broker.2.produce.response_us.max", FAULT_MS_MIN * 1e3);
-        // A tenth of the victim's records is scheduled in the stall's first 400 ms, but only five requests are in flight.
+        // The stall must show in p90, because a tenth of the stalled broker's records are scheduled in its first 400
+        // ms. Their delay must count even though only five requests can be in flight.
         run.assert_at_least("per_broker.2.produce.response_us.p90", (FAULT_MS_MIN - 400.0) * 1e3);
         assert_eq!(
             [run.get("slowest_partitions.0.partition"), run.get("slowest_partitions.0.broker")],
@@ -86,7 +91,7 @@ fn a_stalled_broker_does_not_stop_the_others_and_all_its_delayed_records_count()
 }
 
 #[test]
-fn a_leader_election_is_marked_and_counts_as_a_pause() {
+fn a_leader_election_is_marked_in_the_report_and_counts_as_a_pause() {
     assert_failover(&bench(STEADY, |cluster| match fault(cluster) {
         Fault::Pending => {}
         Fault::Active => cluster.leaders[VICTIM] = None,
@@ -94,7 +99,8 @@ fn a_leader_election_is_marked_and_counts_as_a_pause() {
     }));
 }
 
-/// The victim fails after it has appended a batch, and stays the leader until the fault is over.
+/// Fails the broker `VICTIM` after it has appended a batch. It remains the leader until the fault ends, when broker 0
+/// takes over.
 fn fail_over(cluster: &mut ClusterState, health: Health) {
     if fault(cluster) != Fault::Pending {
         cluster.brokers[VICTIM].health = health;
@@ -108,12 +114,12 @@ fn fail_over(cluster: &mut ClusterState, health: Health) {
 fn a_batch_that_a_dead_leader_did_not_acknowledge_is_resent_and_counted_once() {
     let run = bench(STEADY, |cluster| fail_over(cluster, Health::Dead));
     assert_failover(&run);
-    // The connection reset may also discard earlier responses.
+    // There may be several duplicates, because the connection reset may also discard earlier responses.
     assert!(run.brokers[0].duplicates >= 1);
 }
 
 #[test]
-fn the_run_survives_its_bootstrap_broker() {
+fn the_run_survives_the_failure_of_its_bootstrap_broker() {
     let run = bench("--rate 300 --warmup 0s --duration 500ms", |cluster| {
         if cluster.brokers[0].records >= 10 {
             (cluster.brokers[0].health, cluster.leaders[0]) = (Health::Dead, Some(1));
@@ -124,7 +130,7 @@ fn the_run_survives_its_bootstrap_broker() {
 }
 
 #[test]
-fn a_silent_leader_is_replaced_after_the_request_timeout() {
+fn an_unresponsive_leader_is_abandoned_after_the_request_timeout() {
     let run =
         bench(&format!("{STEADY} --request-timeout 1500ms"), |cluster| fail_over(cluster, Health::Stalled));
     assert_failover(&run);
@@ -132,7 +138,7 @@ fn a_silent_leader_is_replaced_after_the_request_timeout() {
 }
 
 #[test]
-fn requests_that_never_complete_count_in_latency_and_in_the_pause() {
+fn requests_that_never_complete_count_toward_latency_and_the_failover_pause() {
     let flags = "--rate 300 --warmup 0s --duration 500ms --mode produce --no-read-back --request-timeout 1s \
                  --delivery-timeout 2s --slo failover.pause_ms<1s";
     let run = bench(flags, |cluster| {

@@ -1,4 +1,5 @@
-//! Three scripted brokers. They are proxies to one null broker, which holds the logs, so replication is instantaneous.
+//! Three fake brokers whose behaviour a test script controls. They are proxies to one in-memory (null) broker that
+//! holds all logs, so replication is instantaneous.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -26,7 +27,8 @@ struct Shared {
 }
 
 impl ScriptedCluster {
-    /// `script` runs at the start, and between appending a batch and responding to it.
+    /// Starts the brokers. `script` runs once at startup, and again for each batch, after it is appended and before
+    /// its response is sent.
     pub(super) fn start(script: fn(&mut ClusterState)) -> ScriptedCluster {
         let listeners = [(); BROKERS].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
         let shared = Arc::new(Shared {
@@ -57,7 +59,7 @@ impl Drop for ScriptedCluster {
     fn drop(&mut self) {
         self.state().brokers.iter_mut().for_each(|broker| broker.health = Health::Dead);
         self.0.changed.notify_all();
-        // Wakes the listeners.
+        // Connect to each listener to wake its thread, which is blocked in `accept`.
         self.0.addresses.iter().for_each(|address| drop(TcpStream::connect(address)));
     }
 }
@@ -86,7 +88,7 @@ fn accept(id: usize, listener: &TcpListener, shared: &Arc<Shared>) {
     }
 }
 
-/// One client's connection to broker `id`. All frames include their length.
+/// One client's connection to broker `id`. All frames include their length prefix.
 struct Connection {
     id: usize,
     shared: Arc<Shared>,
@@ -214,7 +216,8 @@ impl Connection {
         }
         if let Some(delay) = delay {
             thread::sleep(delay);
-            // The first batch is returned even if it exceeds the limit.
+            // A one-byte limit yields exactly one batch, because the first batch is returned even if it exceeds the
+            // limit.
             request.max_bytes = 1;
         }
         self.call(header, &request)

@@ -14,7 +14,7 @@ const LOAD: &str = "--unpinned --producers 1 --partitions 3 --record-size 900 --
 pub(super) struct Run {
     pub(super) exit_code: u8,
     pub(super) report: Value,
-    /// The brokers as the run left them.
+    /// The state of each broker at the end of the run.
     pub(super) brokers: [Broker; BROKERS],
 }
 
@@ -38,7 +38,7 @@ fn run(flags: &str, script: fn(&mut ClusterState)) -> Run {
         .expect("the binary starts");
     cluster.state().generator = Some(Pid::from_child(&child));
     let output = child.wait_with_output().expect("the binary ends");
-    // The test harness shows these after a failure.
+    // Print diagnostics, which the test harness shows if the test fails.
     let brokers = cluster.state().brokers;
     println!("{}{}\n{brokers:?}", String::from_utf8_lossy(&output.stderr), output.status);
     let report: Value = serde_json::from_slice(&output.stdout).expect("a report");

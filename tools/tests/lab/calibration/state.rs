@@ -7,14 +7,15 @@ use base::record::BatchHeader;
 use rustix::process::Pid;
 use wire::ErrorCode;
 
-/// Broker IDs count from zero. Topics have as many partitions, and broker N leads partition N at first.
+/// The number of brokers, whose IDs start at 0. Each topic has the same number of partitions, and broker N initially
+/// leads partition N.
 pub(super) const BROKERS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Health {
     #[default]
     Up,
-    /// Like a stopped process, it accepts connections but does not respond.
+    /// The broker accepts connections but does not respond, like a paused process.
     Stalled,
     /// Closes its connections instead of responding.
     Dead,
@@ -25,7 +26,8 @@ pub(super) struct Broker {
     pub(super) health: Health,
     /// The time that a Produce request takes. As in Kafka, a connection's requests are handled one at a time.
     pub(super) delay: Duration,
-    /// Reported in each Produce response, after which the connection is muted for this long (KIP-219).
+    /// The throttle time in each Produce response. The broker mutes the connection for this long after responding
+    /// (KIP-219).
     pub(super) throttle: Duration,
     /// Limits each Fetch response to one batch, and delays it by this time.
     pub(super) fetch_delay: Option<Duration>,
@@ -33,7 +35,7 @@ pub(super) struct Broker {
     pub(super) loses_records: bool,
     /// Accepted records, without duplicates.
     pub(super) records: u64,
-    /// Those of `records` that were not stored.
+    /// The number of accepted records that were not stored.
     pub(super) lost: u64,
     /// Batches that were sent again after the cluster had accepted them.
     pub(super) duplicates: u64,
@@ -76,7 +78,8 @@ impl ClusterState {
         self.leaders[partition as usize] == Some(broker)
     }
 
-    /// Checks leadership and the sequence of an idempotent producer. Returns the batch's base offset, as does `store`.
+    /// Checks leadership and the idempotent producer's sequence number, and then appends the batch by calling
+    /// `store`. Returns the batch's base offset.
     pub(super) fn append(
         &mut self,
         broker: usize,

@@ -1,4 +1,4 @@
-//! Limits, exit codes and sustainable rates follow from what the brokers did.
+//! Tests that the benchmark's SLO verdicts, exit codes and sustainable rates match the scripted brokers' behaviour.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::state::ClusterState;
 
 const DELAY: Duration = Duration::from_millis(40);
 
-/// Records per second with that delay: 25 batches on each broker.
+/// The cluster's capacity in records per second. With `DELAY` per request, each broker accepts 25 batches per second.
 const CAPACITY: f64 = 300.0;
 
 fn delay_all(cluster: &mut ClusterState) {
@@ -18,7 +18,7 @@ fn delay_all(cluster: &mut ClusterState) {
 }
 
 #[test]
-fn a_limit_below_the_brokers_delay_fails_and_one_above_it_holds() {
+fn a_latency_slo_fails_below_the_brokers_delay_and_passes_above_it() {
     for (limit, code) in [("39ms", exit::SLO), ("10m", 0)] {
         let run = closed_loop(
             &format!("--warmup 0s --duration 1s --slo produce.response_us.min<{limit}"),
@@ -42,7 +42,8 @@ fn a_throttled_cluster_is_not_blamed_on_the_generator() {
     let flags = "--rate 600 --warmup 2s --duration 1s --slo produce.response_us.p50<100ms";
     let run = bench(flags, |cluster| {
         for (broker, throttle_ms) in cluster.brokers.iter_mut().zip([90, 100, 110]) {
-            // These 36 batches outlast the window. The backlog then drains quickly.
+            // Throttle only each broker's first 36 batches, which last beyond the end of the measurement. The queued
+            // records then drain quickly.
             broker.throttle = Duration::from_millis(if broker.records <= 144 { throttle_ms } else { 0 });
         }
     });
@@ -68,7 +69,8 @@ fn a_paused_generator_is_not_blamed_on_the_brokers() {
     assert_eq!(run.exit_code, exit::INVALID);
 }
 
-/// At 15 records/s, this seed puts the only burst early in the window, so that no record is in flight at either edge.
+/// Flags for a load that arrives in bursts. At 15 records/s, this seed puts the only burst early in the measurement,
+/// so that no record is in flight when the measurement starts or ends.
 const BURSTS: &str = "curve --batch-records 30 --seed 17 --warmup 0s --duration 2s";
 
 #[test]
@@ -88,7 +90,7 @@ fn a_rate_that_violates_an_slo_is_not_sustainable() {
 fn a_search_rejects_a_rate_that_consumers_cannot_read() {
     let run = bench("search --limit p50=10m --steps 1 --warmup 0s --duration 2s --linger 100ms", |cluster| {
         delay_all(cluster);
-        // The search starts at half the capacity, and consumers can read a quarter.
+        // The search starts at half of `CAPACITY`, but this delay limits consumers to a quarter of `CAPACITY`.
         cluster.brokers.iter_mut().for_each(|broker| broker.fetch_delay = Some(4 * DELAY));
     });
     // The measurement may also count the 60 records that were in flight at its start.

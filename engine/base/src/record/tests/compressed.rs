@@ -1,4 +1,4 @@
-//! Tests that compressed batches are validated like uncompressed ones, whatever they decompress to.
+//! Tests that compressed batches are validated like uncompressed batches, regardless of their decompressed contents.
 
 use super::super::codec::{compress, inflate_single_lz4_block, is_java_compatible_lz4};
 use super::super::records::bytes_of_next;
@@ -230,7 +230,7 @@ fn recompression_between_all_codecs_preserves_the_records() {
 }
 
 #[test]
-fn recompression_honors_levels_size_limit_and_log_append_time() {
+fn recompression_applies_the_level_the_size_limit_and_log_append_time() {
     let batch = of_sizes(&[50_000; 4]);
     let mut inspector = BatchValidator::default();
     let limits = Limits { timestamp_type: TimestampType::LogAppendTime, ..limits() };

@@ -57,8 +57,8 @@ proptest! {
     }
 }
 
-/// Varints of one or two bytes take a fast path. Padding them to three bytes forces the general path, which must give
-/// the same value.
+/// Varints of one or two bytes take a fast path. Padding a varint to three bytes forces the general path, and both
+/// paths must decode the same value.
 #[test]
 fn varint_fast_path_matches_the_general_decoder() {
     for low in 0..=u8::MAX {

@@ -43,7 +43,7 @@ fn each_invalid_header_field_is_rejected_with_the_right_error() {
         let bad = tampered(&batch, *at, bytes);
         assert_eq!(refusal(&bad, &limits()).error_kind_for_client(), *blame, "{what}");
     }
-    // The record count matches the last offset delta, but not the actual records.
+    // The header's record count agrees with its last offset delta, but not with the number of records in the batch.
     let mut bad = tampered(&batch, 23, &0x7fff_fffei32.to_be_bytes());
     bad = tampered(&bad, 57, &0x7fff_ffffi32.to_be_bytes());
     assert!(matches!(
@@ -75,7 +75,7 @@ fn lz4_frame_that_java_clients_cannot_read_is_rejected_as_corrupt() {
     for cut in HEADER_BYTES..HEADER_BYTES + 5 {
         assert_eq!(refusal(&resealed(batch[..cut].to_vec()), &limits()), BatchError::Lz4Frame);
     }
-    // The usual encoder of the `kafkajs-lz4` plug-in writes linked blocks.
+    // The usual encoder of the `kafkajs-lz4` plug-in writes linked blocks, which Java clients cannot read.
     let mut linked = Vec::new();
     let info = lz4_flex::frame::FrameInfo::new().block_mode(lz4_flex::frame::BlockMode::Linked);
     let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, &mut linked);
@@ -86,7 +86,7 @@ fn lz4_frame_that_java_clients_cannot_read_is_rejected_as_corrupt() {
 }
 
 #[test]
-fn size_and_framing_are_checked_first() {
+fn batch_size_and_framing_are_validated_before_other_fields() {
     let batch = sample(Codec::None);
     assert_eq!(refusal(&[], &limits()), BatchError::Empty);
     assert_eq!(refusal(&[], &limits()).error_kind_for_client(), BatchErrorKind::InvalidRecord);
@@ -209,7 +209,8 @@ fn record_without_a_timestamp_passes_any_timestamp_limits() {
 
 #[test]
 fn wrong_max_timestamp_in_the_header_is_corrected() {
-    // Some clients omit the maximum timestamp in compressed batches, and timestamp lookups would skip those batches.
+    // Some clients omit the maximum timestamp in compressed batches. Unless the broker corrects it, timestamp lookups
+    // skip those batches.
     for (codec, claimed) in
         CODECS.into_iter().flat_map(|codec| [(codec, NOW.0), (codec, -1), (codec, i64::MAX)])
     {

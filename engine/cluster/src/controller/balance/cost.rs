@@ -156,7 +156,8 @@ impl<'a> CostModel<'a> {
         broker.capacity.filter(|_| is_active).map_or(0, |room| load.bytes.saturating_sub(room))
     }
 
-    /// The sum of a broker's squared relative deviations from its fair shares.
+    /// Returns how unbalanced a broker is: the sum of the squared relative deviations from its fair share of bytes,
+    /// replicas and preferred leaders.
     pub(super) fn imbalance(&self, at: usize, load: BrokerLoad) -> f64 {
         if self.broker(at).availability != BrokerAvailability::Active {
             return 0.0;

@@ -1,7 +1,9 @@
-//! Evens out the preferred leaders at the end of a plan, both in total and within each topic. This copies no data.
+//! Evens out the preferred leaders at the end of a rebalance plan, both in total and within each topic. This copies
+//! no data.
 //!
-//! Totals alone are not enough: the many partitions of an idle topic would hide the skew of a busy one. Every step
-//! lowers the sum of the squared totals, or keeps it and lowers that of the per-topic counts, so the search terminates.
+//! Balancing only each broker's total is not enough: the many partitions of an idle topic would hide the skew of a
+//! busy topic. The search terminates because every step lowers the sum of the squared totals, or keeps that sum and
+//! lowers the sum of the squared per-topic counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,11 +36,13 @@ pub fn spread_leaders(
     build_plan(brokers, partitions, &search.partitions, plan.stuck)
 }
 
-/// The partitions of one topic through which a leadership passes from one broker to another.
+/// A way to move one preferred leadership of a topic between two brokers: directly through the partition `first`, or
+/// through an intermediate broker and a second partition.
 #[derive(Clone, Copy)]
 struct Route {
     first: usize,
-    /// An intermediate broker that takes over `first`, and the partition that it passes on.
+    /// For an indirect route: the intermediate broker that takes over partition `first`, and the partition that this
+    /// broker hands to the destination in exchange.
     relay: Option<(NodeId, usize)>,
 }
 
@@ -64,7 +68,8 @@ impl LeaderSearch<'_> {
                     continue;
                 }
                 if total_gap < 1 {
-                    // Keep the totals by moving a leadership of another topic in the opposite direction.
+                    // Keep both brokers' total leader counts unchanged, by moving the leadership of another topic's
+                    // partition in the opposite direction.
                     let Some(other) = opposite.find(|other| self.topic_gap(*other, to, from) >= Some(1))
                     else {
                         continue;
@@ -78,7 +83,8 @@ impl LeaderSearch<'_> {
         has_changed
     }
 
-    /// The routes between each pair of active brokers, direct ones first.
+    /// Returns the ways to move a leadership between each pair of active brokers. Direct routes come before those
+    /// through a third broker.
     fn routes(&self, active: &BTreeSet<NodeId>) -> BTreeMap<(NodeId, NodeId), Vec<Route>> {
         let mut routes: BTreeMap<_, Vec<Route>> = BTreeMap::new();
         // For each topic and leader, one partition that each follower could take over.
@@ -103,7 +109,8 @@ impl LeaderSearch<'_> {
         routes
     }
 
-    /// How many more partitions of the route's topic `from` leads than `to`. `None` if the route is out of date.
+    /// Returns the number of partitions that `from` leads in the route's topic, minus the number that `to` leads.
+    /// Returns `None` if a partition on the route has changed its leader since the route was computed.
     fn topic_gap(&self, route: Route, from: NodeId, to: NodeId) -> Option<i64> {
         let count = |node| self.by_topic.get(&(self.topics[route.first], node)).copied().unwrap_or(0);
         let leads = |(node, index): (NodeId, usize)| self.partitions[index].replicas[0] == node;

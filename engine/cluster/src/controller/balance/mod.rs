@@ -67,7 +67,8 @@ pub struct PlannerPartition {
 /// The percentage of each disk that a plan leaves free.
 const FREE_PERCENT: u64 = 10;
 
-/// The bytes that partitions may use on a disk of size `total` with `free` bytes free, if they now use `held` bytes.
+/// Returns how many bytes partitions may use on a disk. The disk has `total` bytes, of which `free` are free and
+/// `held` are already used by partitions.
 #[must_use]
 pub fn usable_capacity(total: u64, free: u64, held: u64) -> u64 {
     free.saturating_add(held).saturating_sub(total / 100 * FREE_PERCENT)

@@ -43,7 +43,7 @@ const GAIN_MIN: f64 = 1e-6;
 /// The maximum number of search rounds. Most plans need only a few.
 const ROUNDS_MAX: usize = 1000;
 
-/// The fixed overhead of a step, expressed as additional bytes to copy.
+/// The fixed overhead of any replica move or leader change, expressed as additional bytes to copy.
 pub(super) const STEP_BYTES: f64 = (1_u64 << 20) as f64;
 
 /// Plans moves that lower the placement cost. The plan is empty if the search finds no improvement.
@@ -102,7 +102,8 @@ pub(super) const DELTA_THRESHOLD: CostDelta =
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    /// Moves the replica at the first index (in the replica list) to the broker at the second index.
+    /// Moves a replica to another broker. The fields are the replica's index in the replica list, and the target
+    /// broker's index.
     Replace(usize, usize),
     /// Makes the replica at this index the preferred leader.
     Lead(usize),
@@ -155,7 +156,8 @@ impl<'a> PlanSearch<'a> {
         stuck
     }
 
-    /// Whether a replica can be dropped without a replacement, which requires every active broker to have one already.
+    /// Returns whether partition `at` may lose a replica without getting a replacement. That requires every active
+    /// broker to have a replica of the partition already.
     fn may_shrink(&self, at: usize) -> bool {
         let PlannerPartition { replicas, may_shrink, .. } = &self.partitions[at];
         let has = |place: usize| replicas.contains(&self.brokers[place].node);
@@ -184,7 +186,8 @@ impl<'a> PlanSearch<'a> {
                 return;
             }
             for (_, at) in candidates {
-                // Evaluate again, because earlier steps of this round have changed the loads.
+                // Find the partition's best step again, because earlier steps of this round have changed the brokers'
+                // loads.
                 if let Some((_, step)) = self.best_step(at) {
                     self.apply_step(at, step);
                 }
@@ -192,7 +195,8 @@ impl<'a> PlanSearch<'a> {
         }
     }
 
-    /// The best worthwhile step for a partition, with its change in imbalance scaled per copied byte.
+    /// Returns the best replica move or leader change for a partition, if any lowers the cost enough. The returned
+    /// change in imbalance is per copied byte.
     fn best_step(&self, at: usize) -> Option<(CostDelta, Step)> {
         let PlannerPartition { replicas, bytes, is_fixed, .. } = &self.partitions[at];
         if *is_fixed {
@@ -237,7 +241,8 @@ impl<'a> PlanSearch<'a> {
         Some(CostDelta { rack_violations: crowded, excess_bytes: overfull, imbalance: uneven })
     }
 
-    /// The cost change of making the replica at `slot` the preferred leader, or `None` unless both brokers are active.
+    /// Returns the cost change of making the replica at `slot` the preferred leader, or `None` unless the old and the
+    /// new leader are both active brokers.
     fn leader_delta(&self, at: usize, slot: usize) -> Option<CostDelta> {
         let replicas = &self.partitions[at].replicas;
         let (old, new) = (self.model.broker_index(replicas[0])?, self.model.broker_index(replicas[slot])?);

@@ -1,7 +1,7 @@
-//! Groups moves into batches and estimates their duration.
+//! Groups partition moves into batches and estimates their duration.
 //!
-//! Small batches limit the work that a cancellation discards. They also keep a disk from filling with incoming replicas
-//! before the outgoing ones are removed.
+//! Small batches limit the work that is lost if the rebalance is cancelled. They also keep a disk from filling with
+//! incoming replicas before the outgoing replicas are removed.
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,8 @@ use super::plan::{CostDelta, DELTA_THRESHOLD, PlanSearch, STEP_BYTES, Step, orde
 type Replica = (u64, usize, usize);
 
 impl PlanSearch<'_> {
-    /// Applies the best swap for the first pair of brokers that has a useful one. Returns false if no pair does.
+    /// Applies the best replica swap for the first pair of brokers where a swap lowers the cost. Returns false if
+    /// there is no such pair.
     pub(super) fn swap_replicas(&mut self) -> bool {
         let surplus = |at: usize| self.model.surplus(at, self.loads[at]);
         let mut over: Vec<usize> = active_brokers(self.brokers).filter(|at| surplus(*at) > 0.0).collect();

@@ -95,7 +95,7 @@ fn a_decommission_ends_with_even_leaders() {
 }
 
 #[test]
-fn leadership_is_relayed_between_brokers_that_share_no_partition() {
+fn leadership_moves_via_a_third_broker_between_brokers_that_share_no_partition() {
     let brokers = [1, 2, 3].map(|node| broker(node, None, BrokerAvailability::Active));
     let partitions = [[1, 2], [1, 2], [2, 3]].map(|replicas| partition(&replicas, GIB));
     let spread = spread_leaders(&brokers, &partitions, &["t"; 3], plan_decommission(&brokers, &partitions));

@@ -1,7 +1,8 @@
-//! Evens out the replicas of each topic, wherever that does not raise the placement cost.
+//! Evens out the replicas of each topic across brokers, wherever that does not raise the placement cost.
 //!
-//! The cost counts only totals, which are cheapest to balance by moving empty partitions. A new broker would then get no
-//! share of a small but busy topic. Every step lowers the sum of the squared per-topic counts, so the search terminates.
+//! The placement cost considers only each broker's totals, which are cheapest to balance by moving empty partitions.
+//! A new broker would then get no share of a small but busy topic. Every step lowers the sum of the squared per-topic
+//! counts, so the search terminates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,18 +37,20 @@ pub fn spread_replicas(
     build_plan(brokers, partitions, &spread.search.partitions, plan.stuck)
 }
 
-/// A replica that could move. The order makes similar replicas neighbors.
+/// A replica that could move to another broker. The derived ordering puts replicas with the same role and a similar
+/// size next to each other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct MovableReplica {
     is_leader: bool,
     bytes: u64,
-    /// Whether the move only undoes a planned one, and so copies nothing.
+    /// Whether moving this replica only undoes a move that is already planned, and so copies no data.
     is_return: bool,
     partition: usize,
     slot: usize,
 }
 
-/// Brokers are identified by their index in the planner's input.
+/// The state of the search that evens out each topic's replicas. Brokers are identified by their index in the
+/// planner's input.
 struct TopicSearch<'a> {
     search: PlanSearch<'a>,
     original: &'a [PlannerPartition],
@@ -83,7 +86,8 @@ impl TopicSearch<'_> {
         replicas.collect()
     }
 
-    /// Moves a replica, either alone or in exchange for one of `opposite`, unless that raises the cost.
+    /// Moves a replica from broker `from` to broker `to`, either alone or in exchange for a replica in `opposite`.
+    /// Does nothing if that would raise the placement cost.
     fn try_move(
         &mut self,
         replica: MovableReplica,
@@ -107,7 +111,8 @@ impl TopicSearch<'_> {
         false
     }
 
-    /// A replica of similar size and role whose topic does not become less even if it moves in the opposite direction.
+    /// Finds a replica on broker `to` that can move to `from` in exchange for `replica`. The result has a similar
+    /// size and role, and moving it does not make its own topic less balanced.
     fn counterpart(
         &self,
         replica: MovableReplica,
@@ -128,7 +133,8 @@ impl TopicSearch<'_> {
         }
     }
 
-    /// How many more replicas of this replica's topic `from` has than `to`.
+    /// Returns the number of replicas that broker `from` has of this replica's topic, minus the number that broker
+    /// `to` has.
     fn gap(&self, replica: MovableReplica, from: usize, to: usize) -> i64 {
         let topic = self.topics[replica.partition];
         let count =

@@ -10,7 +10,7 @@ use super::*;
 const BROKER: NodeId = NodeId(1);
 const SECOND: Uuid = Uuid::from_u128(1);
 
-/// Directory 0 is the metadata directory.
+/// Creates the description of a log directory. The directory with ID 0 is the metadata directory.
 fn dir(id: u128, cores: u16, health: DirectoryHealth) -> BrokerDirectory {
     BrokerDirectory {
         id: Uuid::from_u128(id),
@@ -54,7 +54,7 @@ impl Cluster {
         cluster
     }
 
-    /// Creates one partition in each directory of broker 1, which leads both.
+    /// Creates two partitions that broker 1 leads, one in each of its log directories.
     fn create_pair(&mut self, replicas: i32) -> [PartitionKey; 2] {
         let topic = TopicId(Uuid::from_u128(99));
         let keys = [0, 1].map(|index| PartitionKey { topic, index });
@@ -147,7 +147,7 @@ fn the_last_in_sync_replica_is_neither_elected_nor_recreated_without_its_directo
 }
 
 #[test]
-fn an_election_among_the_last_known_elr_waits_for_a_failed_directory_but_not_a_removed_one() {
+fn a_last_known_elr_election_waits_for_a_failed_directory_but_not_a_removed_directory() {
     let mut cluster = Cluster::with_directories(2);
     let [intact, affected] = cluster.create_pair(2);
     (1..=2).for_each(|node| cluster.register(&registration(node, 2), true));
@@ -186,7 +186,7 @@ fn leadership_stays_off_a_degraded_directory_until_it_recovers() {
 }
 
 #[test]
-fn only_an_abandoned_move_is_reverted() {
+fn a_directory_move_is_reverted_only_if_the_broker_reports_it_as_abandoned() {
     let mut cluster = Cluster::with_directories(2);
     let [key, _] = cluster.create_pair(2);
     let intent = MoveIntent { id: 5, source: METADATA_DIRECTORY };

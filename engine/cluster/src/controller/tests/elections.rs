@@ -1,11 +1,11 @@
-//! Eligible leader replicas, elections that compare logs, and epochs on ISR changes.
+//! Tests for eligible leader replicas, for elections that compare logs, and for the epoch checks on ISR changes.
 
 use base::{LeaderEpoch, Offset, PartitionKey};
 
 use super::membership::registration;
 use super::*;
 
-/// A broker, with the last epoch, end and high watermark of its log.
+/// A broker ID, followed by the last leader epoch, the end offset and the high watermark of that broker's log.
 type Log = (i32, i32, i64, i64);
 
 fn with_elr(min_isr: usize) -> (Cluster, PartitionKey) {
@@ -35,12 +35,12 @@ fn elect(cluster: &mut Cluster, key: PartitionKey, logs: &[Log], is_overdue: boo
 }
 
 #[test]
-fn the_greatest_last_epoch_and_log_end_wins() {
+fn the_replica_with_the_greatest_last_epoch_and_log_end_is_elected() {
     for (logs, isr) in [
         ([(1, 0, 5, 0), (2, 0, 9, 0), (3, 0, 9, 0)], vec![2, 3]),
         ([(1, 0, 9, 0), (2, 0, 9, 0), (3, 1, 7, 0)], vec![3]),
         ([(1, 0, 9, 9), (2, 0, 9, 0), (3, 0, 9, 0)], vec![1, 2, 3]),
-        // Retention has emptied the intact logs.
+        // Retention has deleted all records on brokers 2 and 3, so their logs are intact but have no last epoch.
         ([(1, 0, 5, 5), (2, -1, 9, 9), (3, -1, 9, 9)], vec![2, 3]),
     ] {
         let (mut cluster, key) = with_elr(2);
@@ -62,7 +62,7 @@ fn a_replica_that_missed_a_deletion_wins_only_if_it_has_later_records() {
 }
 
 #[test]
-fn only_a_minority_waits_for_absent_replicas() {
+fn an_election_waits_for_unavailable_replicas_only_if_it_lacks_a_majority() {
     let logs = [(1, 0, 5, 5), (2, 0, 5, 5)];
     for (up, is_overdue, leader) in [(1, false, None), (1, true, Some(1)), (2, false, Some(1))] {
         let (mut cluster, key) = with_elr(2);
@@ -72,7 +72,7 @@ fn only_a_minority_waits_for_absent_replicas() {
 }
 
 #[test]
-fn no_other_decision_elects_a_restarted_replica() {
+fn preferred_elections_fencing_and_reassignments_never_elect_a_restarted_replica() {
     let (mut cluster, key) = with_elr(2);
     cluster.register(&registration(2, 2), false);
     assert_eq!(preferred_leader_records(&cluster.image, |_| true), []);
@@ -93,7 +93,7 @@ fn a_later_epoch_does_not_make_an_out_of_sync_replica_a_candidate() {
 }
 
 #[test]
-fn a_provably_short_replica_never_leads_while_an_eligible_one_is_absent() {
+fn a_replica_that_lacks_committed_records_never_leads_while_an_eligible_replica_is_down() {
     let (mut cluster, key) = with_elr(2);
     stop_in_turn(&mut cluster);
     assert_eq!(elect(&mut cluster, key, &[(1, 0, 3, 3), (3, 0, 6, 6)], true), None);
@@ -102,7 +102,7 @@ fn a_provably_short_replica_never_leads_while_an_eligible_one_is_absent() {
 }
 
 #[test]
-fn replicas_that_may_all_have_lost_records_wait_for_each_other() {
+fn an_election_waits_for_all_replicas_if_each_may_have_lost_records() {
     let (mut cluster, key) = with_elr(2);
     (1..=3).for_each(|node| cluster.register(&registration(node, 2), true));
     let logs = [(1, 0, 3, 0), (3, 0, 3, 0), (2, 0, 9, 0)];
@@ -122,7 +122,7 @@ fn older_metadata_versions_keep_no_elr() {
 }
 
 #[test]
-fn a_log_from_before_an_unclean_election_does_not_displace_the_isr() {
+fn a_log_from_before_an_unclean_election_does_not_win_against_the_isr() {
     let (mut cluster, key) = with_elr(1);
     [3, 2].into_iter().for_each(|node| cluster.fence(&registration(node, 1), &[1]));
     cluster.apply(accept_loss_record(&cluster.image, key, LeaderEpoch(0)).as_slice());
@@ -131,7 +131,7 @@ fn a_log_from_before_an_unclean_election_does_not_displace_the_isr() {
 }
 
 #[test]
-fn an_isr_change_does_not_add_a_follower_that_has_restarted_since() {
+fn an_isr_change_does_not_add_a_follower_that_restarted_after_the_request() {
     let (mut cluster, key) = with_elr(2);
     cluster.fence(&registration(3, 1), &[1, 2]);
     cluster.register(&registration(3, 2), false);
@@ -142,7 +142,7 @@ fn an_isr_change_does_not_add_a_follower_that_has_restarted_since() {
 }
 
 #[test]
-fn an_isr_change_does_not_undo_a_later_change() {
+fn a_stale_isr_change_does_not_undo_a_later_partition_change() {
     let (mut cluster, key) = with_elr(2);
     let shrink = [IsrChange::new(&cluster.image, key, LeaderEpoch(0), &[1, 2].map(NodeId))];
     cluster.fence(&registration(2, 1), &[1, 3]);
@@ -168,7 +168,7 @@ fn a_replica_that_is_being_rebuilt_cannot_be_elected() {
 }
 
 #[test]
-fn a_follower_is_only_rebuilt_from_the_leader_of_the_verified_epoch() {
+fn a_follower_is_rebuilt_only_from_the_leader_and_only_in_the_verified_leader_epoch() {
     let (mut cluster, key) = with_elr(1);
     assert_eq!(rebuild(&cluster, key, 2, 3), None);
     cluster.apply(rebuild(&cluster, key, 2, 1).as_slice());

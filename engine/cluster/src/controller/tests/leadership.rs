@@ -28,7 +28,7 @@ fn controller(node: i32) -> BrokerRegistration {
 }
 
 #[test]
-fn a_new_topic_and_its_added_partitions_are_spread_after_a_join() {
+fn a_new_topic_and_its_added_partitions_are_spread_evenly_after_a_broker_joins() {
     let mut cluster = with_racks(&["a"; 3]);
     placed(&mut cluster, "old", 48, 3);
     cluster.register(&registration(4, 1), false);
@@ -59,7 +59,7 @@ fn a_failover_spreads_partitions_that_have_the_same_replica_order() {
     let mut cluster = with_racks(&["a"; 3]);
     let assignments = (0..10).map(|index| (index, [1, 2, 3].map(NodeId).to_vec())).collect();
     cluster.create_one(CreateTopic { assignments, ..CreateTopic::with_defaults("t") }).unwrap();
-    // Only broker 2 can take over this topic, which must not skew the other one.
+    // Only broker 2 can take over topic "a". That must not skew how the leaders of topic "t" are spread.
     let assignments = (0..4).map(|index| (index, [1, 2].map(NodeId).to_vec())).collect();
     cluster.create_one(CreateTopic { assignments, ..CreateTopic::with_defaults("a") }).unwrap();
     cluster.fence(&registration(1, 1), &[2, 3]);
@@ -82,7 +82,7 @@ fn a_broker_in_maintenance_leads_only_as_the_last_resort() {
 }
 
 #[test]
-fn maintenance_needs_one_registered_broker_and_ends_with_its_removal() {
+fn maintenance_mode_applies_only_to_a_registered_broker_and_ends_when_it_is_unregistered() {
     let mut cluster = with_racks(&["a"; 2]);
     for target in [AlterTarget::AllBrokers, AlterTarget::Broker(NodeId(3))] {
         assert_eq!(

@@ -42,7 +42,7 @@ impl Cluster {
         self.apply(&records);
     }
 
-    /// Holds the pending elections among equal logs.
+    /// Holds the pending leader elections, in which all reachable replicas report identical logs.
     fn elect(&mut self, reachable: &[i32]) {
         let log = LogReport {
             leader_epoch: LeaderEpoch(i32::MAX),
@@ -157,7 +157,7 @@ fn a_crash_during_registration_does_not_block_elections() {
 #[test]
 fn a_fenced_broker_does_not_assign_new_partitions_to_itself() {
     let (mut cluster, old) = Cluster::with_three_brokers();
-    // Broker 1 is also the broker that places the partitions.
+    // Broker 1, which is fenced here, is also the broker that places the new partitions.
     cluster.fence(&registration(1, 1), &[2, 3]);
     let two = CreateTopic { replication_factor: 2, ..topic_request("two", 4) };
     let topic = cluster.create_one(two).unwrap().id;
@@ -205,7 +205,7 @@ fn an_already_fenced_broker_leaves_the_isr_if_it_may_have_lost_records() {
         cluster.elect(&[1, 2, 3]);
         assert_eq!(cluster.leader_and_isr(key), (leader, isr));
     }
-    // The same incarnation registers again, so it has lost no records.
+    // A broker that registers again with the same incarnation has not restarted, so it has lost no records.
     let (mut cluster, key) = Cluster::with_three_brokers();
     cluster.fence(&registration(1, 1), &[]);
     cluster.register(&registration(1, 1), true);
@@ -321,7 +321,7 @@ fn a_broker_with_a_new_directory_leaves_every_isr() {
 }
 
 #[test]
-fn a_broker_can_be_unregistered_once_it_is_empty_and_fenced() {
+fn a_broker_can_be_unregistered_once_it_is_fenced_and_has_no_replicas() {
     let (mut cluster, _) = Cluster::with_three_brokers();
     cluster.register(&registration(4, 1), false);
     let error_message = |cluster: &Cluster, node: i32| {

@@ -89,7 +89,7 @@ fn a_stale_isr_change_is_ignored_after_a_replica_is_removed_and_added_again() {
 }
 
 #[test]
-fn a_reassignment_without_new_replicas_completes_immediately() {
+fn a_reassignment_that_adds_no_replicas_completes_immediately() {
     let (mut cluster, key) = with_four_brokers();
     cluster.reassign(Some(&[3, 1, 2]), false).unwrap();
     assert_eq!((cluster.replicas(key), cluster.state(key).reassignment.clone()), (vec![3, 1, 2], None));

@@ -20,7 +20,8 @@ fn of(nodes: std::ops::RangeInclusive<i32>) -> Cluster {
     cluster
 }
 
-/// The voter set that should replace `voters`. Broker 1 is the leader, and broker 9 is configured not to vote.
+/// Returns the voter set that should replace `voters`. Broker 1 is the Raft leader, and broker 9 is configured not to
+/// vote.
 fn next(cluster: &Cluster, voters: &[i32], ready: &[i32], lost: &[i32]) -> Option<Vec<ReplicaKey>> {
     let is_among = |nodes: &[i32], node: NodeId| nodes.contains(&node.0);
     let now = (&keys(voters)[..], NodeId(1));
@@ -43,7 +44,7 @@ fn quorum_grows_from_one_voter_directly_to_three() {
 }
 
 #[test]
-fn a_bootstrap_voter_is_kept_before_it_registers() {
+fn a_bootstrap_voter_stays_in_the_voter_set_before_it_has_registered() {
     assert_eq!(next(&of(1..=1), &[1, 2, 3], &[], &[]), None);
 }
 
@@ -56,7 +57,7 @@ fn a_lost_voter_stays_until_a_replacement_is_ready() {
 }
 
 #[test]
-fn a_voter_with_a_replaced_disk_is_its_own_preferred_replacement() {
+fn a_voter_with_a_replaced_disk_is_preferably_replaced_by_the_same_broker() {
     let mut cluster = of(1..=4);
     let mut other = registration(3, 2);
     other.session.directory = Uuid::from_u128(33);

@@ -41,7 +41,7 @@ pub(crate) enum Change {
         matched: MatchedTopics,
     },
     RegexGone(String),
-    /// The assigned partitions that a member has not reported as owned yet. Not stored.
+    /// The assigned partitions that a member has not reported as owned yet. This change is not written to the log.
     Unclaimed {
         member: String,
         parts: PartitionSet,
@@ -242,7 +242,8 @@ fn with_epochs(parts: &PartitionSet, holding: &CurrentAssignment) -> Vec<TopicPa
     list
 }
 
-/// In a record without assignment epochs, every partition counts as assigned at the member epoch.
+/// Returns the assignment epochs of the partitions that were assigned before the current member epoch. If the record
+/// has no assignment epochs, every partition counts as assigned at the member epoch.
 fn assigned_earlier(value: &CurrentValue) -> BTreeMap<PartitionKey, i32> {
     let topics = value.assigned_partitions.iter().chain(&value.partitions_pending_revocation);
     let epochs = topics.flat_map(|entry| {

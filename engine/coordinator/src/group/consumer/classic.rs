@@ -27,7 +27,8 @@ impl ConsumerGroup {
     /// Handles JoinGroup from a new or rejoining classic member.
     pub(crate) fn join(&self, ask: &JoinGroupRequest, place: &StepContext<'_>) -> Result<Step, GroupError> {
         let migration = &place.settings.consumer.migration;
-        // Without migration in either direction, the group would mix both protocols forever.
+        // Reject classic members if both upgrade and downgrade are disabled, because the group would mix the two
+        // protocols forever.
         if !migration.upgrade && !migration.downgrade {
             return Err(GroupError::InconsistentGroupProtocol);
         }
@@ -103,7 +104,7 @@ impl ConsumerGroup {
         agreed.ok_or(GroupError::InconsistentGroupProtocol)
     }
 
-    /// Returns the existing member for this request, or else the static member that it replaces.
+    /// Returns the existing member that sent this request, or else the static member that the sender replaces.
     fn identify_classic(&self, who: &MemberRef) -> Result<(Option<&Member>, Option<&Member>), GroupError> {
         let known = self.members.get(&who.member);
         let Some(instance) = &who.instance else { return Ok((known, None)) };
@@ -176,7 +177,8 @@ impl ConsumerGroup {
         if self.must_rejoin(&member.id, holding) { Err(GroupError::RebalanceInProgress) } else { Ok(()) }
     }
 
-    /// The id of the member that a LeaveGroup request names. Administrators use it to evict members of either protocol.
+    /// Returns the ID of the member that a LeaveGroup request names. Administrators use LeaveGroup to evict both
+    /// classic and KIP-848 members.
     pub(crate) fn leaver(&self, leaver: &LeavingMember) -> Result<String, GroupError> {
         let id = match &leaver.instance {
             None => &leaver.member,

@@ -75,7 +75,7 @@ struct Caller<'a> {
 }
 
 impl ConsumerGroup {
-    /// Computes the step for a heartbeat that has passed `check`.
+    /// Computes the group changes and the response for a heartbeat that has passed `check`.
     pub(crate) fn heartbeat(
         &self,
         ask: &ConsumerHeartbeatRequest,
@@ -162,7 +162,8 @@ impl ConsumerGroup {
         refuse(GroupError::FencedInstanceId, text)
     }
 
-    /// Accepts the member's current epoch, or its previous epoch if the last response may have been lost.
+    /// Validates the member epoch in a heartbeat. The member's previous epoch is also accepted if the last response
+    /// may have been lost.
     fn check_epoch(&self, ask: &ConsumerHeartbeatRequest) -> Result<(), GroupRejection> {
         let nothing = CurrentAssignment::default();
         let holding = self.holdings.get(&ask.member).unwrap_or(&nothing);

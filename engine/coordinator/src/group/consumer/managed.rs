@@ -100,7 +100,8 @@ impl ManagedGroup for ConsumerGroup {
         Some(classic.map_or_else(|| settings.consumer.session_of(group), |classic| classic.session))
     }
 
-    /// A classic member has the same timeout for rejoining after the group epoch has advanced.
+    /// Returns the member's pending revocation. A classic member that must rejoin because the group epoch has
+    /// advanced also counts as revoking, so the same timeout applies.
     fn revocation(&self, member: &str) -> Option<Revocation> {
         let (member, current) = (self.members.get(member)?, self.holdings.get(member)?);
         let is_pending =
@@ -108,7 +109,8 @@ impl ManagedGroup for ConsumerGroup {
         is_pending.then_some(Revocation { epoch: current.epoch, timeout: member.rebalance })
     }
 
-    /// An older epoch is accepted if the member has owned all the partitions since that epoch (KIP-1251).
+    /// Validates an offset commit. An older member epoch is accepted if the member has owned all the committed
+    /// partitions since that epoch (KIP-1251).
     fn check_commit(&self, request: &OffsetCommitRequest, image: &Image) -> Result<(), GroupError> {
         let (member, epoch) = (&request.who.member, request.who.generation);
         if self.members.get(member).is_some_and(|m| m.classic.is_none()) && !request.knows_epochs {

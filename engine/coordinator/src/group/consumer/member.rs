@@ -22,7 +22,8 @@ pub(crate) struct Member {
     pub(crate) client_host: String,
     pub(crate) names: BTreeSet<String>,
     pub(crate) regex: Option<String>,
-    /// The principal whose ACLs limit the topics of `regex`; `None` without a regex or without ACLs.
+    /// The principal whose ACLs limit which topics `regex` may match. `None` if the member has no regex or ACLs are
+    /// off.
     pub(crate) principal: Option<String>,
     /// The rebalance timeout: how long the member may take to revoke partitions.
     pub(crate) rebalance: Duration,

@@ -47,8 +47,8 @@ pub(super) struct Draft<'a> {
 }
 
 impl Draft<'_> {
-    /// Applies the member's update. Bumps the group epoch and recomputes the target assignment if necessary, and then
-    /// reconciles the member. Returns the step and the member's new assignment.
+    /// Computes the changes for the member's update. Bumps the group epoch and recomputes the target assignment if
+    /// necessary, and then moves the member towards its target. Returns the changes and the member's new assignment.
     pub(super) fn compute_step(
         mut self,
         owned: Option<&PartitionSet>,
@@ -103,7 +103,8 @@ impl Draft<'_> {
         let target = Target { epoch: target_epoch, parts: &target };
         let nothing = PartitionSet::new();
         let unclaimed = group.unclaimed.get(&self.member.id).unwrap_or(&nothing);
-        // A restarted static member has nothing to revoke, and could not confirm a revocation in epoch 0.
+        // Do not ask a restarted static member to revoke partitions. It owns none, and could not confirm a revocation
+        // in epoch 0.
         let waits = self.member.classic.is_some() || self.replaces.is_some();
         let said = ReportedOwnership { owned, unclaimed, waits };
         let (holding, unclaimed) =
@@ -231,7 +232,8 @@ impl Draft<'_> {
 }
 
 impl ConsumerGroup {
-    /// Returns the step that removes these members. The target assignment is recomputed on the next heartbeat.
+    /// Returns the changes that remove the members in `gone`. The target assignment is recomputed on the next
+    /// heartbeat.
     pub(crate) fn without(&self, gone: &[String], place: &StepContext<'_>) -> Step {
         let mut step = Step::default();
         for id in gone {
@@ -252,7 +254,8 @@ impl ConsumerGroup {
         step
     }
 
-    /// Returns the assignor that the most members request, or the first configured one if none does.
+    /// Returns the assignor that the most members request. If no member requests one, returns the first configured
+    /// assignor.
     pub(crate) fn assignor(&self, settings: &GroupSettings) -> Assignor {
         assignor(self.members.values(), settings)
     }

@@ -13,7 +13,8 @@ use crate::group::limits::{
 };
 use crate::group::response::GroupRejection;
 
-/// The ratio of a compiled pattern's total memory, including its search tables, to its automaton's size limit.
+/// A compiled pattern's total memory, including its search tables, is estimated as this multiple of its automaton's
+/// size limit.
 const BYTES_PER_COMPILED: usize = 4;
 
 /// The patterns that a coordinator's groups use or recently used.
@@ -41,7 +42,7 @@ struct Pattern {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Progress {
-    /// Topic names up to this one have been matched.
+    /// The scan has matched the pattern against all topic names up to this name.
     At(String),
     /// All topic names have been matched.
     Done,
@@ -133,8 +134,8 @@ impl Patterns {
         }
     }
 
-    /// Matches the topics created or deleted since the last image against every pattern. If that is too much work,
-    /// restarts all patterns instead.
+    /// Switches to a new metadata image, and matches the topics that were created or deleted against every pattern.
+    /// If that is too much work, every pattern restarts its scan of all topics instead.
     fn follow(&mut self, image: &Image) {
         if self.image.position() == image.position() {
             return;
@@ -173,7 +174,7 @@ impl Pattern {
     /// Updates the matches for a created or deleted topic.
     fn change(&mut self, name: &str, exists: bool) {
         match &self.progress {
-            // The scan has not reached this name yet, and will handle it later.
+            // The pattern's scan of all topics has not reached this name yet, and will handle it later.
             Progress::At(last) if name > last.as_str() => {}
             _ if !exists => self.take_out(name),
             Progress::At(_) | Progress::Done => self.look_at(name),
@@ -221,7 +222,8 @@ pub(super) fn bytes_of_name(name: &str) -> usize {
     size_of::<String>() + name.len()
 }
 
-/// Returns the topic names that are in only one of the images, each with whether it exists in `after`.
+/// Returns the names of the topics that were created or deleted between two images. The flag is true for a created
+/// topic.
 fn changed(before: &Image, after: &Image) -> Vec<(String, bool)> {
     let mut list = Vec::new();
     let (mut old, mut new) = (before.topics().peekable(), after.topics().peekable());
@@ -249,8 +251,8 @@ pub(crate) fn check(pattern: &str) -> Result<(), GroupRejection> {
     compile(pattern).map(drop)
 }
 
-/// Compiles a pattern that must match whole topic names, in linear time. Topic names are ASCII, so classes such as
-/// `\w` are ASCII-only as in Kafka, which keeps the automaton small.
+/// Compiles a pattern so that it matches whole topic names, in linear time. Character classes such as `\w` match only
+/// ASCII, as in Kafka. That is enough for topic names, and keeps the automaton small.
 fn compile(pattern: &str) -> Result<Compiled, GroupRejection> {
     let refuse = |reason: &str| {
         let start: String = pattern.chars().take(64).collect();

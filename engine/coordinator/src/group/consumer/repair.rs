@@ -1,5 +1,5 @@
 //! Repairs a consumer group whose replayed records are inconsistent. A disk or another broker may have lost some
-//! records, and that must not keep the broker from starting.
+//! records, and that must not prevent this broker from starting.
 
 use base::PartitionKey;
 use rustc_hash::FxHashSet;
@@ -9,11 +9,11 @@ use super::state::{ConsumerGroup, bytes_of_matched, bytes_of_member, bytes_of_pa
 use crate::group::limits::EPOCH_MAX;
 
 impl ConsumerGroup {
-    /// Makes the replayed state consistent. Returns whether it had to change anything.
+    /// Makes the replayed state consistent. Returns whether anything had to change.
     ///
-    /// A member loses its assignment if it overlaps another member's or has an impossible epoch. Its next heartbeat
-    /// is then fenced, so that it revokes everything and rejoins. The target assignment is recomputed for all
-    /// members.
+    /// A member's assignment is dropped if it overlaps another member's assignment or has an impossible epoch. The
+    /// member's next heartbeat is then fenced, so the member revokes all its partitions and rejoins. The target
+    /// assignment is recomputed for all members.
     pub(crate) fn mend(&mut self) -> bool {
         let epochs = (self.epoch, self.target_epoch);
         self.target_epoch = self.target_epoch.clamp(0, EPOCH_MAX);

@@ -28,8 +28,8 @@ pub(crate) struct ConsumerGroup {
     pub(crate) regexes: BTreeMap<String, MatchedTopics>,
     /// The member IDs of static members, by group instance ID.
     pub(crate) statics: BTreeMap<String, String>,
-    /// The number of members that own or are revoking each partition. It is 1, except while inconsistent records are
-    /// replayed.
+    /// For each partition, the number of members that own it or are revoking it. The count exceeds 1 only while
+    /// inconsistent records are replayed.
     pub(crate) held: FxHashMap<PartitionKey, u32>,
     pub(super) sessions: Sessions,
     /// The partitions that each member was assigned but has never reported as owned. This is not stored, because

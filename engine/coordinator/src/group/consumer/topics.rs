@@ -1,7 +1,7 @@
 //! Resolves members' subscriptions to topics.
 //!
-//! A regular expression covers only the topics that its member may describe. Any other topic would reveal its name to
-//! the member, and the partitions assigned to the member would go unread.
+//! A regex subscription matches only the topics that the member is authorized to describe. Assigning any other topic
+//! would reveal its name to the member, and its assigned partitions would go unread.
 
 use core::net::{IpAddr, Ipv4Addr};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,8 +26,9 @@ pub(super) struct Subscriptions<'a> {
 /// A member's topic names, its regular expression, and its [`acl_identity`].
 type Subscription<'a> = (&'a BTreeSet<String>, Option<&'a str>, Option<(&'a str, IpAddr)>);
 
-/// The principal and address that a member's regular expression is authorized for. Unless an ACL names a host, the address is left
-/// unspecified, so that all members of one principal share one evaluation.
+/// Returns the principal and client address whose ACLs limit a member's regex subscription. The address is left
+/// unspecified unless some ACL names a host, so that the ACLs are evaluated only once for all members with the same
+/// principal.
 pub(super) fn acl_identity<'a>(
     member: &'a Member,
     authorizer: Option<&Authorizer>,
@@ -75,7 +76,8 @@ impl<'a> Subscriptions<'a> {
     pub(super) fn hash(&self) -> i64 {
         let all: BTreeSet<TopicId> = self.known.values().flat_map(|ids| ids.iter().copied()).collect();
         let mut hash = hash_topics(self.image, &all, self.has_racks);
-        // An ACL change can alter one member's topics while the group's topics stay the same.
+        // Also hash the topics of each ACL-filtered subscription, because an ACL change can alter one member's topics
+        // while the group's topics stay the same.
         for (_, ids) in self.known.iter().filter(|((_, _, identity), _)| identity.is_some()) {
             for byte in ids.iter().flat_map(|id| *id.0.as_bytes()).chain([0]) {
                 hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);

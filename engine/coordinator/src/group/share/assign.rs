@@ -1,8 +1,8 @@
 //! The `simple` assignor of share groups.
 //!
-//! Each topic is assigned separately. All its partitions get the same number of members: the fewest that leaves no
-//! subscriber without a partition. The subscribers' partition counts differ by at most one, and within those bounds
-//! they keep what they have.
+//! Each topic is assigned separately. Every partition of a topic is shared by the same number of members, which is
+//! the lowest number that leaves no subscriber without a partition. The subscribers' partition counts differ by at
+//! most one. Within those bounds, subscribers keep their current partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,8 @@ pub(super) fn assign(subscribers: &[ShareSubscriber<'_>], image: &Image) -> Vec<
     let mut result = vec![PartitionSet::new(); subscribers.len()];
     for (name, mut members) in by_topic {
         let Some(topic) = image.topic(name).filter(|topic| !topic.partitions.is_empty()) else { continue };
-        // Left-over partitions go to the first members, so those with the fewest come first.
+        // Put the members with the fewest partitions first, because the first members get the extra partitions if the
+        // topic does not divide evenly.
         members.sort_by_key(|&member| result[member].len());
         let (count, key) =
             (topic.partitions.len(), |index: usize| PartitionKey { topic: topic.id, index: index as i32 });
@@ -61,7 +62,8 @@ fn assign_topic(partitions: usize, current: &[Vec<usize>]) -> Vec<Vec<usize>> {
         .into_iter()
         .enumerate()
         .flat_map(|(partition, count)| std::iter::repeat_n(partition, count));
-    // If partitions are shared, the quota is 1, so no member gets the same partition twice here.
+    // Fill each member up to its quota. No member gets the same partition twice here, because the quota is 1 whenever
+    // several members share a partition.
     for own in &mut result {
         own.extend(vacant.by_ref().take(quota.saturating_sub(own.len())));
     }

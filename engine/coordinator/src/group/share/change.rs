@@ -25,12 +25,13 @@ pub(crate) struct ShareMember {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ShareAssignment {
     pub(super) epoch: i32,
-    /// Still accepted, in case the response with `epoch` was lost.
+    /// The previous member epoch, which is still accepted in case the response with `epoch` was lost.
     pub(super) previous_epoch: i32,
     pub(super) partitions: PartitionSet,
 }
 
-/// One record of a share group. The string is a member ID, and `None` is a tombstone.
+/// A change to a share group, which is stored as one record. In each variant, the string is a member ID and `None` is
+/// a tombstone.
 #[derive(Debug)]
 pub(crate) enum Change {
     Epoch(Option<EpochValue>),

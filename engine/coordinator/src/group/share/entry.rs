@@ -1,4 +1,5 @@
-//! The stored delivery state of one group in one partition, and the rules that fence its writers.
+//! The stored delivery state of one share group in one partition, and the rules that reject writes from outdated
+//! partition leaders.
 
 use base::{LeaderEpoch, Offset, TopicId};
 use metadata::Image;
@@ -15,17 +16,19 @@ pub(crate) struct ShareStateEntry {
     owner: Option<Uuid>,
     claim_epoch: LeaderEpoch,
     sequence: u64,
-    /// An index of the metadata log at which the topic existed.
+    /// A metadata log index at which the topic is known to have existed.
     metadata_index: u64,
-    /// The topic's partition count when the group first stored state for it. Entries from releases without this field
-    /// have 0, so all partitions count as added and no record is skipped.
+    /// The topic's partition count when the group first stored state for the topic. Partitions that were added later
+    /// are read from their beginning. Entries from older releases have 0 here, so all partitions count as added and
+    /// no record is skipped.
     pub(super) initial_partitions: i32,
-    /// `None` until the start offset has been chosen.
+    /// The delivery state, or `None` until the group's start offset in this partition has been chosen.
     pub(crate) state: Option<StoredShareState>,
 }
 
 impl ShareStateEntry {
-    /// An unclaimed entry for a topic that exists in `image`.
+    /// Creates an entry without delivery state, which no partition leader has loaded yet. The topic must exist in
+    /// `image`.
     pub(super) fn new(image: &Image, initial_partitions: i32) -> ShareStateEntry {
         ShareStateEntry {
             owner: None,
@@ -37,12 +40,14 @@ impl ShareStateEntry {
         }
     }
 
-    /// A topic can also be missing because this broker's metadata lags behind the previous coordinator's.
+    /// Returns whether the topic has been deleted. A topic that is missing from `image` counts as deleted only once
+    /// `image` has reached `metadata_index`, because this broker's metadata may lag behind the previous
+    /// coordinator's.
     pub(super) fn is_topic_deleted(&self, topic: TopicId, image: &Image) -> bool {
         image.topic_by_id(topic).is_none() && image.position().index >= self.metadata_index
     }
 
-    /// The entry after an operation by `sender`.
+    /// Returns the entry that results from `operation`, or an error if the partition leader `sender` is fenced.
     pub(crate) fn after(
         &self,
         sender: Uuid,
@@ -54,7 +59,8 @@ impl ShareStateEntry {
                 Err(ShareStateError::StaleLeaderEpoch)
             }
             ShareStateOperation::Claim { leader_epoch } => {
-                // A repeated claim must not make the owner's older writes valid again.
+                // Keep the sequence number if the same leader claims the state again. Resetting it would make that
+                // leader's older writes valid again.
                 let sequence = if is_owner { self.sequence } else { 0 };
                 Ok(ShareStateEntry {
                     owner: Some(sender),
@@ -71,7 +77,8 @@ impl ShareStateEntry {
         }
     }
 
-    /// The entry after an offset reset, which fences the owner. The epoch lets a later leader detect a truncation.
+    /// Returns the entry after an offset reset to `start`. The partition leader must load the state again before it
+    /// can write. The stored `leader_epoch` lets a later leader detect that the log was truncated.
     pub(crate) fn reset_to(&self, start: Offset, leader_epoch: Option<LeaderEpoch>) -> ShareStateEntry {
         let state = Some(StoredShareState { snapshot: ShareSnapshot::starting_at(start), leader_epoch });
         ShareStateEntry { owner: None, state, ..*self }

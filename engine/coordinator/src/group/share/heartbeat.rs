@@ -32,7 +32,7 @@ pub(crate) fn check(request: &ShareHeartbeatRequest) -> Result<(), GroupRejectio
 }
 
 impl ShareGroup {
-    /// Plans the step for a heartbeat that has passed [`check`].
+    /// Computes the group changes and the response for a heartbeat that has passed [`check`].
     pub(crate) fn heartbeat(
         &self,
         request: &ShareHeartbeatRequest,
@@ -69,7 +69,8 @@ impl ShareGroup {
         } else {
             self.targets.get(id).cloned().unwrap_or_default()
         };
-        // A client repeats its subscription after an error, when it may have missed an assignment.
+        // Also send the assignment if the request repeats the subscription. Clients repeat it after an error, when
+        // they may have missed an assignment.
         let is_news =
             request.topics.is_some() || request.epoch != current.epoch || partitions != current.partitions;
         step.response = respond(epoch, is_news.then(|| partitions.clone()));
@@ -146,7 +147,7 @@ impl ShareGroup {
         EpochValue { epoch: next_group_epoch(self.epoch), metadata_hash }
     }
 
-    /// Computes the target assignment of `epoch`, and returns this member's part.
+    /// Computes the group's target assignment for `epoch`, and returns the partitions of member `id`.
     fn update_targets(
         &self,
         id: &str,
@@ -185,7 +186,7 @@ impl ShareGroup {
     }
 }
 
-/// Fields that the heartbeat omits keep their values.
+/// Returns the member as updated by a heartbeat. Fields that the heartbeat omits keep their values.
 fn updated_member(old: Option<&ShareMember>, request: &ShareHeartbeatRequest) -> ShareMember {
     ShareMember {
         rack: request.rack.clone().or_else(|| old?.rack.clone()),

@@ -1,4 +1,5 @@
-//! The heartbeats of share group members, and the requests with which partition leaders load and store their state.
+//! The heartbeats of share group members, and the requests with which partition leaders load and store a group's
+//! delivery state.
 
 use std::collections::BTreeSet;
 
@@ -35,30 +36,33 @@ impl ShareHeartbeatRequest {
     }
 }
 
-/// An operation on the state of one group in one partition. It is durable before it succeeds.
+/// A partition leader's request to load or store the delivery state of one share group in one partition. The request
+/// succeeds only after its effect is durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareStateRequest {
     /// The share group.
     pub group: String,
     /// The partition.
     pub key: PartitionKey,
-    /// A random ID that the leader chooses for each claim.
+    /// Identifies the sender. The partition leader chooses a new random ID each time it loads the state, and repeats
+    /// that ID in its writes.
     pub owner: Uuid,
     /// The operation.
     pub operation: ShareStateOperation,
 }
 
-/// See [`ShareStateRequest`].
+/// The operation that a [`ShareStateRequest`] performs on the stored delivery state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ShareStateOperation {
-    /// Takes ownership of the state and reads it.
+    /// Reads the delivery state, and makes the sender the only partition leader that may write it.
     Claim {
         /// The sender's leader epoch.
         leader_epoch: LeaderEpoch,
     },
-    /// Replaces the state.
+    /// Replaces the delivery state. The sender must be the partition leader that last claimed the state.
     Write {
-        /// Increases with each snapshot of an owner. A retry may repeat it.
+        /// The write's sequence number. The partition leader increases it for each new snapshot, and may repeat it in
+        /// a retry.
         sequence: u64,
         /// The new state.
         snapshot: ShareSnapshot,
@@ -70,18 +74,19 @@ pub enum ShareStateOperation {
 pub struct StoredShareState {
     /// The state.
     pub snapshot: ShareSnapshot,
-    /// The leader epoch in which it was written or reset, if that is known.
+    /// The partition's leader epoch when the state was written or reset, if known.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
 /// Why a [`ShareStateRequest`] failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShareStateError {
-    /// The sender is not the owner, or a write with a higher sequence number came first.
+    /// The write is stale. Its sender no longer has the right to write this state, or a write with a higher sequence
+    /// number came first.
     Fenced,
-    /// A leader with a higher epoch has claimed the state.
+    /// A partition leader with a higher leader epoch has already loaded the state.
     StaleLeaderEpoch,
-    /// A claim names a group that does not exist or is not a share group.
+    /// A partition leader tried to load the state of a group that does not exist or is not a share group.
     UnknownGroup,
     /// The coordinator has no memory for the state of another partition.
     Full,
@@ -89,5 +94,6 @@ pub enum ShareStateError {
     Unavailable,
 }
 
-/// A successful claim returns the stored state if there is any. A write returns `None`.
+/// The result of a [`ShareStateRequest`]. A successful `Claim` returns the stored state if there is any. A successful
+/// `Write` returns `None`.
 pub type ShareStateResult = Result<Option<StoredShareState>, ShareStateError>;

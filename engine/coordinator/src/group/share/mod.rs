@@ -1,11 +1,11 @@
 //! Share groups (KIP-932): membership, assignment and the stored delivery state.
 //!
-//! Several members may read one partition, so a member moves to its target assignment without revoking anything.
-//! The partition leaders decide which member gets which records, and store their progress here.
+//! Several members may read one partition, so a member moves to its target assignment without revoking anything. The
+//! partition leaders decide which member gets which records, and store that delivery state in the coordinator.
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | `messages` | heartbeats, and the claims and writes of partition leaders |
+//! | `messages` | heartbeats, and the requests with which partition leaders load and store delivery state |
 //! | `change` | membership changes and their records |
 //! | `state` | a group's members and assignments |
 //! | `heartbeat` | validates and handles ShareGroupHeartbeat |

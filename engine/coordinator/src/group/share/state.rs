@@ -64,7 +64,8 @@ impl ShareGroup {
         members.chain([Change::TargetEpoch(None), Change::Epoch(None)]).collect()
     }
 
-    /// The IDs that have an assignment but are not members, or whose member epoch was never reached.
+    /// Returns the member IDs that have an assignment but are not in the group, or whose member epoch is above the
+    /// group's target assignment epoch.
     fn inconsistent_ids(&self) -> Vec<String> {
         let orphans =
             self.targets.keys().chain(self.assignments.keys()).filter(|id| !self.members.contains_key(*id));
@@ -177,12 +178,14 @@ impl ManagedGroup for ShareGroup {
         Err(GroupError::GroupIdNotFound)
     }
 
-    /// OffsetFetch treats a share group like an unknown group, which has no offsets.
+    /// Accepts any member and epoch, because OffsetFetch treats a share group like an unknown group, which has no
+    /// offsets.
     fn check_member_epoch(&self, _member: &str, _epoch: i32) -> Result<(), GroupError> {
         Ok(())
     }
 
-    /// A member that loses its assignment here is fenced on its next heartbeat, and rejoins.
+    /// Makes the replayed state consistent. A member whose assignment is dropped here is fenced on its next
+    /// heartbeat, and rejoins.
     fn repair(&mut self) -> bool {
         let epochs = (self.epoch, self.target_epoch);
         self.target_epoch = self.target_epoch.clamp(0, EPOCH_MAX);

@@ -1,8 +1,8 @@
 //! The delivery state of one coordinator's share groups.
 //!
-//! An update is *staged* when its record is queued, and becomes durable when the append completes. Updates are
-//! validated against the latest staged entry, because that is the one they follow in the log. Queries see only
-//! durable entries.
+//! An update is *staged* when its record is queued, and becomes durable when the append completes. A new update is
+//! validated against the latest staged entry, because it follows that entry in the log. Queries see only durable
+//! entries.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,12 +17,13 @@ use crate::group::limits::SHARE_STATE_BYTES_MAX;
 use crate::group::managed::Record;
 use crate::share::ShareSnapshot;
 
-/// The state of a partition that was added after the group began to read its topic. It is implied instead of stored,
-/// so it holds as soon as the partition exists, even if the group has no members or no coordinator.
+/// The default state for a partition that was added after the group began to read its topic. This state is not
+/// stored, so it applies as soon as the partition exists, even if the group has no members or no coordinator.
 static ADDED_PARTITION: StoredShareState =
     StoredShareState { snapshot: ShareSnapshot::UNREAD, leader_epoch: None };
 
-/// The versions of one partition's entry. `None` is a tombstone.
+/// The durable delivery state of one partition, and its updates that are still being written. An update of `None` is
+/// a tombstone.
 #[derive(Debug, Default)]
 struct EntryVersions {
     durable: Option<ShareStateEntry>,
@@ -39,7 +40,8 @@ impl EntryVersions {
     }
 }
 
-/// The group ID is counted for each partition, because each record repeats it.
+/// Returns the fixed memory cost of one partition's entry. It includes the group ID, because each partition's record
+/// repeats that ID.
 fn entry_overhead(group: &str) -> usize {
     size_of::<(PartitionKey, EntryVersions)>() + group.len()
 }
@@ -48,7 +50,7 @@ fn record_key(group: &str, key: PartitionKey) -> Vec<u8> {
     key_bytes(STATE_KEY, &StateKey { group, topic_id: key.topic.0, partition: key.index })
 }
 
-/// The updates of one append.
+/// The delivery state updates that are written together in one append.
 #[derive(Default)]
 pub(crate) struct StagedUpdates {
     pub(crate) partitions: Vec<(String, PartitionKey)>,
@@ -67,7 +69,7 @@ impl ShareStateStore {
         self.groups.keys()
     }
 
-    /// A group's partitions, including those that are not durable yet.
+    /// Returns the partitions for which a group has delivery state, including state that is not durable yet.
     pub(crate) fn partitions(&self, group: &str) -> impl Iterator<Item = PartitionKey> + use<'_> {
         self.groups.get(group).into_iter().flat_map(|entries| entries.keys().copied())
     }
@@ -77,25 +79,28 @@ impl ShareStateStore {
         self.partitions(group).map(|key| key.topic).collect()
     }
 
-    /// A partition's stored or implied state, or `None` if `share.auto.offset.reset` has yet to be applied.
+    /// Returns a partition's durable state, or the default state if the partition was added after the group began to
+    /// read its topic. Returns `None` if `share.auto.offset.reset` has yet to be applied.
     pub(crate) fn durable(&self, group: &str, key: PartitionKey, image: &Image) -> Option<&StoredShareState> {
         let stored = || self.groups.get(group)?.get(&key)?.durable.as_ref()?.state.as_ref();
         stored().or_else(|| image.partition(key).and(self.implied(group, key)))
     }
 
-    /// The state of a partition that has none stored, if it was added after the group began to read its topic.
+    /// Returns the default state to use if none is stored. Only a partition that was added after the group began to
+    /// read its topic has such a default.
     pub(crate) fn implied(&self, group: &str, key: PartitionKey) -> Option<&'static StoredShareState> {
         let is_added = key.index >= self.initial_partitions(group, key.topic)?;
         (is_added && !planted(Bug::SkipAddedPartition)).then_some(&ADDED_PARTITION)
     }
 
-    /// An unclaimed entry for a partition of a topic that exists in `image`.
+    /// Creates an entry without delivery state for a partition of `topic`, which must exist in `image`.
     pub(crate) fn new_entry(&self, group: &str, topic: TopicId, image: &Image) -> ShareStateEntry {
         let current = image.topic_by_id(topic).map_or(0, |topic| topic.partitions.len() as i32);
         ShareStateEntry::new(image, self.initial_partitions(group, topic).unwrap_or(current))
     }
 
-    /// Every entry of a topic repeats this count, so the first one is enough.
+    /// Returns the topic's partition count from when the group first stored state for it. Every entry of the topic
+    /// has the same count, so only the first entry is read.
     fn initial_partitions(&self, group: &str, topic: TopicId) -> Option<i32> {
         let keys = PartitionKey { topic, index: 0 }..=PartitionKey { topic, index: i32::MAX };
         let first = self.groups.get(group)?.range(keys).find_map(|(_, versions)| versions.latest())?;
@@ -106,7 +111,8 @@ impl ShareStateStore {
         self.groups.get(group)?.get(&key)?.latest()
     }
 
-    /// Whether a group may add this many partitions. Existing entries can always be updated.
+    /// Returns whether the memory limit allows state for `added` more partitions of a group. Existing entries can
+    /// always be updated.
     pub(crate) fn has_capacity(&self, group: &str, added: usize) -> bool {
         added == 0 || self.bytes + added * entry_overhead(group) <= SHARE_STATE_BYTES_MAX
     }
@@ -119,7 +125,8 @@ impl ShareStateStore {
         self.partitions(group).filter(is_orphan).collect()
     }
 
-    /// Stages a new entry or a deletion. [`ShareStateStore::complete`] must follow.
+    /// Queues a new entry or a deletion for the next append. The caller must call [`ShareStateStore::complete`] when
+    /// that append succeeds or fails.
     pub(crate) fn stage(
         &mut self,
         group: String,
@@ -132,7 +139,8 @@ impl ShareStateStore {
         updates.partitions.push((group, key));
     }
 
-    /// Applies or discards a partition's oldest staged update.
+    /// Completes a partition's oldest pending update. The update is applied if `is_durable` is set, and discarded
+    /// otherwise.
     pub(crate) fn complete(&mut self, group: &str, key: PartitionKey, is_durable: bool) {
         self.modify(group, key, |versions| {
             let entry = versions.staged.pop_front().expect("the update was staged");
@@ -154,7 +162,8 @@ impl ShareStateStore {
         Ok(())
     }
 
-    /// The records that delete a group's state. Nothing may be staged for the group while they are in flight.
+    /// Returns the tombstones that delete a group's delivery state. The caller must not queue updates for the group
+    /// while these records are in flight.
     pub(crate) fn tombstones(&self, group: &str) -> impl Iterator<Item = Record> {
         self.partitions(group).map(move |key| (record_key(group, key), None))
     }

@@ -1,8 +1,9 @@
 //! The `sticky` assignor.
 //!
 //! The members' counts of stateful active tasks differ by at most one, and so do their counts of all active tasks.
-//! Within that balance, a task goes to its previous owner, then to a process that has its state, then to the least
-//! loaded member. Standbys go to other processes, preferably with different rack-aware tags.
+//! Within that balance, a task goes to the member that had it before, or else to a process that has the task's state,
+//! or else to the least loaded member. A standby goes to a process that has no other copy of the task, preferably
+//! with different rack-aware tags.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +12,8 @@ use super::member::StreamsMember;
 use super::state::AssignmentInputs;
 use super::task::{TaskId, TaskRole, TaskSet};
 
-/// How many of the least loaded processes are compared by their tags. This bounds the work for each standby.
+/// The number of least loaded processes whose rack-aware tags are compared when a standby is placed. This bounds the
+/// work for each standby.
 const TAG_CANDIDATES_MAX: usize = 64;
 
 /// Returns the new target assignment of each member, in the order of `members`.
@@ -32,7 +34,8 @@ pub(super) fn assign(
     placement.targets
 }
 
-/// A member's connection to a task, from the strongest to the weakest.
+/// The reason why a member already has a task's state. The variants are ordered from the most to the least preferred
+/// for assignment.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum TaskAffinity {
     Assigned(TaskRole),
@@ -70,8 +73,8 @@ impl<'a> TaskHistory<'a> {
     }
 }
 
-/// A member's task count, its position in its process, and its index. The position makes equally loaded processes
-/// take turns.
+/// A member's task count, its position among the members of its process, and its member index. Sorting by the
+/// position makes equally loaded processes take turns.
 type MemberLoad = (usize, usize, usize);
 
 struct ProcessLoad<'a> {
@@ -83,7 +86,7 @@ struct ProcessLoad<'a> {
 #[derive(Default)]
 struct TaskPlacement<'a> {
     targets: Vec<TaskSet>,
-    /// Each member's process, and its position in that process.
+    /// For each member, the index of its process and its position among that process's members.
     seats: Vec<(usize, usize)>,
     processes: Vec<ProcessLoad<'a>>,
     /// The least loaded member of each process.
@@ -92,7 +95,7 @@ struct TaskPlacement<'a> {
     hosts: BTreeMap<TaskId, Vec<usize>>,
     /// The task count of every member in a balanced assignment, rounded down.
     quota: usize,
-    /// How many more members may exceed the quota by one.
+    /// How many more members may get one task more than `quota`.
     spare: usize,
 }
 
@@ -150,7 +153,8 @@ impl<'a> TaskPlacement<'a> {
         self.targets[member].len() < self.quota + self.spare.min(1)
     }
 
-    /// The members that have capacity and can reuse local state of a task, best first.
+    /// Returns the members that can take another task and whose process has local state for `task`, most preferred
+    /// first.
     fn members_with_state(&self, task: &TaskId, history: &TaskHistory<'_>) -> impl Iterator<Item = usize> {
         history.members(task).filter_map(move |member| {
             let sibling = self.processes[self.seats[member].0].members.first()?.2;
@@ -158,7 +162,8 @@ impl<'a> TaskPlacement<'a> {
         })
     }
 
-    /// The lowest number of shared tags, and the least loaded member with that number.
+    /// Chooses the member for a standby of `task`: the least loaded of those that share the fewest rack-aware tags
+    /// with the task's other copies. Returns the number of shared tags and the member.
     fn best_standby(&self, task: &TaskId) -> Option<(usize, usize)> {
         let eligible = self
             .least_loaded
@@ -169,8 +174,8 @@ impl<'a> TaskPlacement<'a> {
         candidates.find(|&(shared, _)| shared == 0).or_else(|| lowest.min_by_key(|&(shared, _)| shared))
     }
 
-    /// How many tag values a member shares with a task's replicas, or `None` if its process already has the task.
-    /// A missing tag counts as shared.
+    /// Returns how many rack-aware tag values a member shares with the existing copies of `task`, or `None` if the
+    /// member's process already has the task. A missing tag counts as shared.
     fn shared_tags(&self, task: &TaskId, member: usize) -> Option<usize> {
         let (process, hosts) = (self.seats[member].0, &self.hosts[task]);
         let pairs = hosts
@@ -180,7 +185,7 @@ impl<'a> TaskPlacement<'a> {
             .then(|| pairs.filter(|(other, own)| own.is_none() || other == own).count())
     }
 
-    /// Assigns each task for which `choose` finds a member, and removes it from `pending`.
+    /// Assigns each task for which `choose` finds a member, and removes that task from `pending`.
     fn place(
         &mut self,
         pending: &mut Vec<&TaskId>,
@@ -207,7 +212,7 @@ impl<'a> TaskPlacement<'a> {
     }
 }
 
-/// Orders tasks by partition, so that a member above its quota keeps a share of every subtopology.
+/// Orders tasks by partition number, so that a member that must give up tasks still keeps some of every subtopology.
 fn interleaved(tasks: &[TaskId]) -> Vec<&TaskId> {
     let mut ordered: Vec<&TaskId> = tasks.iter().collect();
     ordered.sort_by_key(|task| task.partition);

@@ -24,7 +24,7 @@ use crate::group::reconcile::Phase;
 const STANDBYS_CONFIG: &str = "num.standby.replicas";
 const RACK_TAGS_CONFIG: &str = "rack.aware.assignment.tags";
 
-/// A change of a streams group. A string is a member ID, and `None` is a tombstone.
+/// A change to a streams group. In each variant, the string is a member ID and `None` is a tombstone.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
     Epoch(Option<(i32, AssignmentInputs)>),
@@ -33,7 +33,7 @@ pub(crate) enum Change {
     Member(String, Option<Box<MemberMetadata>>),
     Target(String, Option<TaskSet>),
     Current(String, Option<TaskAssignment>),
-    // The remaining changes are not stored.
+    // The variants below are kept only in memory, and are not written to the log.
     Progress(String, MemberProgress),
     Layout(Arc<TaskLayout>),
     DelayUntil(Instant),

@@ -34,7 +34,8 @@ impl StreamsGroup {
             group_state: self.state().into(),
             group_epoch: self.epoch,
             assignment_epoch: self.target_epoch,
-            // Java's admin client requires a topology, even if corruption has removed it.
+            // Send an empty topology if corruption has removed the group's own, because Java's admin client requires
+            // this field.
             topology: Some(describe_topology(&self.topology.clone().unwrap_or_default(), image)),
             members: self.members().iter().map(|(id, member)| describe_member(id, member)).collect(),
             assignor_name: Some("sticky".into()),

@@ -1,4 +1,4 @@
-//! Computes the step for a heartbeat of a member that joins or stays.
+//! Computes the group changes and the response for a heartbeat from a member that joins or stays in a streams group.
 
 use std::sync::Arc;
 
@@ -24,10 +24,11 @@ use crate::group::response::{GroupRejection, GroupResponse};
 /// How often members report their changelog offsets. This is Kafka's default.
 const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 
-/// Kafka's default. Clients apply it only to warm-up tasks.
+/// The acceptable recovery lag that is sent to clients, which is Kafka's default. Clients apply it only to warm-up
+/// tasks.
 const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
 
-/// A step under construction.
+/// The group update for one heartbeat, while it is being computed.
 pub(super) struct HeartbeatDraft<'a> {
     group: &'a StreamsGroup,
     request: &'a StreamsHeartbeatRequest,
@@ -35,11 +36,12 @@ pub(super) struct HeartbeatDraft<'a> {
     config: &'a StreamsGroupConfig,
     topology: &'a Arc<Topology>,
     layout: Arc<TaskLayout>,
-    /// The sender's ID before the step. It differs from the request's if a static member has restarted.
+    /// The sender's member ID before this heartbeat. It differs from the ID in the request if a static member has
+    /// restarted.
     stored_id: &'a str,
-    /// The sender before the step, unless it is new.
+    /// The sender's state before this heartbeat, or `None` for a new member.
     stored: Option<&'a StreamsMember>,
-    /// The sender after the step.
+    /// The sender's state after this heartbeat.
     member: StreamsMember,
     step: Step<Change>,
 }
@@ -83,7 +85,8 @@ impl<'a> HeartbeatDraft<'a> {
         Ok(self.into_step())
     }
 
-    /// Rejects tasks that do not exist. A member may still own some if a topic was recreated with fewer partitions.
+    /// Rejects a heartbeat that reports owning a task which the topology does not have. Tasks that are still assigned
+    /// to the member are accepted, because a topic may have been recreated with fewer partitions.
     fn check_owned_tasks(&self) -> Result<(), GroupRejection> {
         let is_held = |role, task: &TaskId| self.member.current.holds(&(role, task.clone()));
         let mut owned = self.request.owned.iter().flatten().map(|(_, task)| task);
@@ -129,7 +132,8 @@ impl<'a> HeartbeatDraft<'a> {
         Ok(())
     }
 
-    /// Offsets are only hints for the assignor, so they are dropped when memory is short.
+    /// Stores the changelog offsets that the member reports. They are only hints for the assignor, so they are
+    /// dropped when memory is short.
     fn update_offsets(&mut self) {
         let (request, progress) = (self.request, &mut self.member.progress);
         for (kept, reported) in
@@ -149,7 +153,8 @@ impl<'a> HeartbeatDraft<'a> {
         }
     }
 
-    /// Advances the group epoch and the target assignment if necessary. Returns the target's epoch.
+    /// Advances the group epoch and recomputes the target assignment if necessary. Returns the target assignment
+    /// epoch.
     fn update_epochs(&mut self) -> i32 {
         let inputs = AssignmentInputs {
             metadata_hash: self.layout.hash,
@@ -183,7 +188,8 @@ impl<'a> HeartbeatDraft<'a> {
         self.group.members().iter().filter(move |(id, _)| id.as_ref() != sender)
     }
 
-    /// A member with an older topology gets no tasks, because task IDs mean something else to it.
+    /// Returns whether a member has an older topology than the group. Such a member gets no tasks, because the same
+    /// task IDs refer to different tasks in its topology.
     fn is_stale(&self, member: &StreamsMember) -> bool {
         member.metadata.topology_epoch < self.topology.epoch
     }
@@ -207,15 +213,17 @@ impl<'a> HeartbeatDraft<'a> {
         self.member.target = targets.next().unwrap_or_default();
     }
 
-    /// Moves the sender towards its target.
+    /// Moves the sender towards its target assignment.
     ///
-    /// A standby that is to become active is not revoked first, which would discard in-memory stores. The member keeps
-    /// it until the active task is free, and one response then replaces it.
+    /// A standby task that is to become active is not revoked first, because that would discard its in-memory stores.
+    /// The member keeps the standby until the active task is free, and a single response then replaces the standby
+    /// with the active task.
     fn reconcile(&mut self, target_epoch: i32) {
         let StreamsMember { metadata, target, current, progress } = &mut self.member;
         let mut wanted = target.clone();
         wanted.extend(promoted(&current.assigned, target).map(|task| (Standby, task)));
-        // A member that missed a promotion reports the standby, and has not released the task's state.
+        // A member that missed the promotion of a standby still reports that task as a standby. Count the active task
+        // as owned, because the member has not released the task's state.
         let owned: Option<TaskSet> = self.request.owned.as_ref().map(|owned| {
             promoted(owned, &current.revoking)
                 .map(|task| (Active, task))
@@ -298,7 +306,8 @@ impl<'a> HeartbeatDraft<'a> {
         statuses
     }
 
-    /// Adds the parts of the sender that have changed to the step.
+    /// Returns the finished group update, with a change for each part of the sender's state that differs from the
+    /// stored state.
     fn into_step(self) -> Step<Change> {
         let HeartbeatDraft { group, request, stored_id, member, mut step, .. } = self;
         let id = &request.member;
@@ -325,7 +334,8 @@ impl<'a> HeartbeatDraft<'a> {
     }
 }
 
-/// Returns the cached layout, or derives a new one. A group that is waiting for topics checks every metadata change.
+/// Returns the group's cached tasks and partition counts, or derives them again from the cluster metadata. A group
+/// that is waiting for topics derives them again after every metadata change.
 fn current_layout(
     group: &StreamsGroup,
     topology: &Topology,

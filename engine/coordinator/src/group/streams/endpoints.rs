@@ -1,4 +1,4 @@
-//! The partitions behind each member's endpoint, which applications use to route interactive queries.
+//! Lists the partitions that each member serves at its endpoint. Applications use this to route interactive queries.
 
 use wire::streams_group_heartbeat::{EndpointToPartitions, TopicPartition};
 
@@ -7,10 +7,11 @@ use super::member::StreamsMember;
 use super::task::{TaskRole, by_subtopology};
 use super::topology::Topology;
 
-/// The version of a group's endpoint information, which clients only echo. It is zero if there are no endpoints.
+/// Returns the version number of a group's endpoint information, or zero if there are no endpoints. Clients only echo
+/// this number.
 ///
-/// This is a hash of the content. A counter would restart on a new coordinator, where it could match the epoch of
-/// a client with outdated information.
+/// The number is a hash of the information. A counter would restart on a new coordinator, where it could match the
+/// number from a client with outdated information.
 pub(super) fn endpoint_epoch(members_hash: u32, layout: &TaskLayout) -> i32 {
     if members_hash == 0 { 0 } else { ((members_hash ^ layout.hash as u32) >> 1).max(1) as i32 }
 }
@@ -26,7 +27,8 @@ pub(super) fn endpoint_partitions(
             for topic in
                 topology.subtopologies.get(id).into_iter().flat_map(|subtopology| subtopology.inputs())
             {
-                // An input may have fewer partitions than its subtopology has tasks.
+                // Skip the partitions that do not exist, because an input topic may have fewer partitions than its
+                // subtopology has tasks.
                 let count = layout.partitions.get(topic).copied().unwrap_or(0);
                 let partitions: Vec<i32> =
                     tasks.iter().copied().take_while(|&partition| partition < count).collect();

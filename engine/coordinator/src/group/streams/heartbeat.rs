@@ -20,7 +20,7 @@ use crate::group::reconcile::Phase;
 use crate::group::response::{GroupError, GroupRejection, GroupResponse};
 
 impl StreamsGroup {
-    /// Computes the step for a validated heartbeat.
+    /// Computes the group changes and the response for a validated heartbeat.
     pub(crate) fn heartbeat(
         &self,
         request: &StreamsHeartbeatRequest,
@@ -39,7 +39,8 @@ impl StreamsGroup {
         HeartbeatDraft::new(self, request, context, self.topology_for(request)?, stored_id).finish()
     }
 
-    /// Admits a joining member. Returns the ID of the static member that it replaces, or else its own.
+    /// Checks that a member may join. Returns the ID of the static member that it replaces, or else the joining
+    /// member's own ID.
     fn admit<'a>(
         &'a self,
         request: &'a StreamsHeartbeatRequest,
@@ -79,7 +80,7 @@ impl StreamsGroup {
         Err(GroupRejection::new(error, text))
     }
 
-    /// The group's topology, which its first member sets.
+    /// Returns the group's topology. The first member to join sets the topology with its request.
     fn topology_for<'a>(
         &'a self,
         request: &'a StreamsHeartbeatRequest,
@@ -124,13 +125,15 @@ impl StreamsGroup {
         Step { changes, response: Some(GroupResponse::StreamsHeartbeat(Ok(response))), ..Step::default() }
     }
 
-    /// Removes distinct, known members. The next heartbeat reassigns their tasks.
+    /// Returns the changes that remove `members`, which must be distinct members of the group. The next heartbeat
+    /// reassigns their tasks.
     pub(crate) fn without(&self, members: &[String]) -> Step<Change> {
         let mut changes: Vec<Change> = members.iter().flat_map(|id| Change::remove_member(id)).collect();
         let epoch = self.epoch.saturating_add(1);
         changes.push(Change::Epoch(Some((epoch, self.inputs.clone()))));
         if members.len() == self.members().len() {
-            // An empty group gets no heartbeat that would advance its assignment epoch.
+            // Advance the target assignment epoch now, because an empty group gets no heartbeat that would advance
+            // it.
             changes.push(Change::TargetEpoch(Some(epoch)));
         }
         Step { changes, ..Step::default() }
@@ -143,8 +146,8 @@ impl StreamsGroup {
     }
 }
 
-/// Accepts the current epoch. Also accepts the previous one, which a member uses after a lost response, if the member
-/// still has a right to all its tasks.
+/// Validates the member epoch in a heartbeat. The previous epoch, which a member sends after a lost response, is also
+/// accepted if all the tasks that the member reports are still assigned to it.
 fn check_epoch(request: &StreamsHeartbeatRequest, current: &TaskAssignment) -> Result<(), GroupRejection> {
     let may_own = |replica: &TaskReplica| {
         current.holds(replica) || current.holds(&(TaskRole::Active, replica.1.clone()))

@@ -14,7 +14,7 @@ use crate::group::consumer::hash_topics;
 
 type PartitionCounts<'a> = BTreeMap<&'a str, i32>;
 
-/// The result of applying a topology to one metadata image.
+/// The tasks and partition counts that a topology has, given the topics in one metadata image.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TaskLayout {
     /// A hash of the IDs and partition counts of the topology's topics.
@@ -22,9 +22,9 @@ pub(crate) struct TaskLayout {
     /// The reason why no tasks can be assigned.
     pub(super) problem: Option<Status<'static>>,
     pub(super) topics_to_create: Vec<TopicInfo<'static>>,
-    /// The partition count of each topic. Empty while there is a problem.
+    /// The partition count of each topic. Empty if `problem` is set.
     pub(super) partitions: BTreeMap<String, i32>,
-    /// The task count of each subtopology. Empty while there is a problem.
+    /// The task count of each subtopology. Empty if `problem` is set.
     task_counts: BTreeMap<Arc<str>, i32>,
 }
 
@@ -47,7 +47,8 @@ impl TaskLayout {
         let mut internal = BTreeMap::new();
         for (id, subtopology) in &topology.subtopologies {
             internal.extend(&subtopology.repartition_sources);
-            // An optimized topology uses a table's source topic as its changelog.
+            // Skip changelogs that the topology also reads, because an optimized topology uses a table's source topic
+            // as its changelog.
             for (name, topic) in
                 subtopology.changelogs.iter().filter(|(name, _)| !topology.readers.contains_key(*name))
             {
@@ -120,8 +121,9 @@ fn input_partitions<'a>(
     }
     let mut counts = topology.input_partitions(|name| partition_count(image, name).unwrap_or(0));
     for subtopology in topology.subtopologies.values() {
-        // An existing repartition topic keeps its count. The classic protocol may have derived another one, and any
-        // count is correct if the co-partitioned topics and changelogs agree with it.
+        // An existing repartition topic keeps its partition count, even if it was created under the classic protocol
+        // with a different count. Any count is correct as long as the co-partitioned topics and changelogs have the
+        // same count.
         let flexible = subtopology.repartition_sources.iter().filter(|(_, topic)| topic.partitions.is_none());
         counts.extend(flexible.filter_map(|(name, _)| Some((name.as_str(), partition_count(image, name)?))));
         copartition(subtopology, &mut counts)?;
@@ -129,7 +131,8 @@ fn input_partitions<'a>(
     Ok(counts)
 }
 
-/// Gives the topics of each co-partition group one partition count: that of its fixed topics, or else the highest.
+/// Gives all topics of each co-partition group the same partition count. Source topics and repartition topics with an
+/// explicit count determine that count. If the group has neither, its highest count is used.
 fn copartition<'a>(
     subtopology: &'a Subtopology,
     counts: &mut PartitionCounts<'a>,

@@ -20,7 +20,7 @@ pub(crate) struct MemberMetadata {
     pub(super) client_host: String,
     pub(super) rebalance_timeout: Duration,
     pub(super) topology_epoch: i32,
-    /// Empty only during replay, until the member's metadata record has been read.
+    /// The member's process ID. It is empty only during replay, until the member's metadata record has been read.
     pub(super) process: String,
     pub(super) endpoint: Option<Endpoint<'static>>,
     pub(super) tags: BTreeMap<String, String>,
@@ -38,12 +38,14 @@ impl MemberMetadata {
     }
 }
 
-/// The progress that a member has reported to this coordinator. It is not stored.
+/// The task ownership and changelog offsets that a member has reported to this coordinator. They are not written to
+/// the log.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct MemberProgress {
-    /// The member has reported exactly its assigned tasks, so responses can omit them.
+    /// Whether the member has reported exactly its assigned tasks as owned, so that responses can omit the
+    /// assignment.
     pub(super) is_confirmed: bool,
-    /// The tasks that were assigned to the member and that it has never reported.
+    /// The tasks that were assigned to the member, but that it has never reported as owned.
     pub(super) unclaimed: TaskSet,
     pub(super) offsets: TaskOffsets,
     pub(super) end_offsets: TaskOffsets,

@@ -12,10 +12,10 @@ use super::topology::Topology;
 
 pub(super) const JOIN_EPOCH: i32 = 0;
 pub(super) const LEAVE_EPOCH: i32 = -1;
-/// A static member leaves, and its tasks stay reserved until its session expires.
+/// The member epoch with which a static member leaves temporarily. Its tasks stay reserved until its session expires.
 pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// A heartbeat. `None` means that a field is unchanged.
+/// A StreamsGroupHeartbeat request. A field that is `None` is unchanged since the previous heartbeat.
 #[derive(Clone, Debug)]
 pub struct StreamsHeartbeatRequest {
     pub(crate) group: String,
@@ -79,7 +79,7 @@ pub enum StreamsStatus {
     ShutdownApplication = 4,
     /// The initial rebalance delay has not passed.
     AssignmentDelayed = 5,
-    /// The member lacks a tag for rack-aware assignment. Clients know this status from version 1.
+    /// The member lacks a tag for rack-aware assignment. Clients understand this status from request version 1 on.
     MissingClientTags = 6,
 }
 

@@ -19,11 +19,11 @@ use crate::group::request::{CommitOffset, OffsetCommitRequest};
 use crate::group::response::GroupError;
 use crate::group::sessions::{Revocation, Sessions};
 
-/// The inputs of an assignment other than the members. A change starts a new group epoch.
+/// The inputs of a task assignment other than the members. A change to any of them starts a new group epoch.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct AssignmentInputs {
     pub(super) metadata_hash: i64,
-    /// The topology epoch, if all its topics are usable.
+    /// The topology epoch, or `None` unless all topics of the topology are usable.
     pub(super) validated_topology: Option<i32>,
     pub(super) standbys: usize,
     pub(super) rack_tags: Vec<String>,
@@ -36,7 +36,8 @@ pub(crate) struct StreamsGroup {
     pub(super) target_epoch: i32,
     pub(super) topology: Option<Arc<Topology>>,
     members: BTreeMap<Arc<str>, StreamsMember>,
-    /// The layout as of `metadata_check`. This field and the following ones are not stored.
+    /// The tasks and partition counts as of `metadata_check`. This field and the following fields are not written to
+    /// the log.
     pub(super) layout: Option<Arc<TaskLayout>>,
     pub(super) metadata_check: MetadataCheck,
     /// The end of the initial rebalance delay.
@@ -66,7 +67,8 @@ impl StreamsGroup {
         self.endpoint_hash
     }
 
-    /// Whether a member other than `member` prevents `process` from holding a replica.
+    /// Returns whether `member` must wait before it can take a task in the given role. It must wait while another
+    /// member of its `process` has the task, or if it wants the active task and another member still has that role.
     pub(super) fn is_blocked(&self, (role, task): &TaskReplica, member: &str, process: &str) -> bool {
         if planted(Bug::ReassignRevokingTask) {
             return false;
@@ -140,7 +142,8 @@ impl StreamsGroup {
         })
     }
 
-    /// The member epoch since which `current` has included the active task that reads a partition.
+    /// Returns the member epoch in which the member was assigned the active task that reads the partition of
+    /// `offset`. Returns `None` if that task is not in the member's assignment `current`.
     fn owned_since(&self, current: &TaskAssignment, offset: &CommitOffset) -> Option<i32> {
         let subtopology = self.topology.as_ref()?.readers.get(&offset.topic)?.clone();
         current.assignment_epoch(&(TaskRole::Active, TaskId { subtopology, partition: offset.partition }))
@@ -176,7 +179,8 @@ impl ManagedGroup for StreamsGroup {
         self.members.keys().map(|id| id.to_string()).collect()
     }
 
-    /// The topology counts twice, to cover its layout.
+    /// Returns the memory of the members and the topology. The topology's size is doubled, to cover the tasks and
+    /// partition counts that are derived from it.
     fn member_bytes(&self) -> usize {
         self.member_bytes + self.topology.as_ref().map_or(0, |topology| 2 * topology.bytes)
     }
@@ -207,8 +211,8 @@ impl ManagedGroup for StreamsGroup {
         Some(Revocation { epoch: member.current.epoch, timeout: member.metadata.rebalance_timeout })
     }
 
-    /// Accepts an older epoch if the member has owned the tasks since then. Otherwise every rebalance could abort
-    /// the transactions of members that it does not affect.
+    /// Validates an offset commit. An older member epoch is accepted if the member has owned the tasks since that
+    /// epoch. Otherwise a rebalance could abort the transactions of members whose tasks did not change.
     fn check_commit(&self, request: &OffsetCommitRequest, _: &Image) -> Result<(), GroupError> {
         let current =
             &self.members.get(request.who.member.as_str()).ok_or(GroupError::UnknownMemberId)?.current;
@@ -231,7 +235,8 @@ impl ManagedGroup for StreamsGroup {
         if member.current.epoch == epoch { Ok(()) } else { Err(GroupError::StaleMemberEpoch) }
     }
 
-    /// Drops the members whose records are incomplete or conflict. They rejoin after their next heartbeat.
+    /// Drops the members whose replayed records are incomplete or conflicting. Those members rejoin after their next
+    /// heartbeat.
     fn repair(&mut self) -> bool {
         let before = (self.epoch, self.target_epoch, self.members.len());
         self.target_epoch = self.target_epoch.clamp(0, EPOCH_MAX);

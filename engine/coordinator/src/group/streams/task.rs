@@ -24,7 +24,7 @@ pub(super) type TaskReplica = (TaskRole, TaskId);
 
 pub(super) type TaskSet = BTreeSet<TaskReplica>;
 
-/// The sum of each task's changelog offsets.
+/// For each task, the sum of the offsets of its changelog partitions.
 pub(super) type TaskOffsets = BTreeMap<TaskId, i64>;
 
 pub(super) fn replicas<'a>(
@@ -50,7 +50,8 @@ pub(super) fn to_wire(tasks: &TaskSet, role: TaskRole) -> Vec<TaskIds<'static>> 
     grouped.map(|(id, partitions)| TaskIds { subtopology_id: id.to_owned().into(), partitions }).collect()
 }
 
-/// Warm-up tasks count as standbys, because the assignor creates none.
+/// Converts the protocol's task lists into one set. Warm-up tasks count as standbys, because the assignor never
+/// creates warm-up tasks.
 pub(super) fn from_wire(active: &[TaskIds<'_>], standby: &[TaskIds<'_>], warmup: &[TaskIds<'_>]) -> TaskSet {
     let mut tasks = TaskSet::new();
     for (role, list) in

@@ -13,7 +13,7 @@ pub(crate) struct Topology {
     pub(super) subtopologies: BTreeMap<Arc<str>, Subtopology>,
     /// The subtopology that reads each source and repartition topic.
     pub(super) readers: BTreeMap<String, Arc<str>>,
-    /// The accounted memory.
+    /// The topology's estimated memory, in bytes.
     pub(super) bytes: usize,
 }
 
@@ -77,10 +77,11 @@ impl Topology {
         api::Topology { epoch: self.epoch, subtopologies: subtopologies.collect() }
     }
 
-    /// The partition counts of source and repartition topics, before co-partitioning.
+    /// Returns the partition counts of source and repartition topics, before co-partitioning.
     ///
-    /// A repartition topic without a fixed count gets the highest count upstream of it. Foreign-key joins form cycles,
-    /// so subtopologies are visited from the highest count down instead of in topological order.
+    /// A repartition topic without an explicit count gets the highest count among the topics upstream of it.
+    /// Foreign-key joins form cycles, so no topological order exists. Subtopologies are instead visited in descending
+    /// order of partition count.
     pub(super) fn input_partitions(&self, source_partitions: impl Fn(&str) -> i32) -> BTreeMap<&str, i32> {
         let mut counts: BTreeMap<&str, i32> = BTreeMap::new();
         for subtopology in self.subtopologies.values() {
@@ -113,7 +114,7 @@ impl Subtopology {
         if let Some(topic) = wire.repartition_source_topics.iter().find(|topic| topic.partitions < 0) {
             return Err(format!("sets a negative partition count for topic {}", topic.name));
         }
-        // Co-partition groups refer to topics by 16-bit indexes.
+        // Limit the number of input topics, because co-partition groups refer to them by 16-bit indexes.
         if !(1..=i16::MAX as usize)
             .contains(&(wire.source_topics.len() + wire.repartition_source_topics.len()))
         {
@@ -177,7 +178,7 @@ impl Subtopology {
         }
     }
 
-    /// The topics that it reads: source topics, then repartition topics.
+    /// Returns the topics that the subtopology reads: first the source topics, then the repartition topics.
     pub(super) fn inputs(&self) -> impl Iterator<Item = &str> {
         self.sources.iter().chain(self.repartition_sources.keys()).map(String::as_str)
     }

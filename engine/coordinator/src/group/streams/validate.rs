@@ -1,4 +1,4 @@
-//! The validation of heartbeats that needs no group state.
+//! The checks of a streams heartbeat that do not depend on the group's state.
 
 use std::sync::Arc;
 use std::time::Duration;

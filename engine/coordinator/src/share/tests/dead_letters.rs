@@ -5,7 +5,7 @@ use base::{Offset, WallMs};
 
 use crate::share::{DeadLetterBatch, DeadLetterCause, DeadLetterContext, DeadLetterRange};
 
-/// Builds dead letters from offset `first` up to 100,000.
+/// Builds a dead-letter batch for rejected records at the offsets from `first` up to 100,000.
 fn build(first: i64, originals: &[u8], batch_bytes_max: usize) -> Option<DeadLetterBatch> {
     let context = DeadLetterContext {
         group: "workers".into(),
@@ -38,7 +38,7 @@ fn records(batch: &DeadLetterBatch) -> Vec<Record<'_>> {
 }
 
 #[test]
-fn a_copy_has_the_original_contents_and_the_context_headers() {
+fn dead_letter_has_the_original_contents_and_the_context_headers() {
     let batch = build(1, &originals(&[1, 2]), 1 << 20).unwrap();
     let records = records(&batch);
     assert_eq!((records.len(), records[0].key, records[0].value), (1, Some(&b"key"[..]), Some(&[0, 0][..])));

@@ -43,7 +43,8 @@ fn indexes(range: &Range<Offset>) -> Range<usize> {
 }
 
 impl Model {
-    /// Batch kind 0 was removed by compaction, and kind 1 is aborted.
+    /// Creates a model with one batch per entry of `kinds`: 0 is a batch removed by compaction, 1 is an aborted
+    /// batch, and higher values are deliverable batches.
     fn new(kinds: &[u8], config: ShareGroupConfig) -> Model {
         let batch = |index: usize| LogBatch {
             offsets: offsets(index * BATCH_RECORDS..(index + 1) * BATCH_RECORDS),
@@ -164,7 +165,7 @@ impl Model {
     fn step(&mut self, action: u8, owner: LockOwner, position: usize, types: &[i8]) {
         match action {
             0..=3 => drop(self.fetch_next(owner, position % 7 + 1, action < 2)),
-            // The state has changed during the read.
+            // Fetch from an arbitrary offset, as if the partition's state had changed while the log was being read.
             4 => drop(self.fetch(owner, Offset(position as i64), 5, false)),
             5..=8 => {
                 let held: Vec<_> = (0..RECORDS).filter(|&index| self.holds(owner, index)).collect();

@@ -7,7 +7,7 @@ use crate::groups::test_members::*;
 
 const TOPICS: &[(&str, i32)] = &[("orders", 1), ("payments", 1)];
 
-/// The member epochs with which a member can commit partition 0 of `orders`.
+/// Returns the member epochs with which `member` can commit an offset for partition 0 of `orders`.
 fn accepted_epochs(world: &mut World, member: &str) -> Vec<i32> {
     let is_accepted = |&generation: &i32| {
         let id = world.commit(MemberRef { generation, member: member.to_owned(), ..outsider() }, 7);
@@ -23,7 +23,7 @@ fn subscribe(world: &mut World, mate: &mut TestMember, topic: &str) {
 }
 
 #[test]
-fn a_commit_may_name_any_epoch_since_the_partition_was_assigned() {
+fn offset_commit_accepts_any_member_epoch_since_the_partition_was_assigned() {
     let mut world = World::new(settings());
     world.topics(TOPICS);
     let (mut one, mut two) = (TestMember::new("one", &["orders"]), TestMember::new("two", &["payments"]));

@@ -59,7 +59,8 @@ fn partition_is_reassigned_only_after_its_owner_confirms_revocation() {
     let described = world.coordinator.describe_consumer(GROUP).expect("a group");
     assert_eq!(described.members[0].assigned.len(), 6, "partitions are listed until they are revoked");
     assert_eq!(world.group_state(), Some("Reconciling"));
-    // The owner sends a heartbeat without revoking, so the other member still gets nothing.
+    // The partition's owner sends a heartbeat without revoking the partition, so the other member still gets no
+    // assignment.
     assert_eq!(world.beat_as(ask).expect("alive").assignment, None);
     world.sleep_until_tick(&mut two);
     assert!(two.owned.is_empty());

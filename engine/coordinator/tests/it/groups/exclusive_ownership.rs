@@ -20,7 +20,8 @@ const PARTITIONS: i32 = 4;
 
 struct Client {
     mate: TestMember,
-    /// The latest assignment from the coordinator. `mate` holds the assignment that the client has applied.
+    /// The latest assignment received from the coordinator. The `mate` field holds the assignment that the client has
+    /// already applied.
     told: BTreeSet<PartitionKey>,
     /// The owned partitions that the client last reported.
     said: BTreeSet<PartitionKey>,

@@ -11,10 +11,11 @@ use crate::groups::test_members::TestMember;
 /// The number of timers at which the coordinator rejects new members.
 const TIMERS_MAX: u64 = 200_000;
 
-/// The number of spare timers in these tests, and how often they repeat an action that could leak one.
+/// The number of timers left free in these tests. It is also how many times a test repeats an action that could leak
+/// a timer.
 const ROOM: u64 = 8;
 
-/// Creates a coordinator whose timers are almost exhausted by pending member IDs.
+/// Creates a coordinator that has almost reached its limit on timers, because each pending member ID uses a timer.
 fn almost_full() -> World {
     let mut world = World::new(settings());
     let now = at(world.now);

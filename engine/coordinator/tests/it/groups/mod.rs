@@ -473,8 +473,8 @@ fn group_with_an_in_flight_commit_does_not_expire() {
     assert_eq!(world.offset(), Some(2));
 }
 
-/// Regression test for `--rough` seed 607: the old offset's tombstone was appended after the new commit and deleted
-/// it.
+/// Regression test for simulator seed 607 with `--rough`: the expired offset's tombstone was appended after the new
+/// commit, and deleted the new offset.
 #[test]
 fn offset_recommitted_while_the_old_one_expires_is_kept() {
     let mut world = World::new(settings());

@@ -8,7 +8,7 @@ use metadata::config::GroupSettings;
 use crate::groups::harness::*;
 
 #[test]
-fn offset_is_kept_for_the_retention_time_of_its_commit() {
+fn offset_expires_after_the_retention_time_given_in_its_commit_request() {
     let day = Duration::from_secs(86_400);
     let kept = GroupSettings { offsets_retention: 7 * day, ..settings() };
     for (retention, gone_after) in [(Some(30 * day), 30), (Some(day), 1), (None, 7)] {

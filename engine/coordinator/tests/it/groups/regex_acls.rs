@@ -38,7 +38,7 @@ fn member(id: &str, user: &str) -> TestMember {
 }
 
 #[test]
-fn members_with_one_regex_follow_their_own_acls_through_changes_and_restarts() {
+fn members_with_the_same_regex_get_only_topics_allowed_by_their_own_acls() {
     let mut world = World::new(settings());
     let mut members = [member("a", "admin"), member("b", "alice")];
     let owned = |members: &[TestMember; 2]| members.clone().map(|member| member.owned);

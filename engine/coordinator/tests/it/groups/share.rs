@@ -90,7 +90,8 @@ fn new_world() -> World {
     world
 }
 
-/// An empty group whose state owner 1 has claimed in leader epoch 3 and advanced to offset 10.
+/// Creates a share group without members. A partition leader (owner ID 1, leader epoch 3) has taken ownership of the
+/// group's partition state and has advanced the start offset to 10.
 fn claimed_world() -> World {
     let mut world = new_world();
     sleep_until_tick(&mut world, "a", 0).unwrap();
@@ -158,7 +159,7 @@ fn share_groups_and_other_types_never_replace_each_other() {
 }
 
 #[test]
-fn updates_are_checked_against_those_in_flight() {
+fn share_state_updates_are_fenced_by_updates_that_are_not_yet_durable() {
     let mut world = claimed_world();
     world.hold();
     world.ask(heartbeat("a", 0));
@@ -196,7 +197,7 @@ fn a_failed_append_changes_nothing() {
 }
 
 #[test]
-fn a_reset_fences_the_owner_and_requires_an_empty_group() {
+fn offset_reset_fences_the_partition_leader_and_requires_an_empty_group() {
     let mut world = claimed_world();
     world.hold();
     world.ask(reset(4));
@@ -212,10 +213,11 @@ fn a_reset_fences_the_owner_and_requires_an_empty_group() {
 }
 
 #[test]
-fn state_without_a_partition_count_or_reset_epoch_skips_nothing() {
+fn offset_reset_stored_by_an_earlier_release_loads_without_skipping_records() {
     let mut world = new_world();
     let state_key = key_bytes(STATE_KEY, &StateKey { group: GROUP, topic_id: key().topic.0, partition: 0 });
-    // A reset to offset 4 as earlier releases store it: no owner, epoch -1, the snapshot and no tagged fields.
+    // An offset reset to 4, in the format of earlier releases: no owner ID, leader epoch -1, the snapshot and no
+    // tagged fields.
     let value = [&[0; 38][..], &[0xff; 4], &[3, 0, 8], &[0]].concat();
     world.coordinator.replay(&state_key, Some(&value)).unwrap();
     let (now, mut effects) = (at(world.now), Vec::new());
@@ -229,7 +231,7 @@ fn state_without_a_partition_count_or_reset_epoch_skips_nothing() {
 }
 
 #[test]
-fn deleting_a_group_also_deletes_state_in_flight() {
+fn deleting_a_share_group_also_deletes_state_that_is_still_being_written() {
     let mut world = claimed_world();
     call(
         &mut world,
@@ -246,7 +248,7 @@ fn deleting_a_group_also_deletes_state_in_flight() {
 }
 
 #[test]
-fn state_outlives_retention_and_stale_metadata_but_not_its_topic() {
+fn share_state_survives_retention_and_stale_metadata_but_not_topic_deletion() {
     let mut world = restarted(claimed_world());
     world.now += 2 * settings().offsets_retention;
     world.coordinator.follow(image(&[], 0));
@@ -261,7 +263,7 @@ fn state_outlives_retention_and_stale_metadata_but_not_its_topic() {
 }
 
 #[test]
-fn lost_membership_records_do_not_lose_the_state() {
+fn share_state_survives_the_loss_of_membership_records() {
     for lost in [EPOCH_KEY, MEMBER_KEY, TARGET_EPOCH_KEY, TARGET_KEY] {
         let mut world = claimed_world();
         sleep_until_tick(&mut world, "b", 0).unwrap();
@@ -297,7 +299,7 @@ fn a_full_coordinator_rejects_new_partitions_but_updates_existing_ones() {
 }
 
 #[test]
-fn a_commit_that_races_with_the_first_join_is_not_reported_as_lag() {
+fn offset_commit_racing_with_the_first_share_join_is_not_reported_as_lag() {
     let mut world = new_world();
     world.hold();
     world.ask(heartbeat("a", 0));

@@ -1,4 +1,4 @@
-//! Settings that name other nodes, and the precedence of settings.
+//! Tests of the quorum and inter-broker settings, and of the precedence of settings.
 
 use super::{broker, map};
 use crate::config::{BrokerSettings, Layer, Origin, PeerSettings};
@@ -7,7 +7,8 @@ const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 const SECRET: (&str, &str) = ("interbroker.secret", "0123456789abcdef");
 
-/// Node 1 of a combined-mode KRaft cluster, on host `one`.
+/// Parses the settings of node 1 of a combined-mode KRaft cluster on host `one`, with the additional settings in
+/// `more`.
 fn kraft(more: &[(&str, &str)]) -> Result<Option<PeerSettings>, String> {
     let file = [
         ("node.id", "1"),
@@ -19,7 +20,7 @@ fn kraft(more: &[(&str, &str)]) -> Result<Option<PeerSettings>, String> {
 }
 
 #[test]
-fn the_controller_listener_connects_brokers_that_name_each_other() {
+fn controller_listener_is_the_inter_broker_port_if_the_quorum_has_other_nodes() {
     for quorum in [(VOTERS, "1@one:9093,2@two:9093"), (BOOTSTRAP, "one:9093,two:9093")] {
         assert!(kraft(&[quorum]).unwrap_err().contains("interbroker.secret"));
         let peers = kraft(&[quorum, SECRET]).unwrap().unwrap();
@@ -52,7 +53,7 @@ fn the_host_name_identifies_this_broker_among_the_bootstrap_servers() {
 }
 
 #[test]
-fn naming_other_nodes_without_a_port_for_them_is_refused() {
+fn quorum_with_other_nodes_is_rejected_without_an_inter_broker_port() {
     for quorum in [(VOTERS, "100@controller:9093"), (BOOTSTRAP, "controller:9093")] {
         let error = kraft(&[quorum, ("listeners", "PLAINTEXT://:9092")]).unwrap_err();
         assert!(error.contains(quorum.0) && error.contains("set interbroker.listen"), "{error}");
@@ -60,7 +61,7 @@ fn naming_other_nodes_without_a_port_for_them_is_refused() {
 }
 
 #[test]
-fn logins_and_acls_need_authenticated_brokers_on_loopback_too() {
+fn sasl_or_acls_require_inter_broker_authentication_even_on_loopback() {
     let listen = ("interbroker.listen", "9094");
     let acls = [listen, ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")];
     let logins = [
@@ -75,7 +76,7 @@ fn logins_and_acls_need_authenticated_brokers_on_loopback_too() {
 }
 
 #[test]
-fn dynamic_settings_keep_the_order_of_layers_with_one_origin() {
+fn dynamic_change_keeps_the_precedence_of_layers_with_the_same_origin() {
     let listeners = "PLAINTEXT://one:9092,EXTERNAL://one:9094";
     let file = map(&[
         ("listeners", listeners),

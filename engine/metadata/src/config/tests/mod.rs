@@ -96,7 +96,7 @@ fn topic_defaults_match_kafka_except_flush_messages() {
 }
 
 #[test]
-fn topic_is_relaxed_only_with_flush_messages_above_one_and_nonzero_flush_ms() {
+fn topic_has_relaxed_durability_only_if_flush_messages_is_above_one_and_flush_ms_is_nonzero() {
     let cases: &[(&[(&str, &str)], bool)] = &[
         (&[("flush.messages", "2")], true),
         (&[("flush.messages", "9223372036854775807")], true),
@@ -345,7 +345,7 @@ fn alter_operations_apply_in_order_and_atomically() {
 fn overlong_list_operand_is_rejected_before_it_is_applied() {
     let name = "leader.replication.throttled.replicas";
     let start = map(&[(name, "0:1,0:2")]);
-    // Both operations would produce a short list, so only the check of the operand can reject them.
+    // Both operations would produce a short list, so only the length check of the operand can reject them.
     let words = "0:1,".repeat(VALUE_BYTES_MAX);
     for op in [AlterOp::Append(words.clone()), AlterOp::Subtract(words)] {
         let error = topic::alter(&start, &[(name.to_owned(), op)], &BrokerSettings::default()).unwrap_err();

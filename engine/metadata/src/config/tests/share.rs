@@ -35,7 +35,7 @@ fn overrides_must_be_within_the_broker_bounds() {
 }
 
 #[test]
-fn by_duration_takes_iso_8601() {
+fn by_duration_offset_reset_accepts_iso_8601_durations() {
     let reset = |text: &str| set(&[], "share.auto.offset.reset", &format!("by_duration:{text}"));
     for (text, ms) in [("PT0S", 0), ("pt1h", 3_600_000), ("P2D", 172_800_000), ("P1DT1H1M1.5S", 90_061_500)] {
         assert_eq!(
@@ -49,7 +49,7 @@ fn by_duration_takes_iso_8601() {
 }
 
 #[test]
-fn values_that_older_releases_accepted_stay_usable() {
+fn invalid_share_settings_stored_by_older_releases_are_ignored_or_clamped() {
     let stored = [("share.auto.offset.reset", "none"), ("share.delivery.count.limit", "100000")];
     let config = set(&stored, "share.isolation.level", "read_committed").unwrap();
     assert_eq!(

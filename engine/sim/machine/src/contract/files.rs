@@ -120,7 +120,8 @@ pub(super) async fn page_cache_and_direct_io_are_coherent<D: Disk>(disk: &D) {
     disk.write(&file, 3 * BLOCK as u64, blocks(disk, 7, 2)).await.unwrap();
     assert_eq!(cached().await, [1, 2, 3, 7, 8]);
 
-    // Direct and buffered writes never share a file, but both kinds of read must see either.
+    // Use a separate file, because direct and buffered writes never share one. Both direct and buffered reads must
+    // see the data of either kind of write.
     let buffered = create(disk, "b").await;
     disk.write_cached(&buffered, 0, blocks(disk, 20, 3)).await.unwrap();
     assert_eq!(firsts(&bytes(disk, &buffered, 0, 8 * BLOCK).await), [20, 21, 22]);

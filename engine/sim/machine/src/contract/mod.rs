@@ -82,7 +82,8 @@ fn name(path: &str) -> FileName {
     FileName::new(path)
 }
 
-/// Returns a chunk of `blocks` blocks, filled with the bytes `first`, `first + 1` and so on.
+/// Returns a chunk of `blocks` blocks. The first block is filled with the byte `first`, the second with `first + 1`,
+/// and so on.
 fn blocks<D: Disk>(disk: &D, first: u8, blocks: usize) -> D::Chunk {
     let mut buf = disk.take(blocks * BLOCK).expect("the pool has room");
     for i in 0..blocks {

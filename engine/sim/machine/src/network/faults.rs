@@ -3,15 +3,15 @@
 /// The probabilities of network faults, in parts per million per connection attempt or send. All are 0 by default.
 #[derive(Clone, Debug, Default)]
 pub struct NetFaults {
-    /// A connection attempt is refused.
+    /// The probability that a connection attempt is refused.
     pub refused_ppm: u32,
-    /// A connection attempt gets no response.
+    /// The probability that a connection attempt gets no response.
     pub dial_timeout_ppm: u32,
-    /// A frame is delayed by up to 300 ms, which also delays the frames after it.
+    /// The probability that a frame is delayed by up to 300 ms, which also delays the frames after it.
     pub slow_ppm: u32,
-    /// One direction of a connection stalls for up to 5 s.
+    /// The probability that one direction of a connection stalls for up to 5 s.
     pub stalled_ppm: u32,
-    /// A connection breaks and loses in-flight frames. Each end may or may not be notified.
+    /// The probability that a connection breaks and loses in-flight frames. Each end may or may not be notified.
     pub cut_ppm: u32,
 }
 

@@ -44,8 +44,8 @@ impl Net {
         self.0.lock().expect("one thread cannot poison a lock")
     }
 
-    /// Returns a network handle for one core of `machine`. It accepts a share of the machine's incoming connections
-    /// until all its clones are dropped.
+    /// Returns a network handle for one core of `machine`. The handle accepts a share of the machine's incoming
+    /// connections until all clones of the handle are dropped.
     #[must_use]
     pub fn of(&self, machine: usize) -> SimNetwork {
         SimNetwork::new(self.clone(), machine)

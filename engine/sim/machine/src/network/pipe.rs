@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::task::{Context, Waker};
 
-/// The combined size of the send and receive buffers of one direction, in bytes. A larger frame is accepted only when
-/// they are empty.
+/// The combined size of the send and receive buffers for one direction of a connection, in bytes. A frame larger than
+/// this is accepted only when the buffers are empty.
 const HELD_BYTES: usize = 256 * 1024;
 
 /// An item in flight on a connection.

@@ -31,7 +31,7 @@ type PipePair = [SimPipe; 2];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
-    /// An item may be due in this direction of this connection.
+    /// Checks whether an in-flight item is due for delivery on the given connection, in the given direction.
     Look(u64, usize),
     /// A connection attempt reaches its target machine.
     Connect(u64),
@@ -125,7 +125,8 @@ impl State {
         }
     }
 
-    /// Schedules a delivery check for every pipe, after a block or stall was lifted.
+    /// Schedules a delivery check for both directions of every connection, after blocked or stalled traffic was
+    /// resumed.
     fn look_at_all(&mut self) {
         let all: Vec<u64> = self.connections.keys().copied().collect();
         for (connection, way) in all.into_iter().flat_map(|connection| [(connection, 0), (connection, 1)]) {

@@ -1,4 +1,5 @@
-//! Broker plans that cause an event which a search has missed.
+//! Builds single-broker simulation plans that cause a given coverage event, for events that the random seeds have
+//! missed.
 
 use std::time::Duration;
 
@@ -11,13 +12,13 @@ use crate::run::Op;
 use crate::run::durability::NEVER_FLUSHED;
 use crate::run::plan::{CorruptionTarget, Crash, FaultProfile, OfflineCorruption, StopKind};
 
-/// How often a script is repeated, each time with different random values.
+/// How many times the scripted actions for an event are repeated, each time with different random values.
 const ROUNDS: usize = 3;
 
-/// The produce requests before each round.
+/// The number of produce requests before each repetition of the scripted actions.
 const LOAD: usize = 16;
 
-/// Replaces the plan's acts with a script for `event`, if there is one.
+/// Replaces the plan's actions with a script that causes the coverage event `event`, if there is such a script.
 pub(super) fn aim_at(plan: &mut Plan, event: &str) {
     let random = &mut Random::new(plan.scene.world_seed).split();
     plan.scene.backlog.aim_at(event);
@@ -52,7 +53,8 @@ fn script(event: &str, random: &mut Random) -> Option<(FaultProfile, Vec<Act>)> 
         }
         "copies_skipped" => {
             let deletions = (0..LOAD).map(|_| Act::DeleteRecords { draw: random.bits() });
-            // Clients delete only what they have read, and they read everything after a restart.
+            // Restart before the deletions: clients delete only records that they have read, and they read the whole
+            // log after a restart.
             (
                 FaultProfile::Fair,
                 [crash(StopKind::Close, None)].into_iter().chain(deletions).chain([wait]).collect(),

@@ -32,7 +32,7 @@ pub(super) struct Clients {
     pub(super) sent: Cell<u64>,
 }
 
-/// A request in flight. A client drops it if it expects no response, as with `acks=0` or a closed connection.
+/// A request in flight. A client drops this value if it expects no response, as with `acks=0` or a closed connection.
 pub(super) struct InFlightRequest {
     number: u64,
     key: ApiKey,

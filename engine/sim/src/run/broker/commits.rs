@@ -5,24 +5,25 @@ use std::time::Duration;
 
 use crate::run::topic::CheckResult;
 
-/// The indexes of a group and of a topic that it consumes.
+/// A group index and the index of a topic that the group consumes.
 pub(super) type GroupPartition = (usize, usize);
 
-/// The offset commits of all groups, in request order. Every commit has a unique value, and a deletion is recorded as
-/// a negative value.
+/// The offset commits of all groups, in request order. Every commit uses a unique offset value, and an offset
+/// deletion is recorded as a negative value.
 pub(super) struct Commits {
     values: BTreeMap<GroupPartition, Committed>,
     next: i64,
-    /// The wall clock time of each commit request in ms, by value.
+    /// The wall clock time of each commit request in ms, keyed by the unique offset value that it commits.
     times: BTreeMap<i64, i64>,
     /// The offset retention time, in ms.
     retention_ms: i64,
-    /// The latest time that the broker may ever have trusted, in ms.
+    /// The latest wall clock time that the broker may ever have accepted as correct, in ms. It bounds which offsets
+    /// may have expired.
     time_max: i64,
     /// The number of offsets that were found to have expired.
     pub(super) expired: u64,
     pub(super) acknowledged: u64,
-    /// The number of acknowledged requests that were deletions.
+    /// The number of acknowledged offset deletions.
     pub(super) ended: u64,
     /// The number of failed commits that took effect within the same incarnation, after the coordinator reloaded its
     /// log.
@@ -31,13 +32,13 @@ pub(super) struct Commits {
 
 #[derive(Default)]
 struct Committed {
-    /// The requested values that are not known to be lost.
+    /// The offset values that clients have requested to commit, in request order, except those known to be lost.
     asked: Vec<i64>,
-    /// The length of the prefix of `asked` that was acknowledged or superseded by an acknowledged value.
+    /// The number of leading values in `asked` that were acknowledged, or superseded by an acknowledged value.
     promised: usize,
     /// The number of requests that await a response.
     waiting: usize,
-    /// The values that got an error in this incarnation, and may still take effect.
+    /// The offset values whose requests got an error in this incarnation of the broker, and may still take effect.
     refused: Vec<i64>,
 }
 
@@ -57,13 +58,13 @@ impl Commits {
         }
     }
 
-    /// Records the latest time that the broker may trust.
+    /// Records the latest wall clock time that the broker may accept as correct, in ms.
     pub(super) fn observe_time(&mut self, latest: i64) {
         self.time_max = self.time_max.max(latest);
     }
 
-    /// Records that the clock was set back to `time`. The broker may stamp an in-flight commit before or after that
-    /// jump.
+    /// Records that the wall clock was set back to `time`. The broker may take an in-flight commit's timestamp before
+    /// or after that jump, so the model assumes the earlier time.
     pub(super) fn set_back(&mut self, time: i64) {
         for committed in self.values.values().filter(|committed| committed.waiting > 0) {
             for value in &committed.asked[committed.promised..] {
@@ -72,7 +73,7 @@ impl Commits {
         }
     }
 
-    /// Records a commit request at `time`, and returns the unique value to commit.
+    /// Records a commit request at `time`, and returns the unique offset value to commit.
     pub(super) fn ask(&mut self, place: GroupPartition, time: i64) -> i64 {
         self.next += 1;
         self.times.insert(self.next, time);
@@ -82,8 +83,8 @@ impl Commits {
         self.next
     }
 
-    /// Records an offset deletion request. Returns `None` if a commit may be in flight, because it could be applied
-    /// after the deletion.
+    /// Records an offset deletion request. Returns `None` instead if a commit may be in flight, because that commit
+    /// could be applied after the deletion.
     pub(super) fn ask_end(&mut self, place: GroupPartition) -> Option<i64> {
         let committed = self.values.entry(place).or_default();
         (committed.waiting == 0 && committed.refused.is_empty()).then(|| {
@@ -116,7 +117,8 @@ impl Commits {
         self.values.get(&place).is_some_and(|committed| committed.waiting > 0)
     }
 
-    /// Returns the length of the acknowledged prefix, which grows with each acknowledgement.
+    /// Returns how many commits and deletions for this group and topic were acknowledged or superseded. The count
+    /// grows with each acknowledgement.
     pub(super) fn promised(&self, place: GroupPartition) -> usize {
         self.values.get(&place).map_or(0, |committed| committed.promised)
     }
@@ -152,8 +154,8 @@ impl Commits {
         committed.asked.insert(last + at + 1, -self.next);
     }
 
-    /// Checks the offset that a coordinator reports. It must not be older than the last acknowledged commit. After a
-    /// restart, any later requests are known to be lost.
+    /// Checks that the offset that a coordinator reports is not older than the last acknowledged commit. If the
+    /// broker has `restarted`, any requests later than the reported one are known to be lost.
     pub(super) fn see(&mut self, place: GroupPartition, value: Option<i64>, restarted: bool) -> CheckResult {
         if value.is_none() {
             self.end_old(place);

@@ -14,7 +14,7 @@ use super::topics::Topics;
 use crate::node::Connection;
 use crate::run::topic::CheckResult;
 
-/// The Fetch version, which identifies topics by ID.
+/// The Fetch request version that the consumers use. This version identifies topics by ID.
 const VERSION: i16 = 16;
 
 /// The maximum number of partitions per consumer.

@@ -3,8 +3,8 @@
 //! | corrupt file | allowed consequence |
 //! |---|---|
 //! | journal or checkpoint | startup fails; or the affected partitions lose records, are reported and reject appends |
-//! | segment | reads of the batches in and around the page fail, and their range is reported |
-//! | segment of `__consumer_offsets` | the same, which may lose the latest commits and the group membership |
+//! | segment | reads of the batches in and around the corrupt page fail, and their offset range is reported |
+//! | segment of `__consumer_offsets` | as for other segments; the latest commits and the group membership may be lost |
 //! | index | none |
 
 use std::cell::{Cell, RefCell};
@@ -33,7 +33,7 @@ pub(super) struct InjectedCorruption {
     atlas: RefCell<FaultAtlas>,
     /// The groups that may have lost stored state, and are therefore no longer checked.
     groups: RefCell<BTreeSet<usize>>,
-    /// The number of reads that failed at a quarantined range.
+    /// The number of reads that failed because they reached a range quarantined as corrupt.
     pub(super) fenced: Cell<u64>,
     /// The number of starts that failed because of corruption or reported a corrupt journal.
     pub(super) told: Cell<u64>,
@@ -52,7 +52,7 @@ impl InjectedCorruption {
         self.atlas.borrow().has_any()
     }
 
-    /// The number of corrupted journal pages that held deferred records.
+    /// Returns the number of corrupted journal pages that held records not yet copied to their segments.
     pub(super) fn backlog_pages(&self) -> u64 {
         self.atlas.borrow().backlog_pages
     }
@@ -74,8 +74,8 @@ impl Clients {
         self.world.is_damaged(|name| name.starts_with(&dir))
     }
 
-    /// Handles a failed read at offset `at`. If the cause is a reported corrupt range, checks that it really is
-    /// corrupt and returns the offset after it.
+    /// Handles a failed read at offset `at`. If the broker has reported a corrupt range there, checks that the range
+    /// really is corrupt, and returns the offset after the range.
     pub(super) fn pass_over(
         &self,
         partition: &Partition,
@@ -90,7 +90,7 @@ impl Clients {
             KnownCorruption::Range(key, range) if key == partition.key && holds(&range) => Some(range),
             _ => None,
         });
-        // A range with only a transient read error is read again.
+        // If the range only had a transient read error, do not skip it: the caller reads it again.
         let is_passing = |range: &CorruptRange| !range.cause.is_lasting() && !self.is_damaged(partition);
         let Some(range) = listed.filter(|range| !is_passing(range)) else { return Ok(None) };
         self.damage.fenced.set(self.damage.fenced.get() + 1);
@@ -104,7 +104,7 @@ impl Clients {
     }
 
     /// Checks the result of journal recovery. Only partitions with data in corrupt files may be quarantined, and
-    /// those reject appends from now on.
+    /// quarantined partitions reject appends from now on.
     pub(super) fn hear_of_journals(&self, partitions: &[Rc<Partition>]) -> CheckResult {
         let fenced: Vec<PartitionKey> = self
             .damages()
@@ -134,7 +134,8 @@ impl Clients {
         self.damage.atlas.borrow().is_suspect(key) && self.is_told()
     }
 
-    /// Returns whether a partition that is not quarantined may reuse acknowledged offsets.
+    /// Returns whether the injected corruption may make a partition lose acknowledged records and reuse their offsets
+    /// without being quarantined.
     pub(super) fn may_reuse_offsets(&self) -> bool {
         self.damage.atlas.borrow().may_reuse_offsets()
     }
@@ -155,7 +156,8 @@ impl Clients {
         lost.contains(&group)
     }
 
-    /// Passes on the result of a group check, ignoring failures of groups that may have lost stored state.
+    /// Returns the result of a group check, but turns a failure into success if the group may have lost stored state
+    /// to corruption.
     pub(super) fn judge_group(&self, group: usize, found: CheckResult) -> CheckResult {
         found.or_else(|wrong| if self.may_have_lost_group(group) { Ok(()) } else { Err(wrong) })
     }

@@ -5,9 +5,9 @@
 //! | [`CLASSIC`] | JoinGroup, SyncGroup, Heartbeat, LeaveGroup |
 //! | [`NEW`] | ConsumerGroupHeartbeat (KIP-848) |
 //!
-//! In the classic group, once a member has synced a generation, its assignments never change, the generation never
-//! decreases, and members of older generations cannot commit. This holds while the group has members. A group without
-//! members and offsets is deleted and starts again at its first generation.
+//! In the classic group, once a member has synced a generation, that generation's assignments never change, the
+//! group's generation never decreases, and members of older generations cannot commit. This holds while the group has
+//! members. A group without members and offsets is deleted and starts again at its first generation.
 //!
 //! In the KIP-848 group, two members never own a partition at once, and epochs never decrease. A member that received
 //! all its responses is never removed, because no session expires during a run.
@@ -42,8 +42,8 @@ const TOPICS: usize = 2;
 /// A session and rebalance timeout that is longer than any run, so that members are never removed silently.
 const FOR_EVER: Duration = Duration::from_secs(20 * 86_400);
 
-/// The number of consecutive lost heartbeat responses after which a member may be fenced. The coordinator tolerates
-/// only the previous epoch.
+/// The number of consecutive lost heartbeat responses after which a member may be fenced. The coordinator accepts a
+/// member's previous epoch, but no older one.
 const LOST_MAX: u32 = 2;
 
 /// The members of the run's consumer groups.
@@ -60,9 +60,10 @@ pub(super) struct GroupClients {
 /// The responses that the members of the classic group have received.
 #[derive(Default)]
 struct ClassicGroupHistory {
-    /// The highest generation that any member has synced, since the group was last possibly empty.
+    /// The highest generation that any member has synced. It is reset whenever the group may have become empty.
     generation: i32,
-    /// The assignments that leaders sent in each generation, narrowed to those that match what the members received.
+    /// The candidate assignments for each generation: those that group leaders sent in SyncGroup and that match what
+    /// the members have received.
     parts: BTreeMap<i32, Vec<BTreeMap<String, Bytes>>>,
 }
 
@@ -320,7 +321,7 @@ impl GroupClients {
 }
 
 impl Member {
-    /// Clears the member ID if the coordinator does not know it, so that the member joins as a new one.
+    /// Clears the member ID if `error` is UNKNOWN_MEMBER_ID, so that the client rejoins as a new member.
     fn forget_if(&mut self, error: GroupError) {
         if error == GroupError::UnknownMemberId {
             self.id.clear();

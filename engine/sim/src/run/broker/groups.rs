@@ -33,7 +33,7 @@ pub(super) struct Groups {
     commits: Rc<RefCell<Commits>>,
 }
 
-/// Converts a Kafka error code to the `GroupError` that the members distinguish.
+/// Converts a Kafka error code to the `GroupError` that the simulated group members handle.
 fn refusal(error: ErrorCode) -> GroupError {
     match error {
         ErrorCode::UnknownMemberId => GroupError::UnknownMemberId,
@@ -81,13 +81,14 @@ impl Groups {
         self.see(place, value, true)
     }
 
-    /// Spawns a client task for a group. Its failure is ignored if the group may have lost state to corruption.
+    /// Spawns a client task for a group. A failure of the task is ignored if the group may have lost state to
+    /// corruption.
     pub(super) fn run(&self, group: usize, client: impl Future<Output = CheckResult> + 'static) {
         let clients = self.clients.clone();
         self.clients.run(async move { clients.judge_group(group, client.await) });
     }
 
-    /// Finds a coordinator. The first such request creates `__consumer_offsets`.
+    /// Sends a FindCoordinator request. The first such request creates `__consumer_offsets`.
     async fn find_coordinator(&self) -> CheckResult {
         const VERSION: i16 = 4;
         let keys = vec!["group-0"];
@@ -145,7 +146,8 @@ impl Groups {
         Err(format!("what {group} committed is refused: {last:?}"))
     }
 
-    /// Checks the current committed offset, unless another commit is acknowledged during the fetch.
+    /// Fetches the committed offset and checks it against the model. Skips the check if another commit is
+    /// acknowledged during the fetch.
     async fn look(&self, place: GroupPartition) -> CheckResult {
         let before = self.commits.borrow().promised(place);
         let Some(value) = self.committed(place).await? else { return Ok(()) };
@@ -198,7 +200,7 @@ impl Groups {
     }
 
     async fn join(&self, ask: &JoinGroupRequest) -> Option<GroupResponse> {
-        // The last version that assigns a member ID without a MEMBER_ID_REQUIRED round trip.
+        // The last JoinGroup version that assigns a member ID without a MEMBER_ID_REQUIRED round trip.
         const VERSION: i16 = 3;
         let protocols = ask.protocols.iter();
         let request = join_group::Request {
@@ -371,7 +373,8 @@ impl Groups {
 
     /// Commits an offset, and returns whether the commit was acknowledged.
     pub(super) async fn commit(&self, who: MemberRef, place: GroupPartition) -> Result<bool, String> {
-        // Two concurrent commits could be reordered.
+        // Skip this commit if another request for the same group and topic is in flight, because the two could be
+        // reordered.
         if self.commits.borrow().is_waited_for(place) {
             return Ok(false);
         }
@@ -402,7 +405,8 @@ impl Groups {
             }
             GroupResponse::Commit(_) => {
                 self.commits.borrow_mut().refused(place, value);
-                // The commit may still be durable. The coordinator finds out when it reloads its log.
+                // The failed commit may still be durable, which the coordinator finds out when it reloads its log.
+                // Check which offset it reports now.
                 self.look(place).await?;
                 Ok(false)
             }

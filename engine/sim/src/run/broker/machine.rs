@@ -30,17 +30,18 @@ use crate::run::plan::{self as disk, Crash, FaultProfile, StopKind};
 use crate::run::topic::CheckResult;
 use crate::run::{Op, Outcome, maintenance};
 
-/// A broker that does not reach its scheduled crash step within this time is stopped anyway.
+/// How long to wait for the broker to reach the disk operation at which it is scheduled to crash. After this time it
+/// is stopped anyway.
 const STOP_WITHIN: Duration = Duration::from_millis(60);
 
 /// The time within which every request must get a response on a healthy disk.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(90);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The time within which the final batches must be acknowledged.
+/// The time within which the last batches produced in a run must be acknowledged.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// The number of starts that may fail before disk errors are turned off.
+/// The number of broker starts that may fail before disk error injection is turned off.
 const STARTS_MAX: u32 = 3;
 
 /// The time to wait after a clock jump, so that all retention and expiry tasks observe it.
@@ -71,10 +72,11 @@ pub(super) struct Machine {
     cores: u16,
     /// Whether the previous incarnation shut down uncleanly.
     is_unclean: bool,
-    /// The backlog limit of the last start.
+    /// The journal backlog limit with which the broker was last started.
     backlog_limit: Option<u64>,
     errors: disk::Act,
-    /// The result of [`awaits_checkpoint`] at the last stop. It also applies to interrupted recoveries.
+    /// Whether, at the last stop, a shard had an I/O error in its journal for relaxed topics and no checkpoint since
+    /// (see [`awaits_checkpoint`]). The value also applies to interrupted recoveries after that stop.
     awaits_checkpoint: bool,
     damage: Rc<InjectedCorruption>,
     topics: Rc<Topics>,
@@ -95,7 +97,7 @@ pub(super) const NO_WRITES: disk::Act =
     disk::Act::Errors { eio_ppm: 1_000_000, stall_ppm: 0, only: Some(DiskOp::Write) };
 const NO_ERRORS: disk::Act = disk::Act::Errors { eio_ppm: 0, stall_ppm: 0, only: None };
 
-/// Runs a plan, or only the acts that `keep` selects.
+/// Runs a plan, or only the actions that `keep` selects.
 pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let scene = if keep.is_some_and(|k| k.calm) { plan.scene.calm() } else { plan.scene.clone() };
     let mut machine = Machine::new(scene);
@@ -207,7 +209,7 @@ impl Machine {
         }
     }
 
-    /// Performs one act.
+    /// Performs one action of the plan.
     fn act(&mut self, life: &BrokerIncarnation, act: &Act) {
         let BrokerIncarnation { clients, groups } = life;
         let topics = || self.topics.clone();
@@ -267,7 +269,7 @@ impl Machine {
         }
     }
 
-    /// Passes the latest time that the broker may trust to the commit model.
+    /// Passes the latest wall clock time that the broker may accept as correct to the model of committed offsets.
     fn tell_time(&self) {
         self.commits.borrow_mut().observe_time(self.world.trusted_time_range().1);
     }
@@ -313,7 +315,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Checks the backlog limit and collects the journal counters of a broker that is about to go down.
+    /// Checks that the journal backlog is within its limit, and collects the journal counters, just before the broker
+    /// goes down.
     fn check_journals(&mut self, life: &BrokerIncarnation, is_closed: bool) -> CheckResult {
         let shards = life.clients.node.cores.iter().map(|core| &core.shard);
         self.awaits_checkpoint = awaits_checkpoint(&self.world, shards);
@@ -323,8 +326,8 @@ impl Machine {
         })
     }
 
-    /// Takes the machine down, by a power loss or by killing the process. `is_closed` means that it shut down cleanly
-    /// first.
+    /// Takes the machine down, by a power loss or by killing the process. `is_closed` means that the broker shut down
+    /// cleanly first.
     fn down(&mut self, power: bool, is_closed: bool) {
         let what = if power { "the power goes" } else { "the process is killed" };
         self.world.note(&[7, u64::from(power)], || what.to_owned());
@@ -407,11 +410,11 @@ impl Machine {
     }
 
     fn boot(&mut self) -> Option<Result<SimNode, String>> {
-        // An injected allocation failure during startup would wait forever.
+        // Disable injected allocation failures, because startup would wait forever after one.
         self.world.faults(|f| f.buggify = Buggify { refuse_memory: false, ..self.scene.buggify });
         self.backlog_limit = self.scene.backlog.draw_limit(&self.world);
         let (world, setup) = (self.world.clone(), self.setup());
-        // A `SimNode` always has a synchronized clock.
+        // Pass `true` because a `SimNode` always has a synchronized clock.
         self.story.clock_distrusted_starts += u64::from(self.world.begin_incarnation(true));
         let started = self.world.run_until_crash_point(async move { SimNode::start(&world, setup).await });
         self.world.read_clock(true);

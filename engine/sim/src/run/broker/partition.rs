@@ -1,10 +1,11 @@
 //! A model of one partition: the batches sent to it and the offsets that clients have observed.
 //!
 //! Clients do not learn every assigned offset. A batch's offset becomes known when its producer gets a response or a
-//! consumer reads it, and the two must agree. The [`Ledger`] is extended by any read at its end.
+//! consumer reads it, and the two must agree. The [`Ledger`] holds the expected contents of the log, and any read at
+//! the ledger's end extends it.
 //!
-//! A partition is *given up* once the broker has reported corruption of it. Any of its records may then be lost, but
-//! those that remain must have been sent by a producer.
+//! A partition is *given up* once the broker has reported that it is corrupt. Any of its records may then be lost,
+//! but the remaining records must have been sent by a producer.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,8 +23,8 @@ use crate::run::durability::flushed_end;
 use crate::run::ledger::Ledger;
 use crate::run::topic::CheckResult;
 
-/// The position from which the broker leaves a batch unchanged. It follows the base offset, length, leader epoch and
-/// magic.
+/// The byte position in a batch from which the broker leaves the batch unchanged. The bytes before it are the base
+/// offset, length, leader epoch and magic.
 const KEPT_FROM: usize = 17;
 
 /// The fetch size for reading the whole log, in bytes.
@@ -57,7 +58,8 @@ pub(super) struct Partition {
     pub(super) name: String,
     /// Whether the partition's topic exists.
     pub(super) presence: Rc<Cell<Presence>>,
-    /// Whether the partition's topic was created as relaxed. Only such topics change their durability.
+    /// Whether the partition's topic was created with relaxed durability. Only such topics change their durability
+    /// mode during a run.
     pub(super) may_be_relaxed: bool,
     /// The highest `flush.messages` that may be in effect.
     flush_messages: Cell<u64>,
@@ -65,12 +67,13 @@ pub(super) struct Partition {
     acknowledged: RefCell<Vec<(i64, u64)>>,
     pub(super) ledger: RefCell<Ledger>,
     sent: RefCell<BTreeMap<Vec<u8>, SentBatch>>,
-    /// The record counts of the batches acknowledged beyond the ledger's end, by base offset.
+    /// The record count of each acknowledged batch that lies beyond the end of the log modeled in `ledger`, by base
+    /// offset.
     ahead: RefCell<BTreeMap<i64, i64>>,
     /// Whether the broker has reported corruption that may have destroyed any of this partition's records.
     pub(super) is_given_up: Cell<bool>,
-    /// Whether the partition was corrupt when its deletion was requested. A read may then fail for a range that is no
-    /// longer listed when the response arrives.
+    /// Whether the partition was corrupt when its deletion was requested. A read may then fail at a corrupt range
+    /// that the broker no longer reports by the time the response arrives.
     pub(super) left_damaged: Cell<bool>,
 }
 
@@ -104,8 +107,8 @@ impl Partition {
         }
     }
 
-    /// Returns whether an error is expected, because the topic may be deleted or the partition is given up as
-    /// corrupt.
+    /// Returns whether an error is expected, because the topic may have been deleted or the broker has reported the
+    /// partition as corrupt.
     pub(super) fn excuses(&self, error: ErrorCode) -> bool {
         let unknown = [ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition];
         let given_up = [
@@ -204,7 +207,7 @@ impl Partition {
         ledger.show(began, from, high_watermark, bytes).map_err(|e| self.told(&e))
     }
 
-    /// Adds a fetched batch at the end of the ledger, after checking that a producer sent it.
+    /// Appends a fetched batch to `ledger`, the model of the log, after checking that a producer sent the batch.
     fn learn(&self, ledger: &mut Ledger, batch: &[u8]) -> CheckResult {
         let header = BatchHeader::peek(batch).expect("peeked before");
         let (base, epoch) = (header.base_offset(), header.leader_epoch());
@@ -299,7 +302,8 @@ impl Partition {
     /// Checks an offset lookup by timestamp.
     async fn verify_time(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         let times = self.ledger.borrow().times();
-        // Timestamp lookups do not report quarantined ranges, so skip corrupt partitions.
+        // Skip corrupt partitions, because a lookup by timestamp does not report ranges that are quarantined as
+        // corrupt.
         if times.is_empty() || clients.is_damaged(self) {
             return Ok(());
         }

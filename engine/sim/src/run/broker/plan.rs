@@ -1,5 +1,5 @@
 //! The plan of a single-broker run, generated from a seed. It is plain data, so a failing run can be shrunk by
-//! removing acts.
+//! removing actions.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use crate::run::backlog::BacklogPlan;
 use crate::run::durability::{draw_flush_messages, insert_changes};
 use crate::run::plan::{self, Crash, FaultProfile, JUMP_MS_MAX};
 
-/// The number of producers. There are four combinations of `acks` and idempotence.
+/// The number of producers. They differ in `acks` and idempotence.
 pub(super) const PRODUCERS: usize = 4;
 
-/// The number of groups whose offsets are committed by non-members.
+/// The number of consumer groups whose offsets are committed by clients that have not joined the group.
 pub(super) const GROUPS: usize = 2;
 
-/// The exclusive upper bound on a time skip, in minutes.
+/// The exclusive upper bound on one forward skip of the simulated time, in minutes.
 const SKIP_MINUTES_MAX: u64 = 180;
 
-/// The exclusive upper bound on a write outage, in ms.
+/// The exclusive upper bound on a period in which all disk writes fail, in ms.
 const OUTAGE_MS_MAX: u64 = 200;
 
 /// The choices for `offsets.retention.minutes`: an hour, or longer than any run.
@@ -65,7 +65,7 @@ pub enum Act {
     Consume { draw: u64 },
     /// A topic is created, reconfigured, given more partitions or deleted.
     Change { topic: usize, draw: u64 },
-    /// An operator changes `flush.messages` of a lasting topic.
+    /// An operator changes `flush.messages` of a topic that is never deleted.
     SetDurability { flush_messages: u64 },
     /// A client deletes records.
     DeleteRecords { draw: u64 },
@@ -92,7 +92,7 @@ pub enum Act {
 }
 
 impl Act {
-    /// Returns the group that this act involves, if any.
+    /// Returns the consumer group that this action involves, if any.
     pub(super) fn group(&self) -> Option<usize> {
         match self {
             Act::Commit { group, .. } | Act::End { group, .. } | Act::Outage { group, .. } => Some(*group),
@@ -102,7 +102,7 @@ impl Act {
     }
 }
 
-/// The setup and acts of a run, generated from a seed before the run starts.
+/// The setup and actions of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(super) scene: BrokerSetup,
@@ -156,7 +156,8 @@ impl Plan {
             });
         }
         if scene.backlog.is_enabled() {
-            // These topics have no retention, so only DeleteRecords removes deferred segments.
+            // The topics have no retention limit, so add DeleteRecords requests to delete segments whose writes are
+            // still deferred.
             insert_changes(&mut ops, &mut random, |random| Act::DeleteRecords { draw: random.bits() });
         }
         Plan { scene, ops }
@@ -169,7 +170,7 @@ impl BrokerSetup {
         Duration::from_secs(self.offsets_retention_minutes * 60)
     }
 
-    /// Returns this setup with all `Buggify` behaviours disabled.
+    /// Returns this setup with the `Buggify` fault injection disabled.
     pub(super) fn calm(&self) -> BrokerSetup {
         BrokerSetup { buggify: Buggify::default(), ..self.clone() }
     }
@@ -189,7 +190,7 @@ impl BrokerSetup {
             journal_files: random.within(2..5) as usize,
             offsets_retention_minutes: OFFSETS_KEPT[random.index(2)],
             delete_retention_ms: [0, 20, 1_000, 86_400_000][random.index(4)],
-            // A key map with space for only three keys makes every compaction round partial.
+            // The smallest key map holds only three keys, so each compaction round covers only part of the log.
             dedupe_bytes: [72, 512, 1 << 20][random.index(3)],
             weather: if rough { weather } else { FaultProfile::Fair },
             buggify: Buggify::draw(random),

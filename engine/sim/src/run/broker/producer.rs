@@ -16,7 +16,7 @@ use super::topics::Topics;
 use crate::node::Connection;
 use crate::run::topic::CheckResult;
 
-/// The Produce version, which identifies topics by ID.
+/// The Produce request version. This version identifies topics by ID.
 const VERSION: i16 = 13;
 
 /// The maximum number of partitions per request.
@@ -68,7 +68,7 @@ impl Producer {
         }
     }
 
-    /// Abandons the in-flight requests after the broker has stopped.
+    /// Abandons the producer's in-flight requests after the broker has stopped.
     pub(super) fn stopped(&self) {
         self.is_busy.set(false);
         if !self.is_idempotent {
@@ -235,8 +235,8 @@ impl Producer {
                     let is_first = self.known.borrow_mut().insert(partition.key);
                     if let Some(list) = unanswered.get_mut(&partition.key) {
                         let at = list.iter().position(|(_, other)| other == batch);
-                        // As in Kafka, a partition accepts any sequence number in a producer's first batch. Earlier
-                        // batches that were rejected can then never be appended.
+                        // As in Kafka, a partition accepts any sequence number in the first batch that it gets from a
+                        // producer. Earlier batches that it rejected can then never be appended, so drop them.
                         if let Some(at) = at.filter(|_| is_first) {
                             list.drain(..at);
                         }
@@ -249,7 +249,8 @@ impl Producer {
                 error if clients.excuses(error) => again = true,
                 // An earlier batch was rejected.
                 ErrorCode::OutOfOrderSequenceNumber if is_refused && self.is_idempotent => again = true,
-                // A later batch was the first that the partition saw from this producer, and its response was lost.
+                // The partition may have accepted a later batch as this producer's first, and that response was lost.
+                // This batch can then never be appended, so drop it.
                 ErrorCode::OutOfOrderSequenceNumber if self.may_be_late(partition) => {
                     if let Some(list) = self.unanswered.borrow_mut().get_mut(&partition.key) {
                         list.retain(|(_, other)| other != batch);
@@ -261,7 +262,7 @@ impl Producer {
         Ok(again)
     }
 
-    /// Returns whether this is an idempotent producer that the partition has not yet acknowledged.
+    /// Returns whether the producer is idempotent and the partition has not acknowledged any of its batches yet.
     fn may_be_late(&self, partition: &Partition) -> bool {
         self.is_idempotent && !self.known.borrow().contains(&partition.key)
     }

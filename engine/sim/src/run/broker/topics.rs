@@ -1,7 +1,7 @@
-//! A model of the topics across broker incarnations, and the admin client that creates, alters, expands and deletes
-//! them.
+//! A model of the topics across broker restarts, and the admin client that creates, alters, expands and deletes them.
 //!
-//! A request without a response may or may not have taken effect. The next start resolves that.
+//! A request without a response may or may not have taken effect. The model learns the outcome after the broker's
+//! next start.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use crate::run::topic::CheckResult;
 pub(super) const LASTING: usize = 3;
 const LASTING_PARTITIONS: i32 = 2;
 
-/// The lasting topic that changes its durability in some runs, and its initial `flush.messages` in those runs.
+/// The permanent topic whose durability changes in some runs, and its initial `flush.messages` in those runs.
 const SWITCHING: usize = LASTING - 1;
 const SWITCHING_FLUSH_MESSAGES: u64 = 20;
 
@@ -37,7 +37,7 @@ pub(super) const PASSING: usize = 3;
 /// The maximum number of partitions per topic.
 const PARTITIONS_MAX: u64 = 5;
 
-/// The exclusive upper bound on the `index.interval.bytes` that is set.
+/// The exclusive upper bound on the random values of `index.interval.bytes`.
 pub(super) const INDEX_INTERVAL_BYTES_MAX: u64 = 5_000;
 
 /// The retry interval and the maximum number of retries after a disk error.
@@ -52,7 +52,7 @@ pub(super) fn topic_name(topic: usize) -> String {
     format!("topic-{topic}")
 }
 
-/// Draws a topic setting that does not affect the model, with a value.
+/// Picks a random topic setting and value. None of these settings affects the model.
 fn draw_setting(random: &mut Random) -> (&'static str, u64) {
     match random.within(0..3) {
         0 => ("segment.ms", random.within(1..1_000)),
@@ -85,11 +85,12 @@ pub(super) struct Topics {
     /// All topics that were ever created.
     list: RefCell<Vec<Rc<Topic>>>,
     wanted: RefCell<BTreeMap<String, UnconfirmedTopic>>,
-    /// Whether each temporary name has a request in progress, or an unknown state until the next start.
+    /// For each temporary topic name, whether a request is in flight or has an outcome that is unknown until the
+    /// broker restarts.
     taken: [Cell<bool>; PASSING],
     /// Whether [`SWITCHING`] changes its durability in this run.
     changes_durability: bool,
-    /// Whether a durability change is in flight, or has an outcome that is unknown until the next start.
+    /// Whether a durability change is in flight, or has an outcome that is unknown until the broker restarts.
     is_switching: Cell<bool>,
     pub(super) created: Cell<u64>,
     pub(super) altered: Cell<u64>,
@@ -284,7 +285,8 @@ impl Topics {
         Ok(())
     }
 
-    /// The weaker of the old and the new durability applies until the change is confirmed.
+    /// Sets a topic's `flush.messages`, and returns whether the broker confirmed the change. Until it does, the model
+    /// assumes the weaker of the old and the new durability.
     async fn set_durability(
         &self,
         clients: &Clients,
@@ -385,8 +387,8 @@ impl Topics {
         }
     }
 
-    /// After a start, checks that all acknowledged topic changes took effect, and resolves those with an unknown
-    /// outcome.
+    /// Checks after a broker start that all acknowledged topic changes took effect, and finds out which
+    /// unacknowledged changes did.
     pub(super) async fn compare(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         const VERSION: i16 = 12;
         self.taken.iter().for_each(|name| name.set(false));

@@ -39,7 +39,7 @@ pub(super) fn config<'a>(name: &'a str, value: &'a str) -> create_topics::TopicC
     create_topics::TopicConfig { name, value: Some(value) }
 }
 
-/// A topic with the given brokers as the replicas of each partition.
+/// Builds the CreateTopics entry for a topic, with the given brokers as the replicas of each partition.
 fn assigned(name: &str, partitions: impl IntoIterator<Item = Vec<usize>>) -> create_topics::Topic<'_> {
     let assignments = partitions.into_iter().zip(0..).map(|(replicas, partition_index)| {
         let broker_ids = replicas.into_iter().map(|broker| id(broker).0).collect();
@@ -72,14 +72,14 @@ pub(super) async fn create_first(
         configs: configs(settings),
         ..Default::default()
     });
-    // This topic has `min.insync.replicas=1`, so it avoids the broker that may lose data.
+    // This topic has `min.insync.replicas=1`, so keep its replicas off the broker whose data the run may destroy.
     let first = plan.victim.map_or_else(|| random.index(plan.first), |victim| victim + 1);
     let mut lossy = assigned(LOSSY, [[first, first + 1].map(|broker| broker % plan.first).to_vec()]);
     lossy.configs =
         vec![config("unclean.leader.election.enable", "true"), config("min.insync.replicas", "1")];
     let keyed = plan.keyed.map(|topic| (topic, settings(&topic)));
     let keyed = keyed.as_ref().map(|(topic, settings)| {
-        // Partitions with the same leader receive their transaction markers in one request.
+        // Usually give all partitions the same leader, so that they receive their transaction markers in one request.
         let (first, stride) = (random.index(plan.first), usize::from(random.index(3) == 0));
         let replicas =
             |index| (0..topic.replicas as usize).map(|n| (first + index * stride + n) % plan.first).collect();
@@ -159,7 +159,7 @@ pub(super) async fn check_creation_without(
     };
     let request = create_topics::Request { topics: vec![topic], timeout_ms: 30_000, validate_only: true };
     let body = brokers.request((absent + 1) % brokers.count, (VERSION, &request), random).await;
-    // The quorum may still be electing a controller.
+    // A missing response is not a failure, because the quorum may still be electing a controller.
     let Some(body) = body else { return Ok(()) };
     let response =
         create_topics::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
@@ -243,7 +243,7 @@ pub(super) async fn set_flush_messages(
     }
 }
 
-/// Deletes the records of a partition below any offset up to `limit`.
+/// Sends DeleteRecords for a partition, with a random offset of at most `limit`.
 pub(super) async fn delete(
     brokers: &Brokers,
     partition: &Partition,
@@ -253,7 +253,7 @@ pub(super) async fn delete(
     const VERSION: i16 = 2;
     let Some((leader, _)) = brokers.leader(&partition.topic, partition.index, random) else { return Ok(()) };
     let Some(mut connection) = brokers.connect(leader, random) else { return Ok(()) };
-    // A fifth of the draws hit the limit, because deleting the whole log is a special case.
+    // Use `limit` itself in a fifth of the requests, because deleting the whole log is a special case.
     let offset = Offset(limit.min(random.within(0..limit as u64 * 5 / 4 + 1) as i64));
     let deleted = partition.ledger.borrow().deleted;
     partition.ledger.borrow_mut().deleted = deleted.max(offset.0);

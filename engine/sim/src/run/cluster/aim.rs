@@ -1,12 +1,13 @@
-//! Cluster plans that cause an event which a search has missed.
+//! Adjusts a cluster plan to trigger a specific event that the random seeds of a search did not produce.
 
 use super::features::{Feature, FeatureOverrides};
 use super::plan::{Act, Plan, SHORT_SEGMENT_MS};
 
-/// Only whole blocks are deferred, and most batches are much smaller than a block.
+/// Multiplies the number of batches sent in runs that must build a backlog. Only whole blocks of a segment are
+/// deferred, and most batches are much smaller than a block.
 const BACKLOG_LOAD_FACTOR: u64 = 8;
 
-/// Enables only the features that cause `event`, so that most acts contribute to it.
+/// Enables only the features that cause `event`, so that most of the plan's actions can trigger the event.
 pub(super) fn aim_at(plan: &mut Plan, event: &str) {
     let Some(features) = features_for(event) else { return };
     *plan = Plan::with(plan.seed, &FeatureOverrides::only(features));

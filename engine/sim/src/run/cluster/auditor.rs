@@ -1,5 +1,5 @@
-//! The clients of the keyed topic, which has transactions, compaction or both. A `read_committed` consumer tails it during
-//! the run, and every replica is checked against the history at the end.
+//! The clients of the topic `keyed`, which has transactions, compaction or both. A `read_committed` consumer follows
+//! the topic during the run. At the end, every replica is checked against the history of sent records.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -22,7 +22,7 @@ use crate::run::topic::CheckResult;
 /// The longest pause between two fetches, ms.
 const PAUSE_MS_MAX: u64 = 100;
 
-/// How often committed offsets are requested at the end, and the pause between attempts.
+/// The maximum number of attempts to fetch the committed offsets at the end of a run, and the pause between attempts.
 const AGAIN_MAX: u32 = 300;
 const AGAIN: Duration = Duration::from_millis(100);
 
@@ -30,9 +30,9 @@ const AGAIN: Duration = Duration::from_millis(100);
 #[derive(Default)]
 struct TailPosition {
     next: i64,
-    /// The consumer never returns to an older leader.
+    /// The highest leader epoch seen. The consumer never returns to an older leader.
     leader_epoch: i32,
-    /// Offsets of the transaction markers that it passed.
+    /// The offsets of the transaction markers that the consumer has read past.
     markers: Vec<i64>,
 }
 
@@ -84,7 +84,8 @@ impl Auditor {
         writing.or_else(|| self.transactors.iter().find_map(|transactor| transactor.is_behind()))
     }
 
-    /// The highest offset for DeleteRecords. A batch that may be retried stays, because a new replica could not deduplicate it.
+    /// Returns the highest offset that DeleteRecords may use. A batch that its producer may still retry must stay in
+    /// the log, because a new replica could not otherwise detect the retry as a duplicate.
     pub(super) fn deletable(&self, index: usize) -> i64 {
         let pending = self.history.first_offset(self.writers[index].pending());
         pending.unwrap_or(i64::MAX).min(self.tails[index].borrow().next)
@@ -122,7 +123,7 @@ impl Auditor {
         Ok(())
     }
 
-    /// Checks every replica of a healed cluster whose producers have ended their transactions.
+    /// Checks every replica, after all faults have ended and the producers have finished their transactions.
     pub(super) async fn check(&self, brokers: &Brokers, random: &mut Random) -> CheckResult {
         let failure = |partition: &Partition, log: &ReplicaLog, error: String| {
             partition.told(&log.failure(&format!("{error}\n{}", log.range.describe())))

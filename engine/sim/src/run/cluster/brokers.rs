@@ -29,7 +29,8 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
 pub(super) struct Brokers {
     /// The brokers that are currently serving.
     nodes: RefCell<[Option<SimNode>; BROKERS]>,
-    /// The latest metadata at the time that a broker last stopped, because no other broker may have had it.
+    /// The newest metadata in the cluster when a broker last stopped. It is saved because the stopped broker may have
+    /// had the only copy.
     remembered: RefCell<Option<Image>>,
     /// The number of brokers in this run, including any that joins later.
     pub(super) count: usize,
@@ -41,7 +42,7 @@ pub(super) struct Brokers {
     pub(super) story: RefCell<EventCounts>,
     /// The broker whose files were corrupted or rolled back. It stays set until the cluster has converged.
     pub(super) tampered: Cell<Option<usize>>,
-    /// Set once the plan's acts are over. Group members then stop leaving, so that assignments can converge.
+    /// Set once all actions of the plan have run. Group members then stop leaving, so that assignments can converge.
     pub(super) is_healed: Cell<bool>,
     /// Administrators' requests that have not completed.
     pub(super) requests_in_flight: Cell<usize>,
@@ -174,8 +175,8 @@ impl Brokers {
         self.partition(partition).map_or(-1, |(_, state)| state.leader_epoch.0)
     }
 
-    /// Returns a lower bound on the epoch of the last unclean election that `broker` knew of when it responded as the
-    /// leader.
+    /// Returns a lower bound on the epoch of the last unclean election that `broker` knew about when it responded to
+    /// a client as the partition's leader.
     pub(super) fn known_losses(&self, broker: usize, partition: &Partition) -> i32 {
         if !partition.may_lose {
             return -1;
@@ -183,7 +184,8 @@ impl Brokers {
         let (image, index) = (self.image(broker), partition.index as usize);
         let state = image.as_ref().and_then(|image| image.topic(&partition.topic)?.partitions.get(index));
         let epoch = state.and_then(|state| state.unclean_epoch).map_or(-1, |epoch| epoch.0);
-        // A broker that no longer leads may have learned of the election only after it responded.
+        // A broker that is no longer the leader may have learned of the election only after it responded, so do not
+        // count that election.
         let leads = state.is_some_and(|state| state.leader == Some(id(broker)));
         if leads { epoch } else { epoch - 1 }
     }
@@ -195,7 +197,8 @@ impl Brokers {
         Some(cores[usize::from(cores[0].node.core_of(state).0)].shard.clone())
     }
 
-    /// The metadata on the core that has a broker's replica. It can lag behind core 0's.
+    /// Returns the metadata image of the core that hosts a broker's replica. That image can lag behind the image of
+    /// core 0.
     pub(super) fn replica_image(&self, broker: usize, state: &PartitionState) -> Option<Image> {
         let nodes = self.nodes.borrow();
         let cores = &nodes[broker].as_ref()?.cores;

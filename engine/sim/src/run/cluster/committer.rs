@@ -1,5 +1,5 @@
-//! A consumer group that commits increasing offsets, and checks that every later coordinator has the acknowledged
-//! ones.
+//! A consumer group that commits increasing offsets, and checks that acknowledged commits survive coordinator
+//! changes.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use wire::{ErrorCode, Message, Reader, find_coordinator, offset_commit, offset_f
 use super::brokers::Brokers;
 use crate::run::topic::CheckResult;
 
-/// The group, and a partition that exists in every run.
+/// The group ID, and the topic for which the group commits offsets. That topic exists in every run.
 const GROUP: &str = "group";
 const TOPIC: &str = "t0";
 

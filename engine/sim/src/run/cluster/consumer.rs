@@ -9,7 +9,7 @@ use wire::{ErrorCode, List, Message, Reader, fetch};
 use super::brokers::Brokers;
 use super::ledger::{Partition, batches};
 
-/// The Fetch version, which identifies topics by name.
+/// The Fetch request version. This version identifies topics by name.
 const VERSION: i16 = 12;
 
 /// The exclusive upper bound on the pause between requests, in ms.
@@ -60,7 +60,8 @@ async fn read(
     let leader = brokers.leader(&partition.topic, partition.index, random);
     let Some((leader, epoch)) = leader.filter(|(_, epoch)| *epoch >= place.epoch) else { return Ok(()) };
     place.epoch = epoch;
-    // A follower may still serve records that an unclean election has lost.
+    // If the partition allows unclean elections, fetch only from the leader. A follower may still serve records that
+    // such an election has discarded.
     let is_anywhere = !partition.may_lose && random.index(ANYWHERE) == 0;
     let broker = if is_anywhere { random.index(brokers.count) } else { leader };
     let Some(mut connection) = brokers.connect(broker, random) else { return Ok(()) };

@@ -23,7 +23,8 @@ pub enum Feature {
     Reassignment,
     /// Preferred leader elections
     Elections,
-    /// A follower is elected just after losing its link to the leader, often while transaction markers are in flight
+    /// A follower is elected just after losing its connection to the leader, often while transaction markers are in
+    /// flight
     Divergence,
     /// Topics switch between durable and relaxed mode
     Durability,
@@ -76,12 +77,12 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// A random stream that only this feature uses.
+    /// Returns a random number generator that only this feature uses.
     pub(super) fn random(self, seed: u64) -> Random {
         Random::new(seed ^ ((self as u64) << 56))
     }
 
-    /// Whether a broker can lose acknowledged data to this feature.
+    /// Returns whether this feature can make a broker lose acknowledged data.
     pub(super) fn destroys_data(self) -> bool {
         matches!(self, Feature::Durability | Feature::Corruption | Feature::Rollback)
     }
@@ -99,7 +100,7 @@ impl Feature {
     }
 }
 
-/// Features that are forced on or off, whatever the seed draws.
+/// Features that are forced on or off, regardless of the seed.
 #[derive(Clone, Debug, Default)]
 pub struct FeatureOverrides {
     /// Always enabled. Takes precedence over `off`.
@@ -121,13 +122,16 @@ impl FeatureOverrides {
         FeatureOverrides { on: features.to_vec(), off: Feature::value_variants().to_vec() }
     }
 
-    /// Draws the features of a seed. Forcing one feature does not change the draw of another.
+    /// Chooses the enabled features for a seed. Forcing one feature on or off does not change the choice of the
+    /// others.
     pub(super) fn draw(&self, seed: u64, random: &mut Random) -> BTreeSet<Feature> {
         let is_enabled = |feature: &Feature| {
-            // Features that destroy data rule out `min.insync.replicas=1`, and an unclean election doubles a run's length.
+            // Enable the costly features less often: those that destroy data rule out `min.insync.replicas=1`, and an
+            // unclean election doubles a run's length.
             let is_rare = feature.destroys_data() || *feature == Feature::UncleanElection;
             let is_drawn = match feature {
-                // Separate streams keep the runs of the seeds without these features stable.
+                // These features use their own random generators, so that they do not change the runs of seeds that
+                // leave them disabled.
                 Feature::LogDirs | Feature::Telemetry => feature.random(seed).index(4) == 0,
                 Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {
                     feature.random(seed).coin()

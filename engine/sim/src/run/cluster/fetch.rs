@@ -37,7 +37,7 @@ pub(super) struct ConsumedRecord {
     pub(super) timestamp: i64,
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
-    /// The number in its first header, which identifies tombstones too.
+    /// The record ID from the record's first header. A header is used because tombstones have no value.
     pub(super) id: Option<usize>,
 }
 

@@ -1,7 +1,9 @@
-//! The model of the keyed topic: every record sent, the outcome of its transaction, and what a replica must therefore serve.
+//! The model of the topic `keyed`: every record sent, the outcome of its transaction, and the records that a replica
+//! must therefore serve.
 //!
-//! Each key belongs to one producer, so the order of sending decides which record is the key's latest. The first record of a
-//! transaction has a unique key. It survives compaction and reveals the outcome of a commit whose response was lost.
+//! Each key belongs to one producer, so the order of sending decides which record is the key's latest. The first
+//! record of a transaction has a unique key. That record survives compaction, and so reveals the outcome of a commit
+//! whose response was lost.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,10 +16,10 @@ use super::read_back::ReplicaLog;
 use crate::run::event_counts::EventCounts;
 use crate::run::topic::CheckResult;
 
-/// Keys that each producer overwrites in a partition.
+/// The number of keys that each producer repeatedly overwrites in a partition.
 const REUSED_KEYS: usize = 6;
 
-/// One record in this many with a reused key is a tombstone.
+/// One in this many records with a reused key is a tombstone.
 const TOMBSTONE_EVERY: usize = 3;
 
 /// A producer and its transaction's number. A non-transactional batch is modelled as a transaction of its own.
@@ -26,12 +28,12 @@ pub(super) type Txn = (usize, u64);
 /// The outcome of a transaction, as its producer knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum TxnOutcome {
-    /// The producer has not asked to end it.
+    /// The producer has not sent EndTxn yet.
     #[default]
     Open,
     Committed,
     Aborted,
-    /// The commit has no response. It must take effect in all partitions or in none.
+    /// The producer got no response to its commit. The transaction must take effect in all partitions or in none.
     Unsure,
 }
 
@@ -102,7 +104,7 @@ impl History {
         }
     }
 
-    /// The transaction is about to commit its number as a consumer offset.
+    /// Records that the transaction is about to commit a consumer offset, whose value is the transaction's number.
     pub(super) fn commit_offset(&self, txn: Txn) {
         self.transactions.borrow_mut().entry(txn).or_default().commits_offset = true;
     }
@@ -153,8 +155,9 @@ impl History {
         self.records.borrow().iter().filter(|sent| sent.txn == txn).find_map(|sent| sent.offset)
     }
 
-    /// Checks that a replica serves every committed record that compaction and DeleteRecords must keep, in order, and that the
-    /// tailing consumer skipped none of them below `tailed_to`. All replicas must have been observed first.
+    /// Checks that a replica serves, in order, every committed record that compaction and DeleteRecords must keep.
+    /// Also checks that the tailing consumer skipped none of those records below `tailed_to`. The records of all
+    /// replicas must have been passed to `observe` first.
     pub(super) fn check_log(
         &self,
         partition: i32,
@@ -200,7 +203,8 @@ impl History {
         Ok(())
     }
 
-    /// Checks that each producer's consumer offset is the one of its last committed transaction.
+    /// Checks that the consumer offset committed by each producer comes from that producer's last committed
+    /// transaction.
     pub(super) fn check_offsets(&self, offsets: &[i64]) -> CheckResult {
         let mut expected = vec![-1; offsets.len()];
         for (txn, state) in &*self.transactions.borrow() {

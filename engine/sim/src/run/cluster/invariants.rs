@@ -6,8 +6,8 @@ use super::brokers::{BROKERS, Brokers, id};
 use super::ledger::Partition;
 use crate::run::topic::CheckResult;
 
-/// Checks that all in-sync replicas durably have the records below every replica's high watermark, and that none of
-/// them has deleted records.
+/// Checks that every in-sync replica has durably stored all records below the highest high watermark of any replica,
+/// and that no in-sync replica still has records whose deletion was acknowledged.
 pub(super) fn check_high_watermarks(brokers: &Brokers, partition: &Partition) -> CheckResult {
     let Some((key, state)) = brokers.partition(partition) else { return Ok(()) };
     if !state.isr.iter().chain(&state.leader).all(|node| state.replicas.contains(node)) {
@@ -17,12 +17,14 @@ pub(super) fn check_high_watermarks(brokers: &Brokers, partition: &Partition) ->
     if state.unclean_epoch.is_some() && !partition.may_lose {
         return Err(partition.told("a replica led that was not in sync, and nobody has allowed that"));
     }
-    // Skip replicas that have not learned of an unclean election, because they still expose lost records.
+    // Skip replicas that have not learned of an unclean election yet, because they still serve records that the
+    // election discarded.
     let ends = |broker| {
         brokers.ends(broker, key, &state).filter(|_| unclean_epoch(broker) == Some(state.unclean_epoch))
     };
     let shown = (0..BROKERS).filter_map(|broker| Some((ends(broker)?.high_watermark, broker))).max();
-    // A replica that lost data stays in the ISR until the loss is detected. The clients check that it does no harm meanwhile.
+    // Skip a replica whose data the run destroyed, because it stays in the ISR until the loss is detected. The
+    // clients check that it does no harm meanwhile.
     let intact = || (0..BROKERS).filter(|broker| brokers.tampered.get() != Some(*broker));
     let in_sync = || intact().filter(|broker| state.isr.contains(&id(*broker)));
     let gone = partition.ledger.borrow().gone;
@@ -43,7 +45,8 @@ pub(super) fn check_high_watermarks(brokers: &Brokers, partition: &Partition) ->
     }
 }
 
-/// Records unclean elections and the log ends of their winners. Returns the number of new elections.
+/// Records each unclean election and the log end offset of the leader that it elected. Returns the number of new
+/// elections.
 pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
     let Some((key, state)) = brokers.partition(partition) else { return 0 };
     let Some((epoch, leader)) = state.unclean_epoch.zip(state.leader) else { return 0 };
@@ -80,7 +83,8 @@ pub(super) fn check_stabilized(
     let is_absent = |node: &NodeId| Some(*node) == absent;
     let is_awaited = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr).any(is_absent);
     if is_awaited && state.isr.iter().chain(&state.elr).all(is_absent) {
-        // No other replica has all committed records.
+        // Only the absent broker has all committed records, so the partition may stay leaderless unless it allows
+        // unclean elections.
         return if partition.may_lose { told("nobody who is left leads it".to_owned()) } else { Ok(()) };
     }
     let mut wanted: Vec<NodeId> =

@@ -29,7 +29,7 @@ impl KeyedWriter {
         KeyedWriter { partition, history, requested: Cell::new(0), acknowledged: Cell::new(0) }
     }
 
-    /// Requests more batches.
+    /// Makes the producer send `batches` more batches.
     pub(super) fn ask(&self, batches: u64) {
         self.requested.set(self.requested.get() + batches);
     }
@@ -40,7 +40,7 @@ impl KeyedWriter {
         (left > 0).then(|| self.partition.told(&format!("the keyed writer has {left} batches left")))
     }
 
-    /// The first batch that is not acknowledged.
+    /// Returns the ID that the history uses for the producer's first unacknowledged batch.
     pub(super) fn pending(&self) -> Txn {
         (TRANSACTORS + self.partition.index as usize, self.acknowledged.get())
     }

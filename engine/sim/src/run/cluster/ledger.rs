@@ -8,7 +8,8 @@ use base::record::BatchHeader;
 
 use crate::run::topic::CheckResult;
 
-/// The position from which a leader leaves a batch unchanged.
+/// The byte position in a batch after its base offset, length and leader epoch. The leader does not modify the bytes
+/// from here on.
 const CLIENTS_BYTES: usize = 16;
 
 /// A partition that clients use.
@@ -52,19 +53,20 @@ struct BatchOrigin {
 /// The leader epoch of the latest known unclean election, or −1 if there was none.
 pub(super) type UncleanEpoch = i32;
 
-/// The batches sent to a partition, and those that must keep their offsets.
+/// The batches sent to a partition, and those that must keep their offsets because a client saw them acknowledged or
+/// consumed them.
 #[derive(Default)]
 pub(super) struct Ledger {
     sent: BTreeMap<u64, BatchOrigin>,
-    /// The acknowledged batches, keyed by base offset and by the last unclean election that the leader knew of. Each
-    /// value is the content hash and an upper bound on the leader's epoch.
+    /// The acknowledged batches. The key is the base offset and the last unclean election that the leader knew about.
+    /// The value is the batch's content hash and an upper bound on the leader's epoch.
     acknowledged: BTreeMap<(i64, UncleanEpoch), (u64, i32)>,
     /// The batches that are known to be in the log, but at an unknown offset.
     kept: BTreeSet<u64>,
     /// The consumed batches, by base offset and leader epoch.
     seen: BTreeMap<(i64, i32), Batch>,
-    /// For each unclean election, by leader epoch: the last epoch and the end offset of the winner's log. Earlier
-    /// batches may be lost only if they lie beyond that offset or have a later epoch.
+    /// The last epoch and the end offset of the new leader's log after each unclean election, keyed by the election's
+    /// leader epoch. The election may lose only batches that lie beyond that offset or have a later epoch.
     pub(super) losses: BTreeMap<i32, (i32, i64)>,
     /// The highest offset below which a client requested deletion.
     pub(super) deleted: i64,
@@ -72,7 +74,7 @@ pub(super) struct Ledger {
     pub(super) gone: i64,
 }
 
-/// Returns a hash of the part of a batch that only its producer writes.
+/// Returns a hash of the bytes of a batch that the leader does not modify.
 pub(super) fn content(batch: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(&batch[CLIENTS_BYTES..]);
@@ -141,7 +143,8 @@ impl Ledger {
         self.check_sent(&batch)?;
         let (first, epoch) = (batch.first, batch.epoch);
         let mut before = self.seen.range((first, i32::MIN)..=(first, i32::MAX)).map(|(_, before)| before);
-        // After an unclean election, both batches may have had this offset. The final log check decides.
+        // Two different batches may have had the same offset if an unclean election came between them. The final log
+        // check decides whether one did.
         if let Some(before) = before.find(|b| **b != batch && !(may_lose && b.epoch != epoch)) {
             return Err(format!("a consumer saw {before:?} and then {batch:?}"));
         }
@@ -149,8 +152,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Returns whether the batch at this offset and epoch may be lost, because a later unclean leader lacked it. A
-    /// leader that never saw the epoch may have had other records at that offset.
+    /// Returns whether the batch at this offset and epoch may be lost, because a later unclean election chose a
+    /// leader that lacked it. If that leader never saw the batch's epoch, it may have had other records at the same
+    /// offset.
     fn may_be_gone(&self, first: i64, since: UncleanEpoch, epoch: i32) -> bool {
         self.losses.range(since + 1..).any(|(_, (last, end))| first >= *end || epoch > *last)
     }
@@ -160,7 +164,8 @@ impl Ledger {
         self.seen.values().next_back().map_or(0, |batch| batch.next)
     }
 
-    /// Checks that a replica's log start offset reflects every acknowledged DeleteRecords and nothing else.
+    /// Checks that a replica's log start offset is at least the highest acknowledged DeleteRecords offset, and at
+    /// most the highest requested one.
     pub(super) fn check_log_start(&self, start: i64) -> CheckResult {
         let allowed = self.gone..=self.deleted;
         if allowed.contains(&start) {
@@ -170,7 +175,8 @@ impl Ledger {
         }
     }
 
-    /// Checks that no election has destroyed an acknowledged batch: each is in the log or among those `set_aside`.
+    /// Checks that no election has destroyed an acknowledged batch. Each batch must be in `log`, or in `set_aside` if
+    /// a broker saved it before truncating.
     pub(super) fn check_last_copies(&self, start: i64, log: &[Batch], set_aside: &[Batch]) -> CheckResult {
         let stored: BTreeSet<_> =
             log.iter().chain(set_aside).map(|batch| (batch.first, batch.content)).collect();
@@ -211,7 +217,8 @@ impl Ledger {
                 return Err(format!("{batch:?}, {sent:?}, stands behind number {last:?}"));
             }
         }
-        // A batch that contains the log start offset was read before the deletion, so `seen` covers it.
+        // Skip a batch that straddles the log start offset. A consumer read it before the deletion, so the check of
+        // `seen` covers it.
         for (&(first, since), (content, epoch)) in self.acknowledged.range((start, UncleanEpoch::MIN)..) {
             if self.may_be_gone(first, since, *epoch) {
                 continue;

@@ -11,7 +11,8 @@ use super::brokers::{Brokers, id};
 use super::ledger::Partition;
 use crate::run::topic::CheckResult;
 
-/// Requests a random directory for each replica. Drawing the current one cancels an earlier move.
+/// Asks to move each replica to a random log directory. Picking a replica's current directory cancels an earlier
+/// move.
 pub(super) async fn move_replicas(
     brokers: &Brokers,
     partition: &Partition,
@@ -55,7 +56,8 @@ pub(super) fn check_directories_online(brokers: &Brokers, partition: &Partition)
     }
 }
 
-/// Whether two brokers' images agree, except on the directories of replicas whose correction is not yet committed.
+/// Returns whether two brokers have the same metadata image. It ignores a replica's log directory if a broker has
+/// corrected that locally and not yet committed the correction.
 pub(super) fn images_agree(images: [&Image; 2]) -> bool {
     let mut masked = images.map(Image::clone);
     for (key, state) in images.iter().flat_map(|image| image.topics()).flat_map(|topic| topic.keyed()) {

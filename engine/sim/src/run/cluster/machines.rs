@@ -19,24 +19,25 @@ use super::features::Feature;
 use super::plan::{Plan, Shutdown};
 use crate::node::{SimNode, setup, with_log_dirs};
 
-/// The most log directories of one broker.
+/// The maximum number of log directories per broker.
 const DISKS_MAX: usize = 3;
 
-/// A broker retries a failed disk operation after a second, and has completed it within this time.
+/// The time within which a broker completes the retry of a failed disk operation. The retry starts after one second.
 const RETRIED_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 struct Machine {
-    /// When the stopped broker starts.
+    /// The time at which the stopped broker is scheduled to start.
     starts_at: Option<Duration>,
     /// Whether the broker's process exists. It may still be starting.
     is_running: bool,
-    /// The flag that the server keeps in `node.json`: set by a start and cleared by a clean shutdown.
+    /// The unclean-shutdown flag that the server keeps in `node.json`. A start sets it and a clean shutdown clears
+    /// it.
     unclean: bool,
     disks_replaced: u128,
-    /// When its disk last stopped being full.
+    /// The time at which the machine's disk last stopped being full.
     full_until: Option<Duration>,
-    /// The numbers of its disks, the metadata disk first.
+    /// The numbers of the machine's disks, starting with the metadata disk.
     disks: Vec<usize>,
     /// The highest disk number used so far.
     last_disk: usize,
@@ -72,7 +73,8 @@ impl<'a> Machines<'a> {
         disks.swap_remove(index)
     }
 
-    /// Restarts a broker with one more disk. It is listed before the other data disks, which changes their core numbers.
+    /// Restarts a broker with one more disk. The new disk is listed before the other data disks, which renumbers the
+    /// cores that serve them.
     pub(super) fn add_disk(&mut self, broker: usize, how: Shutdown) {
         self.stop(broker, how);
         let machine = &mut self.machines[broker];
@@ -83,7 +85,7 @@ impl<'a> Machines<'a> {
         self.start_after(broker, 0);
     }
 
-    /// Fails a broker's last disk, unless it holds the metadata.
+    /// Makes a broker's last disk fail, unless that disk holds the metadata.
     pub(super) fn fail_disk(&mut self, broker: usize, restarts: bool) {
         let [_, .., disk] = self.machines[broker].disks[..] else { return };
         if restarts {
@@ -95,7 +97,7 @@ impl<'a> Machines<'a> {
         }
     }
 
-    /// Replaces a stopped broker's last disk with an empty one, unless it holds the metadata.
+    /// Replaces a stopped broker's last disk with an empty one, unless that disk holds the metadata.
     pub(super) fn replace_log_dir(&mut self, broker: usize) {
         let machine = &mut self.machines[broker];
         if let [_, .., disk] = &mut machine.disks[..] {
@@ -167,8 +169,10 @@ impl<'a> Machines<'a> {
         });
     }
 
-    /// Stops a broker until its next start is scheduled. Relaxed topics survive a power loss on one replica only, so in runs
-    /// that have them, all brokers but the victim are killed instead.
+    /// Stops a broker, which stays down until a start is scheduled.
+    ///
+    /// A topic that does not flush every write keeps its records only if at most one replica loses power. In runs
+    /// with such topics, only the plan's `victim` broker loses power, and any other broker is killed instead.
     pub(super) fn stop(&mut self, broker: usize, how: Shutdown) {
         if how != Shutdown::PowerLoss || !self.plan.has(Feature::Durability) {
             return self.stop_exactly(broker, how);
@@ -176,9 +180,9 @@ impl<'a> Machines<'a> {
         self.stop_exactly(broker, if self.plan.victim == Some(broker) { how } else { Shutdown::Kill });
     }
 
-    /// Stops a broker without regard for relaxed topics.
+    /// Stops a broker exactly as `how` says. Unlike `stop`, it never turns a power loss into a kill.
     pub(super) fn stop_exactly(&mut self, broker: usize, how: Shutdown) {
-        // Starting on a failing disk is covered by the single-machine simulations.
+        // End the disk faults, because the single-machine simulations already test starting on a failing disk.
         self.heal_disk(broker);
         (self.machines[broker].starts_at, self.machines[broker].is_running) = (None, false);
         self.brokers.story.borrow_mut().crashes += u64::from(how != Shutdown::Clean);
@@ -194,7 +198,7 @@ impl<'a> Machines<'a> {
         self.universe.kill(broker);
     }
 
-    /// A clean shutdown may only fail with an error that the disk returned a moment ago.
+    /// Shuts a broker down cleanly. The shutdown may fail only if the disk recently returned an error or was full.
     fn shut_down(&mut self, broker: usize, node: SimNode) {
         let had_error = self.disks(broker).iter().any(|disk| {
             disk.counters().last_fault.is_some_and(|at| disk.now().mono.since(at) < RETRIED_WITHIN)
@@ -234,7 +238,7 @@ impl<'a> Machines<'a> {
             (0..BROKERS).filter(|to| *to != from).for_each(|to| self.universe.net().block(from, to, false));
             self.universe.net().close_port(from, false);
             self.heal_disk(from);
-            // Only a restart opens a directory that failed at startup.
+            // Restart the broker, because it does not otherwise reopen a log directory that failed at startup.
             if self.machines[from].missing_disk.take().is_some() {
                 self.stop(from, Shutdown::Kill);
                 self.start_after(from, 0);

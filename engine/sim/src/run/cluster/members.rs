@@ -1,5 +1,5 @@
-//! Members of a consumer group (KIP-848). Across coordinator failovers no partition has two owners and no member epoch
-//! decreases. In a healed cluster every partition has an owner.
+//! Members of a consumer group (KIP-848). Even across coordinator failovers, no partition may be assigned to two
+//! members and no member epoch may decrease. Once the faults have ended, every partition must be assigned.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -77,7 +77,8 @@ impl GroupMembers {
             ErrorCode::None => {
                 (member.epoch, member.last_heartbeat_succeeded) = (response.member_epoch, true)
             }
-            // Lost responses can leave a member more than one epoch behind.
+            // The coordinator may fence a member that lost responses and fell more than one epoch behind. The member
+            // then rejoins.
             ErrorCode::FencedMemberEpoch => *member = Member::default(),
             code if code.is_retriable() => {}
             code => return Err(format!("the heartbeat failed with {code:?}")),
@@ -94,8 +95,8 @@ impl GroupMembers {
     }
 }
 
-/// Finds a group's coordinator, unless it has been deposed. As in Kafka, a deposed coordinator may still respond from
-/// memory, so its responses prove nothing.
+/// Returns a group's coordinator, or `None` if that broker has already been replaced. As in Kafka, a replaced
+/// coordinator may still respond from memory, so its responses cannot be checked.
 pub(super) async fn current_coordinator(
     brokers: &Brokers,
     group: &str,

@@ -1,5 +1,5 @@
 //! The plan of a cluster run, generated from a seed. It is plain data, so a failing run can be shrunk by removing
-//! acts.
+//! actions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use super::transactor;
 use crate::run::Op;
 use crate::run::backlog::BacklogPlan;
 
-/// The number of producers. Each writes to one partition, which it may share with others.
+/// The number of producers. Each writes to one partition, and several may write to the same partition.
 pub(super) const PRODUCERS: usize = 4;
 
-/// The exclusive upper bound on the number of acts per run. A run has at least half as many.
+/// The exclusive upper bound on the number of actions per run. A run has at least half as many.
 const ACTS_MAX: u64 = 50;
 
 /// The distribution of the initial number of brokers. Most clusters have three.
@@ -29,16 +29,18 @@ const FIRST: [usize; 12] = [1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5];
 const TOPICS_MAX: u64 = 3;
 const PARTITIONS_MAX: u64 = 2;
 
-/// Partitions of `__consumer_offsets` and of `__transaction_state`.
+/// The partition count of `__consumer_offsets` and of `__transaction_state`.
 pub(super) const INTERNAL_PARTITIONS: i32 = 2;
 
 /// A `segment.ms` that closes many segments in one run.
 pub(super) const SHORT_SEGMENT_MS: u64 = 300;
 
-/// Time for the elections of [`Act::Diverge`], before another act can restore its link.
+/// The pause after an [`Act::Diverge`]. It lets the elections finish before another action can restore the blocked
+/// network link.
 const DIVERGENCE_TIME: Duration = Duration::from_secs(1);
 
-/// [`Act::Diverge`] needs a full ISR, which is rare once other faults have begun. So this many come first.
+/// The number of [`Act::Diverge`] actions at the start of a plan. They need a full ISR, which is rare once other
+/// faults have begun.
 const OPENING_DIVERGENCES: usize = 3;
 
 const FLAKY_NETWORK: NetFaults = NetFaults {
@@ -74,8 +76,8 @@ pub enum Act {
     MoveReplicas { draw: u64 },
     /// A broker restarts with one more log directory.
     AddDisk { broker: usize, how: Shutdown },
-    /// A disk without metadata fails until the faults are healed. With `restarts`, the broker also restarts without
-    /// that disk.
+    /// A disk other than the metadata disk fails until all faults end. With `restarts`, the broker also restarts
+    /// without that disk.
     FailDisk { broker: usize, restarts: bool },
     /// Preferred elections pass a partition's leadership from replica to replica.
     RotateLeader { draw: u64 },
@@ -106,7 +108,8 @@ pub enum Act {
     /// A broker's disk fails `eio_ppm` per million operations and delays each flush, until the broker stops or the
     /// faults end.
     Ail { broker: usize, eio_ppm: u32, late_ms: u64 },
-    /// A broker's wall clock jumps by some minutes. Records stamped an hour ahead would be rejected.
+    /// A broker's wall clock jumps by some minutes. The jump is kept small, because records with timestamps an hour
+    /// ahead would be rejected.
     Jump { broker: usize, ms: i64 },
     /// The broker's disk has only `free_bytes` left, until the broker stops or the faults are healed.
     Fill { broker: usize, free_bytes: u64 },
@@ -114,7 +117,8 @@ pub enum Act {
     BackUp { broker: usize, stops: bool },
     /// A partition's file is corrupted without stopping the broker.
     OfflineCorruption { broker: usize, how: Corruption, draw: u64 },
-    /// The broker stops, in an `outage` together with all others, and restarts on a changed disk.
+    /// The broker stops, its disk is changed, and it restarts. With `outage`, all other brokers stop at the same
+    /// time.
     Tamper { broker: usize, tampering: Tampering, how: Shutdown, outage: bool, down_ms: u64 },
 }
 
@@ -134,13 +138,13 @@ pub enum Shutdown {
 pub enum Tampering {
     /// The last backup is restored.
     RollBack,
-    /// A disk without metadata is replaced by an empty one.
+    /// A disk other than the metadata disk is replaced by an empty one.
     ReplaceLogDir,
     /// Any one file is corrupted.
     Corrupt {
         /// The kind of corruption.
         how: Corruption,
-        /// Chooses the file.
+        /// The random seed that selects the file.
         draw: u64,
     },
 }
@@ -150,33 +154,34 @@ pub enum Tampering {
 pub enum DiskReplacement {
     /// The other brokers keep running.
     Alone,
-    /// All brokers are powered off, so that the broker is still in the ISRs.
+    /// All brokers are powered off, so the broker with the new disk is still in the ISRs when it restarts.
     DuringFullOutage,
 }
 
 /// The way in which the last in-sync replica is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LastReplicaLoss {
-    /// Its broker loses power.
+    /// The replica's broker loses power.
     Dead,
-    /// Its broker is isolated from the other brokers, but keeps serving clients.
+    /// The replica's broker is isolated from the other brokers, but keeps serving clients.
     Unheard,
 }
 
-/// The setup and acts of a run, generated from a seed before the run starts.
+/// The setup and actions of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed for all random choices during the run.
     pub seed: u64,
     pub(super) features: BTreeSet<Feature>,
-    /// The only broker that may lose acknowledged data. If there is one, partitions need two in-sync replicas.
+    /// The only broker on which the run may destroy acknowledged data. If it is set, partitions require two in-sync
+    /// replicas.
     pub(super) victim: Option<usize>,
     pub(super) topics: Vec<Topic>,
     /// The topic for transactions and compaction.
     pub(super) keyed: Option<Topic>,
     /// `min.insync.replicas` of the coordinators' topics.
     pub(super) internal_in_sync_min: u16,
-    /// Each start of a broker draws its number of cores, up to this.
+    /// The maximum number of cores per broker. A broker gets a random number of cores at each start.
     pub(super) cores_max: u64,
     /// The monotonic clock at the start of the run.
     pub(super) uptime: Duration,
@@ -188,11 +193,11 @@ pub struct Plan {
     pub(super) founders: usize,
     /// A broker that stays down until the others have stabilized without it.
     pub(super) absent: Option<usize>,
-    /// The act before which another broker joins and gets replicas of the last topic.
+    /// The index of the action before which another broker joins and gets replicas of the last topic.
     pub(super) joins_at: Option<usize>,
     /// Whether and how the joining broker's disk is replaced with an empty one at the end.
     pub(super) exchange: Option<DiskReplacement>,
-    /// At the end of the run, this broker starts once with its disks unmounted.
+    /// A broker that starts once without its disks mounted, at the end of the run.
     pub(super) unmounted: Option<usize>,
     /// If set, an extra partition allows unclean election, and loses its last in-sync replica at the end.
     pub(super) ruin: Option<LastReplicaLoss>,
@@ -266,7 +271,7 @@ impl Plan {
         };
         plan.ops = plan.draw_ops(random, brokers);
         plan.joins_at = joins.then(|| random.index(plan.ops.len()));
-        // The first broker may be the only voter.
+        // Never pick the first broker, because it may be the only voter.
         plan.unmounted = (first > 1 && random.index(4) == 0).then(|| 1 + random.index(first - 1));
         plan
     }
@@ -301,10 +306,11 @@ impl Plan {
             ("group.share.min.heartbeat.interval.ms", HEARTBEAT_MS),
             ("group.streams.min.session.timeout.ms", SESSION_MS),
             ("group.streams.min.heartbeat.interval.ms", HEARTBEAT_MS),
-            // Releasing the default ballast would free more space than a run can use.
+            // Keep the ballast (disk space reserved for emergencies) small. Releasing the default amount would free
+            // more space than a run can fill.
             ("ringlog.disk.ballast.bytes", 16 << 10),
         ];
-        // As broker defaults, these make the coordinators' topics compact too.
+        // These are broker-wide defaults, so they also apply to the compaction of the internal topics.
         let compaction = [
             ("log.cleaner.backoff.ms", 300),
             ("log.cleaner.delete.retention.ms", 500),
@@ -312,7 +318,8 @@ impl Plan {
             ("log.roll.ms", 3_000),
         ];
         let compaction = compaction.into_iter().filter(|_| self.has(Feature::Compaction));
-        // Retention removes the segments below a new log start offset, some of them before they are backfilled.
+        // Check retention often, so that segments below a new log start offset are removed, some of them before their
+        // deferred records are copied.
         let retention = (self.has(Feature::Backlog) || self.has(Feature::ShareGroups))
             .then_some(("log.retention.check.interval.ms", 500));
         settings
@@ -354,7 +361,7 @@ impl Plan {
         ops
     }
 
-    /// Draws an act of an enabled feature, by weight.
+    /// Picks a random action from the enabled features, according to their weights.
     fn draw_act(&self, random: &mut Random, brokers: usize) -> Act {
         const HEAL_WEIGHT: usize = 5;
         let (broker, victim) = (random.index(brokers), self.victim.unwrap_or(0));
@@ -362,7 +369,7 @@ impl Plan {
         let (down_ms, draw) = (random.within(1..5_000), random.bits());
         let crash = [Shutdown::Kill, Shutdown::PowerLoss][random.index(2)];
         let how = if random.index(3) == 0 { Shutdown::Clean } else { crash };
-        // A quick restart returns before the controller has fenced the broker.
+        // With the short delay, the broker restarts before the controller has fenced it.
         let (outage, restart_ms) = (random.coin(), if random.coin() { down_ms / 20 } else { down_ms });
         let tamper = |tampering| Act::Tamper { broker: victim, tampering, how, outage, down_ms: restart_ms };
         let corruption = Corruption::ALL[random.index(Corruption::ALL.len())];

@@ -15,16 +15,16 @@ use super::invariants::check_high_watermarks;
 use super::ledger::Partition;
 use crate::node::Connection;
 
-/// The Produce version, which identifies topics by name.
+/// The Produce request version. This version identifies topics by name.
 const VERSION: i16 = 9;
 
 /// The maximum number of in-flight requests, which is Kafka's limit for idempotent producers.
 const IN_FLIGHT_MAX: usize = 5;
 
-/// In one of this many rounds, an idempotent producer discards its responses and resends.
+/// In one out of this many send rounds, an idempotent producer discards the responses and resends its batches.
 const LOSES_ANSWERS: usize = 6;
 
-/// In one of this many rounds, a producer resends the unacknowledged batches that it had skipped.
+/// In one out of this many send rounds, a producer that skipped unacknowledged batches goes back and resends them.
 const GOES_ON: usize = 4;
 
 /// The exclusive upper bound on the retry backoff, in ms.
@@ -33,7 +33,7 @@ const AGAIN_MS: u64 = 150;
 /// The exclusive upper bound on a produce request's `timeout_ms`.
 const TIMEOUT_MS: u64 = 2_000;
 
-/// The exclusive upper bounds on the usual and the occasional long value size, in bytes.
+/// The exclusive upper bounds on the size of ordinary values and of occasional long values, in bytes.
 const VALUE_BYTES: u64 = 200;
 const LONG_BYTES: u64 = 9_000;
 
@@ -52,8 +52,8 @@ pub(super) struct Producer {
     epoch: Cell<i32>,
     /// Whether the producer needs a new producer ID, because batches sent under the current one were lost.
     begins_anew: Cell<bool>,
-    /// The base sequence numbers of the batches that the leader has accepted, or may have accepted, under the current
-    /// producer ID. They are relative to `first_sequence`.
+    /// The base sequence numbers, relative to `first_sequence`, of the batches that the leader may have accepted
+    /// under the current producer ID.
     taken: RefCell<BTreeSet<i32>>,
 }
 
@@ -171,8 +171,9 @@ impl Producer {
         brokers.world.sleep(Duration::from_millis(random.within(1..AGAIN_MS))).await;
     }
 
-    /// Sends `batches` without waiting in between. `goes_on` means that earlier batches are still unacknowledged.
-    /// Returns for each batch whether it needs no retry.
+    /// Sends `batches` without waiting for a response between them. `goes_on` means that the producer has skipped
+    /// earlier batches, which are still unacknowledged. Returns one flag per batch, which is true if the batch needs
+    /// no retry.
     async fn send<'a>(
         &self,
         brokers: &Brokers,
@@ -188,8 +189,9 @@ impl Producer {
         let mut asked = Vec::new();
         for batch in batches {
             self.ask_for(&mut connection, batch, random.within(1..TIMEOUT_MS) as i32);
-            // Unless the epoch began at sequence 0, a leader recognises only the last five batches, as Kafka does. A batch
-            // whose response was lost can be one of the five.
+            // If the producer's sequence numbers did not start at 0, the leader detects duplicates only among the
+            // last five batches, as Kafka does. Record the batch before its response arrives, because it counts as
+            // one of the five even if the response is lost.
             if self.first_sequence != 0 {
                 self.taken.borrow_mut().insert(self.relative_sequence(batch));
             }
@@ -204,7 +206,8 @@ impl Producer {
             match told {
                 SendResult::At(first) => {
                     brokers.story.borrow_mut().acknowledged += 1;
-                    // A batch acknowledged with `acks=1` may be lost with its leader.
+                    // Record only `acks=all` acknowledgements, because a batch acknowledged with `acks=1` may be lost
+                    // when its leader fails.
                     if self.acks == -1 {
                         let since = brokers.known_losses(leader, &self.partition);
                         let epoch = brokers.leader_epoch(&self.partition);
@@ -263,20 +266,21 @@ impl Producer {
             ErrorCode::OutOfOrderSequenceNumber if brokers.has_lost(&self.partition) => Ok(SendResult::Lost),
             // An earlier batch was rejected or is missing.
             ErrorCode::OutOfOrderSequenceNumber if is_refused => Ok(SendResult::Again),
-            // The batch was appended, but five more followed before its retry. A leader that lacks the producer
-            // epoch's full history no longer recognizes it.
+            // The batch was appended, but five more batches followed before this retry. A leader that lacks the
+            // producer's full history then no longer recognizes the retry as a duplicate.
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().is_acknowledged(batch) => {
                 Ok(SendResult::Never)
             }
-            // The same case without any response: the later batches prove that it is in the log. Truncating five of
-            // the producer's batches is enough to lose its history.
+            // The batch was never acknowledged, but five later batches prove that it is in the log. The leader no
+            // longer recognizes the retry if it has lost the producer's history, for example by truncating five of
+            // the producer's batches.
             ErrorCode::OutOfOrderSequenceNumber
                 if is_old() && self.partition.ledger.borrow().deleted == 0 =>
             {
                 Ok(SendResult::There)
             }
-            // A replica that was added after the producer's records were deleted has no state for it, and accepts
-            // whichever batch arrives first.
+            // A replica that was added after the producer's records were deleted has no state for that producer. It
+            // accepts whichever batch arrives first, so an earlier batch can never succeed.
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().deleted > 0 => {
                 Ok(SendResult::Never)
             }

@@ -23,13 +23,14 @@ pub(super) struct ReplicaLog {
 }
 
 impl ReplicaLog {
-    /// Prefixes a failure with the replica that showed it.
+    /// Prefixes a failure message with the broker and isolation level of this log.
     pub(super) fn failure(&self, error: &str) -> String {
         format!("broker {}, {:?}: {error}", id(self.broker).0, self.isolation)
     }
 }
 
-/// Reads each replica up to the highest log end offset, so a transaction that never ends fails the read.
+/// Reads each replica up to the highest log end offset of any replica. The `read_committed` read therefore fails if a
+/// transaction never ends.
 pub(super) async fn read_replicas(
     brokers: &Brokers,
     partition: &Partition,
@@ -39,14 +40,15 @@ pub(super) async fn read_replicas(
     let replicas = || state.replicas.iter().map(|node| node.0 as usize - 1);
     let ends = replicas().filter_map(|broker| brokers.ends(broker, key, &state));
     let end = ends.map(|ends| ends.log_end.0).max().ok_or("no broker hosts the partition")?;
-    // Either level must work without the other one having triggered a repair.
+    // Read the two isolation levels in random order, because each must work without the other having triggered a
+    // repair first.
     let mut levels = [IsolationLevel::ReadCommitted, IsolationLevel::ReadUncommitted];
     levels.rotate_left(random.index(2));
     let mut logs = Vec::new();
     for (broker, isolation) in replicas().flat_map(|broker| levels.map(|level| (broker, level))) {
         let deadline = brokers.world.now().mono.after(READABLE_WITHIN);
         logs.push(loop {
-            // Each attempt starts over, because compaction may remove a tombstone during the backoff.
+            // Restart each attempt from the log start, because compaction may remove a tombstone between attempts.
             let log_start = brokers.ends(broker, key, &state).map_or(0, |ends| ends.log_start.0);
             let range = FetchedRange { next: log_start, ..Default::default() };
             let mut log = ReplicaLog { broker, isolation, log_start, range };
@@ -105,7 +107,7 @@ async fn read_to(
     Ok(ErrorCode::None)
 }
 
-/// Checks each log against the partition's ledger.
+/// Checks each log against the partition's ledger of sent, acknowledged and consumed batches.
 pub(super) fn check_ledger(partition: &Partition, logs: &[ReplicaLog]) -> CheckResult {
     let ledger = partition.ledger.borrow();
     logs.iter().try_for_each(|log| {
@@ -113,7 +115,8 @@ pub(super) fn check_ledger(partition: &Partition, logs: &[ReplicaLog]) -> CheckR
     })
 }
 
-/// Checks that every acknowledged batch is in each replica or was set aside.
+/// Checks that every acknowledged batch is in each replica's log, or among the batches that brokers saved before
+/// truncating (`set_aside`).
 pub(super) async fn check_last_copies(
     brokers: &Brokers,
     partition: &Partition,

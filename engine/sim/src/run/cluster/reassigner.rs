@@ -17,7 +17,8 @@ use crate::run::topic::CheckResult;
 /// One in this many requests cancels the ongoing reassignment.
 const TAKEN_BACK: usize = 6;
 
-/// Shorter than the time that the client waits, so that the broker does not retry an abandoned request.
+/// The `timeout_ms` of admin requests. It is shorter than the client's own timeout, so that the broker does not retry
+/// a request that the client has abandoned.
 const ADMIN_TIMEOUT_MS: i32 = 2_500;
 
 /// The longest time between cutting a link and the first election, ms.
@@ -41,7 +42,7 @@ pub(super) async fn reassign(
     assign(brokers, random.index(brokers.count), partition, replicas, random).await
 }
 
-/// Elects the next replica, up to three times in a row.
+/// Moves a partition's leadership to the next replica, up to three times in a row.
 pub(super) async fn rotate_leader(
     brokers: &Brokers,
     partition: &Partition,
@@ -53,8 +54,8 @@ pub(super) async fn rotate_leader(
     Ok(())
 }
 
-/// Puts a partition's leader in maintenance mode for a while. If a fault loses the second request, the mode stays on,
-/// and the cluster must stay available regardless.
+/// Puts a partition's leader in maintenance mode for a while. If the request that ends the mode is lost, the mode
+/// stays on, and the cluster must stay available regardless.
 pub(super) async fn maintain_leader(
     brokers: &Brokers,
     partition: &Partition,
@@ -81,7 +82,8 @@ pub(super) async fn maintain_leader(
     Ok(())
 }
 
-/// Cuts the link from the leader to the next replica, and passes the leadership once around while that replica is still in the ISR.
+/// Blocks the traffic from the leader to the next replica. While that replica is still in the ISR, elects each
+/// replica in turn.
 pub(super) async fn diverge(
     brokers: &Brokers,
     net: &Net,

@@ -1,4 +1,5 @@
-//! Carries a plan out: bootstrap, acts, healing, then the liveness and safety checks.
+//! Executes a cluster plan: bootstraps the cluster, performs the actions, ends all faults, and checks liveness and
+//! safety.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -69,7 +70,8 @@ struct Run<'a> {
     brokers: Rc<Brokers>,
     machines: Machines<'a>,
     workload: Rc<Workload>,
-    /// The metadata by the index of its last entry. All brokers must agree on it.
+    /// The metadata images seen so far, keyed by the index of their last log entry. All brokers must have the same
+    /// image at the same index.
     images: BTreeMap<u64, Image>,
     /// The last observed state of each of the workload's partitions.
     states: BTreeMap<usize, PartitionState>,
@@ -99,7 +101,8 @@ impl Run<'_> {
             .spawn(async move { create_internal(&brokers, workload.internal_partitions(), random).await });
         self.workload.start(&mut self.universe.random(Random::split));
         if let Some(victim) = plan.victim {
-            // The victim must never hold the only copy of the metadata or of a coordinator's partition.
+            // Wait for redundancy first. The broker whose data the run destroys must never hold the only copy of the
+            // metadata or of an internal topic's partition.
             self.until("the cluster is not redundant", |run| {
                 run.check_voters()?;
                 run.check_created(run.workload.internal_partitions().iter())
@@ -162,7 +165,8 @@ impl Run<'_> {
             self.come_to_rest(None)?;
         }
         self.verify()?;
-        // The faults injected into the victim broker can themselves destroy the last copy of a record.
+        // Skip this check if the run destroys a broker's data, because that can itself destroy the last copy of a
+        // record.
         if plan.victim.is_none() {
             self.verify_last_copies()?;
         }
@@ -230,7 +234,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Once a formerly relaxed partition has acknowledged a durable write, it must survive a power loss on all brokers.
+    /// Makes relaxed topics durable, then cuts the power of all brokers. A partition must survive that once it has
+    /// acknowledged a durable write.
     fn make_durable_and_cut_power(&mut self) -> CheckResult {
         let workload = self.workload.clone();
         self.call(async move |brokers, random| {
@@ -337,7 +342,8 @@ impl Run<'_> {
             Act::Isolate { broker } => self.machines.isolate(broker),
             Act::Heal => self.machines.heal(),
             Act::Freeze { broker, ms } => self.universe.freeze(broker, Duration::from_millis(ms)),
-            // Starting on a failing disk is covered by the single-machine simulations.
+            // Ignore disk faults on a stopped broker, because the single-machine simulations already test starting on
+            // a failing disk.
             Act::Ail { broker, .. } | Act::Fill { broker, .. } if !self.brokers.serves(broker) => {}
             Act::Ail { broker, eio_ppm, late_ms } => self.machines.draw_disk(broker).faults(|faults| {
                 (faults.eio_ppm, faults.flushes_late) = (eio_ppm, Duration::from_millis(late_ms));
@@ -373,7 +379,8 @@ impl Run<'_> {
                 );
             }
             Act::Tamper { broker, tampering, how, outage, down_ms } => {
-                // Only a reachable peer that recorded later state can notice lost data. So the other faults pause here.
+                // End the other faults first. The data loss can be detected only through a reachable broker that has
+                // recorded a later state.
                 self.heal();
                 self.until_metadata_is_replicated()?;
                 let stopped = if outage { 0..self.brokers.count } else { broker..broker + 1 };
@@ -485,7 +492,8 @@ impl Run<'_> {
         })
     }
 
-    /// The liveness check: with all brokers but `absent` running, ISRs fill up and partitions accept writes.
+    /// Checks liveness: with all brokers but `absent` running, replicas must rejoin the ISRs and partitions must
+    /// accept writes.
     fn come_to_rest(&mut self, absent: Option<usize>) -> CheckResult {
         self.workload.send_everywhere(LAST_BATCHES);
         self.pass(POLL_INTERVAL)?;
@@ -521,7 +529,8 @@ impl Run<'_> {
         missing.map_or(Ok(()), |partition| Err(partition.told("the topic was not created")))
     }
 
-    /// All founders vote, and at least three brokers if the cluster has that many.
+    /// Checks that the quorum has as many voters as it started with, and at least three if the cluster has that many
+    /// brokers.
     fn check_voters(&self) -> CheckResult {
         let voters = self.plan.founders.max(if self.plan.first >= 3 { 3 } else { 1 });
         let is_complete = self.brokers.newest().is_some_and(|image| match image.voters() {

@@ -1,8 +1,11 @@
 //! Members of a streams group (KIP-1071), whose topology repartitions `t0` into a stateful subtopology.
 //!
-//! Across coordinator failovers no task is active twice, no process has two copies of a task, no member epoch decreases,
-//! and an old epoch cannot commit offsets for another member's task. In a healed cluster the internal topics exist, and
-//! every task and standby has an owner.
+//! These invariants hold even across coordinator failovers:
+//! - No task is active on two members, and no process has two copies of a task.
+//! - No member epoch decreases.
+//! - A member with an old epoch cannot commit offsets for another member's task.
+//!
+//! Once the faults have ended, the internal topics must exist, and every active and standby task must be assigned.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -29,7 +32,7 @@ const VERSION: i16 = 1;
 /// The process ID of each member.
 const PROCESSES: [&str; 3] = ["first", "first", "second"];
 
-/// While faults are injected, one heartbeat in this many leaves the group.
+/// While faults are injected, the member leaves the group on one in this many heartbeats.
 const LEAVE_EVERY: usize = 12;
 
 /// One successful heartbeat in this many is followed by an offset commit.
@@ -74,7 +77,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Describes the missing internal topic or the assignment if it is incomplete.
+    /// Describes a missing internal topic or an incomplete assignment. Returns `None` if there is neither.
     pub(super) fn is_behind(&self, brokers: &Brokers) -> Option<String> {
         let image = brokers.newest()?;
         for name in [REPARTITION, CHANGELOG] {
@@ -134,7 +137,8 @@ impl StreamsGroup {
         self.check_commit((number, &member_id), brokers, broker, random).await
     }
 
-    /// Commits an offset. If another member runs the partition's task, this one acts as a zombie with an older epoch.
+    /// Commits an offset for a random partition. If another member runs that partition's task, the commit uses an
+    /// older member epoch, like a zombie's, and must be rejected.
     async fn check_commit(
         &self,
         (number, member_id): (usize, &str),
@@ -225,9 +229,10 @@ impl Member {
                 return Err(format!("epoch {} follows epoch {}", response.member_epoch, self.epoch));
             }
             ErrorCode::None => self.epoch = response.member_epoch,
-            // Lost responses can leave a member more than one epoch behind.
+            // The coordinator may fence a member that lost responses and fell more than one epoch behind. The member
+            // then rejoins.
             ErrorCode::FencedMemberEpoch => *self = Member::default(),
-            // A new cluster has yet to raise its metadata version.
+            // A new cluster rejects the request until it has raised its metadata version, so the member tries again.
             ErrorCode::UnsupportedVersion if self.epoch == 0 => {}
             code if code.is_retriable() => {}
             code => return Err(format!("the heartbeat failed with {code:?}: {:?}", response.error_message)),

@@ -56,7 +56,8 @@ impl StreamsCommit<'_> {
         Ok(result.ok_or("the OffsetCommit response lacks the partition")?.error_code)
     }
 
-    /// Returns the same error codes as [`StreamsCommit::send`], and leaves no transaction open.
+    /// Commits the offset in a transaction, and leaves no transaction open. Returns the same error codes as
+    /// [`StreamsCommit::send`].
     pub(super) async fn send_in_transaction(&self, random: &mut Random) -> Result<ErrorCode, String> {
         let Some(producer) = self.init_producer(random).await else { return Ok(ErrorCode::RequestTimedOut) };
         let aborts = random.coin();
@@ -64,7 +65,7 @@ impl StreamsCommit<'_> {
         if code == ErrorCode::None && self.end(producer, !aborts, random).await == Some(ErrorCode::None) {
             self.brokers.story.borrow_mut().streams_transactions += 1;
         }
-        // This waits for the markers, or aborts the transaction if it is still open.
+        // InitProducerId waits for the transaction's markers, or aborts the transaction if it is still open.
         while self.init_producer(random).await.is_none() {
             self.brokers.world.sleep(RETRY_BACKOFF).await;
         }

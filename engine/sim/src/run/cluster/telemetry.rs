@@ -1,8 +1,8 @@
-//! A client that pushes metrics (KIP-714) to any broker, while an administrator changes its subscription.
+//! A client that pushes metrics (KIP-714) to any broker, while an administrator changes the metrics subscription.
 //!
-//! A broker recognizes a subscription ID exactly if it has that subscription, whichever broker or incarnation issued
-//! the ID. It exports the subscribed metrics of an accepted push and nothing of a rejected one. In a healed cluster, no
-//! broker has a subscription that an acknowledged change replaced.
+//! A broker must accept a subscription ID if and only if it has that subscription, even if another broker or an
+//! earlier process issued the ID. It must export the subscribed metrics of an accepted push, and nothing from a
+//! rejected push. Once the faults have ended, no broker may keep a subscription that an acknowledged change replaced.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -22,10 +22,11 @@ use crate::run::topic::CheckResult;
 
 const NAME: &str = "all-clients";
 
-/// Every push has these gauges, and every version of the subscription selects one of them.
+/// The names of the gauges in every push. Each version of the subscription selects one of them.
 const METRICS: [&str; 2] = ["a", "b"];
 
-/// Each change adds a millisecond to the push interval, which makes all versions of the subscription distinct.
+/// The push interval of the first subscription. Each change adds a millisecond, so that all versions of the
+/// subscription differ.
 const FIRST_INTERVAL_MS: u64 = 200;
 
 const PUSH_DELAY_MS_MAX: u64 = 500;
@@ -50,11 +51,11 @@ impl Subscription {
     }
 }
 
-/// A version of the subscription that may be the final one.
+/// A change of the subscription that may turn out to be the last one to take effect.
 #[derive(Debug)]
 struct Change {
     subscription: Option<Subscription>,
-    /// An unacknowledged change can take effect after later ones.
+    /// Whether a broker acknowledged the change. An unacknowledged change can still take effect after later changes.
     is_acknowledged: bool,
 }
 
@@ -97,7 +98,8 @@ impl TelemetryWorkload {
             if code == Some(ErrorCode::None) {
                 let mut changes = self.changes.borrow_mut();
                 changes.pop();
-                // An isolated broker that has yet to learn of the subscription acknowledges its deletion without a write.
+                // Keep the earlier changes after a deletion. An isolated broker that does not know the subscription
+                // yet acknowledges the deletion without writing anything.
                 changes.retain(|change| !change.is_acknowledged || subscription.is_none());
                 changes.push(Change { subscription, is_acknowledged: true });
             }
@@ -130,16 +132,17 @@ async fn alter(
 #[derive(Default, Debug)]
 struct TelemetryClient {
     instance_id: Uuid,
-    /// `None` if the client must fetch its subscription.
+    /// The subscription ID, or `None` if the client must fetch its subscription.
     subscription_id: Option<i32>,
     subscription: Option<Subscription>,
-    /// When the interval after the last accepted push ends, by broker.
+    /// For each broker, the time at which the push interval after the last accepted push ends.
     due_at: [Instant; BROKERS],
 }
 
 impl TelemetryClient {
     async fn run(mut self, brokers: Rc<Brokers>, mut random: Random) {
-        // The value identifies the push. The series `kafka_client_info` always has the value 1.
+        // Each push is identified by its gauge value. Start at 2, because the series `kafka_client_info` always has
+        // the value 1.
         for value in 2.. {
             brokers.world.sleep(Duration::from_millis(random.within(1..PUSH_DELAY_MS_MAX))).await;
             if self.subscription_id.is_none() {
@@ -230,9 +233,9 @@ fn gauge(name: &str, value: i64) -> Vec<u8> {
         .concat()
 }
 
-/// The names of the series that have this value.
+/// Returns the names of the exported metric series whose value is `value`.
 fn exported_names(store: &ClientTelemetry, value: i64) -> Vec<String> {
-    // A snapshot at time zero expires nothing.
+    // Take the snapshot at time zero, so that it expires no metrics.
     let instances = store.snapshot(Instant::default()).instances;
     let all = instances.iter().flat_map(|series| series.iter());
     all.filter(|series| series.value as i64 == value).map(|series| series.name.to_string()).collect()

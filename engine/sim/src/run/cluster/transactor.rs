@@ -26,8 +26,7 @@ pub(super) const TRANSACTORS: usize = PARTITIONS as usize;
 /// The consumer group whose offsets the producers commit.
 pub(super) const GROUP: &str = "transactors";
 
-/// The inverse probabilities that a transaction is abandoned by a producer restart, is aborted, and commits an
-/// offset.
+/// One in this many transactions is abandoned by a producer restart, is aborted, or commits an offset, respectively.
 const FORGETS: usize = 10;
 const ABORTS: usize = 4;
 const COMMITS_OFFSET: usize = 2;
@@ -55,8 +54,8 @@ pub(super) struct Transactor {
     wanted: Cell<u64>,
     changed: Signal,
     is_busy: Cell<bool>,
-    /// Whether an InitProducerId timed out during the last initialization. It may still be executed after the
-    /// successful one, and fence the producer.
+    /// Whether an InitProducerId request timed out during the last initialization. The coordinator may still execute
+    /// that request after the successful retry, which fences the producer.
     may_be_fenced: Cell<bool>,
     /// The highest leader epoch seen for each partition. The producer never returns to an older leader.
     epochs: [Cell<i32>; PARTITIONS as usize],
@@ -116,7 +115,8 @@ impl Transactor {
     async fn transact_all(&self, brokers: &Brokers, random: &mut Random) -> Result<(), String> {
         let (mut known, mut number) = (None, 0);
         loop {
-            // After giving up, the producer does not know which transaction is open, so it initializes again.
+            // After giving up on a request, the producer does not know whether a transaction is open, so it
+            // initializes again.
             let Some(producer) = known.take() else {
                 self.may_be_fenced.set(false);
                 while known.is_none() {
@@ -356,8 +356,9 @@ impl Transactor {
         self.coordinated_at(brokers, place, request, told, random).await
     }
 
-    /// Sends a request to a coordinator, with a limited number of retries. No other producer uses this ID and
-    /// transactions never time out, so a fatal error fails the run unless the producer has fenced itself.
+    /// Sends a request to a coordinator, with a limited number of retries. A fatal error fails the run, because no
+    /// other producer uses this transactional ID and transactions never time out. The exception is a producer that
+    /// was fenced by its own delayed InitProducerId.
     async fn coordinated_at<'a, M: Message<'a>, T>(
         &self,
         brokers: &Brokers,

@@ -31,14 +31,15 @@ const RECORDS_BEFORE_WRAP_MAX: u64 = 40;
 
 pub(super) struct Workload {
     brokers: Rc<Brokers>,
-    /// Partitions that are checked batch by batch against their ledgers.
+    /// The partitions whose batches are checked against a ledger of sent and acknowledged batches.
     plain: Vec<Rc<Partition>>,
-    /// Partitions that the auditor checks record by record.
+    /// The partitions of the topic with transactions and compaction, which the auditor checks record by record.
     keyed: Vec<Rc<Partition>>,
-    /// Partitions of the coordinators.
+    /// The partitions of the internal topics.
     internal: Vec<Rc<Partition>>,
     producers: Vec<Rc<Producer>>,
-    /// One idempotent producer per plain partition, which proves that the partition is writable after the faults.
+    /// One idempotent producer for each partition in `plain`. It proves that the partition is writable after the
+    /// faults end.
     probes: Vec<Rc<Producer>>,
     groups: Option<(Rc<Committer>, Rc<GroupMembers>)>,
     auditor: Option<Rc<Auditor>>,
@@ -158,19 +159,19 @@ impl Workload {
         &self.internal
     }
 
-    /// Draws a plain or a keyed partition for an administrator's request.
+    /// Picks a random partition of a user topic for an administrator's request.
     pub(super) fn draw_user_partition(&self, random: &mut Random) -> Rc<Partition> {
         if !self.keyed.is_empty() && random.coin() {
             return self.keyed[random.index(self.keyed.len())].clone();
         }
-        // Most draws go to partitions that have records.
+        // Usually pick a partition that a producer writes to.
         let written = self.producers.iter().map(|producer| &producer.partition);
         let any = &self.plain[random.index(self.plain.len())];
         let candidates: Vec<_> = written.chain([any]).filter(|partition| !partition.may_lose).collect();
         candidates[random.index(candidates.len())].clone()
     }
 
-    /// Draws a partition of any kind, including the coordinators'.
+    /// Picks a random partition of any topic, including the internal topics.
     pub(super) fn draw_partition(&self, random: &mut Random) -> Rc<Partition> {
         if self.internal.is_empty() || random.index(4) > 0 {
             return self.draw_user_partition(random);
@@ -178,7 +179,7 @@ impl Workload {
         self.internal[random.index(self.internal.len())].clone()
     }
 
-    /// Draws a partition that is being written, mostly a keyed one.
+    /// Picks a random partition that is being written to, usually from the topic `keyed`.
     pub(super) fn draw_busy_partition(&self, random: &mut Random) -> Rc<Partition> {
         if self.keyed.is_empty() || random.index(4) == 0 {
             return self.producers[0].partition.clone();
@@ -213,7 +214,8 @@ impl Workload {
         delete(&self.brokers, partition, limit, random).await
     }
 
-    /// Checks that every plain partition with enough in-sync replicas has acknowledged its probe.
+    /// Checks that every partition in `plain` with enough in-sync replicas has acknowledged the batch of its probe
+    /// producer.
     pub(super) fn check_probes(&self) -> CheckResult {
         let mut due = self
             .plain

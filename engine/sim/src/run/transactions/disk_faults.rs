@@ -1,5 +1,5 @@
-//! The disk faults of transaction runs. Reads that fail must succeed once the faults end, unless `is_lasting`
-//! applies.
+//! The disk faults of transaction runs. A failed read must succeed once the faults end, unless `is_lasting` says that
+//! the corruption is permanent.
 
 use base::PartitionKey;
 use base::io::{BLOCK, DiskOp, FileName};
@@ -44,8 +44,8 @@ impl DiskFaultEvent {
                 harm: PageCorruption::ALL[random.index(PageCorruption::ALL.len())],
                 draw: random.bits(),
             },
-            // What the engine cannot tell is left out: another partition's batch with the same offsets, and in a compacted log a
-            // higher offset (`docs/internals/recovery.md`).
+            // Do not inject corruption that the engine cannot detect: another partition's batch with the same
+            // offsets, or a raised offset in a compacted log. See `docs/internals/recovery.md`.
             7 if random.coin() => {
                 let partition = draw_uncompacted(random);
                 let harm =
@@ -87,8 +87,8 @@ impl DiskFaultEvent {
     }
 }
 
-/// Returns whether a read may fail permanently, because a segment of the partition is corrupt, or the first segment's
-/// snapshot, which cannot be rebuilt.
+/// Returns whether a read may fail permanently. That is the case if a segment of the partition is corrupt, or the
+/// producer snapshot of the first segment, which cannot be rebuilt.
 pub(super) fn is_lasting(world: &World, key: &PartitionKey, error: &FetchError) -> bool {
     let dir = dir_of(key);
     let is_segment = |name: &str| name.starts_with(&dir) && name.ends_with(".log");

@@ -31,7 +31,7 @@ pub(super) struct AcceptedBatch {
     pub(super) what: BatchRole,
     /// Whether the batch was acknowledged or consumed, and therefore must not be lost.
     pub(super) promised: bool,
-    /// The `flush.messages` under which it was appended. It is always 1 for transactional batches and markers.
+    /// The `flush.messages` under which the batch was appended. It is always 1 for transactional batches and markers.
     pub(super) flush_messages: u64,
 }
 
@@ -80,7 +80,8 @@ impl Model {
         self.given.get_mut(&base).into_iter().for_each(|given| given.promised = true);
     }
 
-    /// Returns the base offset of the batch that lies `ppm` millionths into the log from `from`.
+    /// Returns the base offset of a batch at or after `from`. `ppm` selects its position among those batches, in
+    /// parts per million.
     pub(super) fn place(&self, from: i64, ppm: u64) -> i64 {
         let bases: Vec<i64> = self.given.range(from..).map(|(base, _)| *base).collect();
         bases.get((bases.len() as u64 * ppm / 1_000_000) as usize).copied().unwrap_or(from)
@@ -107,7 +108,7 @@ impl Model {
         (self.stable, self.cutting) = (0, None);
     }
 
-    /// Withdraws the promises for batches that `flush.messages` allows a power loss to take.
+    /// Stops requiring the acknowledged batches that `flush.messages` allows a power loss to lose.
     pub(super) fn lose_power(&mut self, awaits_checkpoint: bool) {
         let promised = self.given.values().filter(|given| given.promised);
         let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), awaits_checkpoint);

@@ -8,8 +8,8 @@ use uuid::Uuid;
 /// The number of partitions.
 pub(super) const PARTITIONS: usize = 3;
 
-/// The index of the compacted partition. It is never truncated, because compaction removes only aborted records that
-/// are committed on every replica.
+/// The index of the compacted partition. It is never truncated: compaction removes aborted records only once every
+/// replica has them, so a real leader would never truncate them.
 pub(super) const COMPACTED: usize = 1;
 
 /// The partition that has a retention limit.

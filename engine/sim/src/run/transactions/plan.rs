@@ -23,8 +23,8 @@ pub(super) const PRODUCERS: usize = 4;
 pub enum Act {
     /// A producer sends batches in its open transaction, in a new one, or with `alone` outside any transaction.
     Send { partition: usize, producer: usize, batches: usize, alone: bool, draw: u64 },
-    /// A producer's transaction commits or aborts. With `raises`, it uses a `transaction.version` that bumps the
-    /// producer epoch.
+    /// A producer commits or aborts its transaction. If `raises` is set, the marker bumps the producer epoch, as with
+    /// a newer `transaction.version`.
     Commit { partition: usize, producer: usize, committed: bool, raises: bool },
     /// A consumer reads committed records.
     Read { partition: usize, at_ppm: u64, bytes: usize },
@@ -41,7 +41,7 @@ pub enum Act {
     Crash { end: StopKind, stop: Option<(u64, StepSide)>, spread: u64 },
 }
 
-/// The setup and acts of a run, generated from a seed before the run starts.
+/// The setup and actions of a run, generated from a seed before the run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(super) world_seed: u64,

@@ -59,7 +59,7 @@ struct Run {
     partitions: Vec<Partition>,
     shards: Vec<Shard<SimDisk>>,
     backlog: BacklogPlan,
-    /// The backlog limit of the last start.
+    /// The limit on deferred segment writes with which the machine last started.
     backlog_limit: Option<u64>,
     story: EventCounts,
     /// Whether disk faults were injected, so that operations may fail.
@@ -187,7 +187,7 @@ impl Run {
         Ok(None)
     }
 
-    /// Records an appended batch in the model, and later its acknowledgement.
+    /// Records an appended batch in the model, and marks it as acknowledged once it is durable.
     fn give(&mut self, partition: usize, appended: Appended, given: AcceptedBatch) -> Result<(), String> {
         let (shard, key) = self.shard(partition);
         let base = appended.base_offset.0;
@@ -424,7 +424,7 @@ impl Run {
             extent_bytes_min_reused: BLOCK,
             backlog_bytes_max: self.backlog_limit,
             retention_check_interval_ms: 100,
-            // Short enough for partitions to return to the relaxed lane between transactions.
+            // Keep this time short, so that relaxed partitions stop flushing again between transactions.
             durable_after_transaction: Duration::from_millis(3),
             ..ShardSettings::default()
         };
@@ -466,7 +466,8 @@ impl Run {
     }
 }
 
-/// Multiplies the sizes of values and segments, because only whole blocks are deferred.
+/// Returns the factor by which values and segments are enlarged. Runs that test the backlog need larger ones, because
+/// only whole blocks of a segment can be deferred.
 fn size_scale(backlog: &BacklogPlan) -> u32 {
     if backlog.is_enabled() { 8 } else { 1 }
 }

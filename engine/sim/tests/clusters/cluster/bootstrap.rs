@@ -37,7 +37,7 @@ fn initial_voter_killed_during_bootstrap_votes_after_restart() {
             cluster.nodes[machine] = Some(node.expect("it starts"));
         }
         cluster.universe.pass(WHOLE);
-        // The other remaining voter has no majority without the restarted one.
+        // Kill another voter. The quorum then keeps its majority only if the restarted broker votes.
         cluster.kill(0);
         cluster.universe.pass(SETTLED);
         assert_eq!(cluster.create(1, "with-its-vote", 1), ErrorCode::None, "killed at step {step}");

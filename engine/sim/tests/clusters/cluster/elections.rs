@@ -118,7 +118,8 @@ fn busy_active_controller_does_not_starve_other_brokers_metadata_changes() {
             });
         }
         for other in (0..BROKERS).filter(|other| *other != busy) {
-            // This broker is always at least one change behind, because the other two can commit without it.
+            // Slow down the disk of broker `other`. The other two brokers can commit without it, so it always lags by
+            // at least one change.
             for machine in 0..BROKERS {
                 let late = Duration::from_millis(if machine == other { 12 } else { 2 });
                 cluster.universe.machine(machine).faults(|faults| faults.flushes_late = late);
@@ -178,8 +179,8 @@ fn isolated_leader_waits_for_a_follower_that_may_have_joined_the_isr() {
             step(&cluster);
             knows(&cluster, leader)
         }));
-        // If the third broker is the active controller, it receives the leader's ISR expansion, but its response is
-        // lost.
+        // If the third broker is the active controller, it receives the leader's ISR expansion, but the leader never
+        // gets the response.
         cluster.universe.net().block(third, leader, true);
         let is_asked = (0..30_000).any(|_| {
             step(&cluster);

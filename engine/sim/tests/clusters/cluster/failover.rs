@@ -27,7 +27,8 @@ fn pause(seed: u64) -> Duration {
     cluster.universe.pass(Duration::from_millis(1000 + seed * 7));
     let partition = cluster.led("orders").iter().position(|leader| *leader == gone).expect("each leads one");
     let began = cluster.universe.now();
-    // Keeps an isolated or paused broker alive while hiding it from the test's clients.
+    // This variable keeps an isolated or paused broker running after it is removed from the brokers that the test's
+    // clients use.
     let mut _unheard = None;
     match seed / 3 % 5 {
         0 => cluster.kill(gone),
@@ -38,7 +39,7 @@ fn pause(seed: u64) -> Duration {
         }
         3 => {
             cluster.universe.machine(gone).faults(|faults| faults.flushes_late = AT_LAST);
-            // The broker detects the hung disk only when it writes.
+            // Send a record, because the broker detects the hung disk only when it writes.
             cluster.send("orders", partition as i32, "hangs", 1);
             _unheard = cluster.nodes[gone].take();
         }

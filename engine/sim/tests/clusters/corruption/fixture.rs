@@ -24,7 +24,7 @@ pub(super) const STEP: Duration = Duration::from_millis(250);
 /// A producer's id and epoch.
 type Producer = (i64, i16);
 
-/// The scrub is off, so that readers are the first to find corruption.
+/// Starts the test cluster. The background checksum scan is disabled, so that reads are the first to find corruption.
 pub(super) fn cluster(replication_factor: i16, cleanup_policy: &'static str) -> Cluster {
     let settings = [
         ("log.scrub.io.max.bytes.per.second", "0"),
@@ -42,7 +42,7 @@ pub(super) fn cluster(replication_factor: i16, cleanup_policy: &'static str) -> 
     cluster
 }
 
-/// Retries for a minute of simulated time.
+/// Repeats `attempt` until it returns a value, for up to a minute of simulated time.
 #[track_caller]
 pub(super) fn eventually<T>(cluster: &Cluster, what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     for _ in 0..240 {
@@ -90,7 +90,8 @@ pub(super) fn flip_bit(cluster: &Cluster, machine: usize, text: &str) {
     world.edit_file(&name, |bytes| bytes[position] ^= 4);
 }
 
-/// Leaves a stopped broker as if compaction had just renamed `segment`, with a corrupt swap file.
+/// Simulates an interrupted compaction on a stopped broker: renames `segment` as compaction would, and leaves a
+/// corrupt swap file.
 pub(super) fn interrupt_swap(cluster: &Cluster, machine: usize, swap: &FileName, segment: &str) {
     let (disk, swap) = (cluster.universe.machine(machine).disk(sim::node::POOL_BYTES), swap.clone());
     let (from, to) = (FileName::new(segment.to_owned()), FileName::new(format!("{segment}.deleted")));
@@ -140,7 +141,7 @@ pub(super) fn write(cluster: &Cluster, key: &str, transaction: Option<Producer>)
     })
 }
 
-/// Creates the coordinator's topic if it does not exist.
+/// Sends FindCoordinator, which creates the coordinator's internal topic if it does not exist.
 fn find_coordinator(cluster: &Cluster, key_type: i8) {
     cluster.ask(0, async move |connection| {
         let request =

@@ -1,4 +1,5 @@
-//! A replica that lacks files is copied again before it counts as in sync, and an only copy waits for its files.
+//! A replica with missing files is copied again before it rejoins the ISR. If no other replica exists, the partition
+//! stays offline until the files are restored.
 
 use base::io::{Disk, FileName};
 use base::{Site, decide};
@@ -69,7 +70,7 @@ fn a_partition_without_a_complete_replica_waits_for_its_files() {
 }
 
 #[test]
-fn replicas_that_all_skipped_journaled_records_elect_no_leader() {
+fn no_leader_is_elected_if_every_replica_skipped_journaled_records_in_recovery() {
     let mut cluster = with_records(3);
     for machine in 0..BROKERS {
         let core = replica(&cluster, machine, TOPIC).0;
@@ -134,7 +135,8 @@ fn a_forced_election_does_not_hide_missing_files() {
     assert_eq!(cluster.leaders(victim, TOPIC).0, [-1]);
 }
 
-/// After an outage, the election for a relaxed topic needs a report from every replica.
+/// A topic that does not flush every write elects a leader after an outage only once every replica has reported its
+/// log.
 #[test]
 fn missing_files_do_not_block_the_election_of_an_intact_replica() {
     let mut cluster = Cluster::start(1);
@@ -153,7 +155,8 @@ fn missing_files_do_not_block_the_election_of_an_intact_replica() {
     assert_complete(&cluster, 0, 1);
 }
 
-/// Kills the leader while offsets 0 to 3 are in its backlog. Returns its machine and the retained journal file.
+/// Kills the leader while offsets 0 to 3 are only in its journal, with their segment write deferred. Returns the
+/// cluster, the leader's machine and the journal file that holds those offsets.
 fn with_backlog(replication_factor: i16) -> (Cluster, usize, String) {
     decide(Some(Box::new(|site| matches!(site, Site::DeferCopy | Site::HoldBackfill))));
     let mut cluster = with_records(replication_factor);
@@ -164,7 +167,7 @@ fn with_backlog(replication_factor: i16) -> (Cluster, usize, String) {
     cluster
         .universe
         .run_until(victim, async move { core.shard.checkpointer().checkpoint_both().await.unwrap() });
-    // After a restart, only the backlog needs the file.
+    // Restart the leader. Afterwards the journal file is needed only for the deferred records.
     cluster.kill(victim);
     cluster.start_all();
     cluster.universe.pass(WHOLE);
@@ -176,7 +179,7 @@ fn with_backlog(replication_factor: i16) -> (Cluster, usize, String) {
 }
 
 #[test]
-fn a_cluster_member_keeps_its_only_copy_of_the_backlog() {
+fn broker_refuses_to_start_without_the_only_copy_of_its_deferred_records() {
     let (mut cluster, victim, file) = with_backlog(1);
     rename(&cluster, victim, &file, "moved");
     let start = cluster.starts_as(victim, id(victim));
@@ -190,7 +193,7 @@ fn a_cluster_member_keeps_its_only_copy_of_the_backlog() {
 }
 
 #[test]
-fn a_replica_without_its_backlog_is_copied_before_it_rejoins() {
+fn a_replica_that_lost_its_deferred_records_is_copied_before_it_rejoins() {
     let (mut cluster, victim, file) = with_backlog(3);
     cluster.universe.machine(victim).remove_file(&file);
     cluster.start_all();

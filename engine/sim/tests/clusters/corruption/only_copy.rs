@@ -1,4 +1,5 @@
-//! A partition's only complete copy waits for the operator, while the broker's replicated partitions heal.
+//! If the only complete replica of a partition is corrupt, the partition stays offline until the operator acts. The
+//! same broker's replicated partitions recover by themselves.
 
 use base::io::{BLOCK, FileName};
 use sim_machine::World;
@@ -13,7 +14,8 @@ use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 const SCRATCH: &str = "scratch";
 const VICTIM: usize = 0;
 
-/// The victim is stopped, and has the only copy of offsets 0 to 2 of `scratch`. Its older checkpoint covers only offset 0.
+/// A cluster in which the broker `VICTIM` is stopped and has the only copy of offsets 0 to 2 of the topic `scratch`.
+/// The older of its two checkpoints covers only offset 0.
 struct OnlyCopy {
     cluster: Cluster,
     partition_dir: String,
@@ -123,7 +125,7 @@ fn each_loss_of_a_journal_needs_its_own_unclean_election() {
 }
 
 #[test]
-fn the_last_isr_member_waits_and_then_wins_against_a_shorter_log() {
+fn corrupt_last_isr_member_stays_offline_then_wins_an_election_against_a_shorter_log() {
     let mut case = OnlyCopy::new(Some(1));
     case.corrupt_journal();
     case.assert_offline_across_restarts();

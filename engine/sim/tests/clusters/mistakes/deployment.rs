@@ -1,4 +1,5 @@
-//! Starts and stops the nodes of each layout. Unlike in other tests, a node may refuse to start.
+//! Starts and stops the nodes of a standalone or cluster deployment. Unlike in other tests, a node may refuse to
+//! start.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::cluster::{Cluster, id};
 /// The machine on which the operator makes the mistake.
 pub(super) const AFFECTED: usize = 0;
 
-/// Longer than the waits for absent voters and election candidates together.
+/// How long to wait for the nodes to settle. It exceeds the sum of the broker's waits for absent voters and for
+/// election candidates.
 const PATIENCE: Duration = Duration::from_secs(12);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -21,9 +23,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct Layout {
     /// The `process.roles` of each machine. A single machine runs a standalone broker.
     pub(super) roles: &'static [&'static str],
-    /// The disks of the affected machine. The others have one.
+    /// The number of disks on the machine where the operator makes the mistake. The other machines have one disk.
     pub(super) disks: usize,
-    /// The cores per disk of the affected machine. The others have one.
+    /// The number of cores per disk on the machine where the operator makes the mistake. The other machines have one
+    /// core.
     pub(super) cores: u16,
 }
 
@@ -49,7 +52,7 @@ pub(super) enum Stop {
 
 /// The disks of all machines at one instant.
 pub(super) struct Backup {
-    /// By machine and disk.
+    /// The disk snapshots, indexed by machine and then by disk.
     pub(super) disks: Vec<Vec<DiskSnapshot>>,
     time: Duration,
     last_stops: Vec<Stop>,
@@ -58,7 +61,7 @@ pub(super) struct Backup {
 pub(super) struct Deployment {
     pub(super) layout: Layout,
     pub(super) cluster: Cluster,
-    /// The error of the affected node's latest start.
+    /// The error with which the node on machine `AFFECTED` refused its latest start, if any.
     pub(super) refusal: Option<String>,
     starting: Vec<(usize, TaskHandle<Result<SimNode, String>>)>,
     last_stops: Vec<Stop>,
@@ -82,7 +85,8 @@ impl Deployment {
         }
     }
 
-    /// Stopped machines with the disks of `backup`. A new `seed` keeps incarnations unique.
+    /// Creates stopped machines with the disks from `backup`. Pass a new `seed`, so that the brokers do not repeat
+    /// earlier incarnation IDs.
     pub(super) fn restored(layout: Layout, seed: u64, backup: &Backup) -> Deployment {
         let deployment =
             Deployment { last_stops: backup.last_stops.clone(), ..Deployment::new(layout, seed) };
@@ -106,7 +110,7 @@ impl Deployment {
         Backup { disks, time: universe.now(), last_stops: self.last_stops.clone() }
     }
 
-    /// A disk of the affected machine.
+    /// Returns a disk of the machine on which the operator makes the mistake.
     pub(super) fn disk(&self, number: usize) -> World {
         self.cluster.universe.machine(AFFECTED).log_dir(number)
     }
@@ -128,7 +132,7 @@ impl Deployment {
         let (layout, universe, node) = (self.layout, &self.cluster.universe, id(machine).to_string());
         let mut settings =
             vec![("node.id", node.as_str()), ("log.retention.ms", "-1"), crate::txn_client::NO_VERIFICATION];
-        // The scrubber must not do the work of the startup check.
+        // Disable the background checksum scan, so that only the startup check can detect the mistake.
         settings.push(("log.scrub.io.max.bytes.per.second", "0"));
         if !layout.is_standalone() {
             settings.extend([("process.roles", layout.roles[machine]), ("interbroker.listen", "9093")]);
@@ -152,7 +156,8 @@ impl Deployment {
         })
     }
 
-    /// Waits until all nodes run and `is_done`, or until that is no longer to be expected.
+    /// Waits until all nodes are running and `is_done` returns true. Gives up after a timeout, and records the error
+    /// if the affected node refuses to start.
     pub(super) fn settle(&mut self, is_done: impl Fn(&Deployment) -> bool) {
         let deadline = self.cluster.universe.now() + PATIENCE;
         while self.cluster.universe.now() < deadline {

@@ -1,4 +1,5 @@
-//! The workload before the mistake. It leaves every kind of file behind, and older versions of them.
+//! The workload that runs before the operator's mistake. It creates every kind of file, and keeps a backup with older
+//! versions of the files.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use super::ledger::{Ledger, TOPICS};
 pub(super) struct History {
     pub(super) layout: Layout,
     pub(super) stop: Stop,
-    /// Taken while the affected node was stopped, before its last run.
+    /// An earlier backup of all disks, from which a mistake can restore outdated files. The workload continued after
+    /// this backup was taken.
     pub(super) older: Backup,
     pub(super) current: Backup,
     pub(super) ledger: Ledger,
@@ -30,7 +32,7 @@ fn force(sites: &'static [Site], rolls_segments: bool) {
     decide(Some(Box::new(move |site| match site {
         Site::SegmentFull => rolls_segments,
         _ if current_step().0 != AFFECTED || !sites.contains(&site) => false,
-        // A journal file that is always full would never take a frame.
+        // Report the journal file as full only every second time, because otherwise no frame could ever be written.
         Site::JournalFull => {
             is_journal_full = !is_journal_full;
             is_journal_full
@@ -67,7 +69,8 @@ impl History {
         let broker = layout.machines_with("broker")[0];
         assert_eq!(deployment.cluster.create(broker, "unused", 1), wire::ErrorCode::None);
         deployment.abort_transaction("durable", 3);
-        // A backlog in retained journal files, and then records that no checkpoint covers.
+        // Write records whose segment writes are deferred, so that journal files are retained. Then write records
+        // that no checkpoint covers.
         write(&deployment, 3, DEFER);
         write(&deployment, 1, RETAIN);
         force(&[Site::HoldBackfill], false);
@@ -79,7 +82,8 @@ impl History {
         let topics =
             TOPICS.map(|name| (catalog.image().topic(name).expect("it exists").id.to_string(), name)).into();
         drop(catalog);
-        // The other nodes crash, so that the affected one returns as a member of every ISR.
+        // Stop only the affected node. The others are backed up while running, as if they had crashed, so the
+        // affected node is still in every ISR when it restarts.
         deployment.stop(AFFECTED, stop);
         History { layout, stop, older, current: deployment.back_up(), ledger, topics }
     }

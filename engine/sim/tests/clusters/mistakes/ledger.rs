@@ -13,10 +13,11 @@ use super::deployment::Deployment;
 use crate::cluster::id;
 use crate::txn_client::{TRANSACTIONAL_ID, marker_errors, markers, transactional};
 
-/// Each topic has one partition. `replicated` is on all brokers, and the others are only on the first.
+/// The test topics, with one partition each. `replicated` is on all brokers, and the other two are only on the first
+/// broker.
 pub(super) const TOPICS: [&str; 3] = ["durable", "relaxed", "replicated"];
 
-/// More than a block, so that every record reaches its segment file.
+/// The record size. It exceeds a disk block, so that every record reaches its segment file.
 const RECORD_BYTES: usize = 5_000;
 
 /// The key of each record by offset.
@@ -29,7 +30,8 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// Offers one record to each topic. Returns whether all were acknowledged, or an error if an offset was reused.
+    /// Tries to produce one record to each topic. Returns whether all were acknowledged, or an error if an offset was
+    /// reused.
     pub(super) fn write(&mut self, deployment: &Deployment) -> Result<bool, String> {
         self.rounds += 1;
         let mut is_complete = true;
@@ -59,7 +61,7 @@ impl Ledger {
                     is_served = false;
                     continue;
                 };
-                // A follower learns of the high watermark with a delay.
+                // Check a follower only up to its own high watermark, which lags behind the leader's.
                 let is_leader = state.as_ref().is_some_and(|state| state.leader == Some(*node));
                 let mut due = expected.range(..if is_leader { i64::MAX } else { end });
                 if let Some((offset, _)) = due.find(|(offset, key)| log.get(offset) != Some(key)) {
@@ -178,11 +180,12 @@ async fn fetch_committed(
     let partition = response.responses.iter().next()?.partitions.iter().next()?;
     match partition.error_code {
         ErrorCode::None => {}
-        // Like a consumer that resets its offset, this skips a lost beginning without an error.
+        // If the first records of the log were lost, skip them without an error, like a consumer that resets its
+        // offset.
         ErrorCode::OffsetOutOfRange if offset < 100 => return Some(offset + 1),
         _ => return None,
     }
-    // Each producer has a single transaction.
+    // Each producer writes only one transaction, so the producer ID is enough to identify aborted records.
     let aborted: BTreeSet<i64> =
         partition.aborted_transactions.iter().flat_map(|list| list.iter()).map(|t| t.producer_id).collect();
     let (mut rest, mut next) = (partition.records.as_bytes().unwrap_or_default(), offset);

@@ -1,4 +1,5 @@
-//! Derives the possible mistakes from the files on disk, so that a new kind of file is covered without a new test.
+//! Derives the possible operator mistakes from the files on disk, so that a new kind of file is covered without a new
+//! test.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,7 @@ use super::history::History;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
     Remove,
-    /// Keeps half of the bytes in use, like an interrupted copy.
+    /// Truncates a file to half of its used bytes, like an interrupted copy.
     Shorten,
     Empty,
     RestoreOlder,
@@ -18,9 +19,10 @@ pub(super) enum Action {
 pub(super) struct Mistake {
     pub(super) action: Action,
     pub(super) disk: usize,
-    /// Files or directories of one kind. Without any, the mistake applies to the whole disk.
+    /// The affected files or directories, all of one kind. If the list is empty, the mistake applies to the whole
+    /// disk.
     pub(super) paths: Vec<String>,
-    /// The path with the topic's name, and without numbers.
+    /// The kind of the affected files: their path without numbers, and with the topic's name in place of its ID.
     pub(super) kind: String,
 }
 
@@ -52,7 +54,8 @@ pub(super) fn enumerate(history: &History) -> Vec<Mistake> {
                     (Action::Shorten | Action::Empty, bytes) => bytes.is_some_and(|bytes| !bytes.is_empty()),
                 };
                 let paths: Vec<String> = paths.iter().filter(applies).map(ToString::to_string).collect();
-                // Each of these files has a role of its own, such as the newer checkpoint or the active segment.
+                // Also test these files one at a time, because each has a distinct role, such as the newer checkpoint
+                // or the active segment.
                 let is_individual =
                     (kind.starts_with("cores/") || kind.ends_with(".log")) && action != Action::Empty;
                 let mut selections: BTreeSet<Vec<String>> =

@@ -1,7 +1,8 @@
-//! Operator mistakes: every kind of file and directory is removed, shortened or replaced with an older version.
+//! Tests operator mistakes: every kind of file and directory is removed, truncated or replaced with an older version.
 //!
-//! The node is then started and offered writes. It must serve everything, heal, or refuse and name the cause. No offset
-//! may be assigned twice, and every record must be back once the mistake is undone.
+//! The test then starts the node and produces to it. The node must serve all records, repair itself, or refuse to
+//! serve and name the cause. No offset may be assigned twice, and every record must be back once the mistake is
+//! undone.
 //!
 //! `MISTAKE=TEXT` runs only the mistakes whose description contains the text.
 
@@ -20,7 +21,7 @@ use mistake::Mistake;
 
 const COMBINED: &str = "broker,controller";
 
-/// The mistakes that `docs/internals/guarantees.md` lists as undetectable.
+/// Returns whether `docs/internals/guarantees.md` lists the mistake as undetectable.
 fn is_undetectable(mistake: &Mistake, history: &History) -> bool {
     mistake.paths.is_empty() && history.layout.is_standalone() && history.layout.disks == 1
 }
@@ -40,7 +41,8 @@ fn make_and_undo(mistake: &Mistake, history: &History, deployment: &mut Deployme
     }
 
     deployment.stop(AFFECTED, history.stop);
-    // Overwriting files that a healed node has written since would be another mistake.
+    // Do not undo the mistake if the node has recovered and rewritten the files, because overwriting them would be
+    // another mistake.
     if !is_serving || mistake.files(deployment) == files {
         mistake.undo(deployment, history);
     }
@@ -102,22 +104,22 @@ fn the_workload_leaves_every_kind_of_file() {
 }
 
 #[test]
-fn mistakes_on_a_standalone_broker_can_be_undone() {
+fn operator_mistakes_on_a_standalone_broker_can_be_undone() {
     for_each_mistake(STANDALONE, |_| true, make_and_undo);
 }
 
 #[test]
-fn mistakes_on_a_broker_with_several_disks_can_be_undone() {
+fn operator_mistakes_on_a_broker_with_several_disks_can_be_undone() {
     for_each_mistake(Layout { roles: &[COMBINED], disks: 2, cores: 1 }, |_| true, make_and_undo);
 }
 
 #[test]
-fn mistakes_on_a_cluster_member_can_be_undone() {
+fn operator_mistakes_on_a_cluster_member_can_be_undone() {
     for_each_mistake(CLUSTER, |_| true, make_and_undo);
 }
 
 #[test]
-fn mistakes_on_a_broker_with_a_dedicated_controller_can_be_undone() {
+fn operator_mistakes_on_a_broker_with_a_dedicated_controller_can_be_undone() {
     for_each_mistake(
         Layout { roles: &["broker", "broker", "controller"], disks: 1, cores: 1 },
         |_| true,
@@ -126,7 +128,7 @@ fn mistakes_on_a_broker_with_a_dedicated_controller_can_be_undone() {
 }
 
 #[test]
-fn mistakes_on_the_only_dedicated_controller_can_be_undone() {
+fn operator_mistakes_on_the_only_dedicated_controller_can_be_undone() {
     for_each_mistake(
         Layout { roles: &["controller", "broker", "broker"], disks: 1, cores: 1 },
         |_| true,
@@ -135,7 +137,7 @@ fn mistakes_on_the_only_dedicated_controller_can_be_undone() {
 }
 
 #[test]
-fn mistakes_on_one_of_three_dedicated_controllers_can_be_undone() {
+fn operator_mistakes_on_one_of_three_dedicated_controllers_can_be_undone() {
     let roles = &["controller", "controller", "controller", "broker"];
     for_each_mistake(Layout { roles, disks: 1, cores: 1 }, |_| true, make_and_undo);
 }

@@ -45,7 +45,8 @@ fn serves(ledger: &mut Ledger, deployment: &mut Deployment) -> Result<(), String
     Ok(())
 }
 
-/// Salvage cannot replace the metadata, and the broker replaces indexes by itself.
+/// Returns whether salvage is the remedy for a mistake. Metadata is excluded because salvage cannot replace it, and
+/// indexes because the broker rebuilds them itself.
 pub(super) fn applies(mistake: &Mistake) -> bool {
     let kind = &mistake.kind;
     mistake.action != Action::Empty

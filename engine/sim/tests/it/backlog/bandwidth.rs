@@ -88,7 +88,7 @@ fn saturate(cap: WriteCap, retention: Option<u64>, limit: Option<u64>, seconds: 
 }
 
 #[test]
-fn saturated_disk_gets_each_byte_once() {
+fn each_byte_is_written_only_once_while_the_disk_is_saturated() {
     for cap in [WriteCap::cgroup(CAP), WriteCap::steady(CAP)] {
         let run = saturate(cap, None, None, 3);
         assert!(run.share_of_cap > 0.85 && run.disk_bytes_per_byte < 1.1, "{run:?}");
@@ -96,21 +96,21 @@ fn saturated_disk_gets_each_byte_once() {
 }
 
 #[test]
-fn records_that_retention_deletes_are_never_copied() {
+fn deferred_records_that_retention_deletes_are_never_copied_to_segments() {
     let run = saturate(WriteCap::cgroup(CAP), Some(2 << 20), Some(40 << 20), 8);
     assert!(run.share_of_cap > 0.85 && run.disk_bytes_per_byte < 1.1, "{run:?}");
     assert!(run.stats.backlog_bytes_skipped > 40 << 20 && run.stats.backlog_limit_hits == 0, "{run:?}");
 }
 
 #[test]
-fn throughput_at_the_limit_matches_that_without_a_backlog() {
+fn throughput_with_a_full_backlog_matches_that_without_a_backlog() {
     let [off, full] = [0, 4 << 20].map(|limit| saturate(WriteCap::cgroup(CAP), None, Some(limit), 8));
     assert!(off.disk_bytes_per_byte > 1.7, "{off:?}");
     assert!(full.share_of_cap > 0.9 * off.share_of_cap, "{full:?} {off:?}");
 }
 
 #[test]
-fn open_loop_is_sustained_and_defers_only_above_half_the_cap() {
+fn fixed_rate_load_is_sustained_and_writes_are_deferred_only_above_half_the_bandwidth() {
     for share in [0.1, 0.7] {
         let run = World::new(1).run(async move |w| {
             let shard = open(&w, WriteCap::cgroup(CAP), &retaining(None), None).await;
@@ -123,7 +123,7 @@ fn open_loop_is_sustained_and_defers_only_above_half_the_cap() {
 }
 
 #[test]
-fn long_lived_partition_does_not_pin_mostly_dead_files() {
+fn long_lived_partition_does_not_retain_journal_files_of_mostly_deleted_records() {
     let run = World::new(1).run(async |w| {
         let shard = open(&w, WriteCap::cgroup(CAP), &retaining(Some(1 << 20)), None).await;
         shard.update(key(0), retaining(None));

@@ -1,4 +1,4 @@
-//! The backlog under crashes, I/O errors and corruption.
+//! Tests the backlog of deferred segment writes under crashes, I/O errors and corruption.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn power_loss_at_any_step_of_a_backfill_loses_nothing() {
 }
 
 #[test]
-fn failed_flush_keeps_the_range() {
+fn range_stays_deferred_if_the_flush_of_its_backfill_fails() {
     let world = crashed_with_backlog(2, 60);
     world.run(async |w| {
         let shard = open(&w).await;
@@ -64,12 +64,13 @@ fn unreadable_journal_block_is_retried_instead_of_copied_as_zeros() {
 }
 
 #[test]
-fn missing_and_corrupt_maps_are_rebuilt_once() {
+fn missing_and_corrupt_journal_file_maps_are_rebuilt_once() {
     let world = crashed_with_backlog(4, 60);
     let maps = world.file_names(|name| name.contains("/map-"));
     world.remove_file(&maps[0]);
     world.edit_file(&maps[1], |bytes| bytes[60] ^= 1);
-    // The map of the active file had not been saved either.
+    // The first start rebuilds three maps: the missing one, the corrupt one, and the unsaved map of the active
+    // journal file.
     for rebuilt in [3, 0] {
         world.run(async move |w| {
             let shard = open(&w).await;
@@ -86,7 +87,7 @@ fn read_that_overlaps_the_reuse_of_its_journal_file_returns_the_records() {
     World::new(5).run(async |w| {
         let shard = open(&w).await;
         send(&w, &shard, 0..25).await;
-        // Load the maps, so that only reads of records are delayed.
+        // Load the journal files' batch indexes (maps) first, so that only reads of records are delayed.
         shard.checkpointer().checkpoint_both().await.unwrap();
         read_all(&shard, key(1)).await;
         w.faults(|f| f.reads_late = 20 * SECOND);

@@ -1,4 +1,4 @@
-//! A broker whose shards all have a backlog on one nearly full disk.
+//! Tests a broker whose shards all have deferred segment writes on one nearly full disk.
 
 use base::Site;
 use sim::SimNode;
@@ -21,13 +21,14 @@ async fn start(world: &World, cores: u16) -> Result<SimNode, String> {
     SimNode::start(world, setup).await
 }
 
-/// Leaves space for one and a half journal files above the critical level, which is half the floor.
+/// Starts a broker with deferred segment writes on a nearly full disk. The free space exceeds the critical level,
+/// which is half the configured minimum, by one and a half journal files.
 async fn nearly_full(world: &World) -> SimNode {
     let node = start(world, CORES).await.unwrap();
     let mut client = node.connect(0);
     assert_eq!(create(&mut client, "t", CORES.into()).await, ErrorCode::None);
     for offset in 0..BATCHES {
-        // The last batches are copied, so that the backlog ends before the active journal file.
+        // Do not defer the last batches, so that the active journal file holds no deferred records.
         force(if offset < 80 { ACCUMULATE } else { &[Site::HoldBackfill] });
         for partition in 0..CORES.into() {
             assert_eq!(
@@ -54,7 +55,7 @@ fn assert_backfilled(node: &SimNode) {
 }
 
 #[test]
-fn shards_take_turns_with_the_free_space() {
+fn shards_backfill_one_at_a_time_when_free_space_is_low() {
     World::new(1).run(async |w| {
         let node = nearly_full(&w).await;
         force(&[]);
@@ -64,7 +65,7 @@ fn shards_take_turns_with_the_free_space() {
 }
 
 #[test]
-fn shutdown_completes_the_backlog_of_every_shard() {
+fn shutdown_copies_the_deferred_records_of_every_shard() {
     World::new(2).run(async |w| {
         let node = nearly_full(&w).await;
         node.stop().await.unwrap();
@@ -73,7 +74,7 @@ fn shutdown_completes_the_backlog_of_every_shard() {
 }
 
 #[test]
-fn refused_change_of_cores_keeps_the_previous_placement() {
+fn failed_change_of_the_core_count_keeps_the_previous_partition_placement() {
     let world = World::new(3);
     world.run(async |w| drop(nearly_full(&w).await));
     world.crash();

@@ -1,4 +1,5 @@
-//! The backlog: deferred copies, reads from retained journal files, and backfill.
+//! Tests the backlog, which holds records whose copy from the journal to a segment is deferred: deferring, reading
+//! from retained journal files, and copying later (backfill).
 
 mod bandwidth;
 mod faults;
@@ -18,7 +19,8 @@ use sim_machine::{SimDisk, World, script as storage};
 const PARTITIONS: i32 = 2;
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Defers every write immediately, and never backfills in the background.
+/// The forced code paths that defer every segment write immediately, and never copy the deferred records in the
+/// background.
 const ACCUMULATE: &[Site] = &[Site::DeferCopy, Site::WriteAtOnce, Site::HoldBackfill];
 
 fn force(sites: &'static [Site]) {
@@ -37,7 +39,8 @@ async fn open(world: &World) -> Shard<SimDisk> {
     open_with(world, Some(1 << 30)).await
 }
 
-/// Most batches span a few blocks. Some are tiny and some become extents, which ends a deferred range.
+/// Builds the test batch with this number. Most batches span a few blocks and some are tiny. Others are large enough
+/// to be written directly to the segment, which ends a deferred range.
 fn numbered(partition: i32, number: usize) -> Vec<u8> {
     let bytes = match number % 40 {
         7 => 30,
@@ -66,7 +69,7 @@ async fn check(shard: &Shard<SimDisk>, numbers: impl Iterator<Item = usize> + Cl
     assert_eq!(shard.stats().corruptions_found, 0);
 }
 
-/// A machine that lost power with a backlog, after `batches` batches per partition.
+/// Returns a machine that lost power with deferred segment writes, after `batches` batches per partition.
 fn crashed_with_backlog(seed: u64, batches: usize) -> World {
     force(ACCUMULATE);
     let world = World::new(seed);
@@ -112,7 +115,7 @@ fn backlog_survives_a_crash_without_being_read_and_is_backfilled_when_idle() {
 }
 
 #[test]
-fn blocks_of_one_journal_file_are_assembled_in_the_pool() {
+fn deferred_blocks_from_one_journal_file_are_assembled_in_the_buffer_pool() {
     crashed_with_backlog(1, 25).run(async |w| {
         let shard = open(&w).await;
         for number in 0..25 {
@@ -154,7 +157,7 @@ fn clean_stop_completes_the_segments_unless_the_backlog_is_unlimited() {
 }
 
 #[test]
-fn new_records_are_copied_at_the_limit() {
+fn segment_writes_are_not_deferred_once_the_backlog_is_at_its_limit() {
     force(ACCUMULATE);
     for limit in [0, 300_000] {
         World::new(3).run(async move |w| {
@@ -174,7 +177,8 @@ fn positions_that_are_rewritten_after_a_truncation_return_the_new_batches() {
         let world = World::new(4);
         world.run(async move |w| {
             let shard = open(&w).await;
-            // The first state entry starts a new file, which then holds both versions of the positions.
+            // Truncate twice. The first truncation starts a new journal file, which then holds both the old and the
+            // new batches for the same segment positions.
             for (epoch, numbers) in [(1, 0..3), (2, 10..13)] {
                 send(&w, &shard, numbers).await;
                 for partition in 0..PARTITIONS {
@@ -194,7 +198,7 @@ fn positions_that_are_rewritten_after_a_truncation_return_the_new_batches() {
 }
 
 #[test]
-fn nearly_full_disk_gets_the_retained_files_back() {
+fn retained_journal_files_are_freed_when_the_disk_is_nearly_full() {
     let world = crashed_with_backlog(5, 60);
     world.run(async |w| {
         let shard = open(&w).await;
@@ -212,11 +216,12 @@ fn nearly_full_disk_gets_the_retained_files_back() {
 }
 
 #[test]
-fn backfill_keeps_the_reserve_if_it_cannot_release_a_file() {
+fn backfill_does_not_use_reserved_space_if_it_cannot_free_a_journal_file() {
     crashed_with_backlog(6, 25).run(async |w| {
         let shard = open(&w).await;
         shard.space().set_space_limits(SpaceLimits { floor: Some(4 << 20), ballast: 0, shards: 1 });
-        // Above the critical level, there is space for one partition's part of a journal file but not for both.
+        // Leave enough space above the critical level to copy one partition's records from a journal file, but not
+        // those of both partitions.
         let capacity = w.used() + (2 << 20) + 180_000;
         w.faults(|f| f.capacity = Some(capacity));
         shard.poll_disk_space(w.now()).await.unwrap();

@@ -12,7 +12,8 @@ use wire::{get_telemetry_subscriptions, push_telemetry};
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::telemetry::{ACCEPTED_CODECS, ClientInstance, ClientTelemetry, Push};
 
-/// Selects the offload queue for large tasks, so that telemetry never delays the validation of ordinary batches.
+/// The input size that telemetry tasks report when they are offloaded to a worker thread. It selects the queue for
+/// large tasks, so that telemetry never delays the validation of ordinary batches.
 const OFFLOAD_BYTES: usize = usize::MAX;
 
 pub(crate) async fn get_subscriptions<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {

@@ -52,7 +52,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     Ok(())
 }
 
-/// Returns the partition and the ID of its destination.
+/// Validates one requested move. Returns the partition and the ID of the destination log directory.
 fn validate(
     node: &Node,
     catalog: &Catalog,
@@ -68,7 +68,8 @@ fn validate(
         .ok_or(ErrorCode::LogDirNotFound)?;
     let (key, state) = partition_lookup::find(catalog, topic, index)?;
     if !state.replicas.contains(&node.id) {
-        // `kafka-reassign-partitions` retries this error until its reassignment has created the replica.
+        // `kafka-reassign-partitions` retries on this error until the reassignment has created the replica on this
+        // broker.
         return Err(ErrorCode::ReplicaNotAvailable);
     }
     if node.directory_of(state) == dir.id {

@@ -63,7 +63,7 @@ pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestE
     Ok(())
 }
 
-/// Dedicated controllers do not serve the Kafka protocol, so Ringlog's tools ask a broker about them.
+/// Lists the dedicated controllers. They do not serve the Kafka protocol, so Ringlog's tools ask a broker about them.
 fn dedicated_controllers(image: &Image) -> Vec<Broker<'_>> {
     let controllers = image.brokers().filter(|(_, broker)| broker.is_dedicated_controller());
     let described = controllers.filter_map(|(node, controller)| {

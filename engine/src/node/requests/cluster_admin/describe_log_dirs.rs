@@ -19,7 +19,8 @@ use crate::node::core::Core;
 use crate::node::moves::directory_queue::FutureReplica;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
-/// A hung disk must not delay the description of the others for longer than this.
+/// How long to wait for the capacity of one log directory, so that a hung disk does not block the description of the
+/// other directories.
 const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A replica's description, and the index of the directory under which it is listed.
@@ -36,7 +37,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         call.respond(&Response { error_code: code, ..Response::default() });
         return Ok(());
     }
-    // Read before the catalog, so that a move that completes in between does not look abandoned.
+    // Read the pending moves before the catalog, so that a move that completes between the two reads does not look
+    // abandoned.
     let futures = Arc::new(future_replicas(call.core).await);
     let (core, catalog) = (call.core.clone(), call.core.catalog());
     let mut per_core: BTreeMap<CoreId, Vec<PartitionKey>> = BTreeMap::new();
@@ -67,7 +69,8 @@ async fn future_replicas<R: Runtime>(core: &Rc<Core<R>>) -> BTreeMap<PartitionKe
     core.call(CoreId(0), |core| async move { core.directory_mover().future_replicas() }).await
 }
 
-/// The requested partitions without duplicates, because clients sum the sizes.
+/// Returns the requested partitions without duplicates. Clients add up the reported sizes, so a duplicate would be
+/// counted twice.
 fn requested_partitions(catalog: &Catalog, request: &Request<'_>) -> BTreeSet<PartitionKey> {
     let Some(requested) = &request.topics else {
         return catalog.topics().flat_map(|entry| entry.topic.keyed()).map(|(key, _)| key).collect();
@@ -79,7 +82,7 @@ fn requested_partitions(catalog: &Catalog, request: &Request<'_>) -> BTreeSet<Pa
         .collect()
 }
 
-/// Describes replicas of this core. One that was deleted in the meantime has size 0.
+/// Describes the given replicas of this core. A replica that was deleted in the meantime is reported with size 0.
 fn measure<R: Runtime>(
     core: &Core<R>,
     keys: Vec<PartitionKey>,

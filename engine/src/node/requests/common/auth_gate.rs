@@ -18,7 +18,8 @@ pub(crate) fn check<R: Runtime>(
     let is_allowed = match key {
         ApiKey::SaslAuthenticate => login.is_in_progress() || login.mechanism().is_some(),
         ApiKey::SaslHandshake => !login.is_in_progress(),
-        // During a SASL exchange, the handler sends an error and closes the connection.
+        // ApiVersions passes this check during a SASL exchange, because its handler then sends an error response and
+        // closes the connection.
         ApiKey::ApiVersions => login.is_in_progress() || !is_expired,
         _ => login.mechanism().is_some() && !login.is_in_progress() && !is_expired,
     };

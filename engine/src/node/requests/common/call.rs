@@ -131,7 +131,7 @@ pub(crate) enum RequestError {
     /// The request cannot be decoded, or its API key or version is unsupported.
     #[error(transparent)]
     Malformed(#[from] DecodeError),
-    /// The request has a replica ID, but replication does not use the client listeners.
+    /// The request has a replica ID. That is not allowed, because replication does not use the client listeners.
     #[error("replica requests are not accepted on a client listener")]
     FromReplica,
     /// The request exceeds the limit on topics, partitions or other items.

@@ -38,7 +38,7 @@ pub(crate) async fn create_if_missing<R: Runtime>(core: &Rc<Core<R>>, name: &str
                 tracing::debug!(name, %refused, "failed to create internal topic");
             }
         }
-        // The loss of the data directory has already been logged once.
+        // Do not log this error, because the loss of the data directory has already been logged.
         Err(ControlError::DirectoryLost(_)) => {}
         Err(error) => tracing::error!(name, %error, "failed to create internal topic"),
     }
@@ -57,7 +57,8 @@ fn definition(catalog: &Catalog, name: &str) -> (i16, CreateTopic) {
     let (partitions, replicas, segment_bytes) = match name {
         TRANSACTIONS_TOPIC => {
             configs.push(config("min.insync.replicas", transactions.state_min_isr.to_string()));
-            // A coordinator that lost a commit or abort decision could later make the opposite one.
+            // Disable unclean elections, because a coordinator that lost a commit or abort decision could later make
+            // the opposite decision.
             configs.push(config("unclean.leader.election.enable", false.to_string()));
             let settings = transactions;
             (settings.state_partitions, settings.state_replication, settings.state_segment_bytes)

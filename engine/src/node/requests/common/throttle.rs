@@ -27,7 +27,8 @@ struct ThrottleState {
     quotas: Arc<Quotas>,
     limits: Limits,
     throttled_until: Instant,
-    /// Whether the connection has fetched before, and so has been notified of any throttling.
+    /// Whether the connection has already sent a fetch. If so, the response has notified the client of any
+    /// throttling.
     has_fetched: bool,
 }
 
@@ -53,7 +54,8 @@ impl Throttle {
             }
             core.runtime.sleep(delay.min(POLL_INTERVAL)).await;
         }
-        // A request's processing time is known only after it is handled, so the next response reports the throttling.
+        // Throttle for the processing time of earlier requests, without adding usage. That time is known only after a
+        // request is handled, so the next response reports the throttling.
         self.charge_and_throttle(core, Quota::Requests, 0.0);
     }
 
@@ -84,7 +86,8 @@ impl Throttle {
         self.0 = (!quotas.is_empty()).then(|| Box::new(state));
     }
 
-    /// Takes over the throttle time of a clone, which a request used after its handler had returned.
+    /// Extends this connection's throttle time to that of `clone`. A request that keeps running after its handler has
+    /// returned charges its usage to such a clone.
     pub(crate) fn merge(&mut self, clone: &Throttle) {
         if let (Some(state), Some(clone)) = (&mut self.0, &clone.0)
             && Quota::ALL.iter().all(|&quota| state.limits.rate(quota) == clone.limits.rate(quota))
@@ -107,7 +110,8 @@ impl Throttle {
         self.0.as_ref()?.limits.rate(quota)
     }
 
-    /// Records usage, which may be 0, and throttles the connection if `quota` is exceeded. Returns whether it is.
+    /// Records usage, which may be 0, and throttles the connection if `quota` is exceeded. Returns whether the quota
+    /// is exceeded.
     pub(crate) fn charge_and_throttle<R: Runtime>(
         &mut self,
         core: &Core<R>,

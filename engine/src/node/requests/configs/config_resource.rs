@@ -63,7 +63,8 @@ pub(crate) fn unsupported(resource_type: i8) -> ApiError {
     (ErrorCode::InvalidRequest, format!("unsupported config resource type {resource_type}"))
 }
 
-/// Rejects a cordon of an unknown path. The metadata does not have all of this broker's paths, so the controller cannot.
+/// Rejects a change that cordons an unknown log directory path. The controller cannot check this, because the
+/// metadata does not list all of this broker's paths.
 fn check_cordon<R: Runtime>(
     core: &Core<R>,
     target: &AlterTarget,

@@ -74,7 +74,8 @@ struct ConfigDescriber<'a, R: Runtime> {
     core: &'a Core<R>,
     catalog: &'a Catalog,
     request: &'a Request<'a>,
-    /// Descriptions keyed by topic overrides. Most topics share one of a few sets of overrides.
+    /// Cached descriptions of topic settings, keyed by the topic's overrides. Most topics share one of a few sets of
+    /// overrides.
     cache: BTreeMap<&'a BTreeMap<String, String>, Vec<Config<'static>>>,
 }
 

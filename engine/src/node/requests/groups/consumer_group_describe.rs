@@ -86,7 +86,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     Ok(())
 }
 
-/// Every topic name that a member's description reveals.
+/// Returns every topic name in a member's description: the subscribed topics and the topics of its current and target
+/// assignments.
 fn topic_names<'a>(member: &'a Member<'static>) -> impl Iterator<Item = &'a str> {
     let assigned =
         member.assignment.topic_partitions.iter().chain(&member.target_assignment.topic_partitions);

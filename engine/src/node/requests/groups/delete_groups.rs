@@ -33,7 +33,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             Ok(other) => unreachable!("unexpected coordinator response to DeleteGroups: {other:?}"),
             Err(code) => code,
         };
-        // Kafka sets an error message only for groups that are coordinated elsewhere.
+        // Leave the error message empty. Kafka sets one only for groups that another broker coordinates.
         results.push(GroupResult { group_id: Cow::Borrowed(name), error_code, error_message: None });
     }
     let deleted = results.iter().filter(|result| !result.error_code.is_err());

@@ -52,7 +52,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     Ok(())
 }
 
-/// Authorizes the lookup of a key, and returns the internal topic that stores it.
+/// Authorizes a coordinator lookup for a group or transactional ID. Returns the internal topic that stores the state
+/// for that kind of key.
 fn authorize(permit: &Permit, key_type: i8, key: &str) -> Result<&'static str, (ErrorCode, &'static str)> {
     let authorized = match key_type {
         KEY_GROUP => permit.group(Operation::Describe, key).map(|()| OFFSETS_TOPIC),

@@ -73,7 +73,8 @@ pub(crate) async fn call_coordinator<R: Runtime>(
     group: &str,
     command: GroupRequest,
 ) -> Result<GroupResponse, ErrorCode> {
-    // Standalone consumers may store offsets under the empty group ID, but it cannot have members.
+    // The empty group ID is valid only for storing offsets, which standalone consumers do. Such a group cannot have
+    // members.
     let is_membership = matches!(
         command,
         GroupRequest::Join(_)
@@ -139,8 +140,8 @@ impl From<GroupRejection> for GroupFailure {
     }
 }
 
-/// Returns a function that yields the error code of each offset in a commit, in request order: its entry in
-/// `early_errors` or, if that is `None`, the next of the coordinator's `codes`.
+/// Returns a function that yields the error code of each offset in a commit, in request order. The code is the
+/// offset's entry in `early_errors` or, if that entry is `None`, the next of the coordinator's `codes`.
 pub(crate) fn merge_error_codes(
     early_errors: Vec<Option<ErrorCode>>,
     codes: Vec<ErrorCode>,

@@ -38,7 +38,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     let response = match left {
         Err(error_code) => Response { error_code, ..Response::default() },
-        // These versions carry a single member, whose result is the top-level error code.
+        // Versions up to 2 carry a single member, whose result is the top-level error code.
         Ok(left) if version <= 2 => {
             let error_code = left.first().map_or(ErrorCode::None, |l| errors::from_group_result(l.result));
             Response { error_code, ..Response::default() }

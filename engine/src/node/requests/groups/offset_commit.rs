@@ -23,7 +23,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let group_denied = permit.group(Operation::Read, request.group_id).err();
     let mut offsets = Vec::with_capacity(items);
-    // One entry per partition. `None` means that the coordinator determines the result.
+    // One entry per partition, with the error found before the coordinator is called. `None` means that the
+    // coordinator determines the result.
     let mut early_errors: Vec<Option<ErrorCode>> = Vec::with_capacity(items);
     let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
@@ -62,8 +63,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let codes: Vec<ErrorCode> = if offset_count == 0 {
         Vec::new()
     } else if call.core.node.directory_status.lost_reason().is_some() {
-        // The data directory is lost and no other coordinator has this log. A coordinator error would make clients
-        // search until they time out.
+        // The data directory is lost and no other broker has this offsets partition. Return a storage error, because
+        // a coordinator error would make clients look for another coordinator until they time out.
         vec![ErrorCode::KafkaStorageError; offset_count]
     } else {
         let command = OffsetCommitRequest {

@@ -213,8 +213,8 @@ async fn offsets<R: Runtime>(
         Err(unready) => (Vec::new(), errors::from_unavailable(unready)),
     };
     if code != ErrorCode::None && call.version() >= VERSION_WITH_ERROR {
-        // Return no partitions with the error. Clients would take offset -1 to mean "never committed" and skip unread
-        // records.
+        // On an error, omit the partitions. Clients would take their offset of -1 to mean "never committed" and skip
+        // unread records.
         return Ok((Vec::new(), code));
     }
     let mut fetched = fetched.into_iter().peekable();

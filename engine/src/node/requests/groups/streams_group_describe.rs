@@ -12,7 +12,8 @@ use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::operations;
 use crate::node::requests::common::permit::Permit;
 
-/// The status for a requested topology description. Kafka stores descriptions only with a plug-in.
+/// The status that reports that no topology description is stored. Every client that requests one gets it, as on a
+/// Kafka broker without a storage plug-in.
 const DESCRIPTION_NOT_STORED: i8 = 1;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -48,7 +49,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     Ok(())
 }
 
-/// Completes a description, or withholds it if it names a topic that the client may not describe.
+/// Returns the finished description of a streams group, or withholds it if the group uses a topic that the client may
+/// not describe.
 fn authorized(
     group: DescribedGroup<'static>,
     request: &Request<'_>,

@@ -103,7 +103,8 @@ fn authorize(permit: &Permit, request: &Request<'_>) -> Result<(), HeartbeatErro
     topic_names(request).try_for_each(|name| permit.topic(Operation::Describe, name)).map_err(without_message)
 }
 
-/// Creates as many of the topics as the client's permissions and quota allow. Returns the reason for one failure.
+/// Creates as many of a streams group's internal topics as the client's permissions and quota allow. If any topic is
+/// not created, returns the reason for one of the failures.
 async fn create_internal_topics<R: Runtime>(
     call: &mut ApiCall<'_, R>,
     topics: Vec<TopicInfo<'static>>,
@@ -133,8 +134,9 @@ async fn create_internal_topics<R: Runtime>(
     }
 }
 
-/// Returns the topics that are authorized and valid, and the reason for one rejection. Every heartbeat retries a
-/// rejected topic, so it must neither reach the controller nor use up the mutation quota.
+/// Returns the topics that are authorized and valid, and the reason for one of the rejections. Every heartbeat
+/// retries a rejected topic, so such topics are filtered out before they reach the controller or use up the
+/// controller mutation quota.
 fn creatable(
     permit: &Permit,
     context: ControllerContext<'_>,

@@ -14,8 +14,8 @@ use base::{CoreId, Instant};
 use crate::node::connection::slots::ConnectionSlot;
 use crate::node::fetch::plan::FetchSessionMode;
 
-/// A sessionless consumer migrates after this many consecutive fetches from the same core. A consumer that opens a
-/// session has a stable assignment and migrates immediately.
+/// A consumer without a fetch session migrates to a core after this many consecutive fetches have read only from that
+/// core. A consumer that opens a session has a stable assignment and migrates immediately.
 const CONSECUTIVE_FETCHES_MIN: u8 = 16;
 
 /// The minimum time between two migrations of a connection, however often its fetch pattern changes.
@@ -29,8 +29,8 @@ pub(crate) struct ConnectionAffinity {
     migrated_at: Option<Instant>,
     /// The core that the latest sessionless fetches read from, and how many consecutive fetches did so.
     streak: (CoreId, u8),
-    /// Set after a Produce with acks=0. That request may still be in flight, and after a migration later requests
-    /// could overtake it.
+    /// Whether the connection must stay on this core. For example, a Produce with acks=0 may still be in flight, and
+    /// after a migration later requests could overtake it.
     is_pinned: bool,
 }
 
@@ -40,7 +40,8 @@ impl ConnectionAffinity {
         ConnectionAffinity { slot, migrated_at, streak, is_pinned: false }
     }
 
-    /// Pins the connection to its core, because it sent a request that has no response or may own share sessions.
+    /// Keeps the connection from migrating to another core. This is needed after a request that gets no response, and
+    /// for a connection that may own share sessions.
     pub(crate) fn pin(&mut self) {
         self.is_pinned = true;
     }
@@ -54,7 +55,7 @@ impl ConnectionAffinity {
     ) -> Option<CoreId> {
         let current = self.slot.core();
         let core = match mode {
-            // A fetch session cannot leave the core that opened it.
+            // Do not migrate, because a fetch session cannot leave the core that opened it.
             FetchSessionMode::Incremental { .. } => return None,
             FetchSessionMode::NewSession => single_core(cores)?,
             FetchSessionMode::Sessionless => {

@@ -21,7 +21,7 @@ use crate::node::fetch::plan::{FetchScratch, FetchSessionMode};
 use crate::node::measure::stages::Stage;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
-/// A decoded fetch that the fast path could not complete.
+/// A decoded Fetch request that could not be served immediately from this core's memory.
 pub(crate) struct PendingFetch<'a, R: Runtime> {
     started: Instant,
     request: Request<'a>,
@@ -57,7 +57,8 @@ pub(crate) fn serve_now<'a, R: Runtime>(
     }
     let mut scratch = std::mem::take(&mut call.session.fetch);
     if let Some(rate) = call.session.throttle.rate(Quota::Fetch) {
-        // Return at most one second of quota, so that throttle times stay well below client timeouts.
+        // Limit the response to the bytes that the fetch quota allows in one second, so that throttle times stay well
+        // below client timeouts.
         request.max_bytes = request.max_bytes.min(rate as i32);
         if call.session.throttle.withholds_records(core) {
             count();

@@ -71,7 +71,7 @@ impl<'a> FetchReader<'a> {
             })
         };
         let candidates = || state.isr.iter().copied().filter(is_candidate);
-        // Spread the partitions over the candidates.
+        // If the rack has several in-sync replicas, spread the partitions over them by partition index.
         let count = candidates().count().max(1);
         candidates().nth(usize::try_from(index).unwrap_or(0) % count)
     }

@@ -45,7 +45,7 @@ pub(crate) fn resolve<R: Runtime>(
         let by_id = version >= 13;
         let entry =
             if by_id { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.topic) };
-        // An unknown topic ID has no name to authorize.
+        // Skip authorization for an unknown topic ID, because there is no topic name to check.
         let name = entry.map_or(topic.topic, |entry| &entry.topic.name);
         let authorized = (by_id && entry.is_none()) || reader.may_read(name);
         for partition in &topic.partitions {

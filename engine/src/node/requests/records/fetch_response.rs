@@ -76,7 +76,8 @@ pub(crate) fn respond<R: Runtime>(
         Reply::new(writer)
     } else {
         core.counters.fetch_bytes.add(bytes as u64);
-        // The writer left one splice for each partition that has records, in partition order.
+        // The encoded response has one gap (splice) for each partition that has records, in partition order. Supply
+        // the records for those gaps.
         let mut filled = targets.iter().filter(|t| t.bytes > 0);
         Reply::with_records(call.out.buffers(), writer, leases, |_| {
             let target = filled.next().expect("one partition per splice");
@@ -180,7 +181,8 @@ fn encode_full(
     end: &ResponseEnd<'_>,
     writer: &mut Writer,
 ) {
-    // A request that closed its session by forgetting the last partition has no partitions to return.
+    // `targets` is empty if the request closed its fetch session by removing the session's last partition. The
+    // response then lists no topics.
     let topic_count = if targets.is_empty() { 0 } else { request.topics.len() };
     let rows = || {
         request.topics.iter().take(topic_count).scan(targets, |rest, topic| {

@@ -71,7 +71,8 @@ pub(crate) fn begin<R: Runtime>(
     }
 }
 
-/// Opens a session that starts from the response about to be sent. Returns its ID, or 0 if the cache is full.
+/// Opens a fetch session whose initial state is the response that is about to be sent. Returns the session ID, or 0
+/// if the session cache is full.
 pub(crate) fn open<R: Runtime>(
     core: &Core<R>,
     now: Instant,

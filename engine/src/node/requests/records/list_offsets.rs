@@ -22,7 +22,7 @@ use crate::node::errors;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::partition_lookup;
 
-/// A lookup for the core that owns the partition.
+/// One partition's offset lookup, to be run on the core that owns the partition.
 struct OffsetQuery {
     /// The (topic, partition) position of the result in the response.
     position: (usize, usize),
@@ -92,7 +92,7 @@ fn resolve<R: Runtime>(
     Ok((core.node.core_of(state), key))
 }
 
-/// Runs the lookups of one core, and returns each result with its position in the response.
+/// Runs the offset lookups for the partitions of one core. Returns each result with its position in the response.
 async fn run_queries<R: Runtime>(
     core: Rc<Core<R>>,
     queries: Vec<OffsetQuery>,
@@ -155,7 +155,8 @@ async fn look_up<R: Runtime>(
                 MAX_TIMESTAMP => core.shard.reader().max_timestamp(key).await?,
                 time => core.shard.reader().offset_for_time(key, time).await?,
             };
-            // The search skips corrupt ranges, and a consumer that seeks to its result would miss their records.
+            // Fail if a corrupt range that awaits repair may hold a better match. The search skips such ranges, so a
+            // consumer that seeks to the result would miss their records.
             for range in core.shard.scrubber().corrupt_ranges(key) {
                 let may_match = time == MAX_TIMESTAMP || found.is_none_or(|found| range.first < found.offset);
                 if may_match && core.repair.expects_repair(key, &range) {

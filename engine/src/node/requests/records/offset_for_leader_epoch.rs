@@ -26,7 +26,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let (catalog, permit) = (core.catalog(), call.permit());
     let is_broker = permit.allows(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
     let mut results = Vec::new();
-    // The lookups for each core, with the index of each one's result.
+    // The lookups for each core. Each lookup includes the index of its entry in `results`.
     let mut per_core: BTreeMap<CoreId, Vec<(usize, PartitionKey, LeaderEpoch)>> = BTreeMap::new();
     let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {

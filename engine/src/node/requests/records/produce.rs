@@ -30,15 +30,16 @@ use crate::node::requests::common::call::{ConnectionState, RequestError};
 use crate::node::requests::common::permit::Permit;
 use crate::node::transactions::admission::Admissions;
 
-/// The mailbox bytes charged for notifying another core of a rejected batch. This covers the batch header, the
-/// closure and the queue entry.
+/// The bytes charged to the cross-core in-flight budget for notifying another core of a rejected batch. This covers
+/// the batch header, the closure and the queue entry.
 const REJECTION_MESSAGE_BYTES: usize = 256;
 
 /// State shared by all partitions of one Produce request.
 struct ProduceContext<'a, R: Runtime> {
     core: &'a Rc<Core<R>>,
     now: Now,
-    /// How far the true time may be ahead of `now`, in milliseconds.
+    /// How far the broker's clock (`now`) may be behind the true time, in milliseconds. The limit on future record
+    /// timestamps is relaxed by this amount.
     later_max_ms: u64,
     version: i16,
     acks: i16,
@@ -132,7 +133,8 @@ pub(crate) async fn serve<R: Runtime>(
         };
         results.topic(topic.name, topic.topic_id, topic.partition_data.len());
         let name = entry.map_or(topic.name, |entry| &entry.topic.name);
-        // An unknown topic ID has no name to authorize, and none that could leak.
+        // Skip authorization for an unknown topic ID. There is no topic name to check, and the error cannot reveal
+        // one.
         let topic_denied = match entry.is_none() && version >= 13 {
             true => None,
             false => id_denied.or(permit.topic(Operation::Write, name).err()),
@@ -207,7 +209,8 @@ impl<R: Runtime> ProduceContext<'_, R> {
             "catalog returned a topic with a different ID"
         );
         if entry.internal {
-            // Only coordinators may write the logs that they replay.
+            // Clients must not produce to internal topics, because the coordinators rebuild their state from those
+            // logs.
             return BatchOutcome::rejected(ErrorCode::InvalidTopicException);
         }
         let partition = usize::try_from(data.index).ok().and_then(|i| entry.topic.partitions.get(i));
@@ -219,7 +222,8 @@ impl<R: Runtime> ProduceContext<'_, R> {
         let owner = self.core.node.core_of(partition);
         let is_leader = partition.leader == Some(self.core.node.id);
         if !is_leader || self.acks == -1 && !entry.has_enough_in_sync(partition) {
-            // The rejection matters only on a replica, since no other broker can accept the producer's next batch.
+            // Remember the rejected batch, so that the producer's next batch cannot overtake its retry. This is
+            // needed only if this broker has a replica, since it could not accept the next batch otherwise.
             if self.core.node.has_replica(partition) {
                 // Boxed because this path is rare.
                 Box::pin(self.record_rejection(owner, key, batch)).await;
@@ -277,8 +281,8 @@ impl<R: Runtime> ProduceContext<'_, R> {
         }
     }
 
-    /// Records a rejected idempotent batch on the partition's core before the producer's later batches arrive there,
-    /// so that they cannot be appended ahead of its retry.
+    /// Notifies the partition's core that an idempotent batch was rejected, before the producer's later batches
+    /// arrive there. This keeps those batches from being appended ahead of the retry.
     async fn record_rejection(&self, owner: CoreId, key: PartitionKey, batch: &[u8]) {
         let Some(&header) = BatchHeader::peek(batch).filter(|header| header.producer_id() >= 0) else {
             return;

@@ -23,7 +23,8 @@ use crate::node::measure::counters::CloseReason;
 use crate::node::measure::stages::{ResponseTiming, Stage};
 use crate::node::purgatory::produce::{AckErrors, AppendSink, ProduceAppends, ProduceCompletion};
 
-/// The part number that represents all appends on the connection's own core.
+/// The part number for all batches of a request that are appended on the connection's own core. Each batch for
+/// another core has its own part number.
 const LOCAL_PART: u32 = u32::MAX;
 
 /// A placeholder in the response for a result from another core.
@@ -50,7 +51,7 @@ impl RemoteAppends {
         self.parts.is_empty()
     }
 
-    /// Adds a batch, after waiting for mailbox capacity towards the owning core.
+    /// Adds a batch for core `owner`, after waiting until the in-flight budget for that core allows more batches.
     pub(crate) async fn add<R: Runtime>(
         &mut self,
         core: &Core<R>,
@@ -126,13 +127,15 @@ struct PendingProduce<R: Runtime> {
 impl<R: Runtime> AppendSink for PendingProduce<R> {
     fn appended(&self, part: u32, result: Result<Appended, AppendError>, failures: &AckErrors) {
         if part == LOCAL_PART && result.is_err() {
-            // The local journal failed after the local batches were already encoded as successful.
+            // The local journal failed, but the response already reports the local batches as successful. Close the
+            // connection instead of sending that response.
             self.out.close(CloseReason::Offline);
         } else if part != LOCAL_PART {
             self.fill(self.parts[part as usize], &result);
         }
         for (position, failure) in failures {
-            // Other cores do not know positions in the response, so use the one stored for the part.
+            // Another core does not know where its result goes in the response, so use the position that was stored
+            // when the batch was forwarded.
             let position = self.parts.get(part as usize).map_or(*position as usize, |part| part.position);
             self.overwrite(position + size_of::<i32>(), &failure.code().code().to_be_bytes());
         }
@@ -187,7 +190,8 @@ impl<R: Runtime> PendingProduce<R> {
     }
 }
 
-/// Returns the final latency stages of a Produce request whose response became ready at `since`.
+/// Returns the timestamps needed to record the `acknowledge` and `total` latencies of a Produce request whose
+/// response became ready at `since`.
 pub(crate) fn timed(arrived: Instant, since: Instant) -> ResponseTiming {
     ResponseTiming { last: Stage::ProduceAcknowledge, total: Stage::ProduceTotal, arrived, since }
 }

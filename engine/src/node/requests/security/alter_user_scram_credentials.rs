@@ -53,7 +53,8 @@ fn upsertion(new: &Upsertion<'_>) -> Result<CredentialChange, ApiError> {
     if new.salt.len() > SALT_BYTES_MAX {
         return refused(format!("the salt is longer than {SALT_BYTES_MAX} bytes"));
     }
-    // As in Kafka, any other length is stored. An empty value would let every client compute the proof.
+    // Reject an empty salted password, because any client could compute its SCRAM proof. As in Kafka, every other
+    // length is accepted.
     if new.salted_password.is_empty() {
         return refused("the salted password is empty".to_owned());
     }

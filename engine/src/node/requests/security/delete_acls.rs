@@ -18,7 +18,8 @@ use crate::node::requests::common::call::{ApiCall, RequestError};
 /// The maximum number of ACLs that one request may delete, as in Kafka.
 const DELETED_MAX: usize = 10_000;
 
-/// The limit on filters times ACLs for one request, which bounds how long the request blocks core 0.
+/// The limit on the number of filters in a request multiplied by the number of ACLs. It bounds how long the request
+/// blocks core 0.
 const COMPARISONS_MAX: usize = 20_000_000;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {

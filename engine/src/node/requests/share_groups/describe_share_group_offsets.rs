@@ -94,7 +94,8 @@ async fn describe<R: Runtime>(
     Ok(topics)
 }
 
-/// The entry of a topic, without offsets. Its ID is nil if the topic is unknown or the client is not authorized.
+/// Builds a topic's response entry, with the offsets not yet filled in. The topic ID is nil if the topic is unknown
+/// or the client is not authorized.
 fn requested_topic(request: &RequestTopic<'_>, permit: &Permit, image: &Image) -> ResponseTopic<'static> {
     let denied = permit.topic(Operation::Describe, request.topic_name).err();
     let topic = image.topic(request.topic_name).filter(|_| denied.is_none());
@@ -111,7 +112,8 @@ fn requested_topic(request: &RequestTopic<'_>, permit: &Permit, image: &Image) -
     }
 }
 
-/// The entry for all partitions of a topic, unless the topic is hidden from the client.
+/// Builds a response entry that lists all partitions of a topic. Returns `None` if the topic does not exist or the
+/// client may not describe it.
 fn whole_topic(topic_name: &str, permit: &Permit, image: &Image) -> Option<ResponseTopic<'static>> {
     let partitions = (0..image.topic(topic_name)?.partitions.len() as i32).collect();
     let is_visible = permit.allows(Operation::Describe, ResourceType::Topic, topic_name);

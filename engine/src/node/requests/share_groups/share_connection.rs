@@ -21,7 +21,7 @@ pub(crate) struct ShareConnection {
     is_busy: Cell<bool>,
     /// The request in progress has acknowledgements that may not have been applied yet.
     is_acknowledging: Cell<bool>,
-    /// The quota state after the previous request.
+    /// The connection's quota state, as the previous share request left it.
     throttle: Cell<Throttle>,
     progress: Signal,
     is_disconnected: Cell<bool>,
@@ -39,7 +39,7 @@ impl ShareConnection {
         self.sessions.borrow_mut().push(session);
     }
 
-    /// Waits for the previous request, and returns the quota state that it left.
+    /// Waits until the connection's previous share request has finished. Returns the quota state after that request.
     pub(crate) async fn until_idle(&self) -> Throttle {
         while self.is_busy.get() {
             self.progress.wait().await;
@@ -68,7 +68,8 @@ impl ShareConnection {
             self.disconnected.wait().await;
         }
         self.sessions.borrow().iter().for_each(|session| session.mark_closed());
-        // A client may send its last acknowledgements and disconnect without reading the response.
+        // Wait for pending acknowledgements before releasing the record locks. A client may send its last
+        // acknowledgements and disconnect without reading the response.
         while self.is_acknowledging.get() {
             self.progress.wait().await;
         }
@@ -78,7 +79,8 @@ impl ShareConnection {
     }
 }
 
-/// Holds a [`ShareConnection`] from the first share request on. Dropping it closes the sessions.
+/// Owns a connection's [`ShareConnection`], which is created by the first share request. Dropping the guard closes
+/// the connection's share sessions.
 #[derive(Default)]
 pub(crate) struct ShareConnectionGuard(Option<Rc<ShareConnection>>);
 

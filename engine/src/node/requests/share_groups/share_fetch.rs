@@ -33,7 +33,8 @@ use crate::node::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH};
 /// The upper limit on a request's `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Clients retry SHARE_SESSION_LIMIT_REACHED at once, so the error is delayed by `max_wait_ms`, up to this limit.
+/// The longest delay of a SHARE_SESSION_LIMIT_REACHED response. Clients retry after that error at once, so the broker
+/// delays it by `max_wait_ms`, up to this limit.
 const REFUSAL_DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// The values of `ShareAcquireMode` (KIP-1206).
@@ -132,10 +133,11 @@ async fn start<R: Runtime>(call: &mut ApiCall<'_, R>, request: &Request<'_>) -> 
     Ok(())
 }
 
-/// Returns a fetch with the request's limits and no partitions.
+/// Creates a `ShareFetch` with the request's size, record and time limits. The caller adds the partitions.
 fn fetch_limits<R: Runtime>(call: &ApiCall<'_, R>, request: &Request<'_>) -> ShareFetch {
     let size = |value: i32| usize::try_from(value).unwrap_or(0);
-    // At most one second of quota is returned, so that throttle times stay well below client timeouts.
+    // Limit the response to the bytes that the fetch quota allows in one second, so that throttle times stay well
+    // below client timeouts.
     let quota = call.session.throttle.rate(Quota::Fetch).map_or(usize::MAX, |rate| rate as usize);
     let broker_limit = (call.core.catalog().broker().fetch_bytes_max as usize).min(SHARE_FETCH_BYTES_MAX);
     let bytes = size(request.max_bytes).min(broker_limit).min(quota);

@@ -54,7 +54,8 @@ async fn describe<R: Runtime>(
     }
     let group = group::inspect_coordinator(call.core, name, Coordinator::describe_share).await??;
     budget.bytes += group.bytes();
-    // A member's assignment changes together with its subscription, so it reveals no other topics.
+    // Authorizing the subscribed topics is enough. A member's assignment changes together with its subscription, so
+    // it names only subscribed topics.
     let mut topics = group.members.iter().flat_map(|member| &member.names);
     topics.try_for_each(|topic| permit.topic(Operation::Describe, topic)).map_err(|code| {
         GroupFailure::new(

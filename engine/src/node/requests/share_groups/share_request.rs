@@ -39,7 +39,8 @@ pub(crate) fn invalid_request(message: &str) -> ApiError {
     (ErrorCode::InvalidRequest, message.to_owned())
 }
 
-/// Converts a result to the error fields of a response. Without a message, clients use their own.
+/// Converts a result to the error code and message of a response. An empty message is omitted, so that clients show
+/// their default text for the code.
 pub(crate) fn error_fields(result: Result<(), ApiError>) -> (ErrorCode, Option<Cow<'static, str>>) {
     let (code, message) = errors::error_fields(result);
     (code, message.filter(|message| !message.is_empty()))
@@ -74,7 +75,7 @@ pub(crate) fn check_member<'a>(
 #[derive(Default)]
 pub(crate) struct RequestAcks {
     valid: Vec<(CoreId, PartitionAcks)>,
-    /// The partitions that have an error or nothing to acknowledge.
+    /// The results that are already known: those of partitions that failed validation or have nothing to acknowledge.
     decided: AckResults,
 }
 
@@ -83,7 +84,8 @@ pub(crate) struct PartitionResolver<'a> {
     node: &'a Node,
     catalog: Rc<Catalog>,
     permit: Permit,
-    /// The previous topic and its authorization, because the partitions of a topic are adjacent.
+    /// The last topic that was authorized, and the result. It is cached because a request lists the partitions of a
+    /// topic together.
     previous: Option<(TopicId, Result<(), ErrorCode>)>,
 }
 
@@ -131,7 +133,8 @@ impl<'a> PartitionResolver<'a> {
     }
 }
 
-/// The number of items that a partition's acknowledgements add to a request: one for each run of equal types.
+/// Returns how many items a partition's acknowledgements count towards the request's item limit. Each run of equal
+/// acknowledgement types is one item.
 pub(crate) fn item_count(batches: &[AcknowledgementBatch]) -> usize {
     batches.iter().map(|batch| batch.acknowledge_types.chunk_by(|a, b| a == b).count()).sum()
 }
@@ -166,7 +169,7 @@ pub(crate) struct ShareRequest<R: Runtime> {
     listener: usize,
     version: i16,
     correlation_id: i32,
-    /// The leaders that the response refers to.
+    /// The node IDs of the partition leaders that the response names in leader hints.
     hinted: BTreeSet<i32>,
 }
 
@@ -228,7 +231,8 @@ impl<R: Runtime> ShareRequest<R> {
         });
     }
 
-    /// Applies the acknowledgements and waits until they are durable. The final epoch then closes the session.
+    /// Applies the acknowledgements and waits until they are durable. Then closes the share session if the request
+    /// has the final session epoch (-1).
     pub(crate) async fn acknowledge(&self, acks: RequestAcks) -> AckResults {
         let mut results = self.core.share.acknowledge(&self.session, acks.valid).await;
         self.connection.end_acknowledgements();
@@ -246,7 +250,8 @@ impl<R: Runtime> ShareRequest<R> {
         i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// Returns a partition's current leader if one of its errors asks the client to look for it (KIP-951).
+    /// Returns a partition's current leader if `errors` contains NOT_LEADER_OR_FOLLOWER, so that the client need not
+    /// refresh its metadata (KIP-951).
     pub(crate) fn leader_hint(&mut self, key: PartitionKey, errors: &[ErrorCode]) -> LeaderIdAndEpoch {
         if errors.contains(&ErrorCode::NotLeaderOrFollower)
             && let Ok(partition) = find_partition(&self.core.catalog(), key)

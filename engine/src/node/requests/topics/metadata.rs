@@ -102,7 +102,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     Ok(())
 }
 
-/// Clients of version 0 expect to find every replica in the broker list.
+/// Removes offline replicas from a partition's replica and ISR lists, because clients of Metadata version 0 expect to
+/// find every replica in the broker list.
 fn omit_offline_replicas(partition: &mut Partition) {
     for nodes in [&mut partition.replica_nodes, &mut partition.isr_nodes] {
         nodes.retain(|node| !partition.offline_replicas.contains(node));
@@ -216,7 +217,8 @@ impl TopicDescriber<'_> {
             (None, _) => found_or_unknown(entry.map(|entry| self.describe(entry)), requested, || {
                 self.operations(name.unwrap_or_default())
             }),
-            // Echo only what the client supplied, so that it cannot map IDs to names or names to IDs.
+            // For an unauthorized topic, echo only the name or ID that the client supplied, so that the client cannot
+            // map topic IDs to names or names to IDs.
             (Some(error_code), RequestedTopic::Name(name)) => {
                 Topic { error_code, name: Some(Cow::Owned(name.to_owned())), ..Topic::default() }
             }

@@ -66,7 +66,8 @@ async fn add<'a, R: Runtime>(
     let catalog = call.core.catalog();
     let all = || topics.iter().flat_map(|t| t.partitions.iter().map(|&index| (t.name, index)));
     let exists = |(topic, index): (&str, i32)| partition_lookup::find(&catalog, topic, index).is_ok();
-    // Broker versions were already authorized with CLUSTER_ACTION, which covers all transactional IDs and topics.
+    // Requests in the broker-only versions (4 and later) were already authorized with CLUSTER_ACTION, which covers
+    // all transactional IDs and topics.
     let permit = call.permit();
     let from_broker = call.version() >= VERSION_FOR_BROKERS;
     let authorized = match from_broker {

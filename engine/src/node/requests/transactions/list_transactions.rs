@@ -14,7 +14,8 @@ use wire::list_transactions::{Request, Response, TransactionState};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 
-/// The size limit of a compiled ID pattern, in bytes. Together with the ID's length, it bounds the matching time.
+/// The size limit of a compiled transactional ID pattern, in bytes. Together with the length of the IDs, it bounds
+/// the matching time.
 const PATTERN_BYTES_MAX: usize = 32 << 10;
 
 /// The filters of one request.

@@ -42,7 +42,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         .and_then(|()| permit.group(Operation::Read, request.group_id))
         .err();
     let mut offsets = Vec::new();
-    // One entry per partition. `None` means that the coordinator determines the result.
+    // One entry per partition, with the error found before the coordinator is called. `None` means that the
+    // coordinator determines the result.
     let mut early_errors: Vec<Option<ErrorCode>> = Vec::new();
     let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
@@ -148,7 +149,8 @@ async fn commit<R: Runtime>(
     }
 }
 
-/// Captures the producer's state on the group's offsets partition before the transaction coordinator is queried.
+/// Records the producer's state on the group's `__consumer_offsets` partition before the transaction coordinator is
+/// queried, so that the append can detect a transaction that ended in between.
 async fn begin_verification<R: Runtime>(
     core: &Rc<Core<R>>,
     owner: CoreId,

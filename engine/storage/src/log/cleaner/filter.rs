@@ -52,11 +52,12 @@ pub struct RoundStats {
     pub batches_changed: u64,
     /// The number of batches kept unchanged because their records could not be decoded.
     pub batches_unreadable: u64,
-    /// No tombstone or marker at or above this offset expired.
+    /// All tombstones and transaction markers that expired in this round are below this offset.
     pub expired_end: Offset,
 }
 
-/// Filters the batches of a log. It must visit them in order, starting with the first.
+/// Decides which records of a log compaction keeps. It must be given the log's batches in order, starting with the
+/// first.
 #[derive(Debug)]
 pub struct RecordFilter<'a> {
     round: &'a Round,
@@ -126,8 +127,8 @@ impl<'a> RecordFilter<'a> {
             work.tally.expired_end = header.next_offset();
         }
         let control = header.attributes().is_control();
-        // Drop aborted batches without decoding them. Even an undecodable one must not be kept, because the compacted
-        // segment no longer records the abort.
+        // Drop aborted batches without decoding them. Even an undecodable aborted batch must be dropped, because the
+        // compacted segment no longer records that it was aborted.
         let aborted = !control && transactions.on_data(header);
         let records = if aborted { Ok(&[][..]) } else { inflater.payload(batch, INFLATED_BYTES_MAX) };
         let Ok(records) = records else { return work.keep_unreadable(batch, out) };
@@ -223,6 +224,6 @@ fn without_records(round: &Round, header: &BatchHeader, batch: &[u8], out: &mut 
     }
     let at = out.len();
     empty_batch(header, out);
-    // A batch that an earlier round emptied is unchanged.
+    // If an earlier round already emptied this batch, report it as unchanged.
     if out[at..] == *batch { BatchRetention::Kept } else { BatchRetention::Emptied }
 }

@@ -3,14 +3,14 @@
 use base::Offset;
 use twox_hash::XxHash3_128;
 
-/// The size of a slot: a key's 128-bit hash and its offset, as in Kafka.
+/// The size of a hash table slot, which holds a key's 128-bit hash and its offset, as in Kafka.
 const SLOT_BYTES: usize = 24;
 
 /// The 128-bit hash that represents a key in the map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeyHash(u128);
 
-/// The two halves of the hash, and the offset relative to the map's base plus 1. An all-zero slot is free.
+/// A hash table slot: the two halves of the key's hash, then `offset - base + 1`. An all-zero slot is free.
 type Slot = [u64; 3];
 
 const _: () = assert!(size_of::<Slot>() == SLOT_BYTES);

@@ -7,7 +7,7 @@ use metadata::config::INFLATED_BYTES_MAX;
 use super::map::{KeyHash, OffsetMap};
 use super::transactions::{Aborted, Transactions};
 
-/// Builds the offset map from the dirty part of a log.
+/// Builds the offset map from the dirty part of a log, which has not been compacted yet.
 #[derive(Debug)]
 pub struct OffsetMapBuilder {
     map: OffsetMap,
@@ -41,8 +41,8 @@ impl OffsetMapBuilder {
         self.worked
     }
 
-    /// Adds a batch's keys to the map. Returns false if the map fills up, in which case it ends before the first
-    /// record that did not fit.
+    /// Adds a batch's keys to the map. Returns false if the map fills up. The map's offset range then ends before the
+    /// first record that did not fit.
     pub fn visit(&mut self, batch: &[u8]) -> bool {
         self.worked += batch.len() as u64;
         let Some(header) = BatchHeader::peek(batch) else { return true };

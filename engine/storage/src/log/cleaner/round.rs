@@ -22,14 +22,16 @@ pub struct Round {
     producers: FxHashMap<i64, LastBatch>,
     now: WallMs,
     delete_retention_ms: u64,
-    /// Tombstones and markers from this offset on stay, whatever their delete horizon.
+    /// Tombstones and transaction markers at or above this offset are kept even if their delete horizon has passed,
+    /// because followers still need them.
     removable_end: Offset,
-    /// Where one leader epoch ends and the next begins, ascending.
+    /// The offsets at which one leader epoch ends and the next begins, in ascending order.
     epoch_boundaries: Vec<Offset>,
 }
 
 impl Round {
-    /// Creates a round that ends where `map` ends. `delete_retention_ms` is the topic's `delete.retention.ms`.
+    /// Creates a compaction round for the offsets below the end of `map`. `delete_retention_ms` is the topic's
+    /// `delete.retention.ms`.
     #[must_use]
     pub fn new(map: OffsetMap, producers: &ProducerTable, now: WallMs, delete_retention_ms: u64) -> Round {
         let last = |entry: &crate::log::producers::ProducerEntry| LastBatch {
@@ -41,14 +43,16 @@ impl Round {
         Round { map, producers, now, delete_retention_ms, removable_end, epoch_boundaries }
     }
 
-    /// Keeps what followers need of a replicated log: tombstones and markers from `removable_end` on, and the batch headers on both
-    /// sides of each leader epoch boundary. Followers learn epochs from headers, and replicas that disagree on them seem to have diverged.
+    /// Makes the round keep the data that followers still need: tombstones and markers from `removable_end` on, and
+    /// the batch headers on both sides of each leader epoch boundary. Followers learn the epochs from batch headers,
+    /// and replicas that disagree on the epochs appear to have diverged.
     pub fn keep_for_followers(&mut self, removable_end: Offset, epochs: &LeaderEpochs) {
         self.removable_end = removable_end;
         self.epoch_boundaries = epochs.as_slice().iter().skip(1).map(|epoch| epoch.start).collect();
     }
 
-    /// Whether a batch is the first or the last of its leader epoch, and followers need to know that.
+    /// Returns whether a batch is the first or the last of its leader epoch in a replicated log. Followers need the
+    /// headers of such batches to learn where epochs change.
     pub(super) fn is_at_epoch_boundary(&self, header: &BatchHeader) -> bool {
         let is_boundary = |offset| self.epoch_boundaries.binary_search(&offset).is_ok();
         is_boundary(header.base_offset()) || is_boundary(header.next_offset())
@@ -82,7 +86,8 @@ impl Round {
         !is_removable && !planted(Bug::DropTombstonesEarly)
     }
 
-    /// Returns the delete horizon for batches that get one in this round, in milliseconds.
+    /// Returns the delete horizon that this round assigns to batches with tombstones or obsolete markers, in Unix
+    /// milliseconds.
     pub(super) fn horizon(&self) -> i64 {
         self.now.0.saturating_add(i64::try_from(self.delete_retention_ms).unwrap_or(i64::MAX))
     }

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn both_states_round_trip() {
+    fn swap_file_round_trips_before_and_after_the_commit() {
         for swap in [swap(None), swap(Some(segment()))] {
             let bytes = swap.encode();
             assert!(bytes.len() <= SWAP_BYTES_MAX);

@@ -497,7 +497,7 @@ fn records() -> impl Strategy<Value = Vec<Drawn>> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(256) })]
 
-    /// The result must not depend on the size of the offset map, and so on the number of rounds.
+    /// The compacted log must not depend on the size of the offset map, which determines how many rounds are needed.
     #[test]
     fn compacted_log_holds_exactly_the_latest_record_of_each_key(batches in records(), slots in 2..12_u64) {
         let mut log = Log::default();

@@ -44,7 +44,8 @@ impl Throttle {
     fn refill(&mut self, now: Instant) {
         let elapsed = now.0.saturating_sub(self.at.0);
         let earned = u128::from(elapsed) * u128::from(self.bytes_per_second) / NANOS;
-        // Advance the clock only by the time of the whole bytes earned, so that fractions are not lost.
+        // Advance the refill time only by the time that the added whole bytes represent, so that fractions of a byte
+        // are not lost.
         if earned > 0 {
             self.at.0 += (earned * NANOS / u128::from(self.bytes_per_second)) as u64;
             self.left = (self.left + earned as i128).min(i128::from(self.bytes_per_second));
@@ -59,7 +60,7 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
 
     #[test]
-    fn debt_is_repaid_before_more_io_is_allowed() {
+    fn io_beyond_the_rate_limit_delays_further_io_until_the_excess_is_repaid() {
         let mut throttle = Throttle::new(Instant(0), 1_000);
         throttle.take(Instant(0), 3_000);
         for (at, ready) in [(0, false), (SECOND, false), (2 * SECOND - 1, false), (2 * SECOND, true)] {

@@ -15,9 +15,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 pub struct Aborted {
     /// The producer ID.
     pub producer: i64,
-    /// The offset of its first record.
+    /// The offset of the transaction's first record.
     pub first: Offset,
-    /// The offset of its abort marker.
+    /// The offset of the transaction's abort marker.
     pub marker: Offset,
 }
 
@@ -26,8 +26,9 @@ pub struct Aborted {
 pub struct Transactions {
     /// Aborted transactions that the scan has not reached yet, sorted by first offset.
     to_come: VecDeque<Aborted>,
-    /// Per producer, the marker offset of its latest aborted transaction, and whether a batch of it was seen. The offset ends
-    /// the transaction, because a walk that starts after the marker never visits it.
+    /// For each producer, the marker offset of its latest aborted transaction, and whether a batch of that
+    /// transaction was seen. Later batches are compared with this offset, because a scan that starts after the marker
+    /// never sees the marker itself.
     aborted: FxHashMap<i64, (Offset, bool)>,
     /// Producers with transactional batches that were seen and are not known to be aborted.
     committed: FxHashSet<i64>,

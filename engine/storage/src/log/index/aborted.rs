@@ -24,9 +24,9 @@ use crate::log::cursor::Cursor;
 pub struct AbortedTxn {
     /// The producer ID.
     pub producer: i64,
-    /// The offset of its first record.
+    /// The offset of the transaction's first record.
     pub first: Offset,
-    /// The offset of its marker.
+    /// The offset of the transaction's abort marker.
     pub last: Offset,
     /// The last stable offset at the time of the abort.
     pub last_stable: Offset,
@@ -126,8 +126,8 @@ impl AbortedIndexes {
         self.0.range(from..end.max(from)).map(|(base, index)| (*base, index))
     }
 
-    /// Removes the indexes of the segments with a base offset in `from..end`, which were deleted or no longer have
-    /// one.
+    /// Removes the transaction indexes of the segments with a base offset in `from..end`. Call this when those
+    /// segments were deleted or no longer have a `.txnindex`.
     pub fn forget(&mut self, from: Offset, end: Offset) {
         self.0.retain(|base, _| *base < from || *base >= end);
     }
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn index_stored_without_checksums_is_trusted_and_gets_none() {
+    fn index_stored_without_checksums_is_trusted_and_never_gains_checksums() {
         let stored = [&1u32.to_be_bytes()[..], &40i64.to_be_bytes(), &3u32.to_be_bytes()].concat();
         let (indexes, _) = AbortedIndexes::decode(&stored).expect("whole");
         let index = indexes.of(Offset(40)).expect("named");
@@ -238,8 +238,8 @@ mod tests {
         indexes.encode(&mut again);
         assert_eq!(again, stored);
 
-        // An active segment's index with one block on disk. Its only checksum ends the encoding, so removing it gives
-        // version 2.
+        // Build the version 2 encoding, which has no checksums, of an active segment's index with one block on disk.
+        // To do so, remove the only checksum from the end of the current encoding and change the version byte.
         let mut index = IndexTail::begun(Offset::ZERO, tail_of(200));
         index.aborted.written_to(BLOCK as u64);
         let mut stored = Vec::new();

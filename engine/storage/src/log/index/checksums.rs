@@ -6,10 +6,10 @@ use super::entry::Check;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
-/// The size of a checksum group: the fewest whole blocks that hold a whole number of entries.
+/// The number of index bytes that one checksum covers: the fewest whole blocks that hold a whole number of entries.
 pub(super) const GROUP_BYTES: usize = 17 * BLOCK;
 
-/// The number of entries in a checksum group.
+/// The number of index entries that one checksum covers.
 pub const GROUP_ENTRIES: usize = 2_048;
 
 /// The CRC-32C of each group of 2,048 entries in a `.txnindex`. The last group may be shorter.
@@ -26,7 +26,7 @@ impl Default for GroupChecksums {
 }
 
 impl GroupChecksums {
-    /// Stands for an index written by a release without checksums. Any contents pass verification.
+    /// The value for an index that was written by a release without checksums. Any contents pass verification.
     pub(super) const UNKNOWN: GroupChecksums = GroupChecksums(None);
 
     /// Returns whether there is at least one checksum.
@@ -35,7 +35,8 @@ impl GroupChecksums {
         self.0.as_ref().is_some_and(|sums| !sums.is_empty())
     }
 
-    /// Returns whether `entries` match the checksum of the zero-based `group`.
+    /// Returns whether `entries` match the stored checksum with index `group`. Each checksum covers one group of
+    /// 2,048 entries.
     #[must_use]
     pub fn holds(&self, group: usize, entries: &[u8]) -> bool {
         self.0.as_ref().is_none_or(|sums| sums.get(group) == Some(&crc32c::crc32c(entries)))

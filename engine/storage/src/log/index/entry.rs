@@ -31,8 +31,8 @@ pub trait Entry: Copy {
 pub trait Check: Clone + Default + Eq + Debug {
     /// Adds whole entries that were appended at byte position `at` of the file.
     fn add(&mut self, at: usize, entries: &[u8]);
-    /// Verifies `entries` against everything from the group boundary `at` on, and removes those checksums. Returns
-    /// false and changes nothing if they do not match.
+    /// Verifies `entries` against the checksums from byte position `at` to the end of the index, and then removes
+    /// those checksums. `at` must be the start of an entry group. Returns false and changes nothing on a mismatch.
     fn take_back(&mut self, at: usize, entries: &[u8]) -> bool;
 }
 

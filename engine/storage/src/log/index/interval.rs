@@ -1,5 +1,5 @@
-//! Decides which batches get index entries. Both the append planner and the index use this logic, so that a segment
-//! can be rolled for a full index before the index is written.
+//! Decides which batches get index entries. Both append planning and the index writer use this logic, so that an
+//! append can predict a full index and roll the segment before the entries are written.
 
 use base::Offset;
 use base::record::BatchHeader;
@@ -26,7 +26,7 @@ pub struct DueEntries {
     pub time: Option<TimestampOffset>,
 }
 
-/// One segment's progress towards its next index entries.
+/// Tracks the bytes and timestamps appended to a segment, to decide when its next index entries are due.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IndexInterval {
     bytes_since_entry: u32,
@@ -49,7 +49,7 @@ impl IndexInterval {
         }
     }
 
-    /// Restores the state from just before the batch of the last offset index entry. `last` is the last time index
+    /// Restores the state as it was just before the last batch in the offset index. `last` is the last time index
     /// entry, which gives the maximum timestamp at that point.
     pub(super) fn resumed(
         base: Offset,
@@ -69,7 +69,8 @@ impl IndexInterval {
 
     /// Accounts for a batch of `bytes` bytes, and returns the index entries that it gets, if any.
     pub fn on_batch(&mut self, header: &BatchHeader, bytes: u32, interval_bytes: u32) -> Option<DueEntries> {
-        // A batch emptied by compaction has no record that a timestamp lookup could return.
+        // Ignore the timestamp of a batch that compaction has emptied, because it has no record that a timestamp
+        // lookup could return.
         if header.record_count() != 0 && header.max_timestamp() > self.max.timestamp {
             self.max = TimestampOffset { timestamp: header.max_timestamp(), offset: header.last_offset() };
         }
@@ -84,8 +85,8 @@ impl IndexInterval {
         })
     }
 
-    /// Raises the maximum timestamp to at least `timestamp`. The stored offset is unchanged, because it remains a
-    /// valid lower bound.
+    /// Raises the maximum timestamp to at least `timestamp`. The offset stored with the timestamp is unchanged,
+    /// because it remains a valid lower bound for lookups.
     pub(super) fn raise(&mut self, timestamp: i64) {
         self.max.timestamp = self.max.timestamp.max(timestamp);
     }

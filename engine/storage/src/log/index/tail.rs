@@ -21,15 +21,15 @@ pub enum Lookup<E: Entry> {
     OnDisk(IndexSearch<E>),
 }
 
-/// The end of one index file that is not on disk yet.
+/// The newest entries of one index file, which are not on disk yet.
 ///
-/// `held` begins at the last entry boundary at or before `written`, so that a partly written entry can still be read
-/// from memory.
+/// `written` is the number of bytes on disk, and `held` holds the entries in memory. `held` begins at the last entry
+/// boundary at or before `written`, so that a partly written entry can still be read from memory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FileTail<E: Entry> {
     written: u32,
     held: Vec<u8>,
-    /// The checksums of the entries before `held`.
+    /// The checksums of the entries that are only on disk.
     check: E::Check,
 }
 
@@ -90,7 +90,7 @@ impl<E: Entry> FileTail<E> {
         (u64::from(self.written), &self.held[lead..])
     }
 
-    /// Releases the blocks before `at`, which are now on disk.
+    /// Records that the file has been written up to position `at`, and frees the in-memory copy of those blocks.
     ///
     /// # Panics
     /// If `at` is not a block boundary between the previously written position and the end.
@@ -128,8 +128,9 @@ impl<E: Entry> FileTail<E> {
         }
     }
 
-    /// Rebuilds the tail of a closed segment's index file of `len` bytes. `read` is the file's contents from
-    /// [`FileTail::last_group`] on. Returns `None` if `read` is too short or does not match `check`.
+    /// Rebuilds the in-memory tail of a closed segment's index file of `len` bytes. `read` holds the file's contents
+    /// from the position that [`FileTail::last_group`] returns. Returns `None` if `read` is too short or does not
+    /// match the checksums in `check`.
     #[must_use]
     pub fn of_file(len: u64, read: &[u8], mut check: E::Check) -> Option<FileTail<E>> {
         let written = Self::last_group(len) as usize;
@@ -141,7 +142,8 @@ impl<E: Entry> FileTail<E> {
         })
     }
 
-    /// Returns the position of the last, partial entry group in an index file of `len` bytes.
+    /// Returns the position of the last, incomplete group of entries in an index file of `len` bytes. A group is the
+    /// fewest whole blocks that hold a whole number of entries.
     #[must_use]
     pub fn last_group(len: u64) -> u64 {
         len / E::GROUP_BYTES as u64 * E::GROUP_BYTES as u64
@@ -285,8 +287,8 @@ impl IndexTail {
         IndexTail { aborted, ..IndexTail::new(base) }
     }
 
-    /// Restores a truncated segment's indexes to their state just before the batch of the last offset entry. The
-    /// caller must pass the batches from there on to `on_batch`. Earlier batches are ignored.
+    /// Restores a truncated segment's indexes to their state just before the last batch in the offset index. The
+    /// caller must pass that batch and all later ones to `on_batch`. Earlier batches are ignored.
     #[must_use]
     pub fn resumed(
         base: Offset,
@@ -354,7 +356,8 @@ impl IndexTail {
         }
     }
 
-    /// Adds the transaction aborted by the most recently processed batch.
+    /// Adds an aborted transaction to the transaction index. Its abort marker is the batch most recently passed to
+    /// `on_batch`.
     pub fn on_aborted(&mut self, transaction: AbortedTxn) {
         if self.aborted.last().is_none_or(|last| last.last < transaction.last) {
             self.aborted.push(transaction);

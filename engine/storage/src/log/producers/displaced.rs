@@ -1,5 +1,5 @@
-//! Batches that newer batches have evicted from their producer's entry. They are kept while the producer state may
-//! still need to be rolled back.
+//! The metadata of a producer's older batches, which no longer fit among the last five in its producer state entry.
+//! It is kept while the producer state may still need to be rolled back.
 //!
 //! A checkpoint stores the producer state as of the end of the written segments, and a truncation restores it as of
 //! an offset above the high watermark. Either point can be any number of batches in the past.
@@ -11,28 +11,30 @@ use base::record::HEADER_BYTES;
 
 use super::entry::BatchMetadata;
 
-/// The number of evicted batches kept only in case of a truncation. A deeper truncation has to read the log.
+/// The maximum number of evicted batches that are remembered only so that a truncation can roll back the producer
+/// state. A deeper truncation has to rebuild that state from the log.
 const WRITTEN_MAX: usize = 128;
 
-/// A batch that was evicted from its producer's entry.
+/// A batch that newer batches have evicted from the last five that the producer state keeps for its producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct DisplacedBatch {
     pub(super) producer: i64,
     pub(super) batch: BatchMetadata,
-    /// The last offset of the batch that evicted it.
+    /// The last offset of the newer batch whose append evicted this batch.
     pub(super) by: Offset,
 }
 
-// Beyond `WRITTEN_MAX`, there is at most one of these per unwritten batch in the buffer pool. Each is smaller than a
-// batch header, so the pool's size bounds their memory.
+// Beyond `WRITTEN_MAX`, there is at most one `DisplacedBatch` per unwritten batch in the buffer pool. Each is smaller
+// than a batch header, so the pool's size bounds their memory.
 const _: () = assert!(size_of::<DisplacedBatch>() < HEADER_BYTES);
 
-/// The displaced batches, sorted by [`DisplacedBatch::by`]. A producer's displaced batches precede the batches in its
-/// producer entry without a gap.
+/// The batches that were evicted from the producer state, in order of eviction ([`DisplacedBatch::by`]). A producer's
+/// evicted batches directly precede the batches that are still in its entry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct DisplacedBatches {
     batches: VecDeque<DisplacedBatch>,
-    /// The first batch's `by`. Every commit checks it, and the batch itself has usually left the CPU cache.
+    /// A cached copy of the first batch's `by` offset. Every commit checks this offset, and the batch itself is
+    /// usually no longer in the CPU cache.
     oldest: Option<Offset>,
 }
 

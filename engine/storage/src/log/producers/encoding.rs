@@ -43,19 +43,20 @@ const PRODUCERS_IN_VERSION_1: usize = 4096;
 const ENTRY_BYTES_MIN: usize = 31;
 const ENDED_BYTES_MIN: usize = 47;
 
-/// Stored instead of a first offset if no transaction is open. Older releases read any negative value this way.
+/// Stored instead of a transaction's first offset if no transaction is open. Older releases take any negative value
+/// to mean that.
 const NO_TRANSACTION: i64 = -1;
 
-/// Like `NO_TRANSACTION`, and the producer's epoch was seen from sequence 0.
+/// Like `NO_TRANSACTION`, but also records that this log has the producer's current epoch from sequence number 0 on.
 const NO_TRANSACTION_AND_WHOLE: i64 = -2;
 
-/// Producer flag: the current epoch was seen from sequence 0.
+/// Producer flag: this log has the producer's current epoch from sequence number 0 on.
 const WHOLE: u8 = 1;
-/// Producer flag: the current epoch has batches in the log, but none in the entry.
+/// Producer flag: the log has batches of the producer's current epoch, but the producer state no longer lists any.
 const FORGOTTEN: u8 = 4;
 /// Transaction flag: the transaction was committed.
 const COMMITTED: u8 = 1;
-/// Producer and transaction flag: a marker follows the flags byte.
+/// Producer and transaction flag: the offset, epoch and timestamp of a transaction marker follow the flags byte.
 const MARKER: u8 = 2;
 
 const WHAT: &str = "producer table";
@@ -239,11 +240,13 @@ fn decode_entry(from: &mut Cursor<'_>, has_transactions: bool) -> Result<Produce
         }
         entry.batches.push(batch);
     }
-    // Only a marker can raise the epoch above that of the last batch.
+    // Only a transaction marker can raise a producer's epoch above that of its last batch, so a mismatch in a log
+    // without transactions is corruption.
     if entry.batches.last().is_some_and(|last| last.epoch != entry.epoch) && !has_transactions {
         return Err(malformed);
     }
-    // Older releases did not store `is_whole`, so derive it.
+    // Older releases did not store whether the epoch began at sequence number 0 (`is_whole`), so derive that from the
+    // batches.
     entry.infer_seen_from_zero();
     Ok(entry)
 }

@@ -73,13 +73,14 @@ pub(super) fn in_sequence(last: i32, next: i32) -> bool {
 pub struct ProducerEntry {
     /// The current producer epoch.
     pub epoch: i16,
-    /// The most recent batches, oldest first. Batches of an older epoch no longer match retries, but let a checkpoint
-    /// restore the state before the current epoch.
+    /// The producer's most recent batches, oldest first. Batches of an older epoch are not compared with retries.
+    /// They are kept so that the state can be rolled back to before the current epoch for a checkpoint.
     pub(super) batches: SmallVec<[BatchMetadata; BATCHES_KEPT]>,
-    /// Whether the current epoch was seen from sequence 0, so that every sequence number up to the last is known to
-    /// be in the log.
+    /// Whether the producer's first batch in the current epoch had sequence number 0. If so, every sequence number up
+    /// to the last is known to be in the log.
     pub(super) is_whole: bool,
-    /// Whether the current epoch has batches in the log but none in this entry. Any sequence number is then accepted.
+    /// Whether the log has batches of the current epoch that this entry no longer lists, so that the last sequence
+    /// number is unknown. Any sequence number is then accepted.
     pub(super) is_forgotten: bool,
     /// The epoch of the coordinator that wrote the producer's last marker, or [`NO_COORDINATOR_EPOCH`].
     pub coordinator_epoch: i32,
@@ -152,14 +153,14 @@ impl ProducerEntry {
         oldest
     }
 
-    /// Sets `is_whole` if the entry still holds the epoch's first batch.
+    /// Sets `is_whole` if the entry still has the current epoch's batch with sequence number 0.
     pub(super) fn infer_seen_from_zero(&mut self) {
         let begins = self.batches().next().is_some_and(|oldest| oldest.first_sequence() == 0);
         self.is_whole |= begins;
     }
 
-    /// Copies the epoch and transaction state from `other`. Its batches are copied only if this entry has none in
-    /// that epoch.
+    /// Copies the epoch and transaction state from `other`. The batches of `other` are copied only if this entry has
+    /// no batches in that epoch.
     pub(super) fn adopt(&mut self, other: &ProducerEntry) {
         self.is_whole &= self.epoch == other.epoch;
         (self.epoch, self.last_timestamp) = (other.epoch, other.last_timestamp);
@@ -170,7 +171,7 @@ impl ProducerEntry {
         }
     }
 
-    /// Captures the fields that a marker will change.
+    /// Returns the fields that a transaction marker is about to change, so that the change can be rolled back.
     pub(super) fn before_marker(&self) -> StateBeforeMarker {
         StateBeforeMarker {
             epoch: self.epoch,
@@ -191,8 +192,8 @@ impl ProducerEntry {
 
     /// Returns the entry as it was before `offset`, or `None` if it did not exist then.
     ///
-    /// `undone` is the producer's first marker at or above `offset`. `displaced` holds the batches evicted from that
-    /// offset on, oldest first.
+    /// `undone` is the producer's first transaction marker at or above `offset`. `displaced` holds the older batches
+    /// that appends at or above `offset` evicted from this entry, oldest first.
     pub(super) fn below(
         &self,
         offset: Offset,
@@ -219,8 +220,8 @@ impl ProducerEntry {
             let batch = entry.batches.last().map(|last| (last.last_offset, last.epoch, last.timestamp));
             let marker = entry.marker.map(|last| (last.offset, last.epoch, last.timestamp));
             match batch.max(marker) {
-                // The epoch cannot change within a transaction, so keep it even if the transaction's first batches
-                // are no longer known.
+                // If a transaction is open at `offset`, keep the entry's epoch even if the transaction's first
+                // batches are no longer known. The epoch cannot change within a transaction.
                 Some((_, epoch, timestamp)) => {
                     entry.epoch = if is_open { entry.epoch } else { epoch };
                     entry.last_timestamp = timestamp;

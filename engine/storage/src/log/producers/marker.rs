@@ -16,7 +16,7 @@ pub(super) struct MarkerMetadata {
 /// The previous values of the producer fields that a marker changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct StateBeforeMarker {
-    /// −1 if the producer was unknown before the marker.
+    /// The producer epoch before the marker, or −1 if the producer was unknown then.
     pub(super) epoch: i16,
     pub(super) coordinator_epoch: i32,
     pub(super) last_timestamp: i64,

@@ -91,7 +91,7 @@ impl ProducerTable {
             table.insert(producer, entry);
         }
         if table.sorted().iter().any(|(_, entry)| entry.txn_first_offset.is_some()) {
-            // A snapshot has no history of completed transactions.
+            // A `.snapshot` file does not list completed transactions, so start with an empty history.
             table.restore_transactions(Offset(i64::MAX), VecDeque::new());
         }
         Ok(table)

@@ -18,10 +18,11 @@ pub const PRODUCERS_MAX: usize = 16 * 1024;
 /// space for others.
 pub const OPEN_MAX: usize = PRODUCERS_MAX / 2;
 
-/// A full table evicts `1 / EVICTED_SHARE` of its idle producers at once, to avoid a scan for every new producer.
+/// A full table evicts `1 / EVICTED_SHARE` of its least recently active producers at once, to avoid a scan for every
+/// new producer.
 const EVICTED_SHARE: usize = 16;
 
-/// The maximum number of unknown producers with a rejected batch that are tracked. The list is cleared when it is
+/// The maximum number of unknown producers whose rejected first batch is remembered. The list is cleared when it is
 /// full.
 const REFUSED_MAX: usize = 256;
 
@@ -46,9 +47,11 @@ pub enum SequenceVerdict {
 pub struct ProducerTable {
     pub(super) entries: FxHashMap<i64, ProducerEntry>,
     evicted: u64,
-    /// For unknown producers with a rejected batch, the epoch and sequence number that must be appended first.
+    /// For each unknown producer whose batch was rejected, that batch's epoch and first sequence number. Its retry
+    /// must be appended before the producer's later batches.
     refused: FxHashMap<i64, (i16, i32)>,
-    /// `None` until a producer has sent more batches than its entry holds.
+    /// The older batches that were evicted from the producers' entries. `None` until a producer has sent more batches
+    /// than its entry holds.
     displaced: Option<Box<DisplacedBatches>>,
     /// `None` if the partition has never had a transaction.
     pub(super) transactions: Option<Box<Transactions>>,
@@ -119,7 +122,8 @@ impl ProducerTable {
                     append_time: batch.timestamp,
                 });
             }
-            // After the wrap to 0, a smaller sequence number is a new one.
+            // Check for a duplicate of an older batch. A smaller sequence number is not a duplicate if the sequence
+            // has wrapped around to 0.
             if let Some(end) = entry.end_of_old_duplicate(first, last)
                 && !is_later(first, entry.last_sequence())
             {
@@ -130,7 +134,8 @@ impl ProducerTable {
             return Err(ProducerError::InvalidEpoch { producer, current: entry.epoch, got: epoch });
         }
         let last = if epoch == entry.epoch { entry.last_sequence() } else { -1 };
-        // Batches that a coordinator writes on behalf of a producer have no sequence number.
+        // Skip the sequence check if the producer's last sequence number is unknown, or if the batch has no sequence
+        // number because a coordinator wrote it on the producer's behalf.
         let is_free = first < 0 || epoch == entry.epoch && entry.is_forgotten;
         if !is_free && !in_sequence(last, first) {
             return Err(ProducerError::OutOfOrder { producer, epoch, last, got: first });
@@ -214,7 +219,8 @@ impl ProducerTable {
         self.displaced.iter_mut().for_each(|displaced| displaced.settle(high_watermark, written));
     }
 
-    /// Drops the evicted batches of removed producers. If such a producer returned, its history would have a gap.
+    /// Drops the older batches that are remembered for producers that are no longer in the table. If such a producer
+    /// returned, its batch history would have a gap.
     fn forget_displaced(&mut self) {
         let entries = &self.entries;
         self.displaced
@@ -222,7 +228,8 @@ impl ProducerTable {
             .for_each(|displaced| displaced.retain(|producer| entries.contains_key(&producer)));
     }
 
-    /// Returns the batches evicted by batches at or above `offset`, grouped by producer and oldest first.
+    /// Returns the batches that appends at or above `offset` evicted from the producers' entries, grouped by producer
+    /// and oldest first.
     fn displaced_from(&self, offset: Offset) -> FxHashMap<i64, Vec<BatchMetadata>> {
         let mut batches: FxHashMap<i64, Vec<BatchMetadata>> = FxHashMap::default();
         for pushed in self.displaced.iter().flat_map(|displaced| displaced.from(offset)) {
@@ -245,13 +252,14 @@ impl ProducerTable {
         self.entries.iter().filter(is_lost).map(|(producer, _)| *producer).collect()
     }
 
-    /// Restores a producer after a truncation from `read`, a table rebuilt by replaying the log. `later` is the table
-    /// from before the truncation.
+    /// Restores a producer's batch history after a truncation. `read` is a table rebuilt by replaying the log, and
+    /// `later` is the table from before the truncation.
     pub fn recall(&mut self, producer: i64, read: &ProducerTable, later: &ProducerTable) {
         let Some(mut entry) = read.get(producer).filter(|entry| entry.last().is_some()).cloned() else {
             return;
         };
-        // A `.snapshot` does not store `is_whole`, so take it from the table before the truncation.
+        // A `.snapshot` does not store whether the epoch began at sequence number 0 (`is_whole`), so take that from
+        // the table before the truncation.
         entry.is_whole |=
             later.get(producer).is_some_and(|later| later.is_whole && later.epoch == entry.epoch);
         match self.entries.get_mut(&producer) {
@@ -260,19 +268,21 @@ impl ProducerTable {
                 (ours.is_whole, ours.is_forgotten) = (entry.is_whole, false);
             }
             Some(_) => {}
-            // A producer with a transaction open at this offset would still be in the table, so this one has none.
+            // The producer is missing from the table, so it has no open transaction at the new log end. Producers
+            // with an open transaction are never dropped.
             None => self.insert(producer, ProducerEntry { txn_first_offset: None, ..entry }),
         }
     }
 
-    /// Returns the table as it was before `offset`, which is what a checkpoint at that offset stores. Applying the
-    /// later batches to the result restores this table.
+    /// Returns the table as it was before `offset`, which is the state that a checkpoint at that offset stores.
+    /// Applying the later batches to the result restores this table.
     ///
-    /// Below the [settled](ProducerTable::settle) offset, the result lacks the producers that
+    /// If [`ProducerTable::settle`] has already dropped the history for `offset`, the result lacks the producers that
     /// [`ProducerTable::lost_below`] returns.
     #[must_use]
     pub fn snapshot_below(&self, offset: Offset) -> ProducerTable {
-        // Find each producer's first marker at or above `offset`, which holds the state to roll back to.
+        // Find each producer's first transaction marker at or above `offset`. The producer state from before that
+        // marker is stored with it.
         let mut undone: FxHashMap<i64, &CompletedTxn> = FxHashMap::default();
         for ended in self.transactions.iter().flat_map(|transactions| transactions.ended_from(offset)) {
             undone.entry(ended.producer).or_insert(ended);
@@ -291,8 +301,8 @@ impl ProducerTable {
     }
 
     pub(super) fn insert(&mut self, producer: i64, entry: ProducerEntry) {
-        // Replay can exceed `OPEN_MAX`. Scale the limit with the open transactions, so that each eviction scan frees
-        // enough producers to be worth its cost.
+        // Replaying a log can open more than `OPEN_MAX` transactions, and their producers cannot be evicted. Raise
+        // the table's limit accordingly, so that each eviction scan frees enough producers to be worth its cost.
         if self.entries.len() >= PRODUCERS_MAX.max(2 * self.open_len()) {
             self.forget_oldest();
         }
@@ -388,7 +398,7 @@ mod tests {
             sequences.iter().for_each(|&sequence| table.refuse(&batch(1, sequence, 2, 0).header()));
             table
         };
-        // The second pair crosses the sequence wrap.
+        // In the second case, the sequence number wraps to 0 between the two batches.
         for (first, next) in [(0, 2), (i32::MAX - 1, 0)] {
             let mut table = refused(&[next, first]);
             assert_eq!(offer(&mut table, batch(1, next, 2, 0)), out_of_order(1, -1, next));
@@ -455,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn settle_drops_batch_history_and_limits_how_far_state_can_roll_back() {
+    fn dropping_old_batch_history_limits_how_far_producer_state_can_roll_back() {
         let mut table = appended(&(0..300).map(|i| batch(0, i, 1, i64::from(i))).collect::<Vec<_>>());
         let first_known =
             |table: &ProducerTable| (1..300).find(|at| table.lost_below(Offset(*at)).is_empty());
@@ -488,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_batch_after_a_sequence_wrap_is_no_duplicate() {
+    fn first_batch_after_a_sequence_wrap_is_not_a_duplicate() {
         let end = i64::from(i32::MAX);
         let mut table = appended(&[batch(0, 0, i32::MAX, 0), batch(0, i32::MAX, 1, end)]);
         assert_eq!(offer(&mut table, batch(0, 1, 1, end + 1)), out_of_order(0, i32::MAX, 1));
@@ -496,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_before_the_last_five_batches_is_out_of_order_unless_sequence_zero_came_first() {
+    fn retry_older_than_five_batches_is_out_of_order_unless_the_epoch_began_at_sequence_zero() {
         for first in [0, 100, i32::MAX - 2] {
             let sequence = |index| first.wrapping_add(index) & i32::MAX;
             let batches: Vec<_> = (0..6).map(|index| batch(0, sequence(index), 1, index.into())).collect();

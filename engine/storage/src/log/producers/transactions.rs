@@ -19,8 +19,9 @@ use base::{Bug, Offset, planted};
 use super::marker::CompletedTxn;
 use crate::log::index::AbortedTxn;
 
-/// The number of completed transactions kept in memory even after they are written and settled. Consumers near the
-/// log end then need no `.txnindex` read, and a truncating follower can restore its open transactions.
+/// The number of completed transactions that stay in memory even after their markers are in segments and below the
+/// high watermark. Consumers near the log end then need no `.txnindex` read, and a truncating follower can restore
+/// its open transactions.
 const ENDS_KEPT: usize = 256;
 
 /// The transactions of one partition.
@@ -34,7 +35,7 @@ pub(super) struct Transactions {
     ended: VecDeque<CompletedTxn>,
     /// The number of leading entries of `ended` whose marker is below the high watermark.
     settled: usize,
-    /// `ended` includes every marker from this offset on.
+    /// The offset from which `ended` is complete: it includes every transaction marker at or above this offset.
     known_from: Offset,
 }
 
@@ -60,8 +61,11 @@ impl Transactions {
         self.ended.push_back(ended);
     }
 
-    /// Settles the transactions below `high_watermark`, and drops old ones below `written`, the end of the data in
-    /// segments. Returns the first offset of the earliest open or unsettled transaction.
+    /// Advances to a new `high_watermark`, so that transactions with a marker below it no longer hold back the last
+    /// stable offset. Also forgets old transactions below `written`, the end of the data in segments.
+    ///
+    /// Returns the first offset of the earliest transaction that is open, or whose marker is not below the high
+    /// watermark yet.
     pub(super) fn settle(&mut self, high_watermark: Offset, written: Offset) -> Option<Offset> {
         while let Some(ended) = self.ended.get(self.settled).filter(|ended| ended.marker < high_watermark) {
             if let Some(first) = &ended.first {
@@ -84,7 +88,8 @@ impl Transactions {
         open.into_iter().chain(unsettled).min().copied()
     }
 
-    /// Marks all completed transactions as unsettled, for when the other replicas' progress is no longer known.
+    /// Treats the markers of all completed transactions as not yet replicated. Call this when the progress of the
+    /// other replicas is no longer known.
     pub(super) fn unsettle(&mut self) {
         self.settled = 0;
         self.unsettled = self.ended.iter().filter_map(|ended| ended.first).collect();
@@ -105,7 +110,8 @@ impl Transactions {
         self.ended_from(offset).filter_map(CompletedTxn::aborted)
     }
 
-    /// Treats the aborts whose marker offset `is_compacted` as markers without a transaction.
+    /// Stops reporting the aborted transactions for whose marker offset `is_compacted` returns true. Their markers
+    /// are kept, as if no transaction had been open.
     pub(super) fn forget_aborts(&mut self, is_compacted: impl Fn(Offset) -> bool) {
         for ended in self.ended.iter_mut().filter(|ended| !ended.committed && is_compacted(ended.marker)) {
             if let Some(first) = ended.first.take() {
@@ -129,8 +135,9 @@ impl Transactions {
         }
     }
 
-    /// Returns the part that a checkpoint stores: the unsettled transactions, and the offset from which that list is
-    /// complete. Open transactions are stored with their producers.
+    /// Returns the data that a checkpoint stores: the completed transactions whose marker is not below the high
+    /// watermark yet, and the offset from which that list is complete. Open transactions are stored with their
+    /// producers.
     pub(super) fn to_store(&self) -> (Offset, impl ExactSizeIterator<Item = &CompletedTxn>) {
         let last_settled = self.settled.checked_sub(1).map(|last| self.ended[last].marker.plus(1));
         (last_settled.unwrap_or(self.known_from), self.ended.range(self.settled..))

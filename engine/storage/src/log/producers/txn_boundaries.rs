@@ -52,7 +52,7 @@ impl ProducerTable {
 
     /// Starts a transaction at this batch, unless the producer already has one open.
     pub(super) fn begin(&mut self, producer: i64, header: &BatchHeader) {
-        // A batch emptied by compaction belongs to a transaction that has already ended.
+        // A batch that compaction has emptied starts no transaction, because its transaction has already ended.
         if header.record_count() == 0 {
             return;
         }
@@ -97,8 +97,8 @@ impl ProducerTable {
         self.transactions.as_mut()?.settle(high_watermark, written)
     }
 
-    /// Marks all completed transactions as unsettled, for when the other replicas' progress is no longer known.
-    /// [`ProducerTable::settle`] settles them again.
+    /// Treats the markers of all completed transactions as not yet replicated. Call this when the progress of the
+    /// other replicas is no longer known. [`ProducerTable::settle`] reverses it as the high watermark advances.
     pub fn unsettle(&mut self) {
         self.transactions.iter_mut().for_each(|transactions| transactions.unsettle());
     }
@@ -109,7 +109,7 @@ impl ProducerTable {
         self.transactions.iter().flat_map(move |transactions| transactions.aborted_from(offset))
     }
 
-    /// Stops reporting the aborted transactions whose marker offset `is_compacted`.
+    /// Stops reporting the aborted transactions for whose marker offset `is_compacted` returns true.
     pub(crate) fn forget_aborts(&mut self, is_compacted: impl Fn(Offset) -> bool) {
         if let Some(transactions) = &mut self.transactions {
             transactions.forget_aborts(is_compacted);

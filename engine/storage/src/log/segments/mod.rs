@@ -103,7 +103,7 @@ pub enum BatchPlacementError {
         base: Offset,
         /// The batch's last offset.
         last: Offset,
-        /// The batch's claimed location.
+        /// The location at which the caller tried to add the batch.
         place: BatchLocation,
         /// The log end offset.
         end: Offset,
@@ -150,12 +150,12 @@ const VERSION: u8 = 1;
 const SEGMENT_ENCODED_BYTES: usize = 36;
 
 impl Segments {
-    /// Creates an empty log that starts at `base`. `seed` is any hash of the partition, and spreads out the rolls of
-    /// partitions that were created together.
+    /// Creates an empty log that starts at `base`. `seed` is any hash of the partition. It determines the roll
+    /// jitter, so that partitions that were created together do not roll their segments at the same time.
     #[must_use]
     pub fn new(base: Offset, now: Now, seed: u64) -> Segments {
         let mut segments = Segments {
-            // On a broker with many partitions, most have only one segment.
+            // Allocate space for only one segment, because on a broker with many partitions most have only one.
             list: VecDeque::with_capacity(1),
             end: base,
             seed,
@@ -343,7 +343,7 @@ impl Segments {
     }
 
     /// Truncates the log to `end`. `last` gives the indexes and remaining size of the segment that becomes active. If
-    /// it is `None`, no data remains, and a new segment starts at `end`.
+    /// `last` is `None`, no data remains, and a new segment starts at `end`.
     ///
     /// # Panics
     /// If `end` is not between that segment's base offset and the log end offset.

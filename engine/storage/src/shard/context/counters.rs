@@ -34,39 +34,43 @@ pub struct ShardStats {
     pub bytes_read_cold: u64,
     /// Group commits.
     pub commits: u64,
-    /// Journal frames submitted while another was still in flight.
+    /// Journal frames submitted while an earlier frame was still in flight.
     pub commits_overlapped: u64,
     /// Group commits that were flushed.
     pub flushes: u64,
     /// Bytes written to the journal.
     pub journal_bytes: u64,
-    /// Group commits in the relaxed lane.
+    /// Group commits in the journal's relaxed lane, which does not wait for a flush.
     pub relaxed_commits: u64,
-    /// Bytes written to the relaxed lane.
+    /// Bytes written to the journal's relaxed lane.
     pub relaxed_bytes: u64,
-    /// Flushes of the relaxed lane.
+    /// Flushes of the journal's relaxed lane.
     pub relaxed_flushes: u64,
-    /// Bytes of the relaxed lane that those flushes covered.
+    /// Bytes that flushes of the journal's relaxed lane have made durable.
     pub relaxed_bytes_flushed: u64,
-    /// Moves of a partition from one journal lane to the other.
+    /// Moves of a partition between the journal's durable and relaxed lanes.
     pub lane_changes: u64,
     /// Bytes of segments that are currently stored only in journal files.
     pub backlog_bytes: u64,
-    /// The current size of the journal files that the backlog keeps in addition to the ring.
+    /// The current size of the journal files that are retained only for the backlog, in addition to the journal's
+    /// normal files.
     pub backlog_file_bytes: u64,
-    /// Segment writes that were not deferred because the backlog had reached a nonzero limit.
+    /// Segment writes that would have been deferred, but were performed because the backlog had reached its nonzero
+    /// size limit.
     pub backlog_limit_hits: u64,
-    /// Bytes added to the backlog.
+    /// Bytes whose copy from the journal to a segment was deferred.
     pub backlog_bytes_deferred: u64,
-    /// Bytes read from the backlog, excluding backfill.
+    /// Bytes of deferred segment data that were read from journal files, excluding the reads that copy them to
+    /// segments.
     pub backlog_bytes_read: u64,
     /// Bytes copied from the backlog to segments.
     pub backlog_bytes_backfilled: u64,
     /// Bytes of the backlog that retention deleted before they were copied.
     pub backlog_bytes_skipped: u64,
-    /// Maps of journal files that were missing or corrupt, and were rebuilt from the frames.
+    /// Journal maps, which locate the batches in a journal file, that were missing or corrupt and were rebuilt from
+    /// that file.
     pub backlog_maps_rebuilt: u64,
-    /// Batches whose full blocks were written directly to their segments.
+    /// Batches whose full 4 KiB blocks were written directly to their segments instead of to the journal.
     pub extents: u64,
     /// Bytes written to segments.
     pub segment_bytes: u64,
@@ -118,7 +122,7 @@ pub struct ShardStats {
     pub corrupt_bytes: u64,
     /// The entries in `set-aside/`. Only the first shard of a log directory counts them.
     pub set_aside_entries: u64,
-    /// The total size of those entries.
+    /// The total size of the entries in `set-aside/`.
     pub set_aside_bytes: u64,
     /// Partitions that are read-only because journal recovery found records missing.
     pub partitions_quarantined: u64,
@@ -146,9 +150,11 @@ pub struct ShardStats {
     pub disk_bytes_free: u64,
     /// The free space below which produce requests are rejected.
     pub disk_bytes_floor: u64,
-    /// 0 if there is enough space, 1 if produce requests are or were recently rejected, 2 if offset commits are too.
+    /// The disk space level: 0 if there is enough space, 1 if produce requests are or were recently rejected, and 2
+    /// if offset commits are rejected too.
     pub disk_level: u64,
-    /// The size of the ballast file. Only core 0 reports it.
+    /// The size of the ballast file, which reserves space that can be freed when the disk is full. Only core 0
+    /// reports it.
     pub ballast_bytes: u64,
     /// Bytes of journal not yet covered by a checkpoint.
     pub journal_bytes_used: u64,

@@ -14,7 +14,8 @@ use crate::partition::assignment::HostedPartition;
 /// Logged as the topic of a partition that is no longer hosted.
 pub(in crate::shard) const UNKNOWN_TOPIC: &str = "(unknown)";
 
-/// Wakes tasks in other components. A component uses these to notify the components above it, which it cannot call.
+/// Signals that wake tasks in other components. A component cannot call the components that are constructed after it,
+/// so it notifies them through these signals.
 #[derive(Default)]
 pub(in crate::shard) struct Signals {
     /// Notified when a group commit completes or the shard goes offline.
@@ -22,7 +23,8 @@ pub(in crate::shard) struct Signals {
     /// Wakes the commit workers: the open frame got its first entry or is large enough to seal, a frame was
     /// acknowledged, or the shard is closing.
     pub(in crate::shard) commit_wakeup: Signal,
-    /// Notified when a commit worker clears `placing`.
+    /// Notified when a commit worker releases the journal's `placing` lock, which guards sealing a frame and
+    /// switching journal files.
     pub(in crate::shard) placed: Signal,
     /// Wakes the task that flushes the relaxed lane.
     pub(in crate::shard) flush_wakeup: Signal,
@@ -46,7 +48,7 @@ pub(in crate::shard) struct ShardEnv<D: Disk> {
     pub(in crate::shard) core: CoreId,
     pub(in crate::shard) signals: Signals,
     settings: OnceCell<ShardSettings>,
-    /// The defaults, which apply until the shard is opened.
+    /// The default settings, which apply during recovery, until the shard is opened.
     recovery_settings: ShardSettings,
     stats: RefCell<ShardStats>,
     /// For log lines: the name of each topic, and the number of its partitions on this core.

@@ -17,20 +17,24 @@ pub struct ShardSettings {
     pub journal_bytes: u64,
     /// The size of the first journal file, which is preallocated before the shard serves requests.
     pub journal_bytes_first: u64,
-    /// The maximum number of journal files per lane, excluding those that the backlog retains.
+    /// The maximum number of journal files in each lane (durable and relaxed), excluding files that are retained only
+    /// for deferred segment writes.
     pub journal_files: usize,
     /// The most bytes that may stay in journal files instead of being copied to segments. With `None` there is no limit,
     /// and a clean shutdown leaves the backlog in place.
     pub backlog_bytes_max: Option<u64>,
     /// Whether data read repeatedly from a slow disk is kept in the page cache (`memory.page_cache_reads`).
     pub caches_reads: bool,
-    /// While a frame is in flight, the open frame is sealed only once it holds this many bytes.
+    /// While a journal frame is in flight, the next frame starts its write only once it holds this many bytes.
     pub frame_bytes_early: usize,
-    /// A durable topic's batch is written directly to its segment if its whole blocks total at least this many bytes.
+    /// The threshold for writing a batch of a durable topic directly to its segment. It applies to the part of the
+    /// batch that fills complete 4 KiB blocks of the segment file.
     pub extent_bytes_min: usize,
-    /// Replaces `extent_bytes_min` in a reused segment file, where an extent needs no separate flush.
+    /// The threshold that applies instead of `extent_bytes_min` in a reused segment file, where a direct write to the
+    /// segment needs no separate flush.
     pub extent_bytes_min_reused: usize,
-    /// How long a relaxed partition stays in the durable lane after a transactional batch or marker.
+    /// How long a relaxed topic's partition keeps using the journal's durable lane after a transactional batch or
+    /// marker.
     pub durable_after_transaction: Duration,
     /// Deleted segment files smaller than this are not kept for reuse.
     pub reuse_bytes_min: u64,
@@ -48,26 +52,30 @@ pub struct ShardSettings {
     pub scrub_interval_ms: u64,
     /// The initial free-space limits. See `SpaceMonitor::set_space_limits`.
     pub space: SpaceLimits,
-    /// Shared by all shards of the data directory.
+    /// The queue in which the shards of a data directory take turns using the free space when the disk is nearly
+    /// full.
     pub space_turns: SpaceTurns,
     /// Whether the wall clock is synchronized externally, for example by NTP, and can be trusted after downtime.
     pub clock_synchronised: bool,
 }
 
-/// Below this size, an extent's extra write and flush cost more than writing the bytes twice. In measurements, 160 KiB
-/// batches benefit and 64 KiB batches do not.
+/// The smallest extent, which is a direct write of a batch to its segment. Below this size, the extra write and flush
+/// cost more than writing the bytes to both the journal and the segment. In measurements, 160 KiB batches benefit and
+/// 64 KiB batches do not.
 const EXTENT_BYTES_MIN: usize = IO_BYTES_MAX / 2;
 
-/// Below this size, an extent's extra write alone costs more than writing the bytes twice.
-/// With 64 KiB batches, extents give 1.3 to 1.6 times the throughput.
+/// The smallest extent in a reused segment file, which needs no extra flush. Below this size, the extra write costs
+/// more than writing the bytes to both the journal and the segment. With 64 KiB batches, extents give 1.3 to 1.6
+/// times the throughput.
 const EXTENT_BYTES_MIN_REUSED: usize = 40 * 1024;
 
-/// Entering the durable lane holds a partition's appends back for one flush. This time is far longer than a flush, so
-/// non-transactional producers can neither starve a waiting transaction nor cause a lane change for each batch.
+/// How long a relaxed partition stays in the journal's durable lane after a transactional batch. Changing to that
+/// lane delays the partition's appends by one flush. This time is far longer than a flush, so non-transactional
+/// producers can neither starve a waiting transaction nor cause a lane change for each batch.
 const DURABLE_AFTER_TRANSACTION: Duration = Duration::from_secs(10);
 
-/// The default minimum size for copying a closed segment directly to a follower's files. Adopting the copy takes eight
-/// flushes, and a disk writes about this many bytes in that time.
+/// The default minimum size for copying a closed segment directly to a follower's files. Adding the copied segment to
+/// the follower's log takes eight flushes, and a disk writes about this many bytes in that time.
 pub const ADOPTED_BYTES_MIN: u32 = 512 * 1024;
 
 impl Default for ShardSettings {

@@ -28,7 +28,8 @@ pub(in crate::shard) fn gap_before(
     last: Option<LeaderEpoch>,
 ) -> Option<Vec<u8>> {
     let gap_end = header.base_offset().min(end.plus(i64::from(i32::MAX)));
-    // Prefer the previous epoch, because the next batch's epoch may start only after the gap.
+    // Give the filler batch the epoch of the log's last record if possible, because the next batch's epoch may start
+    // only after the gap.
     let epoch = last.filter(|last| last.0 >= 0).unwrap_or(header.leader_epoch());
     (end < gap_end).then(|| gap_batch(end, gap_end, epoch))
 }

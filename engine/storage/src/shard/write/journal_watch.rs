@@ -1,7 +1,8 @@
 //! Saves the records of journal files that are deleted while the shard runs.
 //!
-//! An open file accepts writes and flushes after its name is gone, but no recovery would find them. Its records are
-//! still in memory, in their segments or readable through the open handle, so checkpoints can make the file unnecessary.
+//! A deleted file that is still open accepts writes and flushes, but recovery would not find that data. The file's
+//! records are still in memory, in their segments or readable through the open handle, so new checkpoints can make
+//! the file unnecessary.
 
 use std::time::Duration;
 
@@ -13,10 +14,12 @@ use crate::shard::components::Shard;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A backlog can retain thousands of files, so each check takes only this many of them, in turn.
+/// The number of retained journal files that one check examines. The backlog can retain thousands of files, so
+/// successive checks rotate through them.
 const BACKLOG_FILES_PER_CHECK: usize = 16;
 
-/// The time for the broker to notice that the whole directory is gone, in which case nothing may be written to it.
+/// The delay before a missing journal file is checked again. It gives the broker time to notice if the whole data
+/// directory is gone, in which case nothing may be written there.
 const CONFIRM_DELAY: Duration = Duration::from_millis(500);
 
 impl<D: Disk> Shard<D> {
@@ -52,7 +55,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Makes both checkpoints independent of the `lost` files. Returns false if that has to be tried again.
+    /// Saves the records of the `lost` journal files to segments, and takes checkpoints until neither checkpoint
+    /// depends on those files. Returns false if the caller must retry.
     async fn save_records(&self, lost: &[JournalFile]) -> DiskResult<bool> {
         let inner = &self.inner;
         for lane in Lane::ALL {
@@ -60,7 +64,7 @@ impl<D: Disk> Shard<D> {
                 return Ok(false);
             }
         }
-        // After this checkpoint, no further batch of these files can enter the backlog.
+        // After this checkpoint, no further batch in the lost files can be deferred.
         if !self.checkpoint_unless_stopping().await? {
             return Ok(false);
         }
@@ -73,8 +77,8 @@ impl<D: Disk> Shard<D> {
             let slots = inner.table.borrow().slots().len() as u32;
             for slot in 0..slots {
                 match inner.backfiller.backfill_partition(slot, Unreadable::Fail).await {
-                    // The partition also needs a lost journal file that is not open. The background backfill reports
-                    // that, and retries.
+                    // The partition also needs a lost journal file that is not open. Ignore the error here, because
+                    // the background backfill reports it and retries.
                     Err(error) if error.fault == DiskFault::NotFound => {}
                     backfilled => backfilled?,
                 }

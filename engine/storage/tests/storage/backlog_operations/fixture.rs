@@ -15,22 +15,23 @@ use storage::shard::{Checkpoint, Shard, ShardSettings};
 
 pub(super) const POOL: usize = 8 << 20;
 
-/// The batches of each partition: four segments in about three journal files.
+/// The number of batches in each partition. They span four segments and about three journal files.
 pub(super) const END: i64 = 30;
 
 pub(super) fn topic() -> TopicSettings {
     TopicSettings { segment_bytes: 80_000, retention_ms: None, ..TopicSettings::default() }
 }
 
-/// Partition 0 on `core`, and partition 1 on core 0.
+/// Returns a placement with partition 0 on `core` and partition 1 on core 0.
 pub(super) fn placed(core: u16) -> [HostedPartition; 2] {
     [on_core(core, key(0), &topic()), on_core(0, key(1), &topic())]
 }
 
-/// Batches of the same offset have the same size, so a stale one would pass verification.
+/// Builds the batch for `offset`, with a value that consists of the byte `fill`. Its size depends only on the offset,
+/// so a stale batch from the same offset would pass the broker's verification.
 pub(super) fn batch(offset: i64, fill: u8) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
-    // The unique key survives compaction, at another position of its segment.
+    // Offset 5 has a unique key, so its record survives compaction and moves to another position in its segment.
     let key = if offset == 5 { 5 } else { offset as u8 % 3 };
     builder.push(1_000 + offset, Some(&[key]), Some(&vec![fill; 9_000 + offset as usize]), &[]);
     let mut batch = builder.finish();
@@ -39,7 +40,7 @@ pub(super) fn batch(offset: i64, fill: u8) -> Vec<u8> {
     batch
 }
 
-/// Starts shards that defer every copy and never backfill in the background.
+/// Starts shards that defer every segment write and never backfill in the background.
 pub(super) async fn start(world: &World, hosted: &[HostedPartition], cores: u16) -> Vec<Shard<SimDisk>> {
     decide(Some(Box::new(|site| matches!(site, Site::DeferCopy | Site::HoldBackfill | Site::EvictTails))));
     let recovered = recover(&world.disk(POOL), hosted, cores, world.now()).await.expect("recovery");
@@ -76,7 +77,8 @@ pub(super) async fn checkpoint(shard: &Shard<SimDisk>) {
     assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
 }
 
-/// A crashed machine with a backlog. Partition 0 is filled with ones, and partition 1 with twos.
+/// Returns a crashed machine whose records are still in the journal backlog. The record values consist of the byte 1
+/// in partition 0, and the byte 2 in partition 1.
 pub(super) fn with_backlog(core: u16, cores: u16) -> World {
     let world = World::new(1);
     world.run(async move |w| {
@@ -94,7 +96,8 @@ pub(super) fn with_backlog(core: u16, cores: u16) -> World {
     world
 }
 
-/// Compares each batch with the one written with `fill(offset)`, and returns the offsets.
+/// Asserts that each of the partition's batches equals the batch built with the value byte `fill(offset)`. Returns
+/// their offsets.
 pub(super) async fn verify(shard: &Shard<SimDisk>, partition: i32, fill: impl Fn(i64) -> u8) -> Vec<i64> {
     let batches = read_all(shard, key(partition)).await;
     for (offset, bytes) in &batches {
@@ -134,8 +137,8 @@ pub(super) fn newest_checkpoint(world: &World) -> (String, Checkpoint) {
     valid.max_by_key(|(_, checkpoint)| checkpoint.generation).expect("a checkpoint")
 }
 
-/// Repeats `operation` from the current disk, cutting the power after each of its steps in turn. `check` runs after
-/// each crash and learns whether the operation had completed.
+/// Runs `operation` repeatedly from the current disk contents, cutting the power after a different step each time.
+/// `check` runs after each crash, and its argument says whether the operation had completed.
 pub(super) fn crash_at_each_step(
     world: &World,
     operation: impl AsyncFn(&World) + Copy + 'static,

@@ -22,8 +22,9 @@ async fn delete_before(shard: &Shard<SimDisk>, offset: i64) {
 }
 
 #[test]
-fn truncation_keeps_the_deferred_prefix_and_never_revives_the_rest() {
-    // Inside an old segment, at the base of a new one, and inside a range that only the state entry records.
+fn truncation_keeps_earlier_deferred_records_and_never_restores_later_ones() {
+    // Truncate inside an old segment, at the base offset of a new segment, and inside a deferred range that only the
+    // truncation's state entry records.
     for to in [11, 32, 35] {
         let truncate = async move |w: &World| {
             let shard = open(w).await;
@@ -46,7 +47,7 @@ fn truncation_keeps_the_deferred_prefix_and_never_revives_the_rest() {
 }
 
 #[test]
-fn a_reused_file_never_shows_its_old_records_in_a_deferred_range() {
+fn reused_segment_file_never_exposes_its_old_records_in_a_deferred_range() {
     let world = World::new(1);
     world.run(async |w| {
         let shard = open(&w).await;
@@ -68,7 +69,7 @@ fn a_reused_file_never_shows_its_old_records_in_a_deferred_range() {
 }
 
 #[test]
-fn retention_skips_the_copy() {
+fn retention_deletes_deferred_records_without_copying_them_to_segments() {
     let expire = async |w: &World| {
         let shard = open(w).await;
         delete_before(&shard, 20).await;
@@ -91,7 +92,7 @@ fn retention_skips_the_copy() {
 }
 
 #[test]
-fn deleting_partitions_releases_their_journal_files_without_a_copy() {
+fn deleting_partitions_releases_their_journal_files_without_backfill() {
     let world = with_backlog(0, 1);
     let delete = async |w: &World| {
         let shard = open(w).await;
@@ -109,10 +110,10 @@ fn deleting_partitions_releases_their_journal_files_without_a_copy() {
 }
 
 #[test]
-fn a_topic_that_becomes_compacted_is_backfilled_first() {
+fn topic_that_becomes_compacted_is_backfilled_before_compaction() {
     let compact = async |w: &World| {
         let shard = open(w).await;
-        // The cleaner then needs no checkpoint between the backfill and the swap.
+        // Checkpoint now, so that the cleaner takes no checkpoint between the backfill and the segment swap.
         checkpoint(&shard).await;
         shard.update(
             key(0),
@@ -163,7 +164,7 @@ fn a_partition_is_backfilled_before_it_moves_to_another_core() {
 }
 
 #[test]
-fn a_segment_copied_from_the_leader_follows_the_backlog() {
+fn segment_copied_from_the_leader_is_appended_after_deferred_records() {
     let copy = async |w: &World| {
         let shard = open(w).await;
         shard.replica_log().set_role(key(0), Role::Follower, LeaderEpoch(0));
@@ -185,7 +186,7 @@ fn a_segment_copied_from_the_leader_follows_the_backlog() {
 }
 
 #[test]
-fn a_clean_stop_completes_the_segments_and_restores_the_old_format() {
+fn clean_shutdown_backfills_segments_and_writes_version_1_checkpoints() {
     let stop = async |w: &World| close(w, &open(w).await).await;
     crash_at_each_step(&with_backlog(0, 1), stop, async |w, _| {
         let shard = open(w).await;

@@ -1,4 +1,5 @@
-//! Recovery with a backlog and two lanes: changed core counts, and lost or corrupt files.
+//! Tests recovery with a journal backlog and with both the durable and the relaxed journal lane, after the core count
+//! changes or files are lost or corrupted.
 
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ fn recovery_does_not_need_to_read_retained_files() {
 }
 
 #[test]
-fn the_older_checkpoint_still_finds_its_backlog() {
+fn deferred_records_survive_a_fallback_to_the_older_checkpoint() {
     let world = with_backlog(0, 1);
     world.run(async |w| {
         let shard = open(&w).await;
@@ -81,7 +82,7 @@ fn the_older_checkpoint_still_finds_its_backlog() {
 }
 
 #[test]
-fn removed_core_hands_over_its_backlog_and_both_journal_lanes() {
+fn backlog_and_both_journal_lanes_of_a_removed_core_are_recovered() {
     let world = with_backlog(1, 2);
     world.run(async |w| {
         let shard = start(&w, &placed(1), 2).await.remove(1);
@@ -109,7 +110,7 @@ fn removed_core_hands_over_its_backlog_and_both_journal_lanes() {
 }
 
 #[test]
-fn a_log_start_beyond_lost_relaxed_records_discards_the_backlog() {
+fn log_resumes_at_its_start_offset_if_deleted_relaxed_records_are_lost() {
     let world = with_backlog(0, 1);
     world.run(async |w| {
         let shard = open(&w).await;
@@ -155,7 +156,7 @@ fn corrupt_and_unreadable_journal_blocks_are_quarantined_and_repaired() {
 }
 
 #[test]
-fn a_lost_retained_file_is_refused_until_it_is_restored() {
+fn recovery_fails_until_a_lost_backlog_journal_file_is_restored() {
     for length in [None, Some(0), Some(100_000)] {
         let world = with_backlog(0, 1);
         let name = oldest_retained(&world);
@@ -198,7 +199,7 @@ fn replay_allocates_no_space_for_the_deferred_ranges_of_an_active_segment() {
 }
 
 #[test]
-fn a_change_of_cores_is_refused_if_the_backlog_does_not_fit() {
+fn moving_partitions_between_cores_fails_without_space_for_their_backlog() {
     with_backlog(0, 1).run(async |w| {
         let used = w.used();
         w.faults(|faults| faults.capacity = Some(used + 150_000));

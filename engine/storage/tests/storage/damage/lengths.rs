@@ -15,7 +15,8 @@ const SEGMENT_BYTES: u32 = 64 << 20;
 
 #[test]
 fn corrupt_batch_length_does_not_exhaust_read_memory() {
-    // The segment is larger than the buffer pool, so the corrupt length still fits in the file.
+    // The segment is larger than the buffer pool, so that a corrupt batch length can exceed the read memory and still
+    // fit in the file.
     const BATCHES: i64 = 60;
     let world = World::new(31);
     world.run(|inner| async move {
@@ -26,8 +27,8 @@ fn corrupt_batch_length_does_not_exhaust_read_memory() {
         shard.close(inner.now()).await.expect("closed");
     });
     world.kill();
-    // The first bit adds 8 MiB, which exceeds any valid batch. The second adds 2 MiB, which fits in read memory only
-    // after cache eviction.
+    // Flipping the first bit adds 8 MiB to the batch length, which exceeds any valid batch. Flipping the second adds
+    // 2 MiB, which fits in read memory only after cached pages are evicted.
     for bit in [0x80_u8, 0x20] {
         world.run(|inner| async move {
             let disk = inner.disk(POOL);
@@ -71,7 +72,7 @@ fn batches_near_or_above_the_read_memory_limit_are_readable() {
         let shard = open_sized(&inner, SEGMENT_BYTES, 0).await;
         for offset in 0..40 {
             let bytes = match offset {
-                // With an 8 MiB pool, disk reads may use 4 MiB, and half of that for the cache.
+                // With an 8 MiB buffer pool, disk reads may use 4 MiB, of which the page cache may take half.
                 20 => 3 * MIB + MIB / 2,
                 _ => 200_000,
             };

@@ -15,7 +15,7 @@ use crate::damage::log::{
 /// The number of records in the log, which fill about 900 KiB of one segment.
 const LOG: i64 = 300;
 
-/// An upper bound for a load: half a minute of retries, plus the time for the reads.
+/// The longest time that loading the log may take: half a minute of retries, plus the time for the reads.
 const ASKED_FOR: Duration = Duration::from_secs(40);
 
 /// Loads the log and returns the offsets that were read, in order.

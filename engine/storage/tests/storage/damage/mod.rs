@@ -29,7 +29,8 @@ fn pass_after(seed: u64, change: impl FnOnce(&mut Vec<u8>, &[(usize, i64)]) + 's
         let begins = batches(&bytes);
         assert!(begins.len() > 10, "{} batches", begins.len());
         change(&mut bytes, &begins);
-        // A file that is already short at startup takes its whole partition offline.
+        // Open the shard before corrupting the file, because a file that is already too short at startup takes its
+        // whole partition offline.
         let shard = open(&inner).await;
         put(&disk, &name, &bytes).await;
         let found = pass(&shard, 20_000).await;
@@ -214,7 +215,8 @@ fn max_timestamp_lookup_skips_corrupt_batches_after_the_log_start() {
         let name = file(last, ".log");
         let mut bytes = bytes_of(&disk, &name).await;
         let begins = batches(&bytes);
-        // Pick the last batch before the open block, so that it is read from disk after a restart.
+        // Corrupt the last batch before the segment's partial last block, because that batch is read from the file
+        // after a restart.
         let (at, damaged) = begins[begins.len() - 4];
         bytes[at + 30] ^= 1;
         put(&disk, &name, &bytes).await;

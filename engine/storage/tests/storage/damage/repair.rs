@@ -27,7 +27,8 @@ fn ranges(shard: &Shard<SimDisk>) -> Vec<CorruptRange> {
     shard.known_corruptions().into_iter().filter_map(range).collect()
 }
 
-/// An intact replica of the log. It runs in its own simulation, so its responses take no time in the test's.
+/// An intact replica of the log. It runs in a separate simulation, so fetching from it takes no simulated time in the
+/// test.
 #[derive(Clone)]
 struct Copy {
     world: World,

@@ -11,7 +11,8 @@
 pub mod mutation;
 pub mod tree;
 
-/// Calls `$run!(Ours, Theirs, extra…)` for every message that is served. `Theirs` is `()` if the oracle lacks it.
+/// Calls `$run!(Ours, Theirs, extra…)` for every supported message. `Ours` is this crate's type, and `Theirs` is the
+/// `kafka-protocol` crate's type, or `()` if that crate lacks the message.
 macro_rules! for_each_message {
     ($run:ident $(, $extra:expr)*) => {
         $run!(wire::produce::Request, kafka_protocol::messages::ProduceRequest $(, $extra)*);

@@ -13,10 +13,11 @@ const INVALID_LENGTHS: [&[u8]; 5] = [
     &[0xff; 8],
 ];
 
-/// The length of the prefix that contains the headers. Half of all mutations target it.
+/// The length of the input prefix that contains the headers. Half of all mutations target this prefix.
 const HEADER_BYTES: usize = 96;
 
-/// One mutation. Positions wrap around at the input length, or at [`HEADER_BYTES`] if they are odd.
+/// One mutation of the input bytes. An odd position value selects a byte within the first [`HEADER_BYTES`], and an
+/// even one selects a byte anywhere in the input.
 #[derive(Clone, Debug, TypeGenerator)]
 pub enum Edit {
     Flip { at: u32, bit: u8 },

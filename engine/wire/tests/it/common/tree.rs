@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-/// A parsed value without type names.
+/// A value parsed from `Debug` output, without its type names.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Tree {
     Atom(String),
@@ -14,8 +14,8 @@ pub enum Tree {
     Fields(BTreeMap<String, Tree>),
 }
 
-/// Fields that only the oracle (the `kafka-protocol` crate) has, because Ringlog does not support their versions.
-/// They keep their defaults.
+/// Fields that only the `kafka-protocol` crate has, because Ringlog does not support the versions that contain them.
+/// These fields keep their defaults.
 const NOT_SERVED: [&str; 7] = [
     "unknown_tagged_fields",
     "enable_2_pc",
@@ -26,8 +26,8 @@ const NOT_SERVED: [&str; 7] = [
     "is_fenced",
 ];
 
-/// The paths and names of fields that are too new for the oracle. They keep their defaults in the versions that it
-/// supports.
+/// The paths and names of fields that are too new for the `kafka-protocol` crate. They keep their defaults in the
+/// versions that the crate supports.
 const BEYOND_THE_ORACLE: [(&str, &str); 11] = [
     ("", "share_acquire_mode"),
     ("", "is_renew_ack"),
@@ -42,7 +42,7 @@ const BEYOND_THE_ORACLE: [(&str, &str); 11] = [
     (".results[]", "error_message"),
 ];
 
-/// The name prefix of Ringlog's own tagged fields, which the oracle treats as raw bytes.
+/// The name prefix of Ringlog's own tagged fields, which the `kafka-protocol` crate treats as raw bytes.
 const OUR_TAGS: &str = "ringlog_";
 
 /// Describes the difference between two `Debug` outputs, or returns `None` if they match.
@@ -79,7 +79,8 @@ impl Tree {
                 theirs.iter().find_map(|(name, value)| match ours.get(name) {
                     Some(ours) => ours.differs(&format!("{path}.{name}"), value),
                     None if NOT_SERVED.contains(&name.as_str()) => None,
-                    // Only ShareFetch version 0 has this field, but Fetch must keep its own.
+                    // Ringlog omits this ShareFetch field, which exists only in version 0. It is not in `NOT_SERVED`,
+                    // because Fetch has a field of the same name that must be compared.
                     None if name == "partition_max_bytes" && ours.contains_key("acknowledgement_batches") => {
                         None
                     }
@@ -95,8 +96,8 @@ impl Tree {
                 (!same).then(|| format!("{path}: {ours:?} != {theirs:?}"))
             }
             (ours, theirs) if ours == theirs => None,
-            // A string that this version lacks defaults to null here and to empty in the oracle. A real difference
-            // would show in the encoded bytes, which are also compared.
+            // A string field that this version lacks defaults to null in Ringlog and to empty in the `kafka-protocol`
+            // crate. A real difference would show in the encoded bytes, which are also compared.
             (Tree::Atom(ours), Tree::Atom(theirs)) if ours == "None" && theirs.is_empty() => None,
             (ours, theirs) => Some(format!("{path}: {ours:?} != {theirs:?}")),
         }
@@ -174,7 +175,7 @@ impl Parser<'_> {
             let mut fields = BTreeMap::new();
             while !self.eat("}") {
                 let colon = self.rest().find(':').expect("a field has a name");
-                // The oracle prefixes an underscore to field names that are Rust keywords.
+                // The `kafka-protocol` crate prefixes an underscore to field names that are Rust keywords.
                 let name = self.rest()[..colon].trim_start_matches('_').to_string();
                 self.at += colon + 1;
                 let value = self.value();

@@ -1,5 +1,5 @@
-//! The client of the echo test. Like the load generator, it busy-polls on its own core, so that both add the same
-//! latency.
+//! The client of the echo test. Like the load generator, it busy-polls on its own core, so that it adds the same
+//! latency as the load generator does.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -50,8 +50,8 @@ pub(super) fn one_at_a_time(
     Ok(sample)
 }
 
-/// Returns whether the call should simply be retried, because it would block or was interrupted when the process was
-/// paused.
+/// Returns whether an I/O call should simply be retried, because it would block or was interrupted by pausing the
+/// process.
 fn is_retryable_io(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
@@ -63,7 +63,7 @@ struct EchoConnection {
     bytes: Vec<u8>,
     to_send: u64,
     replies: Vec<u8>,
-    /// Number of bytes received of an incomplete reply.
+    /// The number of bytes received so far of the current, incomplete reply.
     partial: usize,
 }
 
@@ -108,8 +108,8 @@ impl EchoConnection {
     }
 }
 
-/// Sends records on a schedule, regardless of the server's progress. A record that has no response [`DRAIN`] after
-/// the end is recorded with the time that it has waited so far.
+/// Sends records on a schedule, regardless of the server's progress. If a record still has no response [`DRAIN`]
+/// after the schedule ends, the time that it has waited so far counts as its latency.
 pub(super) fn at_rate(
     stream: TcpStream,
     record_bytes: usize,
@@ -121,7 +121,8 @@ pub(super) fn at_rate(
     let begin = now_ns();
     let from = begin + WARM_UP.as_nanos() as u64;
     let end = from + time.as_nanos() as u64;
-    // Two copies of the schedule track the next record to send and the next one to be acknowledged.
+    // One copy of the schedule tracks the next record to send, and the other tracks the next record to be
+    // acknowledged.
     let mut plan = Schedule::new(begin, ScheduleSpec::steady(records_per_s, Arrivals::Poisson), SEED);
     let mut answers = plan.clone();
     let (mut planned, mut done) = (0_u64, 0_u64);

@@ -33,7 +33,7 @@ const GROUP_BYTES_MAX: usize = 1 << 20;
 /// A pre-written file that records are written to sequentially, wrapping around at its end.
 #[derive(Debug)]
 pub struct Journal {
-    /// Opened for direct I/O.
+    /// The file, opened for direct I/O.
     pub file: File,
     /// The size of the file.
     pub file_bytes: u64,
@@ -70,7 +70,7 @@ impl JournalCursor<'_> {
 /// How the client paces its records.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Pace {
-    /// One record at a time. The field selects how the server waits for the next one.
+    /// Send one record at a time. The [`Wait`] value selects how the server waits for the next record.
     One(Wait),
     /// An open loop with Poisson arrivals. Latency is measured from the scheduled send time.
     Rate {
@@ -132,7 +132,8 @@ mod tests {
         assert_eq!((sample.bytes, sample.latency.len()), (1_000 * sample.operations, sample.operations));
     }
 
-    /// The odd record size makes reads end both between and within records, and the journal wraps around.
+    /// The odd record size makes socket reads end both between and within records. The test also writes enough for
+    /// the journal file to wrap around.
     #[test]
     fn saturated_echo_acknowledges_every_record() {
         let sample = short(70_001, Pace::Saturated);

@@ -24,7 +24,7 @@ pub(super) fn serve(
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let answers = stream.try_clone()?;
-    // With a rendezvous channel, a group is handed over only when the flusher is idle.
+    // Use a rendezvous channel, so that a group of records is handed over only when the flushing thread is idle.
     let (full, to_flush) = sync_channel::<FilledBuffer>(0);
     let (back, free) = channel();
     for _ in 0..GROUPS {
@@ -82,7 +82,7 @@ fn receive(
             }
             continue;
         }
-        // If the buffer is full or the input has ended, block until the flusher takes this group.
+        // If the buffer is full or the input has ended, block until the flushing thread takes this group of records.
         let must = n == 0 || have + record_bytes > group.len();
         let rest = group[whole..have].to_vec();
         let offered = (group, whole);

@@ -1,5 +1,5 @@
 //! A single-threaded echo server that commits all received records with one write and one flush. More records arrive
-//! during the flush, so groups grow with the load and no timer is needed.
+//! during the flush, so each commit covers more records as the load grows, and no timer is needed.
 
 use std::io;
 use std::net::TcpStream;

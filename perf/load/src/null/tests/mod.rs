@@ -64,7 +64,7 @@ impl InjectedFault {
     }
 }
 
-/// Longer than a test's load plus its timeout for responses.
+/// The duration of a broker stall. It is longer than a test's load plus the timeout for outstanding responses.
 const STALL: Duration = Duration::from_secs(1);
 
 fn plan(broker: &NullBroker) -> Plan {
@@ -170,7 +170,7 @@ fn open_loop_sends_all_scheduled_records_and_reads_them_back() {
 }
 
 #[test]
-fn closed_loop_respects_its_depth_and_passes_the_data_check() {
+fn closed_loop_respects_its_in_flight_limit_and_passes_the_data_check() {
     for (keys, codec, idempotence) in
         [(0, Codec::None, false), (40, Codec::Lz4, true), (2, Codec::Zstd, false)]
     {

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use super::*;
 use crate::profile::{Distribution, TopicProfile, TopicProfiles};
 
-/// The records of 100 bytes that fit into the plan's batch size.
+/// The number of 100-byte records that fit into the plan's batch size.
 const FULL: i32 = 17;
 
-/// Sends about 600 records, 4 at a time. Returns the most records in a batch and the most partitions in a request.
+/// Sends about 600 records, 4 at a time. Returns the largest number of records in any batch, and the largest number
+/// of partitions in any request.
 fn largest_batch_and_request(change: impl FnOnce(&mut Plan)) -> (i32, usize) {
     let exactly = |value| Distribution::new(Sizes { min: value, max: value }, Vec::new());
     let profile = TopicProfile {
@@ -36,12 +37,12 @@ fn largest_batch_and_request(change: impl FnOnce(&mut Plan)) -> (i32, usize) {
     let state = broker.shared.state();
     let batches = state.topics[0].partitions.iter().flat_map(|log| &log.batches);
     let records = batches.map(|batch| BatchHeader::peek(&batch.bytes).expect("a header").record_count());
-    // The first request writes one record to every partition before the load.
+    // Skip the first request, which writes one record to every partition before the load.
     (records.max().expect("batches"), *state.request_widths[1..].iter().max().expect("requests"))
 }
 
 #[test]
-fn batches_keep_their_length_on_a_free_connection_even_if_many_are_due() {
+fn batches_keep_their_configured_record_count_if_the_connection_is_not_busy() {
     let pace = Pace::Open { records_per_s: 1e6, arrivals: Arrivals::Fixed };
     let found =
         largest_batch_and_request(|plan| (plan.pace, plan.depth, plan.bytes_max) = (pace, 1_000, 10_000));

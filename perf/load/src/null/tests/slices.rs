@@ -19,7 +19,7 @@ fn worker(index: usize) -> Option<Worker> {
     Some(Worker { slice: Slice { index, count: 2 }, run_id: 7, start_unix_ms: None, clock_offset_ns: 0 })
 }
 
-/// The stored results of two workers, with one and two threads.
+/// Runs two workers, with one and two threads respectively, and returns their stored results.
 fn two_workers(plan: &Plan) -> Vec<SliceResult> {
     let run_worker = |index: usize| {
         let plan = Plan { worker: worker(index), threads: index + 1, ..plan.clone() };
@@ -41,7 +41,7 @@ fn samples(outcome: &Outcome, kind: LatencyKind) -> u64 {
 }
 
 #[test]
-fn a_preload_that_consumers_skip_is_not_lag() {
+fn preloaded_records_that_consumers_skip_do_not_count_as_lag() {
     let outcome = drive(|plan| {
         (plan.threads, plan.groups, plan.preload_bytes, plan.warm_up) = (2, 2, 100_000, Duration::ZERO);
     });
@@ -92,7 +92,7 @@ fn threads_and_workers_send_the_same_records_as_one_thread() {
 }
 
 #[test]
-fn only_the_merged_check_sees_a_loss_between_workers() {
+fn record_lost_between_two_workers_is_detected_only_after_merging_results() {
     let broker = broker(Some(InjectedFault::Lose));
     // Worker 0 has the producer and worker 1 the consumer.
     let results = two_workers(&Plan { producers: 1, consumers: 1, ..plan(&broker) });
@@ -108,14 +108,15 @@ fn only_the_merged_check_sees_a_loss_between_workers() {
 }
 
 #[test]
-fn a_barrier_completes_although_the_broker_loses_an_arrival() {
+fn worker_barrier_completes_although_the_broker_loses_an_arrival_record() {
     let broker = broker(Some(InjectedFault::Lose));
     let plan = plan(&broker);
     let mut client = Client::connect_any(&plan.brokers, &plan.access).expect("a connection");
     let alone = Worker { slice: Slice { index: 0, count: 1 }, ..worker(0).expect("a worker") };
     let (events, received) = std::sync::mpsc::channel();
     let link = WorkerLink::join(&mut client, &plan, alone, events).expect("a control topic");
-    // The broker loses the third record: the second arrival, after the first one and a heartbeat.
+    // The broker loses the control topic's third record. That is the second barrier arrival, which follows the first
+    // arrival and a heartbeat.
     for _ in 0..3 {
         link.arrive(BarrierState::default());
         let event = received.recv_timeout(Duration::from_secs(60));
@@ -125,7 +126,7 @@ fn a_barrier_completes_although_the_broker_loses_an_arrival() {
 }
 
 #[test]
-fn every_mode_is_checked_completely_with_threads() {
+fn data_check_is_complete_in_every_mode_with_several_threads() {
     let modes: [fn(&mut Plan); 5] = [
         |plan| plan.mode = Mode::Produce,
         |plan| plan.acks = Acks::None,
@@ -154,7 +155,7 @@ fn every_mode_is_checked_completely_with_threads() {
 }
 
 #[test]
-fn progress_gives_an_outcome_while_the_run_continues() {
+fn progress_reports_give_a_partial_outcome_while_the_run_continues() {
     let broker = broker(None);
     let plan = Plan { threads: 2, duration: Duration::from_secs(3_600), ..plan(&broker) };
     let (stop, mut partial) = (AtomicBool::new(false), PartialRun::new(&plan));
@@ -171,7 +172,7 @@ fn progress_gives_an_outcome_while_the_run_continues() {
 }
 
 #[test]
-fn a_preload_is_refused_across_workers() {
+fn preload_is_rejected_in_a_run_with_several_workers() {
     let plan = Plan { worker: worker(0), preload_bytes: 1, ..plan(&broker(None)) };
     assert!(matches!(plan.check(), Err(PlanError::AcrossWorkers { .. })));
 }

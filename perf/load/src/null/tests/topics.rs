@@ -25,7 +25,8 @@ pub(super) fn run_clean(plan: &Plan) -> u64 {
     outcome.records_sent
 }
 
-/// The most partitions in one Produce request of a producer that writes to 4 topics with 3 partitions each.
+/// Returns the largest number of partitions in any Produce request, for a producer that writes to 4 topics with 3
+/// partitions each.
 fn widest_request(change: impl FnOnce(&mut Plan)) -> usize {
     let (broker, mut plan, _) = start();
     (plan.producers, plan.bytes_max) = (1, 200_000);
@@ -33,7 +34,7 @@ fn widest_request(change: impl FnOnce(&mut Plan)) -> usize {
     plan.duration = Duration::from_secs(60);
     change(&mut plan);
     run_clean(&plan);
-    // The first request writes one record to every partition before the load.
+    // Skip the first request, which writes one record to every partition before the load.
     let state = broker.shared.state();
     *state.request_widths[1..].iter().max().expect("requests")
 }
@@ -73,7 +74,7 @@ fn a_failed_creation_deletes_exactly_the_topics_that_it_created() {
 }
 
 #[test]
-fn existing_topics_are_loaded_from_their_end_offsets() {
+fn consumers_of_existing_topics_start_at_the_end_offsets() {
     let (_broker, mut plan, mut client) = start();
     (plan.producers, plan.idempotence, plan.threads) = (40, true, 2);
     let first = run_clean(&plan);

@@ -1,8 +1,8 @@
 //! Rack-aware assignment, which gives members partitions with a replica in their own rack where possible (KIP-881).
 //!
-//! This post-processes an assignor's result without changing how many partitions each member has. It passes
-//! partitions along cycles of members for as long as a cycle increases the number of rack-local partitions. If no
-//! such cycle remains, the assignment is optimal for those counts.
+//! This post-processes an assignor's result without changing how many partitions each member has. It looks for a
+//! cycle of members in which each member passes a partition to the next, such that more partitions become rack-local.
+//! If no such cycle remains, the assignment is optimal for the members' partition counts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,26 +11,28 @@ use base::{PartitionKey, TopicId};
 
 use crate::group::consumer::member::PartitionSet;
 
-/// The maximum number of member classes, where a class is a rack and a subscription. A group with more classes is
-/// assigned without regard to racks.
+/// The maximum number of member classes, which are distinct combinations of rack and subscription. A group with more
+/// classes is assigned without regard to racks.
 const KINDS_MAX: usize = u64::BITS as usize;
 
-/// The maximum number of improving cycles to apply. Each one moves as many equivalent bundles as possible.
+/// The maximum number of cyclic exchanges between members that are applied to improve rack locality. Each exchange
+/// moves as many equivalent partitions as possible.
 const CIRCLES_MAX: usize = 256;
 
-/// A rack and a sorted list of subscribed topics. Members of the same class are interchangeable.
+/// A member's rack and its sorted list of subscribed topics. Members with the same values are interchangeable in an
+/// assignment.
 type MemberClass<'a> = (Option<&'a str>, &'a [TopicId]);
 
-/// A bit set of member classes.
+/// A set of member classes (combinations of rack and subscription), with one bit per class.
 type MemberClassSet = u64;
 
 /// A callback that returns whether a partition has a replica in a rack.
 pub(in crate::group::consumer) type LiesIn<'a> = &'a dyn Fn(PartitionKey, &str) -> bool;
 
-/// The member classes of a group whose members are in different racks.
+/// The members of a group that spans several racks, classified by rack and subscription.
 pub(super) struct Racks<'a> {
     kinds: Vec<MemberClass<'a>>,
-    /// Each subscriber's index in `kinds`.
+    /// For each subscriber, the index of its rack and subscription in `kinds`.
     kind_of: Vec<usize>,
     lies_in: LiesIn<'a>,
 }
@@ -38,9 +40,10 @@ pub(super) struct Racks<'a> {
 /// Partitions that must be assigned to the same member.
 pub(super) struct PartitionBundle {
     pub(super) keys: Vec<PartitionKey>,
-    /// The index of the subscriber that holds the bundle.
+    /// The index of the subscriber that these partitions are assigned to.
     pub(super) holder: usize,
-    /// Whether the holder already had the bundle. Other bundles are moved first.
+    /// Whether the subscriber already had these partitions in its previous assignment. If so, other partitions are
+    /// moved first.
     pub(super) is_kept: bool,
 }
 
@@ -51,8 +54,8 @@ pub(super) fn parts_of(lots: Vec<PartitionBundle>, subscribers: usize) -> Vec<Pa
     parts
 }
 
-/// The properties that make bundles interchangeable: the classes that hold them, subscribe to them and are rack-local
-/// to them.
+/// The properties that make two partition bundles interchangeable. These are the member class that a bundle is
+/// assigned to, the classes that subscribe to it, and the classes in whose rack it has replicas.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct BundleClass {
     held_by: usize,
@@ -83,7 +86,8 @@ impl<'a> Racks<'a> {
         Some(Racks { kinds, kind_of, lies_in })
     }
 
-    /// Reassigns bundles so that as many as possible are rack-local.
+    /// Exchanges partition bundles between members, so that as many as possible have a replica in their member's
+    /// rack.
     pub(super) fn improve_rack_locality(&self, lots: &mut [PartitionBundle]) {
         let mut stock: BTreeMap<BundleClass, Vec<usize>> = BTreeMap::new();
         for (place, lot) in lots.iter().enumerate() {
@@ -122,8 +126,9 @@ impl<'a> Racks<'a> {
     }
 }
 
-/// Finds a cycle of moves that increases the number of rack-local bundles. Each returned bundle class moves to the
-/// holder of the next. This is Bellman-Ford's search for a negative cycle.
+/// Finds a cycle of moves that increases the number of rack-local partition bundles. A bundle of each returned class
+/// moves to the member that currently has a bundle of the next class. This is Bellman-Ford's search for a negative
+/// cycle.
 fn find_improving_cycle<'a>(
     kinds: usize,
     stock: impl Iterator<Item = &'a BundleClass>,
@@ -146,7 +151,8 @@ fn find_improving_cycle<'a>(
         }
         last = lowered?;
     }
-    // Following `kinds` predecessors from a node that was still being relaxed is guaranteed to reach the cycle.
+    // The last relaxed node may lie outside the negative cycle. Following its predecessors for `kinds` steps is
+    // guaranteed to reach the cycle.
     let mut back = std::iter::successors(came_by[last], |alike| came_by[alike.held_by]).skip(kinds);
     let first = back.next()?;
     let mut circle: Vec<BundleClass> = back.take_while(|alike| *alike != first).collect();

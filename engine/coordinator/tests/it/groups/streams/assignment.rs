@@ -10,7 +10,7 @@ use wire::streams_group_heartbeat::{Endpoint, KeyValue, Request, TaskOffset};
 use super::client::*;
 
 #[test]
-fn a_new_member_takes_only_its_share_and_a_stable_group_writes_nothing() {
+fn new_member_takes_only_its_fair_share_of_tasks_and_a_stable_group_writes_nothing() {
     let mut world = start(with_standbys(0));
     let mut threads = ["b", "c", "a"].map(StreamThread::new);
     settle(&mut world, &mut threads[..2]);
@@ -38,7 +38,7 @@ fn standbys_are_promoted_without_being_closed() {
 }
 
 #[test]
-fn tasks_return_to_the_processes_that_report_their_state() {
+fn tasks_are_assigned_to_the_processes_that_report_local_state_for_them() {
     let mut settings = with_standbys(0);
     let delay = std::time::Duration::from_secs(3);
     settings.streams.defaults.initial_delay = delay;
@@ -84,7 +84,7 @@ fn stateful_and_stateless_tasks_are_both_balanced() {
 }
 
 #[test]
-fn endpoints_are_sent_when_they_differ_from_the_clients_even_after_a_reload() {
+fn endpoints_are_sent_only_if_the_client_has_outdated_ones_even_after_a_reload() {
     let mut world = start(with_standbys(1));
     let mut threads = ["a", "b"].map(StreamThread::new);
     threads[1].join.user_endpoint = Some(Endpoint { host: "old".into(), port: 80 });

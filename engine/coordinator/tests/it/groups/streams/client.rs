@@ -141,7 +141,7 @@ impl StreamThread {
     }
 }
 
-/// Asserts that no task is active twice, or open twice in one process.
+/// Asserts that no task is active on two stream threads, or open on two threads of the same process.
 pub(super) fn assert_exclusive(threads: &[StreamThread]) {
     let (mut active, mut open) = (BTreeSet::new(), BTreeSet::new());
     for thread in threads {

@@ -30,7 +30,7 @@ fn commit(world: &mut World, member: &str, generation: i32, partition: i32) -> R
 }
 
 #[test]
-fn an_older_epoch_commits_only_for_tasks_owned_since_then() {
+fn commit_with_an_older_epoch_is_accepted_only_for_tasks_owned_since_that_epoch() {
     let mut world = start(with_standbys(1));
     let mut threads = ["a", "b"].map(StreamThread::new);
     let old = threads[0].heartbeat(&mut world).member_epoch;
@@ -52,7 +52,7 @@ fn an_older_epoch_commits_only_for_tasks_owned_since_then() {
 }
 
 #[test]
-fn timeouts_remove_members_and_an_empty_group_catches_up_its_assignment_epoch() {
+fn timeouts_remove_members_and_an_empty_groups_assignment_epoch_equals_its_group_epoch() {
     let mut world = start(with_standbys(0));
     let [mut stuck, mut other] = ["a", "b"].map(StreamThread::new);
     stuck.heartbeat(&mut world);

@@ -37,7 +37,7 @@ fn foreign_key_join() -> Vec<Subtopology<'static>> {
 }
 
 #[test]
-fn internal_topics_get_derived_partition_counts_and_gate_the_assignment() {
+fn internal_topics_get_derived_partition_counts_and_must_exist_before_assignment() {
     let mut world = start(with_standbys(0));
     let request = join_request("a", foreign_key_join());
     assert_eq!(
@@ -61,7 +61,7 @@ fn internal_topics_get_derived_partition_counts_and_gate_the_assignment() {
 }
 
 #[test]
-fn an_existing_repartition_topic_keeps_its_count_unless_it_is_joined() {
+fn existing_repartition_topic_keeps_its_partition_count_unless_used_in_a_join() {
     let mut world = start(with_standbys(0));
     let request = join_request("a", foreign_key_join());
     let mismatch = vec![StreamsStatus::IncorrectlyPartitionedTopics as i8];

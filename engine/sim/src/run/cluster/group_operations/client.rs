@@ -1,4 +1,5 @@
-//! The requests of the operator and the producer. Each makes one attempt, and returns `None` unless it succeeded.
+//! The requests that the simulated operator and producer send. Each function makes one attempt, and returns `None`
+//! unless it succeeded.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -46,7 +47,7 @@ impl GroupClient {
         self.brokers.request(broker, (version, request), &mut self.random).await
     }
 
-    /// Returns the offset of a new record.
+    /// Produces one record to the partition `index`, and returns its offset.
     pub(super) async fn produce(&mut self, index: i32) -> Option<i64> {
         const VERSION: i16 = 9;
         let (leader, _) = self.brokers.leader(TOPIC, index, &mut self.random)?;
@@ -68,7 +69,8 @@ impl GroupClient {
         succeeded(result.error_code).map(|()| result.base_offset)
     }
 
-    /// Adds a partition on the brokers of the first one, which excludes a joining broker that may lose its disk.
+    /// Adds a partition on the same brokers as partition 0. This keeps it off a broker that joins later, whose disk
+    /// may be replaced.
     pub(super) async fn add_partition(&mut self, index: i32) -> Option<()> {
         let image = self.brokers.newest()?;
         let mut broker_ids: Vec<_> =
@@ -101,7 +103,7 @@ impl GroupClient {
         Some(rows.map(|row| (row.partition_index, row.committed_offset)).collect())
     }
 
-    /// Succeeds only while the group has no members.
+    /// Resets the group's offset in one partition. This succeeds only while the group has no members.
     pub(super) async fn reset(&mut self, position: RecordPosition) -> Option<()> {
         if self.group_type != GroupType::Share {
             return self.commit(OPERATOR, position).await;

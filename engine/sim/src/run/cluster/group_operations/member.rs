@@ -1,4 +1,5 @@
-//! Membership in each type of group. A member never leaves: it falls silent, and its session expires.
+//! Membership in each type of group. A member never leaves explicitly: it stops sending heartbeats, and its session
+//! expires.
 
 use wire::stored::consumer_protocol::{assignment, assignment_bytes, subscription_bytes};
 use wire::{
@@ -9,13 +10,14 @@ use wire::{
 use super::client::{GroupClient, decode, succeeded};
 use super::{GROUP, GroupType, SESSION_MS, TOPIC};
 
-/// The version of all membership requests. Its JoinGroup assigns a member ID without an extra round trip.
+/// The version of all membership requests. In this version, JoinGroup assigns a member ID without an extra round
+/// trip.
 const VERSION: i16 = 1;
 const SUBTOPOLOGY: &str = "0";
 
 #[derive(Default, Debug)]
 pub(super) struct GroupMember {
-    /// Empty before the first heartbeat.
+    /// The member ID, which is empty before the first heartbeat.
     pub(super) id: String,
     /// The member epoch or the classic generation.
     pub(super) epoch: i32,
@@ -45,7 +47,7 @@ impl GroupMember {
             ErrorCode::FencedMemberEpoch | ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress => {
                 (self.epoch, self.assigned) = (0, Vec::new());
             }
-            // A new cluster has yet to raise its metadata version.
+            // A new cluster rejects the request until it has raised its metadata version, so the member tries again.
             ErrorCode::UnsupportedVersion if self.epoch == 0 => {}
             code if code == ErrorCode::None || code.is_retriable() => {}
             code => client.brokers.fail(format!("{:?} group: {self:?} got {code:?}", client.group_type)),
@@ -60,7 +62,8 @@ impl GroupMember {
             group_id: GROUP,
             member_id: &self.id,
             session_timeout_ms: SESSION_MS,
-            // Only the session timeout may remove a silent member.
+            // Never time out a rebalance, so that only the session timeout removes a member that has stopped
+            // responding.
             rebalance_timeout_ms: i32::MAX,
             protocol_type: "consumer",
             protocols: vec![join_group::Protocol { name: "range", metadata: &subscription }],
@@ -137,7 +140,8 @@ impl GroupMember {
         Some(())
     }
 
-    /// The topology is stateless, because internal topics do not grow with their source.
+    /// Sends a streams group heartbeat. The topology has no internal topics, because they would not gain partitions
+    /// when the source topic does.
     async fn streams_heartbeat(&mut self, client: &mut GroupClient) -> Option<()> {
         let joins = self.epoch == 0;
         let subtopology = streams::Subtopology {

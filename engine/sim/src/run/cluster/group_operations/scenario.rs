@@ -1,4 +1,5 @@
-//! Alternates between an operation on the group and a worker that catches up, until the faults end.
+//! Repeats two steps until the faults end: an operator changes the group, and a consumer then catches up with the
+//! topic.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -35,7 +36,8 @@ impl GroupOperations {
         GroupOperations { seed: plan.seed, replicas: plan.first.min(3) as i16, step: Rc::default() }
     }
 
-    /// Stores the settings before creating the topic, so that a broker that knows the topic knows them too.
+    /// Stores the group's settings and then creates its topic. With this order, every broker that knows the topic
+    /// also knows the settings.
     pub(in crate::run::cluster) async fn configure(&self, brokers: &Brokers) -> CheckResult {
         let settings = [
             ("consumer.session.timeout.ms", SESSION_MS),
@@ -44,7 +46,7 @@ impl GroupOperations {
             ("share.heartbeat.interval.ms", HEARTBEAT_MS),
             ("streams.session.timeout.ms", SESSION_MS),
             ("streams.heartbeat.interval.ms", HEARTBEAT_MS),
-            // Lost responses must not use up a record's deliveries.
+            // Use a high limit, so that lost responses cannot exhaust a record's delivery attempts.
             ("share.delivery.count.limit", 25),
         ];
         let random = &mut self.random();
@@ -85,21 +87,23 @@ impl GroupOperations {
 
 struct Scenario {
     client: GroupClient,
-    /// The only live member. Its predecessors may not have expired yet.
+    /// The only member that still sends heartbeats. The sessions of earlier members may not have expired yet.
     member: GroupMember,
     partitions: i32,
     acknowledged: Vec<RecordPosition>,
-    /// The acknowledged records that the group has not received since they were produced or it was reset to them.
+    /// The acknowledged records that the group still has to receive: new records, and those that an offset reset made
+    /// it read again.
     undelivered: BTreeSet<RecordPosition>,
     step: Rc<Cell<Option<&'static str>>>,
 }
 
 impl Scenario {
     async fn run(mut self) {
-        // A share group keeps the default `share.auto.offset.reset`, so records count only once it has a start offset.
+        // Poll once before producing. With the default `share.auto.offset.reset`, a share group skips the records
+        // that were written before it got a start offset.
         self.retry("starting", Self::poll).await;
         while !self.client.brokers.is_healed.get() {
-            // One or both of these come before the worker's next heartbeat.
+            // Replace the member, add a partition, or do both before the consumer's next heartbeat.
             let grows = self.partitions < PARTITIONS_MAX && self.client.random.coin();
             if !grows || self.client.random.coin() {
                 self.replace_member().await;
@@ -143,7 +147,8 @@ impl Scenario {
         self.client.brokers.fail(format!("{:?} group: {error}", self.client.group_type));
     }
 
-    /// Abandons the member, and sometimes resets the group. Both a reset and a full assignment require its expiry.
+    /// Abandons the current member, and sometimes resets the group's offset. The abandoned member's session must
+    /// expire before a reset can succeed or a new member can get all partitions.
     async fn replace_member(&mut self) {
         let expired = std::mem::take(&mut self.member);
         self.client.brokers.story.borrow_mut().members_expired += 1;
@@ -160,7 +165,8 @@ impl Scenario {
         }
     }
 
-    /// Reads from one partition. Succeeds once the member has all partitions, and the group has finished their records.
+    /// Reads from one partition. Succeeds once the member is assigned all partitions and the group has consumed all
+    /// their records.
     async fn poll(&mut self) -> Option<()> {
         self.member.heartbeat(&mut self.client, self.partitions).await?;
         let offsets = self.client.offsets().await?;

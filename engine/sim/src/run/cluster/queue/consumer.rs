@@ -33,7 +33,8 @@ pub(super) struct Subscription {
     pub(super) settings: ShareSettings,
     pub(super) partitions: Vec<Rc<SharePartition>>,
     pub(super) keyed_history: Option<Rc<History>>,
-    /// While set, consumers accept every record and keep their sessions, so only lock expiry frees abandoned records.
+    /// While set, consumers accept every record and keep their sessions open. Abandoned records then become available
+    /// only when their locks expire.
     pub(super) is_draining: Cell<bool>,
 }
 
@@ -41,7 +42,7 @@ pub(super) struct Subscription {
 enum Action {
     Fetch,
     Acknowledge,
-    /// Acknowledges after the locks may have expired.
+    /// Acknowledges the records after a delay in which their locks may have expired.
     AcknowledgeLate,
     /// Forgets the acquired records, whose locks must then expire.
     Abandon,
@@ -50,10 +51,10 @@ enum Action {
     DisconnectDuringFetch,
 }
 
-/// An acquired offset.
+/// An offset that this consumer has acquired.
 struct HeldOffset {
     fetch: CompletedRequest,
-    /// `None` if there is no record at the offset.
+    /// The leader epoch of the record's batch, or `None` if there is no record at the offset.
     leader_epoch: Option<i32>,
     delivery_count: i16,
 }
@@ -63,7 +64,7 @@ struct SessionPartition {
     held: BTreeMap<i64, HeldOffset>,
     /// The acknowledgements of the request in flight.
     unconfirmed: Vec<(i64, HeldOffset, i8)>,
-    /// [`ShareConsumer::led_epoch`] when that request was sent.
+    /// The value of [`ShareConsumer::led_epoch`] when the in-flight request was sent.
     partition_epoch: Option<i32>,
 }
 
@@ -129,7 +130,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Spends time on the acquired records, and chooses the next action.
+    /// Simulates the time needed to process the acquired records, and chooses the next action.
     async fn process(&mut self, partitions: &mut SessionPartitions) -> Action {
         let has_records = partitions.values().any(|state| !state.held.is_empty());
         let action = match self.random.index(100) {
@@ -191,7 +192,8 @@ impl ShareConsumer {
         self.brokers.run_with_timeout(response).await?
     }
 
-    /// The acknowledgement types from which one request draws. `None` keeps a record for a later request.
+    /// Returns the acknowledgement types that the next request picks from for each record. `None` leaves a record
+    /// unacknowledged until a later request.
     fn draw_ack_types(&mut self, action: Action) -> &'static [Option<i8>] {
         match self.random.index(10) {
             _ if self.subscription.is_draining.get() => &[Some(ACCEPT)],
@@ -292,7 +294,8 @@ impl ShareConsumer {
             state.held.extend((kind == RENEW).then_some((offset, held)));
         }
         match code {
-            // After an unclean election, the offsets can be beyond the log end.
+            // These errors are expected if the lock was lost. After an unclean election, the acknowledged offsets can
+            // even be beyond the log end.
             ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest if may_have_lost_lock => Ok(()),
             code => check_error(code),
         }
@@ -332,7 +335,8 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// The member's partitions that the broker leads according to its own metadata, which may be stale.
+    /// Returns the partitions that the member should fetch from this broker. Leadership is taken from the broker's
+    /// own metadata, which may be stale.
     fn wanted_partitions(&self) -> Vec<(TopicPartition, Rc<SharePartition>)> {
         let Some(image) = self.brokers.image(self.broker).filter(cluster::controller::has_share_groups)
         else {
@@ -346,7 +350,8 @@ impl ShareConsumer {
         self.subscription.partitions.iter().filter_map(wanted).collect()
     }
 
-    /// The newest partition epoch, if the broker leads the partition in it and knows that.
+    /// Returns the latest partition epoch if this broker is the partition's leader and its own metadata has reached
+    /// that epoch.
     fn led_epoch(&self, shared: &SharePartition) -> Option<i32> {
         let (key, state) = self.brokers.partition(&shared.partition)?;
         let known = self.brokers.replica_image(self.broker, &state)?.partition(key)?.partition_epoch;

@@ -26,7 +26,8 @@ use crate::run::topic::CheckResult;
 
 const MEMBERS: usize = 3;
 
-/// Producers with this number use `acks=all` without idempotence, which needs no state that retention could delete.
+/// The producer number for the topic with a short retention. It selects `acks=all` without idempotence, because
+/// retention could delete an idempotent producer's state.
 const EXPIRING_PRODUCER: usize = 1;
 
 const DRAINED_WITHIN: Duration = Duration::from_secs(30);
@@ -78,7 +79,8 @@ impl ShareGroup {
         }
     }
 
-    /// Must complete before the user topics are created.
+    /// Creates the share group's own topics and stores its settings. This must complete before the user topics are
+    /// created.
     pub(in crate::run::cluster) async fn configure(&self, brokers: &Brokers) -> CheckResult {
         self.subscription.settings.apply(brokers, self.replicas, &mut self.split()).await
     }
@@ -113,7 +115,7 @@ impl ShareGroup {
         self.expiring.ask(batches);
     }
 
-    /// Lets the consumers finish, then checks that every record in the logs was finished for a reason.
+    /// Lets the consumers drain the topics, then checks that the broker skipped no record without a valid reason.
     pub(in crate::run::cluster) async fn check(&self, brokers: &Brokers) -> CheckResult {
         let (random, deadline) = (&mut self.split(), brokers.world.now().mono.after(DRAINED_WITHIN));
         self.subscription.is_draining.set(true);

@@ -1,4 +1,5 @@
-//! A share group member's heartbeats. The coordinator never forgets the member, and its epoch never decreases.
+//! Sends the heartbeats of a share group member, and checks that the coordinator never forgets the member or lowers
+//! its epoch.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -16,7 +17,7 @@ use crate::share_session::TopicPartition;
 
 const VERSION: i16 = 1;
 
-/// While faults are injected, one heartbeat in this many leaves the group.
+/// While faults are injected, the member leaves the group on one in this many heartbeats.
 const LEAVE_EVERY: usize = 20;
 
 #[derive(Default)]
@@ -37,7 +38,8 @@ impl ShareMember {
         self.assignment.borrow().contains(&partition)
     }
 
-    /// Member 0 fetches every partition, as if its assignment were outdated, so that members compete for records.
+    /// Returns whether the member fetches a partition. Member 0 fetches every partition, as if its assignment were
+    /// outdated, so that members compete for records.
     pub(super) fn fetches(&self, partition: TopicPartition) -> bool {
         self.is_assigned(partition) || self.number == 0 && self.epoch.get() > 0
     }
@@ -75,9 +77,10 @@ impl ShareMember {
                 self.epoch.set(response.member_epoch);
                 *is_full = false;
             }
-            // Lost responses can leave a member more than one epoch behind.
+            // The coordinator may fence a member that lost responses and fell more than one epoch behind. The member
+            // then rejoins.
             ErrorCode::FencedMemberEpoch => self.reset(),
-            // A new cluster has yet to raise its metadata version.
+            // A new cluster rejects the request until it has raised its metadata version, so the member tries again.
             ErrorCode::UnsupportedVersion if self.epoch.get() == 0 => {}
             code if code.is_retriable() => {}
             code => return Err(format!("the heartbeat failed with {code:?}")),

@@ -1,4 +1,5 @@
-//! A share group (KIP-932) that consumes every user topic, and one more whose retention races with the consumers.
+//! A share group (KIP-932) that consumes every user topic, and an extra topic whose retention deletes records while
+//! they are being consumed.
 //!
 //! | Module | Purpose |
 //! |---|---|

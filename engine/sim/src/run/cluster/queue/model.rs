@@ -14,7 +14,7 @@ use crate::run::cluster::ledger::Partition;
 use crate::run::topic::CheckResult;
 use crate::share_session::{ACCEPT, REJECT, RELEASE, RENEW};
 
-/// Allows for clocks that are rounded to milliseconds, or read once for several requests.
+/// The tolerance in time comparisons. Clocks are rounded to milliseconds, and may be read once for several requests.
 const CLOCK_TOLERANCE_MS: i64 = 100;
 
 /// How long a fetch may still acquire records after its connection has closed.
@@ -27,17 +27,19 @@ pub(super) type RecordId = (i64, i32);
 #[derive(Clone)]
 pub(super) struct CompletedRequest {
     pub(super) member: usize,
-    /// Closing it releases the locks.
+    /// The connection that carried the request. Closing the connection releases the record locks.
     pub(super) connection: Connection,
     pub(super) sent_ms: i64,
     pub(super) received_ms: i64,
-    /// The partition epoch, if it did not change and the broker was the leader throughout. Locks do not survive a leader
-    /// change or a move, and a deposed leader cannot know of its successor's acknowledgements.
+    /// The partition epoch, if it stayed the same during the request and the broker was the leader throughout. Record
+    /// locks do not survive a leader change or a partition move, and a former leader cannot know which records were
+    /// acknowledged to its successor.
     pub(super) partition_epoch: Option<i32>,
 }
 
 impl CompletedRequest {
-    /// Whether this request's locks were certainly valid, unless acknowledged, when the response to `latest` arrived.
+    /// Returns whether the record locks acquired by this request were certainly still valid when the response to
+    /// `latest` arrived. It does not account for locks that an acknowledgement released.
     pub(super) fn holds_locks_at(&self, latest: &CompletedRequest, lock_ms: i64) -> bool {
         self.partition_epoch.is_some()
             && self.partition_epoch == latest.partition_epoch
@@ -52,15 +54,16 @@ pub(super) struct Confirmation {
     pub(super) kind: i8,
     pub(super) delivery_count: i16,
     pub(super) at_ms: i64,
-    /// Whether the member certainly held the lock. Otherwise the record may have been below the start offset, where
-    /// acknowledgements succeed without effect.
+    /// Whether the member certainly held the record's lock. Otherwise the record may have been below the group's
+    /// start offset, where acknowledgements succeed without effect.
     pub(super) held_lock: bool,
 }
 
 #[derive(Default, Debug)]
 struct RecordHistory {
     delivery_count_max: i16,
-    /// An acceptance or rejection may take effect without being confirmed.
+    /// Whether a consumer has sent an acceptance or rejection for the record. It may have taken effect even if no
+    /// response confirmed it.
     accept_sent: bool,
     reject_sent: bool,
     released: Option<Confirmation>,
@@ -76,7 +79,8 @@ pub(super) struct DeliveryModel {
     settings: ShareSettings,
     records: BTreeMap<RecordId, RecordHistory>,
     locks: BTreeMap<RecordId, CompletedRequest>,
-    /// When the fetches without a response ended at the latest. Each may have used up a delivery attempt.
+    /// For each fetch whose response was lost, the latest time at which it can have ended. Each such fetch may have
+    /// used up a delivery attempt.
     lost_fetches_ms: Vec<i64>,
 }
 
@@ -162,7 +166,7 @@ impl DeliveryModel {
         Ok(())
     }
 
-    /// The member is about to close its session.
+    /// Forgets the record locks of a member that is about to close its session.
     pub(super) fn release_locks(&mut self, member: usize) {
         self.locks.retain(|_, lock| lock.member != member);
     }
@@ -171,7 +175,8 @@ impl DeliveryModel {
         self.lost_fetches_ms.push(now_ms + DISCONNECT_DELAY_MS);
     }
 
-    /// Checks that the broker had a reason to finish a record. `dead_letters` has the offsets in the dead-letter topic.
+    /// Checks that the broker had a valid reason to stop delivering a record. `dead_letters` holds the source offsets
+    /// found in the dead-letter topic.
     pub(super) fn check_finished(
         &self,
         record: &ConsumedRecord,

@@ -11,7 +11,8 @@ use crate::run::topic::CheckResult;
 pub(super) const GROUP: &str = "queue";
 pub(super) const DEAD_LETTERS: &str = "dlq.queue";
 
-/// Retention deletes this topic's records about as fast as their locks expire.
+/// The name of the topic with a short retention. Its records are deleted about as fast as their acquisition locks
+/// expire.
 pub(super) const EXPIRING: &str = "expiring";
 
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +29,8 @@ impl ShareSettings {
     pub(super) fn draw(random: &mut Random) -> ShareSettings {
         ShareSettings {
             lock_ms: [1_000, 2_500][random.index(2)],
-            // With a low limit, a few lost responses can explain a record that was never received.
+            // Prefer a high limit. With a low one, a few lost responses would excuse a record that no consumer
+            // received.
             delivery_limit: [2, 4, 25, 25][random.index(4)],
             isolation: [IsolationLevel::ReadUncommitted, IsolationLevel::ReadCommitted][random.index(2)],
             has_dead_letters: random.coin(),
@@ -37,7 +39,8 @@ impl ShareSettings {
         }
     }
 
-    /// Creates the topics and stores the settings. A broker that knows a consumed topic therefore knows the settings.
+    /// Creates the share group's own topics and stores its settings. This runs before the consumed topics are
+    /// created, so a broker that knows one of them also knows the settings.
     pub(super) async fn apply(&self, brokers: &Brokers, replicas: i16, random: &mut Random) -> CheckResult {
         brokers.trace(|| format!("{self:?}"));
         let topic = |name, configs| {

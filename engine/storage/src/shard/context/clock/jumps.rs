@@ -25,11 +25,11 @@ const FILE: &str = "clock";
 /// A larger clock file is invalid.
 const FILE_BYTES_MAX: usize = 4096;
 
-/// How often the time is saved. After a crash the saved time can be this stale, which shortens by the same amount the
-/// downtime that a start accepts as normal on an unsynchronised clock.
+/// How often the trusted time is saved. After a crash the saved time can be stale by this much. That shortens the
+/// downtime that the next startup accepts as normal if the clock is not synchronised.
 const SAVE_EVERY: Duration = Duration::from_secs(300);
 
-/// The shorter interval used until the start or end of a clock jump has been saved.
+/// The interval between save attempts while the start or end of a clock jump has not been saved yet.
 const SAVE_CHANGE_EVERY: Duration = Duration::from_secs(5);
 
 impl<D: Disk> ShardClock<D> {
@@ -148,7 +148,8 @@ impl<D: Disk> ShardClock<D> {
                 None
             }
         };
-        // A clock that reads 1970 has not been set yet, even if a time service is running.
+        // Treat a wall clock that reads 1970 as unsynchronised, even if a time service is running, because it has not
+        // been set yet.
         let synchronised = self.env.settings().clock_synchronised && !is_unset(now.wall);
         self.known.set(KnownTime::start(now, saved));
         self.guard.set(ClockGuard::start(now, saved, synchronised));
@@ -180,7 +181,7 @@ impl<D: Disk> ShardClock<D> {
         self.last_save_attempt.set(Some(now.mono));
         let mut saved = self.guard.get().remembered(now);
         if is_unset(now.wall) {
-            // The wall clock is unset, so pass this run's best estimate on to the next start.
+            // The wall clock is not set, so save the best estimate of the current time for the next startup.
             saved.believed = self.present(now).now.wall;
         }
         self.env.disk.replace(&FileName::new(FILE), encode(saved).into_bytes()).await?;

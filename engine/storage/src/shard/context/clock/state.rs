@@ -45,7 +45,7 @@ impl<D: Disk> ShardClock<D> {
         self.now.set(now);
     }
 
-    /// Trusts the wall clock from `now` until the clock file is loaded.
+    /// Resets the clock state, so that the wall clock is trusted from `now` until the clock file is loaded.
     pub(in crate::shard) fn restart(&self, now: Now) {
         self.guard.set(ClockGuard::start(now, None, true));
         self.known.set(KnownTime::start(now, None));

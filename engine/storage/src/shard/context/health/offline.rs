@@ -38,7 +38,8 @@ impl<D: Disk> Health<D> {
     /// Takes the core offline. Waiting tasks are woken and appends are rejected, but reads continue.
     pub(in crate::shard) fn go_offline(&self, cause: OfflineCause, error: &DiskError) {
         let is_new = self.offline.begin(cause, error);
-        // The code that detects a lost directory logs it, and later disk errors would only add noise.
+        // Do not log if the data directory is lost. That loss is logged where it is detected, and later disk errors
+        // would only add noise.
         if is_new && !self.has_lost_directory() {
             tracing::error!(core = self.env.core.0, %error, ?cause, "core is offline after a disk error; appends are rejected until writes succeed again");
         }

@@ -40,7 +40,7 @@ impl<D: Disk> Partitions<D> {
         self.changes.removed.push(key);
     }
 
-    /// The queue of slots whose high watermark may need to be journaled.
+    /// Returns the queue of partitions, by slot, whose high watermark may need to be journaled.
     pub(in crate::shard) fn changed_high_watermarks(&mut self) -> &mut Vec<u32> {
         &mut self.changes.high_watermarks
     }

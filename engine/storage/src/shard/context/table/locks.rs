@@ -24,7 +24,8 @@ impl<'a> MaintenanceGuard<'a> {
 }
 
 impl<D: Disk> PartitionTable<D> {
-    /// Waits until no task holds a lock on a removed partition, since such a task could recreate its files.
+    /// Waits until no task holds a lock on the removed partition in `slot`, because such a task could recreate the
+    /// partition's files.
     pub(in crate::shard) async fn until_unlocked(&self, slot: u32) {
         loop {
             let wait = self.env.signals.files.wait();

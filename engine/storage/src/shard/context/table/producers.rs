@@ -3,10 +3,10 @@
 //! A producer's state normally expires after `producer.id.expiration.ms` of inactivity, but a client that uses a new
 //! producer ID for each batch would exhaust memory long before that. A partition therefore tracks at most
 //! [`PRODUCERS_MAX`](crate::log::producers::PRODUCERS_MAX) producers, and a core at most [`PRODUCERS_PER_CORE_MAX`].
-//! Above that, the partition with the most producers evicts those that have been idle longest.
+//! Above the limit, the partition with the most producers evicts the producers that have been idle longest.
 //!
-//! Producers with open transactions are never evicted. Open transactions are limited to half as many, and a batch that
-//! would exceed the limit is rejected.
+//! Producers with open transactions are never evicted. The number of open transactions is limited to half the
+//! producer limit, and a batch that would open another is rejected.
 
 use base::io::Disk;
 use base::record::BatchHeader;
@@ -34,7 +34,7 @@ impl<D: Disk> Partitions<D> {
             let idle = self.partitions.iter_mut().flatten();
             let largest = idle.max_by_key(|p| p.producers().len().saturating_sub(p.producers().open_len()));
             let evicted = largest.map_or(0, |partition| partition.evict_idle_producers());
-            // All remaining producers have open transactions.
+            // Stop, because all remaining producers have open transactions and cannot be evicted.
             if evicted == 0 {
                 return;
             }

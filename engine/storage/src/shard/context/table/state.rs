@@ -59,9 +59,11 @@ pub(crate) struct Partitions<D: Disk> {
     pub(super) shared: SharedSettings,
     pub(super) changes: PartitionChanges,
     pub(super) producer_counts: ProducerCounts,
-    /// Some partition is or was corrupt, quarantined or offline. While false, scans for such partitions are skipped.
+    /// Whether any partition is or was corrupt, quarantined or offline. While this is false, scans for such
+    /// partitions are skipped.
     pub(super) had_unhealthy_partitions: bool,
-    /// The slots and locks of partitions that were removed while locked. The next removal forgets the released ones.
+    /// The slots and locks of partitions that were removed while locked. Entries whose locks have been released are
+    /// dropped when the next partition is removed.
     pub(super) removed_locks: Vec<(u32, PartitionLocks)>,
 }
 
@@ -162,7 +164,8 @@ impl<D: Disk> Partitions<D> {
         }
     }
 
-    /// The partitions from `slot` on that have batches in frames up to `included` not yet written to a segment.
+    /// Iterates over the partitions, from `slot` on, that must be written to their segments before a checkpoint can
+    /// cover the journal frames up to `included`.
     pub(in crate::shard) fn unwritten_partitions(
         &self,
         slot: usize,
@@ -183,8 +186,8 @@ impl<D: Disk> Partitions<D> {
         self.by_key(key).map(LogBounds::of).ok_or_else(|| self.not_hosted_error(key))
     }
 
-    /// Returns the partition that a segment copy is for, if the copy is still valid and starts at the partition's log
-    /// end offset.
+    /// Returns the partition that a segment copied from the leader belongs to, if the copy is still valid and starts
+    /// at that partition's log end offset.
     pub(in crate::shard) fn segment_copy_target(&self, copied: &IncomingSegment<D>) -> Option<&Partition<D>> {
         let (slot, generation, epoch) = copied.started_under;
         let partition = self.partitions.get(slot as usize)?.as_deref()?;
@@ -297,8 +300,8 @@ impl<D: Disk> Partitions<D> {
         self.moved_away.contains_key(&key)
     }
 
-    /// Records a move to another core. Checkpoints keep including `last`, the partition's final state on this core, if
-    /// it is given.
+    /// Records that a partition has moved to another core. If `last` is given, it is the partition's final state on
+    /// this core, and this core's checkpoints continue to include that state.
     pub(in crate::shard) fn note_moved(&mut self, key: PartitionKey, last: Option<Box<PartitionState>>) {
         self.moved_away.insert(key, last);
     }

@@ -16,10 +16,11 @@ use rustc_hash::FxHashMap;
 use crate::log::names::SegmentFile;
 use crate::partition::segment_file::FileKey;
 
-/// A flush is due, even without a checkpoint, when unflushed files reach the cache's capacity divided by this.
+/// A flush is due, even without a checkpoint, when 1/N of the cache's capacity is taken by files with unflushed
+/// writes.
 const UNFLUSHED_DIVISOR: usize = 2;
 
-/// Each eviction closes the cache's capacity divided by this, because finding the oldest handles takes a full scan.
+/// Each eviction closes 1/N of the cache's capacity at once, because finding the oldest handles takes a full scan.
 const EVICTION_DIVISOR: usize = 8;
 
 struct CachedFile<F> {
@@ -91,7 +92,7 @@ impl<F> FileCache<F> {
     /// Records a write to the file, which keeps it open until it is flushed.
     pub(crate) fn mark_unflushed(&mut self, key: FileKey, file: &Rc<F>) {
         if self.get(key).is_none() {
-            // The handle was removed from the cache during the write.
+            // The handle was removed from the cache during the write, so add it again.
             self.add(key, Rc::clone(file));
         }
         let open = self.find(key).expect("the handle was just added");

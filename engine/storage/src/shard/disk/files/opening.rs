@@ -9,8 +9,8 @@ use crate::partition::hosted::Partition;
 use crate::partition::segment_file::{FileKey, SegmentHandle};
 use crate::shard::context::table::state::Partitions;
 
-/// The descriptor budget per concurrent reader. Each holds up to four files (two segments and their indexes), and
-/// readers together may use half of the limit.
+/// The number of file descriptors budgeted per concurrent reader. A reader opens up to four files (two segments and
+/// their indexes). That is doubled, because all readers together may use only half of the descriptor limit.
 const HANDLES_PER_READER: usize = 2 * 4;
 
 /// A permit to open segment files for reading, released on drop.
@@ -131,14 +131,15 @@ impl<D: Disk> SegmentFiles<D> {
         drop(handles);
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
-        // Segment rolls wait until their file is no longer in this set.
+        // Clearing this set unblocks segment rolls, which wait until their file is no longer being flushed.
         state.flushing_files.clear();
         if let Err(error) = flushed {
             state.unsynced_dirs.put_back(dirs);
             self.mark_flush_failed(&mut state, &mut table, &files);
             return Err(error);
         }
-        // A concurrent flush for a roll or an extent may have received the write error instead of this flush.
+        // The kernel may have reported a write error to a concurrent flush, for a segment roll or an extent, and not
+        // to this flush.
         for (key, file) in &files {
             if table.by_key(key.partition).is_some_and(|p| p.health().needs_rewrite()) {
                 state.handles.mark_unflushed(*key, file);
@@ -173,8 +174,8 @@ impl<D: Disk> SegmentFiles<D> {
         }
     }
 
-    /// Waits until no checkpoint is flushing `file`, since that flush may receive a write error that the caller's own
-    /// flush missed.
+    /// Waits until no checkpoint is flushing `file`. The kernel may report a write error to the checkpoint's flush
+    /// instead of to the caller's own flush.
     pub(in crate::shard) async fn until_no_checkpoint_flushes(&self, file: FileKey) {
         loop {
             let wait = self.env.signals.files.wait();

@@ -10,7 +10,7 @@ use base::{Bug, CoreId, PartitionKey, planted};
 pub(super) struct UnsyncedDirs {
     /// Partitions whose directories have new entries. The directories themselves may also be new.
     pub(super) partitions: BTreeSet<PartitionKey>,
-    /// An untracked directory changed too, so the whole file system must be synced.
+    /// Whether a directory outside `partitions` has changed too, so that the whole file system must be synced.
     pub(super) needs_full_sync: bool,
 }
 
@@ -25,7 +25,8 @@ impl UnsyncedDirs {
         self.needs_full_sync |= taken.needs_full_sync;
     }
 
-    /// Syncs the partition directories, their ancestors, and the core's directory, from which reused files are moved.
+    /// Syncs the partition directories and their ancestors. Also syncs the core's directory, because reused segment
+    /// files are renamed out of it.
     ///
     /// # Errors
     /// Returns any disk error, but ignores directories that have been deleted.

@@ -9,7 +9,8 @@ use base::{CoreId, Instant, Offset};
 /// Steps of 16 MiB raise the producers' p99 latency by half.
 pub(super) const RECLAIM_STEP_BYTES: u64 = 2 * 1024 * 1024;
 
-/// Each step reclaims at least the backlog divided by this, so that reclamation keeps up with any deletion rate.
+/// Each step reclaims at least 1/N of all bytes that await reclamation, so that reclamation keeps up with any
+/// deletion rate.
 const RECLAIM_BACKLOG_DIVISOR: u64 = 2048;
 
 /// The name prefix of deleted files in the core's directory. A number follows it.
@@ -22,7 +23,7 @@ pub(super) struct ReuseCandidate {
     pub(super) bytes: u64,
     /// The base offset of the deleted segment.
     pub(super) base: Offset,
-    /// Frames up to this sequence number may still write extents to the file.
+    /// The sequence number of the last journal frame that may still write an extent directly to this file.
     pub(super) last_frame: u64,
     pub(super) expires_at: Instant,
 }
@@ -72,10 +73,12 @@ impl DeletedFiles {
         );
     }
 
-    /// Takes a file to reuse for the segment at `base`, and returns its name and size. Files that had the same base
-    /// offset are skipped: a recreated topic with the same workload has the same offsets at the same positions, so
-    /// after a lost write the old batches could be mistaken for new ones. `durable` is the sequence number of the last
-    /// acknowledged journal frame. A file is also skipped while a later frame may still write extents to that file.
+    /// Takes a deleted file to reuse for the segment at `base`, and returns its name and size. `durable` is the
+    /// sequence number of the last acknowledged journal frame.
+    ///
+    /// A file is skipped while a frame after `durable` may still write extents to it. A file whose old segment had
+    /// the same base offset is skipped too. A recreated topic with the same workload has the same offsets at the same
+    /// positions, so after a lost write the old batches could be mistaken for new ones.
     pub(super) fn take_reuse_candidate(&mut self, base: Offset, durable: u64) -> Option<(FileName, u64)> {
         let at = self
             .reuse_candidates

@@ -54,7 +54,8 @@ impl<D: Disk> FileRecycler<D> {
         self.env.disk.remove(dir).await
     }
 
-    /// Removes a deleted topic's directory if it is empty, which is the case for the last core to finish.
+    /// Removes a deleted topic's directory if it is empty. It is empty when the last core has deleted its partitions
+    /// of that topic.
     pub(in crate::shard) async fn remove_topic_dir(&self, topic: TopicId) -> DiskResult<()> {
         let dir = FileName::topic_dir(topic);
         if self.env.disk.list(&dir).await?.is_empty() {
@@ -63,7 +64,8 @@ impl<D: Disk> FileRecycler<D> {
         Ok(())
     }
 
-    /// Removes the files that an earlier run left for these deleted topics. No shard may be hosting them.
+    /// Removes the files of the `deleted` topics that an earlier run of the broker left behind. No shard may be
+    /// hosting those topics.
     ///
     /// # Errors
     /// Returns any disk error. The next startup retries.
@@ -90,7 +92,8 @@ impl<D: Disk> FileRecycler<D> {
         Ok(())
     }
 
-    /// Sets whether all cores have been free of writes recently. Otherwise deletion is throttled to protect producers.
+    /// Sets whether the broker is idle, meaning that no core has written recently. Unless it is idle, file deletion
+    /// is throttled to protect producer latency.
     pub fn set_quiet(&self, quiet: bool) {
         self.state.borrow_mut().deleted_files.quiet = quiet;
     }

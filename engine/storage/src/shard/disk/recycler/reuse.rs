@@ -25,15 +25,16 @@ use crate::partition::segment_file::FileKey;
 /// A core keeps up to this many segment files for reuse, or one per partition if that is more.
 const FREE_SEGMENTS: usize = 4;
 
-/// The files that all cores keep for reuse may total at most the free disk space divided by this.
+/// The files that all cores keep for reuse may take at most 1/N of the free disk space.
 const FREE_SPACE_DIVISOR: u64 = 8;
 
-/// The longest time a `dead-` file is kept for reuse. It matches Kafka's default `file.delete.delay.ms`.
+/// The longest time that a file freed by compaction or topic deletion is kept for reuse. It matches Kafka's default
+/// `file.delete.delay.ms`.
 const REUSE_WINDOW_MAX: Duration = Duration::from_secs(60);
 
 impl<D: Disk> FileRecycler<D> {
-    /// Moves an expired segment file to the free pool, or deletes it. Returns true if it was kept, in which case the
-    /// caller must sync the core's directory.
+    /// Moves an expired segment's file to the pool of reusable files, or deletes it. Returns true if the file was
+    /// kept, in which case the caller must sync the core's directory.
     pub(in crate::shard) async fn recycle_segment_file(
         &self,
         name: &FileName,
@@ -60,7 +61,8 @@ impl<D: Disk> FileRecycler<D> {
         let table = self.table.borrow();
         // `max.compaction.lag.ms` is a deadline for erasing records, so such a topic's files are never kept.
         let partition = table.by_key(owner).filter(|p| p.settings().max_compaction_lag_ms == u64::MAX);
-        // Files with deferred ranges may have holes, so they are not kept either.
+        // The files of a partition with deferred segment writes may have holes, so they are not kept for reuse
+        // either.
         let partition = partition.filter(|p| p.deferred().is_empty());
         Duration::from_millis(partition.map_or(0, |p| p.settings().file_delete_delay_ms))
             .min(REUSE_WINDOW_MAX)
@@ -101,7 +103,8 @@ impl<D: Disk> FileRecycler<D> {
         let beneficiary = state
             .reuse_beneficiary
             .filter(|beneficiary| table.by_key(*beneficiary).is_some() && !state.any_timed_out);
-        // A partition of the same deleted topic does not count, because it is about to be deleted too.
+        // If `owner` is being deleted, another partition of its topic will not reuse the file, because that partition
+        // is about to be deleted too.
         beneficiary
             .is_some_and(|beneficiary| table.by_key(owner).is_some() || beneficiary.topic != owner.topic)
     }
@@ -128,7 +131,8 @@ impl<D: Disk> FileRecycler<D> {
         let Some((kept, bytes)) = self.take_reusable_file(key) else { return Ok(false) };
         // Never replace the target: a timed-out rename may complete after a retry has created the segment.
         let renamed = disk.rename_to_new(&kept, &name).await;
-        // After a timeout, leave the file until the next startup. Truncating it could hit the renamed file.
+        // After a timeout, leave the file until the next startup. The rename may still complete, and truncating the
+        // file could then destroy the new segment.
         if renamed.as_ref().is_err_and(|error| error.fault != DiskFault::Timeout) {
             self.queue_for_deletion(kept, bytes);
         }
@@ -139,7 +143,8 @@ impl<D: Disk> FileRecycler<D> {
         let mut state = self.state.borrow_mut();
         let table = self.table.borrow();
         let benefits = table.by_key(key.partition)?.benefits_from_reuse(self.env.settings());
-        // Timeouts are tracked by file name and the candidates have been renamed, so any timeout rules them all out.
+        // Timed-out operations are tracked by file name, but the reuse candidates have been renamed since. After any
+        // timeout, no candidate is therefore known to be safe.
         if benefits
             && !state.any_timed_out
             && let Some(candidate) = state

@@ -38,7 +38,7 @@ pub(super) struct RecyclerState {
     pub(super) timed_out_files: FxHashSet<FileName>,
     /// An operation on a segment file has timed out since startup.
     pub(super) any_timed_out: bool,
-    /// The most recent partition whose appends were large enough to benefit from a reused file.
+    /// The partition that most recently had appends large enough to benefit from a reused segment file.
     pub(super) reuse_beneficiary: Option<PartitionKey>,
     /// Deleted files whose space has not been reclaimed yet.
     pub(super) deleted_files: DeletedFiles,
@@ -64,8 +64,8 @@ impl<D: Disk> FileRecycler<D> {
         })
     }
 
-    /// Records the file of a timed-out operation, which may still complete at any time. That is harmless as long as the
-    /// file is never reused for other data.
+    /// Records the file of a timed-out operation, so that the file is never reused for other data. The operation may
+    /// still complete at any time.
     pub(in crate::shard) fn record_if_timed_out(&self, error: &DiskError) {
         let mut state = self.state.borrow_mut();
         if error.fault == DiskFault::Timeout && error.op != DiskOp::Flush {

@@ -29,17 +29,17 @@ use base::io::DiskSpace;
 /// Free space reserved for metadata, checkpoints and log start offsets. It is capped at half the floor.
 pub const CRITICAL_FREE_BYTES: u64 = 16 << 20;
 
-/// The default floor is 1/N of the file system.
+/// The default free-space floor, below which produce requests are rejected, is 1/N of the file system's size.
 const FLOOR_SHARE: u64 = 20;
 
-/// The upper limit of the default floor.
+/// The upper limit of the default free-space floor, in bytes.
 const FLOOR_BYTES_MAX: u64 = 1 << 30;
 
 /// How long produce requests are rejected after an operation fails for lack of space, even if space appears free.
 pub const NO_SPACE_BACKOFF: Duration = Duration::from_secs(2);
 
-/// How long low space is reported after a produce request is rejected. A bursty load may be rejected only between two
-/// checks, each of which finds enough space.
+/// How long low space is still reported after a produce request is rejected. Otherwise a burst that is rejected
+/// between two free-space checks would go unreported, because both checks find enough space.
 const REPORT_LOW_FOR: Duration = Duration::from_secs(10);
 
 /// No ballast file is created if it would take more than 1/N of the file system.
@@ -64,7 +64,7 @@ impl Default for SpaceLimits {
 }
 
 impl SpaceLimits {
-    /// Returns the floor in bytes for a file system of `total` bytes.
+    /// Returns the free bytes below which produce requests are rejected, for a file system of `total` bytes.
     #[must_use]
     pub fn floor_of(&self, total: u64) -> u64 {
         self.floor.unwrap_or((total / FLOOR_SHARE).min(FLOOR_BYTES_MAX))
@@ -104,7 +104,7 @@ pub(crate) struct SpaceTracker {
     limits: SpaceLimits,
     disk: Option<DiskSpace>,
     level: SpaceLevel,
-    /// Admitted bytes that the last check did not include.
+    /// Bytes of accepted appends that the last free-space check did not include.
     admitted: u64,
     /// Whether a produce request was rejected since the last check.
     rejected_produce: bool,
@@ -141,13 +141,14 @@ impl SpaceTracker {
         self.level
     }
 
-    /// The level for logs and metrics, which stays low for a while after a burst was rejected.
+    /// Returns the space level to show in logs and metrics. It stays low for a while after a produce request was
+    /// rejected.
     pub(crate) fn reported_level(&self) -> SpaceLevel {
         if self.report_low_until.is_some() { self.level.max(SpaceLevel::Low) } else { self.level }
     }
 
-    /// Whether this shard rejects produce requests or another shard might. Deleted files must then be released promptly
-    /// instead of being kept for reuse.
+    /// Whether free space is so low that this shard rejects produce requests, or that another shard might. The space
+    /// of deleted files must then be freed promptly, and no file is kept for reuse.
     pub(crate) fn is_tight(&self) -> bool {
         self.level != SpaceLevel::Plenty || self.free() < self.floor() + self.floor() / 2
     }
@@ -170,7 +171,7 @@ impl SpaceTracker {
         }
     }
 
-    /// The floor that applies while the ballast file exists.
+    /// Returns the free bytes below which produce requests are rejected while the ballast file exists.
     fn base_floor(&self) -> u64 {
         self.disk.map_or(0, |disk| self.limits.floor_of(disk.total))
     }
@@ -185,7 +186,7 @@ impl SpaceTracker {
         self.ballast.map_or(0, |bytes| self.ballast_wanted().saturating_sub(bytes))
     }
 
-    /// Whether space is low enough for the size of the ballast file to affect admission.
+    /// Whether free space is so low that the ballast file's size affects which appends are accepted.
     pub(crate) fn needs_ballast_size(&self, disk: DiskSpace) -> bool {
         let floor = self.limits.floor_of(disk.total);
         self.limits.ballast > 0 && disk.free < floor + floor / 8 + 2 * self.limits.ballast
@@ -233,12 +234,13 @@ impl SpaceTracker {
             AppendPurpose::Commit => (SpaceLevel::Low, self.critical_floor()),
         };
         let Some(disk) = self.disk.filter(|_| self.floor() > 0) else { return self.level <= worst };
-        // Shards count independently, so each may use only its share.
+        // Each shard counts its accepted bytes independently, so each may use only its share of the free space.
         let share = disk.free.saturating_sub(reserve) / u64::from(self.limits.shards);
         self.level <= worst && self.admitted + bytes <= share
     }
 
-    /// The free bytes that a backfill must leave for metadata and for the admitted appends of all shards.
+    /// Returns the bytes that a backfill must leave free, for metadata and for the appends that all shards have
+    /// already accepted.
     pub(crate) fn backfill_reserve(&self) -> u64 {
         self.critical_floor() + self.admitted * u64::from(self.limits.shards)
     }
@@ -248,7 +250,7 @@ impl SpaceTracker {
         self.rejected_produce |= purpose == AppendPurpose::Produce;
     }
 
-    /// Records admitted bytes.
+    /// Counts `bytes` of accepted writes against the free space until the next check.
     pub(crate) fn record_admitted(&mut self, bytes: u64) {
         self.admitted += bytes;
     }
@@ -275,7 +277,8 @@ impl SpaceTracker {
         CRITICAL_FREE_BYTES.min(self.base_floor() / 2)
     }
 
-    /// Hysteresis, so that deleting one segment does not readmit producers for just one more batch.
+    /// Returns how far free space must rise above the floor before produce requests are accepted again. Without this
+    /// margin, deleting one segment would let producers append just one more batch.
     fn margin(&self) -> u64 {
         self.base_floor() / 8
     }
@@ -320,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn deletion_is_expedited_before_any_shard_rejects() {
+    fn deletion_is_expedited_before_any_shard_rejects_produce_requests() {
         let (mut quiet, mut busy) = (space(80 * MIB, 0, 2), space(80 * MIB, 0, 2));
         assert!(!quiet.is_tight(), "before the first check");
         assert_eq!(read(&mut quiet, 0, 120 * MIB), SpaceLevel::Plenty);
@@ -335,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn produce_resumes_at_a_margin_above_the_floor() {
+    fn produce_resumes_only_when_free_space_is_a_margin_above_the_floor() {
         let mut space = space(80 * MIB, 0, 1);
         read(&mut space, 0, 79 * MIB);
         assert_eq!(read(&mut space, 1, 80 * MIB), SpaceLevel::Low);
@@ -345,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_cannot_overshoot_the_floor_between_checks() {
+    fn appends_between_checks_cannot_push_free_space_below_the_floor() {
         let mut space = space(80 * MIB, 0, 2);
         read(&mut space, 0, 100 * MIB);
         assert!(take(&mut space, AppendPurpose::Produce, 10 * MIB), "this shard's half");
@@ -357,20 +360,21 @@ mod tests {
         assert!(
             take(&mut space, AppendPurpose::Produce, 4 * MIB) && !take(&mut space, AppendPurpose::Produce, 1)
         );
-        // After a rejection within the margin, the next check does not readmit producers.
+        // After a rejection, producers stay rejected while free space is less than the margin above the floor.
         space.record_rejection(AppendPurpose::Produce);
         space.update(at(2), DiskSpace { free: 100 * MIB, total: TOTAL }, 6 * MIB);
         assert_eq!(space.level(), SpaceLevel::Low);
         space.update(at(3), DiskSpace { free: 100 * MIB, total: TOTAL }, 5 * MIB);
         assert_eq!(space.level(), SpaceLevel::Plenty);
-        // Far above the floor, a rejection only indicates a burst.
+        // With free space far above the floor, a rejection only indicates a burst and does not change the space
+        // level.
         space.record_rejection(AppendPurpose::Produce);
         space.update(at(4), DiskSpace { free: 1000 * MIB, total: TOTAL }, 5 * MIB);
         assert_eq!(space.level(), SpaceLevel::Plenty);
     }
 
     #[test]
-    fn no_space_error_temporarily_overrides_checks() {
+    fn no_space_error_rejects_produce_for_a_while_despite_free_space() {
         for floor in [80 * MIB, 0] {
             let mut space = space(floor, 0, 1);
             read(&mut space, 0, 1000 * MIB);
@@ -385,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn floor_defaults_to_a_fraction_of_the_file_system() {
+    fn free_space_floor_defaults_to_a_fraction_of_the_file_system() {
         let auto = SpaceLimits::default();
         assert_eq!(auto.floor_of(256 * MIB), 256 * MIB / 20);
         assert_eq!(auto.floor_of(1 << 40), 1 << 30);
@@ -411,7 +415,7 @@ mod tests {
         assert_eq!((space.ballast_resize(0), space.ballast_resize(64 * MIB)), (None, None));
         read(&mut space, 3, 15 * MIB);
         assert_eq!(space.ballast_resize(64 * MIB), Some(0));
-        // The ballast is also released without a floor, and is not immediately recreated.
+        // The ballast file is also deleted if the free-space floor is disabled, and is not recreated immediately.
         let mut space = SpaceTracker::new(SpaceLimits { floor: Some(0), ballast: 64 * MIB, shards: 1 });
         read(&mut space, 0, 15 * MIB);
         assert_eq!(space.ballast_resize(64 * MIB), Some(0));
@@ -431,13 +435,13 @@ mod tests {
         assert_eq!(space.floor(), 144 * MIB);
         assert_eq!(read(&mut space, 2, 153 * MIB), SpaceLevel::Low);
         assert_eq!(read(&mut space, 3, 154 * MIB), SpaceLevel::Plenty);
-        // A file system too small for the ballast has none, and its floor is not raised.
+        // A file system that is too small for a ballast file gets none, and its free-space floor is not raised.
         space.update(at(4), DiskSpace { free: 90 * MIB, total: 255 * MIB }, 0);
         assert_eq!((space.level(), space.ballast_resize(0)), (SpaceLevel::Plenty, None));
     }
 
     #[test]
-    fn rejections_between_checks_are_reported() {
+    fn produce_rejection_between_space_checks_is_reported_as_low_space() {
         let mut space = space(80 * MIB, 0, 1);
         read(&mut space, 0, 200 * MIB);
         assert!(!take(&mut space, AppendPurpose::Produce, 121 * MIB));
@@ -451,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_floor_admits_appends_until_the_disk_is_full() {
+    fn disabled_free_space_floor_accepts_appends_until_the_disk_is_full() {
         let mut space = space(0, 0, 1);
         assert_eq!(read(&mut space, 0, 1), SpaceLevel::Plenty);
         assert!(

@@ -62,7 +62,7 @@ impl<D: Disk> SpaceMonitor<D> {
         self.state.borrow_mut().space.record_admitted(bytes);
     }
 
-    /// Discards what recovery recorded and applies the configured limits.
+    /// Resets the free-space state that was built up during recovery, and applies the configured limits.
     pub(in crate::shard) fn reset(&self, limits: SpaceLimits) {
         self.state.replace(SpaceState::new(limits));
     }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The queue of shards that need the whole free space for a backfill. Clones share the queue.
+/// The queue of shards that each need all of the disk's free space to copy deferred records to their segments. Clones
+/// share the queue.
 #[derive(Clone, Debug, Default)]
 pub struct SpaceTurns(Arc<Mutex<BTreeSet<u64>>>);
 
@@ -28,7 +29,7 @@ impl SpaceTurns {
 }
 
 impl SpaceTurn<'_> {
-    /// Whether all earlier turns have ended.
+    /// Whether this shard is first in the queue, and may therefore use the free space.
     pub(in crate::shard) fn is_current(&self) -> bool {
         self.turns.queue().first() == Some(&self.number)
     }

@@ -18,8 +18,8 @@ impl<D: Disk> SpaceMonitor<D> {
         self.env.disk.space().await
     }
 
-    /// Whether the whole free space can take `bytes`. It queries the disk, because the last check may have been made
-    /// during another shard's turn.
+    /// Whether `bytes` fit in the disk's entire free space, not just in this shard's share. This queries the disk,
+    /// because another shard may have used that space since the last check.
     pub(in crate::shard) async fn fits_in_turn(&self, bytes: u64) -> DiskResult<bool> {
         let free = self.disk_space().await?.free;
         Ok(bytes + self.state.borrow().space.backfill_reserve() <= free)
@@ -42,8 +42,8 @@ impl<D: Disk> SpaceMonitor<D> {
         self.state.borrow().space.is_tight()
     }
 
-    /// Reads the free space and updates the level. `unwritten` returns the accepted bytes that are not in segments yet,
-    /// and is called after the disk has responded.
+    /// Reads the free space and updates the space level. The callback `unwritten` returns the accepted bytes that are
+    /// not in segments yet. It is called after the free space has been read.
     pub(in crate::shard) async fn refresh(
         &self,
         now: Now,

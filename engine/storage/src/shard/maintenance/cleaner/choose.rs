@@ -28,7 +28,7 @@ const PENDING_WRITE_BACKOFF: Duration = Duration::from_secs(1);
 /// Caches the timestamp of each segment's first batch, from which `max.compaction.lag.ms` is measured.
 type FirstTimestamps = FxHashMap<(PartitionKey, Offset), i64>;
 
-/// Marks a compaction round as in progress. Releases the partition on drop, even if the task is cancelled.
+/// Marks a compaction round as in progress until the guard is dropped, which also happens if the task is cancelled.
 struct CleaningGuard<'a, D: Disk> {
     cleaner: &'a Cleaner<D>,
     _lock: MaintenanceGuard<'a>,
@@ -70,7 +70,7 @@ impl<D: Disk> Cleaner<D> {
                 settings.backoff
             };
             let is_backing_off = idle_since.is_some_and(|since| now.mono < since.after(backoff));
-            // Compaction needs extra disk space before it frees any.
+            // Do not compact while space is low, because compaction needs extra disk space before it frees any.
             let is_low_on_space = self.space.space_level() != SpaceLevel::Plenty;
             if !settings.enabled || is_backing_off || is_low_on_space || self.health.is_offline() {
                 wait.await;
@@ -90,8 +90,9 @@ impl<D: Disk> Cleaner<D> {
     }
 
     async fn compact(&self, target: &CompactionTarget, throttle: &mut Throttle) {
-        // A topic that has become compacted may have a backlog, and compaction reads whole files. The backfill can be
-        // long, so it runs without the lock and the target is chosen again afterwards.
+        // A topic that has become compacted may still have deferred records in the journal. Compaction reads whole
+        // segment files, so backfill those records first. That can take long, so it runs without the maintenance
+        // lock, and the partition to compact is chosen again afterwards.
         if self.table.borrow().by_key(target.key).is_some_and(|p| !p.deferred().is_empty()) {
             if let Err(error) = self.backfiller.backfill_partition(target.slot, Unreadable::Fail).await {
                 self.handle_compaction_error(target, error.into()).await;
@@ -102,7 +103,7 @@ impl<D: Disk> Cleaner<D> {
         let Some(lock) =
             self.table.try_lock_closed_segments(target.key).filter(|lock| lock.slot() == target.slot)
         else {
-            // Retention is using the partition and will finish shortly.
+            // Retention holds the partition's lock and will finish shortly, so retry after the next tick.
             self.env.signals.ticked.wait().await;
             return;
         };
@@ -220,7 +221,7 @@ impl<D: Disk> Cleaner<D> {
                             Step::More { .. } | Step::End => Ok(-1),
                         }
                     });
-                    // The compaction round will report the read error.
+                    // Skip an unreadable segment here. The compaction round will report the read error.
                     let Ok(time) = read.await else { continue };
                     known.insert((key, base), time);
                     time
@@ -253,8 +254,8 @@ impl<D: Disk> Cleaner<D> {
 impl<D: Disk> Partition<D> {
     /// Returns the part of the log that may be compacted now, if any.
     fn cleanable(&self, now: WallMs) -> Option<(PartitionKey, Cleanable, CleanLimits)> {
-        // A task that is quiescing the partition polls once per tick. It would starve if an interrupted round could
-        // restart immediately.
+        // Start no round while a task is waiting to quiesce the partition. That task polls only once per tick, so it
+        // would starve if an interrupted round could restart immediately.
         if self.lacks_records()
             || self.health().is_offline()
             || self.health().needs_rewrite()
@@ -267,8 +268,9 @@ impl<D: Disk> Partition<D> {
         (part.dirty_bytes > 0).then_some((self.key(), part, limits))
     }
 
-    /// Whether a rolled segment would become cleanable once it is fully written. In a log too quiet to fill a block,
-    /// the batch that caused the roll, and so the end of the segment, would otherwise stay in memory indefinitely.
+    /// Whether a rolled segment would become cleanable once the segment writer has finished it. If so, the write must
+    /// be requested: in a log with too little traffic to fill a block, the batch that caused the roll stays in memory
+    /// indefinitely, and the segment is never closed.
     fn has_more_to_clean(&self, now: WallMs) -> bool {
         if !self.settings().cleanup.compacts() || self.head().active().base == self.written().active().base {
             return false;

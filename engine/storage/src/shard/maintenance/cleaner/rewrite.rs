@@ -17,8 +17,8 @@ use crate::log::{IndexTail, LeaderEpochs};
 /// Bytes per read. This occupies two pool buffers, but only during the read.
 const WINDOW_BYTES: usize = 2 * IO_BYTES_MAX;
 
-/// Space reserved at the start of a read buffer for the incomplete batch left from the previous window. If that
-/// remainder is larger, the new data has to be copied instead.
+/// Space reserved at the start of a read buffer for the incomplete batch at the end of the previous read. If that
+/// batch is larger than this, the newly read data has to be copied instead.
 const HEADROOM: usize = 128 * 1024;
 
 /// The part of a segment that has been read into memory but not yet consumed.
@@ -57,7 +57,7 @@ impl CleanerReadWindow {
         let Some((_, len)) = wanted else { return Vec::new() };
         let mut buffer = std::mem::take(&mut self.spare);
         if buffer.capacity() < HEADROOM + len {
-            // Growing the buffer would copy its stale contents.
+            // Allocate a new buffer, because growing the old one would copy its stale contents.
             return vec![0; HEADROOM + len];
         }
         buffer.resize(HEADROOM + len, 0);

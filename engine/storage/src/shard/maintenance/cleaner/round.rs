@@ -77,8 +77,9 @@ impl<D: Disk> Cleaner<D> {
             let settings = partition.shared_settings();
             let mut round =
                 Round::new(map, partition.producers(), trusted_time, settings.delete_retention_ms);
-            // A copied tombstone may be expired on arrival. It stays for one round, so that a follower which starts to
-            // copy during that round cannot receive the older record alone.
+            // A replicated tombstone may already be expired when it arrives. Keep it for one compaction round, so
+            // that a follower that starts replicating during that round cannot receive the older record without its
+            // tombstone.
             let mut removable_end = target.cleanable.from;
             if partition.role() == Role::Leader {
                 removable_end =
@@ -112,7 +113,7 @@ impl<D: Disk> Cleaner<D> {
                     let swap = Swap { segment: Some(segment), ..swap };
                     let cleaned = is_last.then_some(round.end());
                     if !self.swap_segments(target.slot, &swap, cleaned).await {
-                        // Recovery will resolve the unfinished swap.
+                        // Recovery will complete or roll back the unfinished segment swap.
                         return Err(CleanError::Interrupted);
                     }
                 }

@@ -39,7 +39,8 @@ pub(crate) fn swap_file(core: CoreId) -> FileName {
     FileName::core_dir(core).join("swap")
 }
 
-/// Deletes the `.cleaned` files. The deletion is synced, because nothing refers to them once `swap` is removed.
+/// Deletes the `.cleaned` files and syncs the deletion. Once the `swap` file is removed, nothing would identify those
+/// files if they reappeared after a crash.
 pub(crate) async fn remove_cleaned<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
     let dir = FileName::partition_dir(swap.key);
     for kind in CLEANED_FILES {
@@ -56,7 +57,8 @@ async fn sync_dir_if_exists<D: Disk>(disk: &D, dir: &FileName) -> DiskResult<()>
     }
 }
 
-/// Performs step 4 of the swap, skipping any part that is already done.
+/// Renames the old logs to `.deleted`, moves the `.cleaned` files into place and deletes the other old files (step 4
+/// of the swap). Skips any part that is already done.
 async fn rename_files<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
     let dir = FileName::partition_dir(swap.key);
     let entries = disk.list(&dir).await?;
@@ -77,7 +79,7 @@ async fn rename_files<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
     }
     for entry in &entries {
         match SegmentFile::parse(entry.name.base()) {
-            // Compaction removed all aborted records that this index lists.
+            // Delete the transaction index, because compaction has removed all aborted records that it lists.
             Some((base, SegmentFile::TxnIndex)) if swap.base == base => disk.remove(&entry.name).await?,
             Some((base, SegmentFile::Log)) if swap.base < base && base < swap.end => {
                 disk.rename(&entry.name, &dir.join(SegmentFile::Log.deleted_name(base))).await?;
@@ -147,11 +149,12 @@ pub(crate) async fn recover_swaps<D: Disk>(
             remove_cleaned(disk, &swap).await?;
             continue;
         };
-        // This is false if retention has since deleted the segment and its files.
+        // `replace` returns false if retention has since deleted the segment and its files.
         if state.segments.replace(segment, swap.end) {
             clear_corrupt_ranges(&mut state.corrupt_ranges, &swap);
             state.aborted.forget(swap.base, swap.end);
-            // The checkpoint may predate the backfill of the replaced segments.
+            // Drop the deferred ranges of the replaced segments. The checkpoint may still list them if it predates
+            // their backfill.
             state.deferred.remove_segments(swap.base..swap.end);
             state.gaps = true;
             rename_files(disk, &swap).await?;
@@ -162,8 +165,9 @@ pub(crate) async fn recover_swaps<D: Disk>(
     Ok(files)
 }
 
-/// Quarantines a partition whose directory has `.deleted` files from an interrupted swap. From step 4 on, records may
-/// exist only under temporary names, which retention would delete.
+/// Quarantines a partition whose directory has `.deleted` files from an interrupted segment swap. Once the swap has
+/// begun renaming files (step 4), records may exist only under temporary names, and retention would delete those
+/// files.
 async fn quarantine_if_swapping<D: Disk>(
     disk: &D,
     topic: &str,
@@ -208,11 +212,12 @@ impl<D: Disk> Cleaner<D> {
         self.env.disk.sync_dir(&FileName::core_dir(self.env.core)).await
     }
 
-    /// Performs steps 3 to 6 of a swap whose new files are durable. Returns false if the shard stops first, in which
-    /// case recovery finishes the swap.
+    /// Commits a compacted segment whose files are durable, and replaces the old segments with it (steps 3 to 6).
+    /// Returns false if the shard stops first, in which case recovery finishes the swap.
     ///
-    /// `cleaned`, if given, becomes the first dirty offset. It changes together with the segment, so that a checkpoint
-    /// has both or neither. Otherwise a superseded record might never be considered for removal again.
+    /// `cleaned`, if given, becomes the first dirty offset. That offset changes together with the segment, so that a
+    /// checkpoint has both changes or neither. Otherwise a superseded record might never be considered for removal
+    /// again.
     pub(super) async fn swap_segments(&self, slot: u32, swap: &Swap, cleaned: Option<Offset>) -> bool {
         while let Err(error) = self.store_swap(swap).await {
             tracing::warn!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to write the compaction state file; retrying");

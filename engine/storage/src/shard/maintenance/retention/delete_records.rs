@@ -78,7 +78,8 @@ impl<D: Disk> Retention<D> {
             .collect()
     }
 
-    /// Repeats a deletion that an earlier leader confirmed. It may reach beyond the local high watermark.
+    /// Deletes the records below `before` again, after an earlier leader acknowledged that deletion. `before` may be
+    /// above the local high watermark.
     pub async fn delete_confirmed(
         &self,
         key: PartitionKey,
@@ -91,8 +92,8 @@ impl<D: Disk> Retention<D> {
         Ok(())
     }
 
-    /// Adds one new log start offset to the open frame, waiting under backpressure. Returns no ticket if the offset
-    /// does not change.
+    /// Adds a new log start offset to the open journal frame, waiting under backpressure. Returns the log start
+    /// offset and the ticket to wait for, or no ticket if the offset does not change.
     async fn begin_delete(
         &self,
         request: &DeleteRecords,

@@ -80,8 +80,9 @@ impl<D: Disk> Retention<D> {
         self.drop_segments(slot, key, plan.log_start).await
     }
 
-    /// Removes a partition's orphaned files, unless that has already been done: segments below the first one that a
-    /// crash left behind, temporary files that compaction failed to remove, and abandoned segment copies.
+    /// Removes a partition's orphaned files, unless that has already been done. These are segments that a crash left
+    /// before the first live segment, temporary files that compaction failed to remove, and abandoned segment copies
+    /// from a leader.
     async fn remove_orphaned_files(&self, key: PartitionKey) -> DiskResult<()> {
         let first = {
             let mut table = self.table.borrow_mut();
@@ -140,7 +141,8 @@ impl<D: Disk> Retention<D> {
             let deferred = partition.deferred().as_slice().iter().map(|range| range.segment);
             (dropped, deferred.take_while(|base| *base < first).collect::<Vec<_>>())
         };
-        // A backfill write in flight must not reach a file that another partition has reused.
+        // Wait for any backfill write in flight, so that it cannot reach a file after another partition has reused
+        // that file.
         let is_backfilling = self.table.borrow().by_key(key).is_some_and(|p| p.locks().is_backfilling());
         if is_backfilling {
             let Some(guard) = self.buffer.lock_partition_writes(slot).await else { return Ok(()) };
@@ -152,7 +154,7 @@ impl<D: Disk> Retention<D> {
         for segment in &dropped {
             let log = dir.join(SegmentFile::Log.name(segment.base));
             if let Some(entry) = entries.iter().find(|entry| entry.name == log) {
-                // An incomplete file has holes, so it is not worth reusing.
+                // The file of a segment with deferred ranges has holes, so it is not worth reusing.
                 let is_reusable = incomplete.binary_search(&segment.base).is_err();
                 kept |= self.recycler.recycle_segment_file(&log, entry.len, is_reusable).await?;
             }

@@ -32,7 +32,8 @@ pub enum RepairError {
     /// The supplied batches do not match the corrupt range.
     #[error(transparent)]
     Mismatch(#[from] RepairMismatch),
-    /// This range of a compacted log can only be replaced in one piece.
+    /// The supplied batches cover only part of the corrupt range, but in this compacted log the range must be
+    /// replaced all at once.
     #[error("the batches fill only part of the range, and may have been compacted differently")]
     Partial,
     /// Retention or the segment writer is using the segment. The caller can retry shortly.
@@ -47,8 +48,8 @@ pub enum RepairError {
 }
 
 impl<D: Disk> Scrubber<D> {
-    /// The corrupt ranges of each partition that has any. Ranges below the log start only matter where they block
-    /// compaction.
+    /// Returns the corrupt ranges to repair, by partition. Ranges below the log start offset are included only for
+    /// compacted topics, where they block compaction.
     pub fn ranges_to_repair(&self) -> BTreeMap<PartitionKey, Vec<CorruptRange>> {
         let mut ranges: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for partition in self.table.borrow().unhealthy_partitions().filter(|p| !p.health().is_incomplete()) {
@@ -61,7 +62,7 @@ impl<D: Disk> Scrubber<D> {
         ranges
     }
 
-    /// The corrupt ranges of one partition that readers can reach.
+    /// Returns those corrupt ranges of a partition that a fetch could still reach.
     pub fn corrupt_ranges(&self, key: PartitionKey) -> Vec<CorruptRange> {
         let Ok(partition) = self.table.hosted(key) else { return Vec::new() };
         partition
@@ -111,7 +112,8 @@ impl<D: Disk> Scrubber<D> {
                 .filter(|range| range.first == first || partition.may_have_gaps());
             let range = *quarantined.ok_or(RepairError::NotCorrupt(first))?;
             let patch = repair::fit(&range, piece, partition.may_have_gaps(), partition.epochs())?;
-            // Only an exact fit shows that the peer compacted the range in the same way.
+            // In a compacted log, only batches that fill the range exactly show that the other replica compacted it
+            // in the same way.
             if partition.may_have_gaps()
                 && patch.rest.is_some()
                 && !is_independent_of_compaction(piece, range.first)
@@ -125,7 +127,8 @@ impl<D: Disk> Scrubber<D> {
         if range.cause == CorruptionCause::Missing {
             self.recreate_segment_file(key, range.segment).await?;
         }
-        // A patch inside a deferred range would never be read, and a later backfill would overwrite it.
+        // Backfill first. Repaired bytes inside a deferred range would never be read, because reads use the journal
+        // there, and a later backfill would overwrite them.
         if is_deferred {
             self.backfiller.backfill_partition(slot, Unreadable::Zero).await?;
         }
@@ -163,7 +166,7 @@ impl<D: Disk> Scrubber<D> {
         self.env.disk.sync_dir(&dir).await
     }
 
-    /// Writes the blocks that contain a patch, and flushes them.
+    /// Writes and flushes the segment blocks that contain the replacement batches in `patch`.
     async fn write_patch(
         &self,
         slot: u32,
@@ -206,7 +209,8 @@ impl<D: Disk> Scrubber<D> {
                             buffer[into + from..into + to].copy_from_slice(&existing[from..to]);
                         }
                     }
-                    // The rest of this block is corrupt too, and the next piece will replace it.
+                    // Ignore the read error: the rest of this block is corrupt too, and the next repair call will
+                    // replace it.
                     Err(error) if error.fault == DiskFault::Io && patch.rest.is_some() => {}
                     Err(error) => return Err(error.into()),
                 }
@@ -263,8 +267,9 @@ impl<D: Disk> Scrubber<D> {
     }
 }
 
-/// Whether these batches hold every offset from `next` on, outside transactions. Other batches may lack a tombstone or
-/// marker that this replica still needs, or hold aborted records that its transaction index no longer lists.
+/// Whether these batches are non-transactional and contain every offset from `next` on, so that compaction cannot
+/// have changed them. Batches that fail this test may lack a tombstone or marker that this replica still needs, or
+/// hold aborted records that this replica's transaction index no longer lists.
 fn is_independent_of_compaction(mut batches: &[u8], mut next: Offset) -> bool {
     while let Some(header) = BatchHeader::peek(batches) {
         next = next.plus(header.record_count().into());
@@ -303,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partial_piece_must_be_dense_and_outside_transactions() {
+    fn partial_repair_rejects_offset_gaps_and_transactional_batches() {
         let emptied = gap_batch(Offset(6), Offset(7), LeaderEpoch(0));
         for (second, fits) in
             [(batch(6, false), true), (batch(7, false), false), (batch(6, true), false), (emptied, false)]

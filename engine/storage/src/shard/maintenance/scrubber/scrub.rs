@@ -19,8 +19,8 @@ use crate::shard::read::verifier::quarantine::{RangeVerification, VERIFY_BYTES};
 /// Progress is saved after this many bytes, which bounds the work repeated after a crash.
 const SAVE_BYTES: u64 = 256 * 1024 * 1024;
 
-/// The minimum number of bytes that a step is charged against the rate limit, since even a small segment must be
-/// opened.
+/// The minimum number of bytes that one scrub step counts against the rate limit, because even a small segment costs
+/// a file open.
 const STEP_COST_MIN: u64 = 64 * 1024;
 
 /// The progress of one core's scrubber.
@@ -148,7 +148,7 @@ impl<D: Disk> Scrubber<D> {
             self.save_scrub_or_warn().await;
             return STEP_COST_MIN;
         };
-        // Bytes that are read again to confirm corruption are charged too.
+        // Bytes that are read again to confirm corruption also count against the rate limit.
         let reread_bytes = Cell::new(0);
         let (position, next) = match self.scrub_segment(at, &reread_bytes).await {
             Ok(reached) => reached,
@@ -193,7 +193,7 @@ impl<D: Disk> Scrubber<D> {
         if let Some(here) = first_in(at.key, at) {
             return Some(here);
         }
-        // This visits every partition, but `STEP_COST_MIN` bounds how often.
+        // This search visits every partition, but `STEP_COST_MIN` limits how often it runs.
         let later = table.iter().filter(|p| p.key() > at.key && p.written().bytes() > 0);
         let next = later.map(|p| p.key()).min()?;
         first_in(next, ScrubPosition::start_of(next))
@@ -231,10 +231,12 @@ impl<D: Disk> Scrubber<D> {
                 if at.position > 0
                     && !self.confirm_corruption(&source, (position, next), reread_bytes).await?
                 {
-                    // The segment has been rewritten, so the saved position is no longer a batch boundary.
+                    // The segment has been rewritten, so the saved scrub position is no longer a batch boundary. Skip
+                    // to the next segment.
                     return Ok((u64::MAX, Offset(i64::MAX)));
                 }
-                // Reopen the whole segment, because the corrupt range may extend past the limit set above.
+                // Reopen the whole segment, because `source` was limited to the next quarantined range and the
+                // corruption may extend past that point.
                 let whole = self.segment_reader.open_source(at.key, at.segment).await?;
                 if whole.revision != source.revision {
                     // Compaction replaced the segment. The next pass verifies the new one.
@@ -273,7 +275,7 @@ impl<D: Disk> Scrubber<D> {
             self.verifier.verify_range(&source, u64::from(range.position), range.first, |_, _| false).await?;
         let mut table = self.table.borrow_mut();
         let gaps = table.by_key(source.key).is_some_and(|p| p.may_have_gaps());
-        // In a log with offset gaps, the last offsets of the range may not exist.
+        // In a log with offset gaps, a valid range may end early, because its last offsets may not exist.
         let ends = |next| next == range.end || (gaps && next <= range.end);
         let is_valid =
             matches!(result, RangeVerification::Valid { position, next } if position == end && ends(next));

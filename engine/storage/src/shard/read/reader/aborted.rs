@@ -43,7 +43,8 @@ impl AbortedTxnCollector {
         AbortedTxnCollector { from, end, next: from, transactions: Vec::new() }
     }
 
-    /// Collects the transaction if it overlaps the range. Returns false once no later transaction can overlap it.
+    /// Collects the transaction if it overlaps the requested offsets. Returns false once no later transaction can
+    /// overlap them.
     fn visit(&mut self, transaction: AbortedTxn) -> bool {
         if transaction.last < self.next {
             return true;
@@ -128,7 +129,8 @@ impl<D: Disk> LogReader<D> {
         Ok(found.transactions)
     }
 
-    /// Returns the first index on disk that may have markers at or after `next` which are not in memory.
+    /// Returns the first transaction index on disk that may list abort markers at or after offset `next` that the
+    /// producer state in memory lacks.
     fn next_stored_txn_index(
         &self,
         key: PartitionKey,
@@ -172,7 +174,7 @@ impl<D: Disk> LogReader<D> {
     }
 
     /// Rewrites the `.txnindex` of a closed segment, so that later fetches need not read the whole segment again. The
-    /// checksums in the checkpoint decide whether the reconstructed entries are the original ones.
+    /// file is written only if the reconstructed entries match the checksums in the checkpoint.
     async fn restore_txn_index(&self, key: PartitionKey, part: &StoredTxnIndex, producers: &ProducerTable) {
         let mut bytes = Vec::new();
         producers.aborted_from(part.base).for_each(|transaction| transaction.write(&mut bytes));
@@ -213,8 +215,9 @@ impl<D: Disk> LogReader<D> {
             let chunk = self.env.disk.read(&file, (group * AbortedTxn::GROUP_BYTES) as u64, bytes).await?;
             chunk.get(..entries * AbortedTxn::BYTES).map(<[u8]>::to_vec).ok_or_else(corrupt_index)
         };
-        // Binary search for the last group that starts with a marker below `found.next`, or else the first group. Only
-        // the entry on which the search ends can make it overshoot, and that entry is verified with its group below.
+        // Each checksum covers a group of entries. Binary search for the last group whose first marker is below
+        // `found.next`, or else the first group. The search reads unverified entries, but only the entry on which it
+        // ends can make it skip too far, and that entry is verified with its group below.
         let groups = part.index.entries.div_ceil(GROUP_ENTRIES);
         let (mut group, mut upper) = (0, groups);
         while group + 1 < upper {

@@ -13,8 +13,9 @@ use crate::log::integrity::{self, Expectation, IntegrityStop, VerifiedPrefix};
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::segment_reader::source::SegmentSource;
 
-/// Bytes verified between yields, about one scheduling turn of work. A larger batch is verified in one step.
-/// A commit needs the core about eight times, and would otherwise wait for a whole fetch response each time.
+/// Bytes verified between yields, about one scheduling turn of work. A larger batch is verified in one step. A group
+/// commit has to be scheduled about eight times, and without these yields it would wait each time until a whole fetch
+/// response was verified.
 const STEP_BYTES: usize = 128 * 1024;
 
 impl<D: Disk> LogReader<D> {

@@ -71,7 +71,8 @@ impl<D: Disk> LogReader<D> {
 /// Returns the end offset of the `requested` epoch as the leader reports it to fetchers.
 ///
 /// This uses the log end offset, because a new leader's high watermark can briefly lag the previous leader's. A
-/// consumer between the two would otherwise detect a false truncation, and reread or skip records.
+/// consumer whose position is between the two high watermarks would otherwise detect a false truncation, and reread
+/// or skip records.
 pub(super) fn epoch_end_in<D: Disk>(partition: &Partition<D>, requested: LeaderEpoch) -> Option<EpochEnd> {
     epoch_end(partition.epochs(), requested, partition.leader_epoch(), partition.log_end())
 }
@@ -91,7 +92,7 @@ fn epoch_end(
         return Some(EpochEnd { epoch: requested, end });
     }
     epochs.end_offset_for(requested, end).or_else(|| {
-        // The epoch is newer than every batch but older than the current one, so it has no records.
+        // The requested epoch is newer than every batch but older than the current epoch, so it has no records.
         let epoch = epochs.latest().unwrap_or(requested);
         Some(EpochEnd { epoch, end })
     })

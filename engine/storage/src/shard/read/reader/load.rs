@@ -29,7 +29,8 @@ use crate::shard::read::fetched::FetchError;
 /// The number of retries after a failed read.
 const RETRIES_MAX: u32 = 3;
 
-/// The delay between retries. It exceeds the quarantine of an unreadable range, so each retry reaches the disk.
+/// The delay between retries. It is longer than the time for which an unreadable range stays quarantined, so each
+/// retry reads the disk again.
 const RETRY_DELAY: Duration = Duration::from_secs(11);
 
 /// The number of bytes to read at a time.
@@ -62,10 +63,11 @@ impl LogLoader {
         self.next_replicated(reader, |_| false).await
     }
 
-    /// Like [`LogLoader::next`], but never skips a range for which the caller `expects_repair`.
+    /// Like [`LogLoader::next`], but does not skip a corrupt range for which `expects_repair` returns true.
     ///
     /// # Errors
-    /// Also [`FetchError::Repairing`], after which the load can be continued.
+    /// The errors of [`LogLoader::next`], and [`FetchError::Repairing`] at such a range. The load can be continued
+    /// after that error.
     pub async fn next_replicated<D: Disk>(
         &mut self,
         reader: &LogReader<D>,

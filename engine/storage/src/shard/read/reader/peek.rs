@@ -61,7 +61,7 @@ impl<D: Disk> LogReader<D> {
             return Ok(PeekResult { bytes, is_in_memory: is_hot, ..empty });
         }
         let bytes = match from < bounds.last_stable {
-            // Exclude the bytes above the last stable offset, as far as they are in memory.
+            // Subtract the bytes above the last stable offset. Only those in memory can be counted.
             true => bytes.saturating_sub(partition.tail().bytes_from(bounds.last_stable)).max(1),
             false => 0,
         };

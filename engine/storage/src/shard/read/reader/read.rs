@@ -24,7 +24,7 @@ const LOCATE_BYTES: usize = 64 * 1024;
 
 /// The result of reading from one segment.
 enum SegmentRead<C> {
-    /// Complete batches. Empty if the first batch exceeds the budget.
+    /// Complete batches. There are none if the first batch exceeds the read's byte limit.
     Batches { slices: SmallVec<[Slice<C>; 4]>, bytes: usize, next: Offset, full: bool },
     /// The segment has no batch at or after the offset. The read continues at the given offset.
     ContinueAt(Offset),
@@ -35,7 +35,8 @@ enum SegmentRead<C> {
 enum SeekHints {
     /// Use the cursor of a previous read, or else the offset index.
     CursorOrIndex,
-    /// Use a verified index entry. This is the retry after a corruption check from that entry found nothing.
+    /// Use a verified index entry. A failed read is retried this way if verification from that entry found no
+    /// corruption.
     VerifiedIndex,
     /// Scan from the start of the segment, as if there were no index.
     None,
@@ -119,21 +120,23 @@ impl<D: Disk> LogReader<D> {
             };
             let read = read.await;
             let table = self.table.borrow();
-            // Deleting a segment also deletes its transaction index, so the list may be incomplete.
+            // If retention deleted the segment meanwhile, it also deleted the transaction index, so the list of
+            // aborted transactions may be incomplete.
             if let Some(partition) =
                 table.by_key(key).filter(|partition| from < partition.offsets().log_start())
             {
                 return Err(FetchError::OutOfRange(LogBounds::of(partition)));
             }
-            // Compaction removes aborted records together with their index entries, so retry if it ran meanwhile.
+            // Compaction removes aborted records together with their transaction index entries, so retry the read if
+            // compaction ran meanwhile.
             if table.by_key(key).is_none_or(|partition| partition.revision() == revision) {
                 return read;
             }
         }
     }
 
-    /// Like [`LogReader::read_as`], but never waits. If a disk read is needed, the inner `Err` holds the reader's
-    /// bounds.
+    /// Like [`LogReader::read_as`], but never waits. If a disk read is needed, returns an inner `Err` with the log
+    /// bounds that apply to `reader`.
     pub(in crate::shard) fn try_read_as(
         &self,
         reader: ReaderKind,
@@ -170,8 +173,8 @@ impl<D: Disk> LogReader<D> {
             let read = self
                 .read_at_stable_revision(key, async || self.read_from_segment(key, next, budget).await)
                 .await;
-            // Retention may have deleted the segment meanwhile and recycled its file for another partition. The data is
-            // valid only if the log start offset has not passed it.
+            // Retention may have deleted the segment during the read and reused its file for another partition. The
+            // data is valid only if the log start offset has not passed the offsets that were read.
             let now = {
                 let table = self.table.borrow();
                 LogBounds::for_reader(table.by_key(key).ok_or_else(|| table.not_hosted_error(key))?, reader)
@@ -180,7 +183,8 @@ impl<D: Disk> LogReader<D> {
             if from < now.log_start || from > now.high_watermark {
                 return Err(FetchError::OutOfRange(now));
             }
-            // The reader's end offset belongs to the previous revision of the log. A batch may now straddle it.
+            // Start again if the segments changed during the read. The end offset was computed for the old log, and
+            // may now fall inside a batch.
             if self.table.hosted(key)?.revision() != revision {
                 next = from;
                 continue;
@@ -199,7 +203,8 @@ impl<D: Disk> LogReader<D> {
     /// Runs `read`, and repeats it if compaction or truncation changed the partition's segments meanwhile.
     ///
     /// # Errors
-    /// Any error from `read`, or [`FetchError::Disk`] while a segment swap is stuck on a disk error.
+    /// Any error from `read`, or [`FetchError::Disk`] while a disk error keeps compaction from replacing its segment
+    /// files.
     pub(in crate::shard) async fn read_at_stable_revision<T>(
         &self,
         key: PartitionKey,
@@ -216,7 +221,7 @@ impl<D: Disk> LogReader<D> {
         }
     }
 
-    /// Waits until no segment swap is in progress, and returns the partition's revision.
+    /// Waits until compaction is not replacing any segment files, and returns the revision of the partition's files.
     async fn wait_for_segment_swap(&self, key: PartitionKey) -> Result<u64, FetchError> {
         loop {
             let wait = {
@@ -250,7 +255,8 @@ impl<D: Disk> LogReader<D> {
                         .examine_failed_read(key, from, budget.max_bytes.max(LOCATE_BYTES))
                         .await?
                     {
-                        // The data on disk is valid, so a cached page may be corrupt.
+                        // The data on disk is valid, so the failure may come from a corrupt cached page. Drop the
+                        // cached pages.
                         self.segment_reader.invalidate_pages(key);
                         // If the index was unreadable or its entry corrupt, the scan began at the segment's start and
                         // may have hit unrelated corruption. Retry once from a verified entry.
@@ -346,8 +352,8 @@ impl<D: Disk> LogReader<D> {
             };
             known = Some((start, first));
             if start >= source.end {
-                // Compaction removed these offsets. Continue at the next segment, or at a quarantined range, which may
-                // be due for a retry.
+                // Compaction removed these offsets. Continue at the next segment, or at the next quarantined range in
+                // this segment, because that range may be due for a retry.
                 let end = self.table.hosted(key)?.written().end_of(source.base);
                 return Ok(SegmentRead::ContinueAt(readable.end_in_segment(source.base).unwrap_or(end)));
             }
@@ -367,7 +373,7 @@ impl<D: Disk> LogReader<D> {
                     continue;
                 }
             }
-            // A batch that starts below the end offset also ends below it, so one that claims otherwise is corrupt.
+            // No valid batch straddles the reader's end offset, so a batch whose header says that it does is corrupt.
             if run.bytes == 0 && run.wants.is_none() && budget.at_least_one && start < source.end {
                 return Err(CorruptBatch { position: start }.into());
             }
@@ -473,7 +479,7 @@ impl<D: Disk> LogReader<D> {
     }
 }
 
-/// The error returned to readers while a segment swap is stuck on a disk error.
+/// Builds the error that readers get while a disk error keeps compaction from replacing its segment files.
 fn stuck_swap_error(key: PartitionKey) -> DiskError {
     let file = FileName::partition_dir(key);
     DiskError { op: DiskOp::Rename, file, fault: DiskFault::Timeout, errno: 0 }

@@ -77,7 +77,8 @@ impl<D: Disk> LogReader<D> {
                     break;
                 }
                 SnapshotRead::Missing => missing += 1,
-                // The file shows that there were producers, whose transactions may have begun in any earlier segment.
+                // Keep searching backwards. The corrupt snapshot shows that there were producers, and their
+                // transactions may have begun in any earlier segment.
                 SnapshotRead::Corrupt => missing = 0,
             }
         }
@@ -85,8 +86,9 @@ impl<D: Disk> LogReader<D> {
         Ok((producers, bases))
     }
 
-    /// Reads a segment's producer snapshot. For the first segment an I/O error is returned so that the caller retries,
-    /// because no other file records the earlier state.
+    /// Reads a segment's producer snapshot. An unreadable snapshot counts as corrupt if the log `has_earlier`
+    /// segments. Otherwise the I/O error is returned so that the caller retries, because no other file records the
+    /// earlier producer state.
     async fn read_producer_snapshot(
         &self,
         key: PartitionKey,
@@ -117,7 +119,8 @@ impl<D: Disk> LogReader<D> {
         let source = self.verifier.open_source_or_quarantine(key, base).await?;
         self.verifier.retry_unreadable_ranges(key, base);
         let mut walk = self.verifier.start_header_walk(&source, base).await?;
-        // Compare with -1 exactly: one flipped bit can make a producer ID negative, but not -1.
+        // Compare the producer ID with -1 instead of testing its sign. One flipped bit can make a valid ID negative,
+        // but cannot make it -1.
         while let Some(found) =
             self.verifier.find_batch(&source, &mut walk, |found| found.header.producer_id() != -1).await?
         {

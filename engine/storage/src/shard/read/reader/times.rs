@@ -18,8 +18,8 @@ use crate::shard::read::segment_reader::source::SegmentSource;
 use crate::shard::read::verifier::header_walk::HeaderWalk;
 use crate::shard::read::verifier::quarantine::CORRUPTIONS_PER_READ_MAX;
 
-/// The maximum decompressed size of a batch in a timestamp lookup. A larger batch yields its first offset, so the
-/// result can be early by one batch but never late.
+/// The largest batch, after decompression, in which a timestamp lookup searches individual records. For a larger
+/// batch the lookup returns the batch's first offset, so the result can be early by one batch but never late.
 const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The record that a timestamp lookup searches for.
@@ -27,7 +27,7 @@ const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 enum TimestampQuery {
     /// The first record at or after this time.
     Since(i64),
-    /// The first record with this time, the largest in the log.
+    /// The first record with this timestamp, which is the largest timestamp in the log.
     Max(i64),
 }
 
@@ -65,7 +65,8 @@ impl<D: Disk> LogReader<D> {
                     return Ok(Some(found));
                 }
             }
-            // The segment's matching record is below the log start offset, or corrupt.
+            // The segment's matching record is corrupt or below the log start offset, so continue with the next
+            // segment.
             after = end;
         }
     }
@@ -90,9 +91,9 @@ impl<D: Disk> LogReader<D> {
         })
     }
 
-    /// Returns the first record with the largest timestamp in the segments. A segment's recorded maximum is only an
-    /// upper bound: that record may be below the log start offset or corrupt, or a truncation may have been unable to
-    /// read all remaining batches.
+    /// Returns the first record with the largest timestamp in the segments. A segment's recorded maximum timestamp is
+    /// only an upper bound. The record with that timestamp may be corrupt or below the log start offset, or a
+    /// truncation may have kept the old maximum because it could not read all remaining batches.
     async fn max_timestamp_in_segments(
         &self,
         key: PartitionKey,
@@ -113,7 +114,8 @@ impl<D: Disk> LogReader<D> {
                 let found = self
                     .scan_segment_for_time(&source, walk, from, TimestampQuery::Max(max.timestamp))
                     .await?;
-                // No remaining segment has a larger maximum.
+                // Segments are visited by descending maximum timestamp, so no remaining segment has a larger
+                // timestamp.
                 if found.is_some() {
                     return Ok(best.into_iter().chain(found).max_by_key(|f| rank(f.timestamp, f.offset)));
                 }
@@ -173,7 +175,8 @@ impl<D: Disk> LogReader<D> {
         };
         let time = header.map(|header| match header.attributes().timestamp_type() {
             TimestampType::LogAppendTime => header.max_timestamp(),
-            // Compaction replaced the base timestamp with the delete horizon, or removed all records.
+            // The base timestamp is not a record's timestamp if compaction replaced it with the delete horizon or
+            // removed all records. Use the maximum timestamp instead.
             TimestampType::CreateTime if header.delete_horizon().is_some() || header.record_count() == 0 => {
                 header.max_timestamp()
             }
@@ -199,8 +202,8 @@ impl<D: Disk> LogReader<D> {
         Ok(None)
     }
 
-    /// Starts a walk at a position before which all records are older than `target`. A time index entry is trusted only
-    /// if its timestamp matches the batch that it points to.
+    /// Starts a scan of batch headers at a position before which all records are older than `target`. A time index
+    /// entry is trusted only if its timestamp matches the batch that it points to.
     async fn walk_for_time(
         &self,
         source: &SegmentSource<D>,
@@ -247,8 +250,8 @@ impl<D: Disk> LogReader<D> {
         Ok(None)
     }
 
-    /// Returns the segment's first record with the largest timestamp at or after offset `from`, by scanning all batch
-    /// headers from there.
+    /// Returns the first record with the largest timestamp among the segment's records from offset `from` on. It
+    /// scans all batch headers from that offset.
     async fn scan_max_timestamp(
         &self,
         source: &SegmentSource<D>,

@@ -16,7 +16,8 @@ const FAILED_MAX: usize = 64;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PageId {
     pub(super) key: PartitionKey,
-    /// The partition's revision, because compaction can replace a file under the same name.
+    /// The revision of the partition's files. It is part of the key because compaction can replace a file under the
+    /// same name.
     pub(super) revision: u64,
     pub(super) base: Offset,
     pub(super) number: u64,
@@ -26,7 +27,7 @@ pub(crate) struct PageId {
 struct Page<C> {
     id: PageId,
     chunk: C,
-    /// A sequential reader has moved past this page, so it is evicted first.
+    /// Whether a sequential reader has moved past this page. Such pages are evicted first.
     consumed: bool,
 }
 
@@ -75,8 +76,8 @@ impl<D: Disk> PageCache<D> {
         self.shrink(pool_bytes);
     }
 
-    /// Evicts pages until the cache is within its current limit. Reads wait for the same memory, and nothing else would
-    /// release a buffer that only the cache holds.
+    /// Evicts pages until the cache is within its current limit. Reads wait for the same pool memory, and a buffer
+    /// that only the cache holds is freed only by eviction.
     pub(crate) fn shrink(&mut self, pool_bytes: usize) {
         let left = self.budget.available(pool_bytes) / IO_BYTES_MAX;
         while self.cache.len() > pages_max(pool_bytes).min(left) {
@@ -103,7 +104,8 @@ impl<D: Disk> PageCache<D> {
         }
     }
 
-    /// Records that the page, or the existing part of it, could not be read in one operation.
+    /// Records that a single read of the whole page failed. For the last page of a file, that read covers only the
+    /// bytes that exist.
     pub(crate) fn record_failure(&mut self, id: PageId, now: Instant) {
         self.failed.retain(|(page, _)| *page != id);
         if self.failed.len() == FAILED_MAX {

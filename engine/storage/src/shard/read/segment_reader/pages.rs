@@ -34,8 +34,8 @@ impl<D: Disk> SegmentReader<D> {
         self.files.forget_flushed(key);
     }
 
-    /// Frees pool memory for a read by evicting cached batches, then cached pages. The read waits for memory, and
-    /// nothing else would release buffers that only a cache holds.
+    /// Frees pool memory for a read by evicting cached batches, then cached pages. Otherwise the read could wait for
+    /// memory indefinitely, because a buffer that only a cache holds is freed only by eviction.
     pub(in crate::shard) fn free_memory_for_read(&self, disk: &D) {
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
@@ -118,7 +118,8 @@ impl<D: Disk> SegmentReader<D> {
         }
         let opened = self.files.open_file(file, Open::Existing).await?;
         let table = self.table.borrow();
-        // Compaction may have replaced the file while it was being opened.
+        // Cache the handle only if the revision is unchanged, because compaction may have replaced the file while it
+        // was being opened.
         let same = table.by_key(key).is_some_and(|p| p.revision() == revision);
         Ok(if same { self.files.cache_file(file, opened) } else { Rc::new(opened) })
     }
@@ -169,8 +170,8 @@ impl<D: Disk> SegmentReader<D> {
         Ok(chunk)
     }
 
-    /// Queues read-ahead for a sequential reader that has just read `bytes` up to `position`. It covers `responses`
-    /// more fetch responses of that size, but does not displace pages that other readers still need.
+    /// Queues read-ahead for a sequential reader that has just read `bytes` up to `position`. The read-ahead covers
+    /// `responses` more fetch responses of that size, but does not displace pages that other readers still need.
     pub(in crate::shard) fn read_ahead(
         &self,
         source: &SegmentSource<D>,
@@ -226,8 +227,8 @@ impl<D: Disk> SegmentReader<D> {
         }
     }
 
-    /// Returns the unverified offset index entry of the last indexed batch that ends at or before `target`. That batch
-    /// may have `target` as its last offset, but no earlier batch contains it.
+    /// Returns the offset index entry of the last indexed batch that ends at or before `target`, without verifying
+    /// the entry. A scan for `target` can start at that batch, because no earlier batch contains `target`.
     pub(in crate::shard) async fn search_offset_index(
         &self,
         source: &SegmentSource<D>,
@@ -245,7 +246,8 @@ impl<D: Disk> SegmentReader<D> {
         self.finish_index_lookup(source, SegmentFile::Index, lookup, relative).await
     }
 
-    /// Returns the last time index entry below the timestamp `target`. All records up to its offset are older.
+    /// Returns the last time index entry below the timestamp `target`. All records up to the entry's offset are older
+    /// than `target`.
     pub(in crate::shard) async fn search_time_index(
         &self,
         source: &SegmentSource<D>,

@@ -9,10 +9,11 @@ use base::{Instant, PartitionKey};
 use super::state::{SegmentReader, SegmentReaderState};
 use crate::shard::context::table::state::Partitions;
 
-/// The maximum number of probes per partition and time window. Isolating one bad block takes about 30.
+/// The maximum number of probes (extra reads after a read error) per partition and rate-limit window. Isolating one
+/// bad block takes about 30 probes.
 const PROBES_PER_PARTITION_MAX: u32 = 512;
 
-/// The maximum number of probes per core and time window.
+/// The maximum number of probes (extra reads after a read error) per core and rate-limit window.
 const PROBES_PER_CORE_MAX: u32 = 2048;
 
 impl<D: Disk> SegmentReader<D> {

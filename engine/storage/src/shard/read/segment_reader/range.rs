@@ -14,8 +14,8 @@ use crate::shard::read::fetched::FetchError;
 /// Reads smaller than this fetch only the blocks they need instead of whole pages.
 pub(crate) const PAGED_READ_BYTES_MIN: usize = IO_BYTES_MAX / 2;
 
-/// A read larger than this, or than the readers' share of the pool, allocates outside the pool. Only a single very
-/// large batch causes such a read.
+/// A read that needs more memory than this, or more than the readers' share of the buffer pool, is allocated outside
+/// the pool. Only a single very large batch causes such a read.
 const POOLED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 const BLOCK_BYTES: u64 = BLOCK as u64;
@@ -235,7 +235,8 @@ impl<D: Disk> SegmentReader<D> {
         parts
     }
 
-    /// Performs one disk read. A complete page can no longer change, so it is cached for other readers.
+    /// Performs one disk read. If the read covers a complete page, the page is cached for other readers, because it
+    /// can no longer change.
     async fn read_part(&self, source: &SegmentSource<D>, part: ReadPart) -> Result<D::Chunk, DiskError> {
         let page = part.at.is_multiple_of(IO_BYTES_MAX as u64)
             && part.at + IO_BYTES_MAX as u64 <= source.on_disk
@@ -256,8 +257,8 @@ impl<D: Disk> SegmentReader<D> {
         self.backlog.read((source.key, source.base), source.file()?, at, len).await
     }
 
-    /// After a failed read of `part`, bisects the `needed` range within it. Appends the bytes before the first
-    /// unreadable block to `range`.
+    /// Finds the first unreadable block after a read of `part` has failed, by bisecting the `needed` byte range
+    /// within `part`. Appends the bytes before that block to `range`.
     async fn bisect_failed_read(
         &self,
         source: &SegmentSource<D>,
@@ -268,7 +269,8 @@ impl<D: Disk> SegmentReader<D> {
     ) -> Result<(), FetchError> {
         let mut at = needed.0 / BLOCK_BYTES * BLOCK_BYTES;
         let end = needed.1.next_multiple_of(BLOCK_BYTES);
-        // The range known to contain a bad block. The failed read counts only if it covered no other blocks.
+        // The byte range known to contain a bad block. Initially that is known only if the failed read covered
+        // exactly the needed blocks.
         let mut bad = (at == part.at && end == part.at + part.len as u64).then_some((at, end));
         while at < end {
             let stop = match bad {

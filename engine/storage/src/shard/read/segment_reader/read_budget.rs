@@ -20,11 +20,12 @@ use base::io::{IO_BYTES_MAX, READERS_SHARE};
 /// The page cache may hold 1/N of the pool.
 pub(crate) const CACHE_SHARE: usize = 4;
 
-/// Appends, and caches where possible, leave 1/N of the pool free for reads, in addition to the segment writer's share.
-/// The writer itself needs to read a segment back after a failed flush.
+/// Appends leave 1/N of the buffer pool free for reads, in addition to the segment writer's share. Caches do the same
+/// where possible. The segment writer depends on this reserve too, because it reads a segment back after a failed
+/// flush.
 pub(crate) const READ_HEADROOM_SHARE: usize = 8;
 
-/// Responses may hold 1/N of the pool in buffers read from disk.
+/// Fetch responses may hold 1/N of the buffer pool in buffers that were read from disk.
 const RESPONSE_SHARE: usize = 8;
 
 /// The memory reserved by page reads, and the queue of reads waiting for memory.

@@ -4,25 +4,26 @@ use std::time::Duration;
 
 use base::Instant;
 
-/// A disk with a lower read latency is not the bottleneck, however few reads are in flight.
+/// The read latency above which a disk may count as slow. A disk with lower latency is not the bottleneck, however
+/// few reads are in flight.
 const SLOW_LATENCY: Duration = Duration::from_millis(2);
 
-/// One page per this interval is 520 MB/s. Filling the OS page cache is slower than that, and reading from it is about
-/// twice as fast.
+/// The interval between page reads above which a disk may count as slow. One page per interval is 520 MB/s. Filling
+/// the OS page cache is slower than that, and reading from that cache is about twice as fast.
 const SLOW_INTERVAL: Duration = Duration::from_micros(500);
 
 /// Samples are capped at this value, so that a few reads delayed by a busy machine do not skew the averages.
 const SAMPLE_MAX: Duration = Duration::from_millis(50);
 
-/// The averaging window in reads (256 MiB). It is long because a wrong decision would persist: reads through the OS
-/// page cache provide no new samples of the disk.
+/// The number of reads in the moving averages (256 MiB). The window is long because a wrong switch to the OS page
+/// cache would persist: reads through that cache provide no new samples of the disk's speed.
 const WINDOW_READS: u32 = 1024;
 
 /// The minimum number of samples before the disk can be considered slow.
 const READS_MIN: u32 = 32;
 
-/// Reads through the OS page cache run in idle CPU time. If they take this many times as long as direct reads, they are
-/// assumed to be starved of CPU.
+/// Reads through the OS page cache run only while a CPU is idle. If they take this many times as long as direct
+/// reads, they are assumed to be starved of CPU.
 const STARVED_FACTOR: u32 = 2;
 
 /// The averaging window for reads through the OS page cache, in pages.
@@ -61,8 +62,8 @@ impl ReadLatencyTracker {
     }
 
     pub(super) fn record_cached(&mut self, began: Instant, now: Instant) {
-        // One delayed page adds at most half the direct read interval to the average. A fixed cap would hide groups of
-        // pages that complete late together.
+        // Cap the sample, so that one delayed page raises the average by at most half the interval of direct reads. A
+        // fixed cap would hide groups of pages that complete late together.
         let took = now.since(began.max(self.cached_last)).min(self.interval * CACHED_WINDOW_READS / 2);
         self.cached_interval = moving_average(self.cached_interval, CACHED_WINDOW_READS, took);
         self.cached_last = now;
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_disk_needs_high_latency_and_low_throughput() {
+    fn disk_counts_as_slow_only_with_high_latency_and_low_throughput() {
         assert!(is_slow(1000, 8000));
         assert!(!is_slow(130, 3000), "a long queue at 2 GB/s");
         assert!(!is_slow(20_000, 400), "a consumer with a long round trip");
@@ -118,7 +119,8 @@ mod tests {
         }
     }
 
-    /// A few slow reads must not switch a 2 GB/s disk permanently to the OS page cache, at a quarter of that rate.
+    /// A few slow reads must not make a 2 GB/s disk switch permanently to reads through the OS page cache, which
+    /// reach only a quarter of that rate.
     #[test]
     fn brief_slowdown_does_not_mark_a_fast_disk_slow() {
         let mut tracker = ReadLatencyTracker::default();

@@ -31,7 +31,7 @@ impl<D: Disk> SegmentReader<D> {
             if self.state.borrow_mut().pages.budget.try_reserve(waiter, bytes, pool) {
                 reserved.bytes = bytes;
                 self.state.borrow_mut().pages.shrink(pool);
-                // The next waiter may fit too.
+                // Wake the next waiting read, because there may be enough memory for it too.
                 self.loaded.notify();
                 return reserved;
             }

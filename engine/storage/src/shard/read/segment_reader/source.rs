@@ -20,7 +20,7 @@ pub(crate) struct SegmentSource<D: Disk> {
     /// The number of bytes on disk. The remaining bytes are in `open_block`.
     pub(crate) on_disk: u64,
     pub(crate) open_block: Option<D::Chunk>,
-    /// `None` if none of the segment is on disk yet.
+    /// The segment's `.log` file, or `None` if none of the segment is on disk yet.
     pub(super) file: Option<SegmentHandle<D>>,
     /// Whether pages are read through the OS page cache.
     pub(crate) uses_os_cache: bool,

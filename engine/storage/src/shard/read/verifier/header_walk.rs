@@ -40,7 +40,8 @@ impl HeaderWalk {
 
     fn resume_after(&mut self, range: CorruptRange) {
         let start = (u64::from(range.end_position), range.end);
-        // One step may skip several ranges.
+        // Extend the recorded range back to the scan's current offset, because one step may skip several corrupt
+        // ranges.
         self.first_skipped.get_or_insert(CorruptRange { first: range.first.min(self.at.1), ..range });
         (self.valid_start, self.at) = (start, start);
     }
@@ -57,7 +58,7 @@ impl HeaderWalk {
 }
 
 impl<D: Disk> SegmentVerifier<D> {
-    /// Starts a walk at a valid batch at or before the offset `near`.
+    /// Starts a scan of batch headers at a valid batch at or before the offset `near`.
     ///
     /// # Errors
     /// See [`FetchError`].

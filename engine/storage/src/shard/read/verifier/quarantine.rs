@@ -1,8 +1,9 @@
 //! Confirms and quarantines corruption that a reader or the scrubber finds in a segment.
 //!
-//! A quarantined range is not read by fetches, truncated or overwritten by appends. A range that was only unreadable is
-//! retried after [`UNREADABLE_RETRY_MS`]. The batches before and after it are still served. Its end comes from the
-//! offset index, because a client can embed bytes that look like a batch in a record.
+//! A quarantined range is never read by fetches, truncated, or overwritten by appends. The batches before and after
+//! it are still served. A range that was only unreadable is retried after [`UNREADABLE_RETRY_MS`]. The end of a range
+//! is found from the offset index and not by searching for a batch header, because a client can embed bytes that look
+//! like a batch in a record.
 
 use base::io::{Disk, DiskError, DiskFault};
 use base::{Offset, PartitionKey};
@@ -22,7 +23,8 @@ pub(crate) const VERIFY_BYTES: usize = 120 * 1024;
 /// The maximum number of new corrupt ranges that one read handles before it fails.
 pub(crate) const CORRUPTIONS_PER_READ_MAX: usize = 4;
 
-/// The number of index entries tried, going backwards, to find a valid batch before using the segment's start.
+/// The number of index entries to try, going backwards, in search of a valid batch. After that, the scan starts at
+/// the beginning of the segment.
 const INDEX_ATTEMPTS_MAX: usize = 8;
 
 /// How long an unreadable range stays quarantined before it is retried.
@@ -302,7 +304,8 @@ impl<D: Disk> SegmentVerifier<D> {
             && partition.files().swap() == SwapState::Idle
             && partition.written().find(range.segment).is_some_and(|s| s.base == range.segment)
             && partition.written().end_of(range.segment) > partition.offsets().log_start();
-        // Skip a replica with missing files: a stored range would stay quarantined after the files are restored.
+        // Quarantine nothing in a replica with missing files, because the range would stay quarantined after the
+        // files are restored.
         if !is_current || partition.health().is_incomplete() || !partition.corrupt_ranges_mut().add(range) {
             return false;
         }
@@ -335,7 +338,7 @@ impl<D: Disk> SegmentVerifier<D> {
             partition.corrupt_ranges().before(from).filter(|r| r.segment == source.base).copied()
         };
         let earliest = previous.map_or((0, source.base), |r| (u64::from(r.end_position), r.end));
-        // The entry may point to the corrupt batch itself. Try the previous entry in that case.
+        // The index entry may point to the corrupt batch itself. Try the previous entry in that case.
         let mut target = from;
         for _ in 0..INDEX_ATTEMPTS_MAX {
             let entry = self.segment_reader.search_offset_index(source, target).await?;

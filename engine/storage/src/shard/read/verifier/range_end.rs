@@ -21,10 +21,12 @@ use crate::log::{CorruptRange, CorruptionCause};
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::segment_reader::source::SegmentSource;
 
-/// The maximum number of offset index bytes to read. Without an entry, a corrupt range extends to the segment's end.
+/// The maximum number of offset index bytes to read. If no later index entry is found, a corrupt range extends to the
+/// end of the segment.
 const INDEX_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// After this many failed index entries, the search for a valid batch doubles its step each time.
+/// After this many index entries have pointed to invalid batches, the search doubles the number of entries that it
+/// skips each time.
 const LINEAR_ATTEMPTS_MAX: usize = 16;
 
 /// The result of searching for the first valid batch after corruption.
@@ -33,7 +35,7 @@ enum NextValidBatch {
     At(u64, Offset),
     /// No later indexed batch is valid.
     NotFound,
-    /// The search reached the limit on probe reads.
+    /// The search gave up, because it reached the rate limit on extra reads after a read error.
     Unknown,
 }
 
@@ -47,7 +49,8 @@ impl<D: Disk> SegmentVerifier<D> {
         first: Offset,
         cause: CorruptionCause,
     ) -> Result<CorruptRange, FetchError> {
-        // Batches appended since the source was opened are after this end, and are valid.
+        // Use the segment's end as of when `source` was opened. Batches appended since then are valid and lie beyond
+        // that end.
         let segment_end = (source.end, source.end_offset);
         let (known, cause) = match self.find_next_valid_batch(source, position, first).await? {
             NextValidBatch::At(at, offset) => (Some((at, offset)), cause),
@@ -109,14 +112,16 @@ impl<D: Disk> SegmentVerifier<D> {
         Ok(NextValidBatch::At(u64::from(candidates[end].position), base))
     }
 
-    /// Returns the end of the first corrupt batch, if only valid batches lie between it and `end`.
+    /// Tries to narrow a corrupt range to its first batch. Returns the end of that batch if only valid batches lie
+    /// between it and `end`.
     async fn narrow_corrupt_range(
         &self,
         source: &SegmentSource<D>,
         (position, first): (u64, Offset),
         end: (u64, Offset),
     ) -> Result<Option<(u64, Offset)>, FetchError> {
-        // In a log with offset gaps, a forged batch inside a record could use the missing offsets.
+        // Never narrow the range in a log with offset gaps, because a forged batch inside a record could use the
+        // missing offsets and pass the check.
         if self.table.borrow().by_key(source.key).is_none_or(|p| p.may_have_gaps()) {
             return Ok(None);
         }

@@ -35,7 +35,8 @@ const SEGMENT_COPIES_MAX: usize = 32;
 const FILE_KINDS: [SegmentFile; 4] =
     [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TxnIndex];
 
-/// Why copying or adopting a closed segment failed. Batches that were not adopted are discarded.
+/// Why a closed segment could not be copied from the leader or added to the log. Copied batches that were not added
+/// to the log are discarded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SegmentCopyError {
     /// The batch was rejected for the same reasons as an ordinary follower append.
@@ -50,8 +51,9 @@ pub enum SegmentCopyError {
 }
 
 impl<D: Disk> SegmentCopier<D> {
-    /// The end offset of the segment containing `offset`, if followers should receive it as a segment copy. The segment
-    /// must be closed, below the high watermark, and large enough to justify the flushes that adoption needs.
+    /// Returns the end offset of the segment that contains `offset`, if followers should receive that segment as a
+    /// file copy. The segment must be closed, below the high watermark, and large enough to justify the flushes that
+    /// a follower needs to add it to its log.
     #[must_use]
     pub fn copyable_segment_end(&self, key: PartitionKey, offset: Offset) -> Option<Offset> {
         let table = self.table.borrow();
@@ -125,8 +127,8 @@ impl<D: Disk> SegmentCopier<D> {
         self.release_copied(key, copying.await).map(|()| header.next_offset())
     }
 
-    /// Adds a partially copied segment, if any, to the log, for when the leader stops copying before the segment's end.
-    /// The result is durable on return. This method is not cancel-safe.
+    /// Adds a partially copied segment, if there is one, to the log. Call it when the leader stops sending before the
+    /// segment's end. The result is durable on return. This method is not cancel-safe.
     ///
     /// # Errors
     /// See [`SegmentCopyError`].
@@ -141,12 +143,14 @@ impl<D: Disk> SegmentCopier<D> {
         self.release_copied(key, adopted.map(|()| None))
     }
 
-    /// Takes exclusive ownership of a partition's segment copy. Returns the copy in progress if it is still valid.
+    /// Gives the calling task exclusive use of a partition's segment copy. Returns the copy in progress if it is
+    /// still valid.
     fn claim_copied(&self, key: PartitionKey) -> Result<Option<Box<IncomingSegment<D>>>, AppendError> {
         let mut state = self.state.borrow_mut();
         let table = self.table.borrow();
         match state.segment_copies.insert(key, None) {
-            // A replication request from another core or an earlier leader holds the claim.
+            // Another replication request, from another core or an earlier leader, is still working on this segment
+            // copy.
             Some(None) => Err(AppendError::Moved),
             in_progress => {
                 Ok(in_progress.flatten().filter(|copied| table.segment_copy_target(copied).is_some()))
@@ -334,7 +338,8 @@ impl<D: Disk> SegmentCopier<D> {
         {
             let mut table = self.table.borrow_mut();
             table.segment_copy_target(&copied).ok_or(AppendError::NotLeader)?;
-            // The writer's state for the empty segment's files is stale from here on, even if adoption fails.
+            // Discard the segment writer's state for the empty active segment now. The copied files are about to
+            // replace that segment's files, so the state is stale even if a later step fails.
             if let Some(partition) = table.partition(slot) {
                 partition.forget_segment_files(copied.index.base());
             }
@@ -393,7 +398,8 @@ impl<D: Disk> SegmentCopier<D> {
             if kind == SegmentFile::TxnIndex && copied.index.aborted.is_empty() {
                 disk.remove(name).await?;
             } else if let Err(error) = disk.rename(name, &to).await {
-                // The rename may still complete after the segment has records. Remove its source to prevent that.
+                // The failed rename may still complete later and replace a segment that has records by then. Remove
+                // the source file to prevent that.
                 while disk.remove(name).await.is_err() && !self.health.is_stopping() {
                     self.env.signals.ticked.wait().await;
                 }
@@ -407,7 +413,8 @@ impl<D: Disk> SegmentCopier<D> {
         disk.sync_dir(&dir).await
     }
 
-    /// Discards a partition's segment copy if it has become invalid. A claimed copy is checked when it is released.
+    /// Discards a partition's segment copy if it has become invalid. A copy that a task is currently using is instead
+    /// checked when that task releases it.
     pub(in crate::shard) fn discard_stale_segment_copy(&self, table: &mut Partitions<D>, key: PartitionKey) {
         let mut state = self.state.borrow_mut();
         if let Some(Some(copied)) = state.segment_copies.get(&key)

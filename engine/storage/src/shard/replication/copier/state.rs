@@ -38,7 +38,8 @@ pub struct SegmentCopier<D: Disk> {
 
 /// The mutable state of the [`SegmentCopier`].
 pub(super) struct CopierState<D: Disk> {
-    /// Closed segments being copied from leaders. The value is `None` while a task has claimed the segment.
+    /// Closed segments being copied from leaders. The value is `None` while a task has taken the copy out to work on
+    /// it.
     pub(super) segment_copies: FxHashMap<PartitionKey, Option<Box<IncomingSegment<D>>>>,
     pub(super) segment_copy_counter: u64,
 }

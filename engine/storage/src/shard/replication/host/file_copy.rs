@@ -1,4 +1,5 @@
-//! Both ends of copying a partition's files to another log directory. `node/moves/directory_move.rs` drives the copy.
+//! The source and destination sides of copying a partition's files to another log directory.
+//! `node/moves/directory_move.rs` drives the copy.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,7 +33,8 @@ pub enum FileCopyError {
     Disk(#[from] DiskError),
 }
 
-/// Changes whenever bytes that were already in a partition's files may have been replaced.
+/// A version of a partition's files. It changes whenever bytes that were already in those files may have been
+/// replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FilesVersion {
     revision: u64,
@@ -45,7 +47,7 @@ impl FilesVersion {
     }
 }
 
-/// File names, each with a number of bytes from the start of the file.
+/// Maps each file name to the number of leading bytes to copy.
 pub type FileLengths = BTreeMap<FileName, u64>;
 
 /// Whether the partition accepts appends while it is copied.
@@ -96,8 +98,9 @@ impl StableRange {
 }
 
 impl<D: Disk> PartitionHost<D> {
-    /// Pauses compaction and deferred segment writes until [`Self::end_copy_out`], because either could keep the copy
-    /// from catching up. Returns the version of the files and the size of the log.
+    /// Prepares a partition to be copied to another log directory, and returns the version of its files and the size
+    /// of its log. Until [`Self::end_copy_out`], compaction pauses and no segment write is deferred, because either
+    /// could keep the copy from catching up.
     pub fn begin_copy_out(&self, key: PartitionKey) -> Result<(FilesVersion, u64), QuiesceError> {
         let mut table = self.table.borrow_mut();
         let partition =
@@ -121,8 +124,8 @@ impl<D: Disk> PartitionHost<D> {
         }
     }
 
-    /// Lists the bytes that can be copied now. Success also confirms that all earlier reads of the listed files are
-    /// still valid.
+    /// Returns the files that can be copied now, with the number of bytes to copy from each. Success also confirms
+    /// that all earlier reads of those files are still valid.
     pub async fn files_to_copy(
         &self,
         key: PartitionKey,
@@ -174,7 +177,7 @@ impl<D: Disk> PartitionHost<D> {
         Ok(self.env.disk.make_dir(&FileName::partition_dir(key)).await?)
     }
 
-    /// Durably writes `bytes` at a block position, as the new end of the file.
+    /// Durably writes `bytes` at the block-aligned position `at`, and truncates the file after them.
     pub async fn write_copy(&self, name: &FileName, at: u64, bytes: &[u8]) -> Result<(), FileCopyError> {
         if self.health.is_stopping() {
             return Err(FileCopyError::DestinationOffline);
@@ -193,8 +196,8 @@ impl<D: Disk> PartitionHost<D> {
         Ok(())
     }
 
-    /// Deletes the copied files that are not in `expected`, checks that the others are complete, and makes their names
-    /// durable.
+    /// Deletes the copied files that are not in `expected`, checks that the remaining files are complete, and syncs
+    /// their directory entries.
     pub async fn sync_copy(&self, key: PartitionKey, mut expected: FileLengths) -> Result<(), DiskError> {
         let dir = FileName::partition_dir(key);
         for entry in self.env.disk.list(&dir).await? {

@@ -51,7 +51,8 @@ impl<D: Disk> PartitionHost<D> {
         let slot = quiesced.slot();
         let handover = {
             let mut table = self.table.borrow_mut();
-            // A timed-out write may still complete and only this core knows about it, so it prevents the move.
+            // Refuse the move if a write to the partition has timed out. The write may still complete, and the new
+            // core would not know about it.
             let dir = FileName::partition_dir(key);
             let no_timeouts = !self.recycler.has_timeouts_in(&dir);
             table.partition(slot).filter(|partition| no_timeouts && !partition.lacks_records()).map(
@@ -76,7 +77,8 @@ impl<D: Disk> PartitionHost<D> {
     /// Quiesces a partition whose files are about to be set aside, until [`PartitionHost::release`].
     pub async fn quiesce_for_removal(&self, key: PartitionKey) -> Result<QuiescedPartition, QuiesceError> {
         {
-            // Backfill skips a replica with missing files, but its backlog is about to be released.
+            // Backfill normally skips a replica with missing files. Allow it here, because the journal files with the
+            // replica's deferred records are about to be released.
             let mut table = self.table.borrow_mut();
             if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
                 partition.health_mut().abandon_missing_files();
@@ -85,14 +87,15 @@ impl<D: Disk> PartitionHost<D> {
         self.quiesce_without_backlog(key).await.map(|quiesced| self.park(quiesced))
     }
 
-    /// Exchanges a guard for a token that can be sent to another core.
+    /// Keeps the partition quiesced without its guard, and returns a token that can be sent to another core.
     fn park(&self, quiesced: QuiesceGuard<'_, D>) -> QuiescedPartition {
         let slot = quiesced.slot();
         self.quiescer.park(slot, quiesced.into_locks());
         QuiescedPartition(slot)
     }
 
-    /// Quiesces a partition and completes its segments, because its new core cannot read this core's journal.
+    /// Quiesces a partition and copies its deferred records to its segments, because its new core cannot read this
+    /// core's journal.
     async fn quiesce_without_backlog(&self, key: PartitionKey) -> Result<QuiesceGuard<'_, D>, QuiesceError> {
         // Copy most of the backlog while appends continue.
         let slot = self.table.borrow().slot(key).ok_or(QuiesceError::UnknownPartition)?;
@@ -172,7 +175,8 @@ impl<D: Disk> PartitionHost<D> {
                     }
                 },
             );
-            // Appends can resume, because they follow the state entry in the journal.
+            // Appends can resume before the state entry is durable, because they come after that entry in the
+            // journal.
             if pushed.await.is_ok() {
                 break;
             }
@@ -208,7 +212,7 @@ impl<D: Disk> PartitionHost<D> {
         self.table.borrow_mut().drop_moved_states();
     }
 
-    /// Removes any record that a now deleted partition moved away from this core.
+    /// Forgets that a partition moved away from this core. Call it when the partition has been deleted.
     pub fn forget_moved(&self, key: PartitionKey) {
         self.table.borrow_mut().clear_moved(key);
     }

@@ -67,8 +67,8 @@ impl<D: Disk> PartitionHost<D> {
         WithdrawnReplica { key, slot: self.remove_from_memory(key) }
     }
 
-    /// Deletes the files of withdrawn replicas, after checkpointing so that recovery no longer needs them. Returns
-    /// false if the checkpoints cannot be taken now.
+    /// Deletes the files of replicas removed with [`PartitionHost::withdraw`], after checkpointing so that recovery
+    /// no longer needs those files. Returns false if the checkpoints cannot be taken now.
     ///
     /// # Errors
     /// Returns any disk error.
@@ -118,7 +118,7 @@ impl<D: Disk> PartitionHost<D> {
         // Wake the requests that are waiting on the partition.
         self.env.signals.committed.notify();
         self.env.signals.capacity_freed.notify();
-        // A checkpoint may be waiting for the partition to be written.
+        // Wake any checkpoint that is waiting for this partition to be written.
         self.env.signals.files.notify();
         Some(slot)
     }

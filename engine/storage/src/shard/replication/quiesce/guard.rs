@@ -32,7 +32,7 @@ impl<'a, D: Disk> QuiesceGuard<'a, D> {
         drop(self.maintenance);
     }
 
-    /// Returns the locks, still held, for [`Quiescer::park`].
+    /// Converts the guard into its locks without releasing them, so that [`Quiescer::park`] can store them.
     pub(in crate::shard) fn into_locks(self) -> QuiesceLocks {
         QuiesceLocks {
             pause: self.pause.into_lock(),
@@ -50,7 +50,7 @@ impl<D: Disk> Quiescer<D> {
         assert!(before.is_none(), "the partition in slot {slot} is already quiesced for a move");
     }
 
-    /// Resumes appends and releases the locks that were parked for `slot`, if any.
+    /// Resumes appends and releases the locks that [`Self::park`] stored for `slot`, if any.
     pub(in crate::shard) fn end_parked(&self, slot: u32) {
         let Some(locks) = self.parked.borrow_mut().remove(&slot) else { return };
         let guard = QuiesceGuard {

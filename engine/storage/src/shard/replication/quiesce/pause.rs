@@ -79,7 +79,8 @@ impl<D: Disk> Quiescer<D> {
         if self.table.borrow_mut().partition(slot).is_none_or(|p| p.health().needs_rewrite()) {
             return Err(QuiesceError::Offline);
         }
-        // A finished compaction may have failed to clear its swap record, and recovery would then redo the swap.
+        // A finished compaction may have failed to delete its `swap` file. Check for that file, because recovery
+        // would otherwise redo the segment swap.
         let swap = self.env.disk.read_small(&swap_file(self.env.core), SWAP_BYTES_MAX).await?;
         if swap.and_then(|bytes| Swap::decode(&bytes).ok()).is_some_and(|swap| swap.key == key) {
             self.cleaner.remove_swap_file().await?;

@@ -49,8 +49,8 @@ pub struct ReplicaOffsets {
 }
 
 impl<D: Disk> ReplicaLog<D> {
-    /// The high watermark, or the one stored before a restart if that is higher. Every leader must have the records
-    /// below it.
+    /// Returns the high watermark, or the high watermark stored before a restart if that is higher. Every leader must
+    /// have the records below this offset.
     #[must_use]
     pub fn committed_end(&self, key: PartitionKey) -> Offset {
         self.table.borrow().by_key(key).map_or(Offset::ZERO, |partition| {
@@ -137,8 +137,9 @@ impl<D: Disk> ReplicaLog<D> {
         self.table.borrow().by_key(key).is_some_and(|partition| partition.health().is_incomplete())
     }
 
-    /// The offset that another log must reach to replace this one. On a relaxed topic, every log may have lost committed
-    /// records, and an incomplete replica cannot supply them.
+    /// Returns the offset that another replica's log must reach before it may replace this log. That is the committed
+    /// end offset, or zero if this replica of a relaxed topic has missing files. On a relaxed topic every replica may
+    /// have lost committed records, and an incomplete replica cannot supply them.
     pub fn required_end(&self, key: PartitionKey) -> Offset {
         let accepts_loss = self
             .table
@@ -187,9 +188,9 @@ impl<D: Disk> ReplicaLog<D> {
         epoch_before(partition.and_then(|p| p.epochs().epoch_of(offset.plus(-1))), true)
     }
 
-    /// On the leader, the highest offset up to which a follower's log can match this one, given the follower's log
-    /// `end` and `last` epoch (KIP-101, KIP-279). Records that are not yet durable here count too: while this process
-    /// runs, only truncation by a later leader can remove them.
+    /// Returns, on the leader, the highest offset up to which a follower's log can match the leader's, given the
+    /// follower's log `end` and `last` epoch (KIP-101, KIP-279). Records that are not yet durable on the leader count
+    /// too: while this process runs, only truncation by a later leader can remove them.
     #[must_use]
     pub fn common_end(&self, key: PartitionKey, last: LeaderEpoch, end: Offset) -> Option<Offset> {
         let table = self.table.borrow();
@@ -202,9 +203,9 @@ impl<D: Disk> ReplicaLog<D> {
         Some(if last.0 < 0 { end } else { end.min(epoch_end) }.min(log_end))
     }
 
-    /// On a follower, the offset to truncate to when the leader reports that the logs can match below `to` and that its
-    /// preceding record has epoch `before`. The result is lower than `to` if that epoch ends earlier here, because this
-    /// log may contain epochs that the leader never saw (KIP-279).
+    /// Returns the offset to which a follower truncates. The leader has reported that the logs can match below `to`,
+    /// and that its record before `to` has epoch `before`. The result is lower than `to` if that epoch ends earlier
+    /// in the follower's log, which may contain epochs that the leader never saw (KIP-279).
     #[must_use]
     pub fn follower_truncation_offset(&self, key: PartitionKey, before: LeaderEpoch, to: Offset) -> Offset {
         let table = self.table.borrow();
@@ -276,9 +277,9 @@ impl<D: Disk> ReplicaLog<D> {
         }
     }
 
-    /// Appends a batch from the leader of `epoch`, waiting under backpressure until a later epoch is known. `from` is
-    /// the first offset of the replication request. An offset gap left by compaction on the leader is filled with empty
-    /// batches.
+    /// Appends a batch from the leader of `epoch`. Waits under backpressure, but gives up if a later leader epoch
+    /// becomes known. `from` is the first offset of the replication request. An offset gap left by compaction on the
+    /// leader is filled with empty batches.
     ///
     /// # Errors
     /// See [`AppendError`]. Batches appended earlier are kept. [`AppendError::NonContiguous`] is also returned for a
@@ -357,8 +358,9 @@ impl<D: Disk> ReplicaLog<D> {
         self.until_committed(key, epoch, end).await
     }
 
-    /// The epoch under which this broker leads a partition, −1 if it does not, and the high watermark. `None` if the
-    /// partition moved to another core, which commits its whole log first.
+    /// Returns the leader epoch and the high watermark of a partition. The epoch is −1 if this broker is not the
+    /// leader. Returns `None` if the partition has moved to another core, which happens only after its whole log is
+    /// committed.
     #[must_use]
     pub fn commit_position(&self, key: PartitionKey) -> Option<(LeaderEpoch, Offset)> {
         let table = self.table.borrow();
@@ -369,8 +371,9 @@ impl<D: Disk> ReplicaLog<D> {
         }
     }
 
-    /// Waits until the records below `end`, appended under `epoch`, are committed. Returns false once that leadership
-    /// has ended: the records may have been truncated, and the high watermark may cover others at the same offsets.
+    /// Waits until the records below `end`, appended under `epoch`, are committed. Returns false once this broker no
+    /// longer leads in that epoch. The records may then have been truncated, and the high watermark may cover
+    /// different records at the same offsets.
     #[must_use]
     pub async fn until_committed(&self, key: PartitionKey, epoch: LeaderEpoch, end: Offset) -> bool {
         loop {

@@ -6,8 +6,9 @@ use base::{LeaderEpoch, Offset, PartitionKey, Tombstones};
 use super::state::ReplicaLog;
 
 impl<D: Disk> ReplicaLog<D> {
-    /// Lets the leader of `epoch` remove tombstones and markers below `end`, which all its followers have. A lower
-    /// `end` must be reported before batches are read for the follower that fell back.
+    /// Lets the leader of `epoch` remove tombstones and markers below `end`, the offset that all its followers have
+    /// reached. If a follower's log end offset decreases, the caller must report the lower `end` before reading
+    /// batches for that follower.
     pub fn set_replicated_end(&self, key: PartitionKey, epoch: LeaderEpoch, end: Offset) {
         let mut table = self.table.borrow_mut();
         if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
@@ -28,7 +29,8 @@ impl<D: Disk> ReplicaLog<D> {
     /// Records that an empty log is about to be filled by the leader of `epoch`.
     pub fn note_empty_follower(&self, key: PartitionKey, epoch: LeaderEpoch) {
         let mut table = self.table.borrow_mut();
-        // An open transaction outlives its deleted records, and still needs its marker.
+        // A log with an open transaction does not count as empty. The transaction outlives its deleted records and
+        // still needs its marker.
         if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot))
             && partition.producers().open_len() == 0
         {

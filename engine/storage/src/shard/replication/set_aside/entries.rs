@@ -8,7 +8,7 @@ use super::state::SetAside;
 use crate::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest};
 
 impl<D: Disk> SetAside<D> {
-    /// Updates the gauges, and returns the entries that have a valid manifest.
+    /// Scans `set-aside/`, updates its size metrics, and returns the entries that have a valid manifest.
     pub async fn scan(&self) -> DiskResult<Vec<(FileName, SetAsideManifest)>> {
         let disk = &self.env.disk;
         let entries = disk.list(&FileName::new(SET_ASIDE_DIR)).await?;
@@ -48,7 +48,8 @@ impl<D: Disk> SetAside<D> {
             }
         }
         self.env.disk.remove(entry).await?;
-        // Make the removal durable, because after a restart the deletion of the topic could no longer be confirmed.
+        // Make the removal durable. If the entry reappeared after a crash, the broker might no longer be able to
+        // confirm that its topic was deleted, and would keep it.
         self.env.disk.sync_dir(&FileName::new(SET_ASIDE_DIR)).await
     }
 }

@@ -1,4 +1,4 @@
-//! Moves a whole replica by renaming its directory, which needs no free space.
+//! Sets aside a whole replica by renaming its directory into `set-aside/`, which needs no free space.
 //!
 //! The rename is durable before any checkpoint omits the replica. After a crash, recovery therefore either finds the
 //! replica again or finds its directory gone.
@@ -9,12 +9,13 @@ use base::io::{Disk, DiskResult, FileName};
 use super::state::{SetAside, log_entry};
 use crate::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest, SetAsideReason};
 
-/// Holds the last partial block of a quarantined log.
+/// The name of the file that holds the partial last block of a quarantined log that was set aside.
 const OPEN_BLOCK_FILE: &str = "open-block";
 
 impl<D: Disk> SetAside<D> {
-    /// Completes the files of a replica and moves them, unless it is empty. The replica must be quiesced or still in
-    /// recovery, and have no backlog. The caller then drops it.
+    /// Finishes writing a replica's files and moves them to `set-aside/`, unless the log is empty. The replica must
+    /// be quiesced or still in recovery, and have no deferred ranges. The caller then removes the replica from the
+    /// shard.
     pub async fn move_replica(&self, key: PartitionKey, reason: SetAsideReason) -> DiskResult<()> {
         let Some(mut manifest) = self.describe(key, reason) else { return Ok(()) };
         let (slot, is_quarantined, is_sealed, open_block) = {
@@ -28,7 +29,8 @@ impl<D: Disk> SetAside<D> {
             )
         };
         if is_quarantined {
-            // Sealing would overwrite and truncate the records beyond the recovered log end.
+            // Save the partial last block in a separate file. Finalizing the segment would overwrite and truncate the
+            // records beyond the recovered log end.
             manifest.reason = SetAsideReason::Unrecovered;
             let dir = FileName::partition_dir(key);
             self.env.disk.make_dir(&dir).await?;
@@ -42,7 +44,7 @@ impl<D: Disk> SetAside<D> {
         self.move_files(&manifest).await
     }
 
-    /// Moves a partition's directory as it is, if it has any files.
+    /// Moves a partition's directory to `set-aside/` unchanged, if it has any files.
     pub async fn move_files(&self, manifest: &SetAsideManifest) -> DiskResult<()> {
         let disk = &self.env.disk;
         let (source, root) = (FileName::partition_dir(manifest.key), FileName::new(SET_ASIDE_DIR));

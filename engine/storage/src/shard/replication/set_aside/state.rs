@@ -49,7 +49,8 @@ pub struct SetAside<D: Disk> {
     pub(super) files: Rc<SegmentFiles<D>>,
     pub(super) reader: Rc<LogReader<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
-    /// The manifest and size of each complete entry. Those never change, so they are read only once.
+    /// The manifest and size of each complete entry in `set-aside/`. Complete entries never change, so each is read
+    /// only once.
     pub(super) known: RefCell<BTreeMap<FileName, (SetAsideManifest, u64)>>,
 }
 

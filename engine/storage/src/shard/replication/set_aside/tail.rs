@@ -9,15 +9,15 @@ use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::log::set_aside::{MANIFEST_FILE, SetAsideManifest, SetAsideReason};
 use crate::shard::read::fetched::{FetchError, ReaderKind};
 
-/// A copy continues in another file at this size, because positions in a segment have 32 bits.
+/// The size at which copied records continue in a new file, because positions in a segment have 32 bits.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
 impl<D: Disk> SetAside<D> {
-    /// Copies the records that `manifest` describes, which must be durable. They are read as for a fetch, so it does not
-    /// matter whether they are in memory, the backlog or a segment.
+    /// Copies the records that `manifest` describes to `set-aside/`. The records must be durable. They are read as
+    /// for a fetch, so it does not matter whether they are in memory, in the journal or in a segment.
     pub async fn copy_records(&self, manifest: &SetAsideManifest) -> Result<(), SetAsideError> {
         let (disk, dir) = (&self.env.disk, manifest.directory());
-        // A truncation was interrupted after the copy.
+        // If the manifest exists, an earlier truncation finished this copy before it was interrupted.
         if disk.list(&dir).await?.iter().any(|file| file.name.base() == MANIFEST_FILE) {
             return Ok(disk.sync_dir(&dir).await?);
         }
@@ -69,7 +69,7 @@ impl<D: Disk> SetAside<D> {
         let next = match error {
             FetchError::OutOfRange(bounds) if bounds.log_start > from => return Ok(bounds.log_start),
             FetchError::Quarantined(range) => range.end,
-            // A replica with missing files quarantines no ranges.
+            // In a replica with missing files, corrupt ranges are not quarantined, so skip to the next segment.
             FetchError::Corrupt(_) | FetchError::Disk(DiskError { fault: DiskFault::NotFound, .. }) => {
                 let partition = self.table.hosted(key)?;
                 partition
@@ -85,7 +85,8 @@ impl<D: Disk> SetAside<D> {
         Ok(next)
     }
 
-    /// Saves the segment data beyond the end of a quarantined log, which lifting the quarantine would delete.
+    /// Copies the segment data beyond the end of a quarantined log to `set-aside/`, because lifting the quarantine
+    /// would delete that data.
     pub async fn keep_unrecovered(&self, key: PartitionKey) -> Result<(), SetAsideError> {
         let active =
             self.table.borrow().by_key(key).filter(|p| p.health().is_quarantined()).map(|partition| {
@@ -96,7 +97,8 @@ impl<D: Disk> SetAside<D> {
             return Ok(());
         };
         let (disk, manifest) = (&self.env.disk, SetAsideManifest { first: log.end, ..log });
-        // A log can be quarantined at the same offset twice, but not within one leader epoch.
+        // Include the leader epoch in the directory name. A log can be quarantined at the same offset twice, but not
+        // within one leader epoch.
         let epoch = self.table.leader_epoch(key).unwrap_or_default();
         let (dir, mut is_needed) = (FileName::new(format!("{}.{}", manifest.directory(), epoch.0)), false);
         for file in disk.list(&FileName::partition_dir(key)).await? {

@@ -111,7 +111,8 @@ impl<D: Disk> Truncator<D> {
         epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
         self.reset_log(key, start, epoch).await?;
-        // The rebuilt segments reuse file names, so neither checkpoint should describe the old ones.
+        // Replace both checkpoints. The rebuilt segments reuse file names, so neither checkpoint may describe the old
+        // segments.
         for _ in 0..CHECKPOINTS {
             self.checkpointer.take_checkpoint().await?;
         }
@@ -232,7 +233,7 @@ impl<D: Disk> Truncator<D> {
                 partition.to_state()
             };
             state.generation += 1;
-            // A quarantined replica may have segments beyond its log end.
+            // A quarantined replica may have segment files beyond its log end, which its state does not list.
             let has_unlisted_files = state.quarantined;
             let (moves_backward, now) = (at < state.segments.end(), self.clock.now());
             match moves_backward {
@@ -286,7 +287,7 @@ impl<D: Disk> Truncator<D> {
                 error => error.into(),
             })?;
         self.env.signals.committed.notify();
-        // Appends can resume, because they follow the state entry in the journal.
+        // Appends can resume before the state entry is durable, because they come after that entry in the journal.
         self.quiescer.resume_appends(slot);
         if !self.journal.until_state_durable(ticket).await {
             return Err(TruncateError::Offline);
@@ -321,10 +322,11 @@ impl<D: Disk> Truncator<D> {
         let base = state.segments.find(to).map_or(to, |segment| segment.base);
         let read = match self.reader.producers_at(state.key, base, to).await {
             Ok(read) => read,
-            // Transaction state is required unless truncation empties the log.
+            // Fail if the transaction state cannot be rebuilt, unless the truncation empties the log.
             Err(error) if lacks_txn_history && to > state.log_start => return Err(map_read_error(error, to)),
-            // Corruption may hide a producer's last batch, and stale state would reject its next batch forever.
-            // Dropping the producer's state instead accepts any sequence number.
+            // Corruption may hide a producer's last batch, and with stale state the broker would reject the
+            // producer's next batch forever. Drop the producer's state instead, so that any sequence number is
+            // accepted.
             Err(error) => {
                 tracing::warn!(topic = %self.env.topic_name(state.key), partition = %state.key, %error, producers = lost.len(), "producer state lost during truncation; duplicates are possible");
                 return Ok(producers);
@@ -431,7 +433,7 @@ impl<D: Disk> Truncator<D> {
         if splits_range || last.is_some_and(|(_, next)| next > to) {
             return Err(TruncateError::NotBatchBoundary(to));
         }
-        // The scan skips corrupt ranges. If one starts at `to`, truncate at its position.
+        // The scan skips corrupt ranges. If a corrupt range starts at `to`, truncate at that range's file position.
         let end = match corrupt.filter(|range| range.segment == source.base) {
             Some(range) => range.position.into(),
             None => first_removed.map_or(source.end, |found| found.position),
@@ -484,8 +486,9 @@ impl<D: Disk> Truncator<D> {
         Ok(below)
     }
 
-    /// Loads the entries below `to` of one index. An active segment supplies its `in_memory` tail; otherwise the file
-    /// is read and verified with `check`. Returns `None` if the file is unreadable or corrupt.
+    /// Loads the entries of one index that are below offset `to`. For the active segment, `in_memory` supplies the
+    /// newest entries. Otherwise the file is read and verified with `check`. Returns `None` if the file is unreadable
+    /// or corrupt.
     async fn entries_below<E: Entry>(
         &self,
         source: &SegmentSource<D>,

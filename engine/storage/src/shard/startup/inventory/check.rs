@@ -16,13 +16,13 @@ use crate::shard::write::checkpoint::newest::{NewestCheckpoint, read_checkpoints
 /// The result of checking the shards of a log directory.
 pub(crate) struct DirectoryCheck {
     shards: BTreeMap<CoreId, ShardCheck>,
-    /// Shards that have an inventory file, but that an earlier release may have removed.
+    /// Shards that still have an inventory file, but may have been removed by an earlier release of Ringlog.
     removed: Vec<CoreId>,
 }
 
 impl DirectoryCheck {
-    /// Checks every shard that has a directory or an inventory. In `checkpoints`, it adds the missing shards and marks
-    /// the checkpoints that replace a lost one.
+    /// Checks every shard that has a directory or an inventory file. Also updates `checkpoints`: it adds the shards
+    /// whose directories are missing, and marks each checkpoint that is used because a newer one was lost.
     pub(crate) async fn run<D: Disk>(
         disk: &D,
         checkpoints: &mut BTreeMap<CoreId, NewestCheckpoint>,
@@ -31,7 +31,8 @@ impl DirectoryCheck {
         for core in listed_shards(disk).await? {
             inventories.extend(ShardInventory::read(disk, core).await?.map(|inventory| (core, inventory)));
         }
-        // Every release writes a checkpoint of shard 0 before it removes another shard.
+        // Shard 0's inventory is outdated if its checkpoint is newer. A missing shard may then have been removed
+        // deliberately, because every release checkpoints shard 0 before it removes another shard.
         let is_outdated = checkpoints.get(&CoreId(0)).map(version_of)
             > inventories.get(&CoreId(0)).map(|inventory| inventory.checkpoint);
         let mut check = DirectoryCheck { shards: BTreeMap::new(), removed: Vec::new() };
@@ -51,13 +52,13 @@ impl DirectoryCheck {
         Ok(check)
     }
 
-    /// The files without which any partition of a shard may lack records.
+    /// Returns the lost files that affect a whole shard, meaning that any of the shard's partitions may lack records.
     pub(crate) fn lost_files(&self) -> impl Iterator<Item = (CoreId, &Discrepancy)> {
         self.shards.iter().flat_map(|(core, shard)| shard.lost.iter().map(|lost| (*core, lost)))
     }
 
-    /// Checks the files of the `hosted` replicas. `policy` applies to journal corruption.
-    /// Also returns the partitions that have state entries in a journal.
+    /// Returns the `hosted` replicas whose files lack records, and the partitions that have state entries in a
+    /// journal. `policy` decides how journal corruption is handled.
     pub(crate) async fn incomplete_replicas<D: Disk>(
         &self,
         disk: &D,
@@ -98,8 +99,8 @@ pub async fn check_directory<D: Disk>(
     Ok(all)
 }
 
-/// Replaces the inventory with one that lists the checkpoints on disk and no journal file. This accepts the loss of
-/// any other checkpoint, shard or replayed journal file.
+/// Replaces each shard's inventory with one that lists only the checkpoints now on disk, and no journal files. The
+/// next startup then accepts the loss of any other checkpoint, shard or journal file that it would have replayed.
 ///
 /// # Errors
 /// Fails on a disk error, or if a shard's checkpoints are corrupt.

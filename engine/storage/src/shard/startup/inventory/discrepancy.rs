@@ -36,13 +36,14 @@ pub enum DiscrepancyKind {
     /// A shard's directory has checkpoints with records, but no journal.
     #[error("is missing its journal files")]
     NoJournal,
-    /// No checkpoint or journal describes this segment.
+    /// The segment file exists, but no checkpoint or journal describes it.
     #[error("holds records, but the checkpoint in cores/ that lists it is missing")]
     Unlisted,
 }
 
 impl DiscrepancyKind {
-    /// Compares a file's length, or `None` if it does not exist, with its minimum.
+    /// Returns the discrepancy if a file is missing or shorter than `expected`. `found` is the file's length, or
+    /// `None` if the file does not exist.
     pub(in crate::shard) fn of_length(found: Option<u64>, expected: u64) -> Option<DiscrepancyKind> {
         match found {
             None => Some(DiscrepancyKind::Missing),

@@ -25,15 +25,15 @@ const FILE_BYTES_MAX: usize = 64 << 20;
 
 const FILE_PREFIX: &str = "shard-";
 
-/// Orders a shard's checkpoints. The incarnation comes first, because the generation restarts when a shard is removed
-/// and added again.
+/// Orders a shard's checkpoints by age. The journal incarnation is compared first, because the checkpoint generation
+/// restarts when a shard is removed and added again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct CheckpointVersion {
     pub(crate) incarnation: u64,
     pub(crate) generation: u64,
 }
 
-/// One use of a journal file.
+/// A journal file as listed in the inventory. Each reuse of the file has a new incarnation number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ListedJournal {
     pub(crate) number: u32,
@@ -43,11 +43,11 @@ pub(crate) struct ListedJournal {
     pub(crate) is_in_use: bool,
 }
 
-/// The files that a shard had made durable when this was written.
+/// The checkpoint and journal files that a shard had made durable when the inventory was written.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ShardInventory {
     pub(crate) checkpoint: CheckpointVersion,
-    /// The last frame of each lane that the checkpoint covers.
+    /// The sequence number of the last frame that the checkpoint covers, for each journal lane.
     pub(crate) covered: PerLane<u64>,
     pub(crate) journals: Vec<ListedJournal>,
 }
@@ -109,7 +109,8 @@ impl ShardInventory {
         }
     }
 
-    /// A position beyond every frame that the listed files can hold, or `None` if the lane was unused.
+    /// Returns a journal position beyond every frame that the listed files of `lane` can hold, or `None` if the lane
+    /// was unused.
     pub(crate) fn lane_limit(&self, lane: Lane) -> Option<LanePosition> {
         let files = self.journals.iter().filter(|file| file.is_in_use && Lane::of_file(file.number) == lane);
         let checkpointed = (lane == Lane::Durable).then_some(self.checkpoint.incarnation);
@@ -118,7 +119,7 @@ impl ShardInventory {
         Some(LanePosition { included, next_sequence: included + 1, incarnation })
     }
 
-    /// Encodes the inventory in the memory of `out`.
+    /// Encodes the inventory, reusing the allocation of `out`.
     pub(super) fn encode(&self, mut out: Vec<u8>) -> Vec<u8> {
         let header = Header {
             magic: MAGIC,

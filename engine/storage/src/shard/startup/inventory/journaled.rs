@@ -15,7 +15,8 @@ use crate::shard::startup::recovery::merge::JournalReader;
 use crate::shard::startup::recovery::read_frame::ReadFrame;
 use crate::shard::write::checkpoint::format::decode_state;
 
-/// The entries of one partition under one ownership generation.
+/// A summary of one partition's journal entries between two truncations or moves, that is, within one ownership
+/// generation.
 #[derive(Default)]
 struct JournaledLog {
     log_start: Offset,
@@ -27,7 +28,7 @@ struct JournaledLog {
 /// A summary of the journals that have been read so far.
 #[derive(Default)]
 pub(crate) struct JournaledChanges {
-    /// The last frame of each lane, for every core that has been read.
+    /// The sequence number of the last frame in each journal lane, for every core whose journal has been read.
     pub(super) reached: BTreeMap<CoreId, PerLane<u64>>,
     /// The cores whose journals have a gap or a corrupt frame.
     pub(in crate::shard) corrupt: BTreeSet<CoreId>,
@@ -37,7 +38,7 @@ pub(crate) struct JournaledChanges {
 }
 
 impl JournaledChanges {
-    /// Adds a core's journal, unless it has been read.
+    /// Reads a core's journal into this summary, unless it has already been read.
     pub(crate) async fn read<D: Disk>(
         &mut self,
         disk: &D,
@@ -86,7 +87,8 @@ impl JournaledChanges {
         }
     }
 
-    /// Whether the log start offset has passed the segment at `base`, which ends at `end` or in the journal.
+    /// Whether a journaled log start offset has passed the end of the segment at `base`. The segment ends at `end`,
+    /// or later if the journal has more batches for it.
     pub(crate) fn is_deleted(
         &self,
         key: PartitionKey,

@@ -18,7 +18,8 @@ use crate::shard::maintenance::cleaner::swap::swap_file;
 use crate::shard::startup::recovery::error::{LossPolicy, RecoveryError};
 use crate::shard::write::checkpoint::newest::NewestCheckpoint;
 
-/// The files per disk operation. With one seek for each, concurrent operations still end before the I/O timeout.
+/// The number of files whose lengths one disk operation looks up. It is small enough that concurrent lookups finish
+/// before the I/O timeout, even with one seek per file.
 const FILES_PER_LOOKUP: usize = 256;
 
 const CONCURRENT_LOOKUPS: usize = 4;
@@ -28,7 +29,8 @@ const CONCURRENT_LOOKUPS: usize = 4;
 pub(crate) struct IncompleteReplica {
     /// The files that differ from what was recorded. Never empty.
     pub(crate) discrepancies: Vec<Discrepancy>,
-    /// A new checkpoint would drop records: the journal has batches for these files, or no state describes them.
+    /// Whether a new checkpoint would drop records, because the journal has batches for the affected files or no
+    /// partition state describes those files.
     pub(crate) blocks_recovery: bool,
     /// The core whose journal holds the replica's deferred ranges, if it has any.
     pub(crate) backlog_core: Option<CoreId>,
@@ -36,13 +38,14 @@ pub(crate) struct IncompleteReplica {
 
 pub(crate) type IncompleteReplicas = BTreeMap<PartitionKey, IncompleteReplica>;
 
-/// The evidence for the replicas of one log directory.
+/// The checkpoints, journal summaries and compaction swaps against which the replicas of one log directory are
+/// checked.
 pub(super) struct ReplicaCheck<'a, D> {
     disk: &'a D,
     shards: &'a BTreeMap<CoreId, ShardCheck>,
     checkpointed: FxHashMap<PartitionKey, (CoreId, &'a PartitionState)>,
     has_corrupt_checkpoints: bool,
-    /// Committed compactions, whose renames recovery completes.
+    /// Compactions that were committed, and whose file renames recovery will complete.
     swaps: Vec<Swap>,
     journaled: JournaledChanges,
 }
@@ -62,7 +65,7 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
                 }
             }
             match disk.read_small(&swap_file(core), SWAP_BYTES_MAX).await {
-                // Recovery reports an unreadable file.
+                // Ignore an unreadable `swap` file here, because recovery reports it.
                 Err(error) if matches!(error.fault, DiskFault::Io | DiskFault::TooLarge) => {}
                 read => swaps.extend(read?.and_then(|bytes| Swap::decode(&bytes).ok())),
             }
@@ -73,8 +76,8 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
         Ok(ReplicaCheck { disk, shards, checkpointed, has_corrupt_checkpoints, swaps, journaled })
     }
 
-    /// Checks the `hosted` replicas. A journal is read only if it has state entries or may explain a difference.
-    /// Also returns the partitions of those state entries.
+    /// Returns the `hosted` replicas whose files lack records, and the partitions that have state entries in a
+    /// journal. A journal is read only if it has state entries or may explain a missing or short file.
     pub(super) async fn run(
         mut self,
         hosted: &[PartitionKey],
@@ -84,7 +87,8 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
         self.read_journals(with_states.collect(), policy).await?;
         let mut incomplete = self.compare(hosted).await?;
         let owners = incomplete.keys().filter_map(|key| Some(self.state(*key)?.0)).collect();
-        // A replica may have moved to another core since its checkpoint.
+        // Read the journals of the replicas' own cores first, then all journals, because a replica may have moved to
+        // another core since its checkpoint.
         for cores in [owners, self.shards.keys().copied().collect()] {
             if !incomplete.is_empty() {
                 self.read_journals(cores, policy).await?;
@@ -118,7 +122,8 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
         let (mut found, mut expected, mut unlisted) = (Vec::new(), Vec::new(), BTreeSet::new());
         for &key in keys {
             match self.state(key) {
-                // A lost checkpoint leaves its partitions empty and quarantined.
+                // An empty, quarantined state is the result of a lost checkpoint and describes no files, so treat it
+                // like a missing state.
                 Some((core, state)) if !state.quarantined || state.segments.end() > Offset::ZERO => {
                     let needed = state.segments.iter().filter(|segment| self.is_needed(state, segment.base));
                     expected.extend(needed.filter_map(|s| Some((key, s.base, minimum_length(state, s)?))));
@@ -143,7 +148,8 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
 
     fn describe(&self, key: PartitionKey) -> IncompleteReplica {
         let Some((core, state)) = self.state(key) else {
-            // After corruption, recovery itself quarantines the replica and keeps the old files.
+            // If a checkpoint is corrupt, recovery can proceed, because it quarantines the replica itself and keeps
+            // the old files.
             return IncompleteReplica {
                 blocks_recovery: !self.has_corrupt_checkpoints,
                 ..Default::default()
@@ -156,7 +162,7 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
         }
     }
 
-    /// Whether neither retention nor compaction may have removed the segment at `base`.
+    /// Whether the segment at `base` must still exist, because neither retention nor compaction can have removed it.
     fn is_needed(&self, state: &PartitionState, base: Offset) -> bool {
         let end = state.segments.end_of(base);
         end > state.log_start
@@ -201,7 +207,7 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
                 let key = dir.name.base().parse().ok().map(|index| PartitionKey { topic, index });
                 let Some(key) = key.filter(|key| dir.is_dir && keys.contains(key)) else { continue };
                 let entries = self.disk.list(&dir.name).await?;
-                // Only a clean shutdown writes this file.
+                // Only a clean shutdown writes `partition.metadata`, so a partition that has this file is not new.
                 let was_closed = entries.iter().any(|entry| entry.name.base() == PARTITION_METADATA);
                 if may_be_new && !was_closed && self.state(key).is_none() {
                     continue;
@@ -220,8 +226,8 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
         Ok(found)
     }
 
-    /// Whether a crash explains the files of a partition that is in no checkpoint: the journals are known to be
-    /// complete, or the partition's first frames may have been unflushed or corrupt.
+    /// Whether a crash can explain why a partition has files but is in no checkpoint. That is the case if the
+    /// journals are known to be complete, or if the partition's first frames may have been unflushed or corrupt.
     fn may_have_new_partitions(&self) -> bool {
         let shards = || self.shards.values();
         let is_complete = shards().all(|shard| shard.is_current) && shards().any(|shard| shard.has_frames);
@@ -233,8 +239,8 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
     }
 }
 
-/// The length that a segment's file must have, or `None` if the file is not needed. That is the case if the checkpoint
-/// holds all its bytes, or if its end is already quarantined as corrupt.
+/// Returns the minimum length of a segment's file, or `None` if the file need not exist. The file need not exist if
+/// the checkpoint holds all of the segment's bytes, or if the segment's end is already quarantined as corrupt.
 fn minimum_length(state: &PartitionState, segment: &Segment) -> Option<u64> {
     let is_active = segment.base == state.segments.active().base;
     let bytes = u64::from(segment.bytes) - if is_active { state.open.len() as u64 } else { 0 };

@@ -19,16 +19,17 @@ use crate::shard::write::checkpoint::newest::NewestCheckpoint;
 /// The result of checking one shard's directory.
 #[derive(Default)]
 pub(super) struct ShardCheck {
-    /// Files without which any of the shard's partitions may lack records.
+    /// Lost files that affect the whole shard, meaning that any of its partitions may lack records.
     pub(super) lost: Vec<Discrepancy>,
-    /// Retained journal files, by incarnation. Only the partitions with deferred ranges in them lack records.
+    /// Lost journal files that were retained for the backlog, by incarnation. Only the partitions with deferred
+    /// ranges in those files lack records.
     pub(super) lost_backlog: BTreeMap<u64, Discrepancy>,
     pub(super) coverage: CheckpointCoverage,
     /// The inventory names the newest checkpoint.
     pub(super) is_current: bool,
     /// The inventory lists journal files that recovery replays.
     pub(super) has_frames: bool,
-    /// One of those files may have state entries.
+    /// Whether a journal file that recovery replays may contain partition state entries.
     pub(super) has_states: bool,
     pub(super) has_relaxed_lane: bool,
     /// The length of each file in the shard's directory.
@@ -43,7 +44,8 @@ pub(super) fn version_of(newest: &NewestCheckpoint) -> CheckpointVersion {
 }
 
 impl ShardCheck {
-    /// Checks one shard. It reads the headers of journal files, and their frames only if the newer checkpoint is lost.
+    /// Checks one shard. It reads only the headers of the journal files, unless the newer checkpoint is lost, in
+    /// which case it also reads their frames.
     pub(super) async fn run<D: Disk>(
         disk: &D,
         core: CoreId,
@@ -91,15 +93,16 @@ impl ShardCheck {
         Ok(check)
     }
 
-    /// Without an inventory, only shard 0 is certain to have a journal. Another one may have been added or removed by
-    /// a start that was interrupted.
+    /// Whether a shard that has no inventory has lost all its journal files. This can be determined only for shard 0,
+    /// because an interrupted startup may have been adding or removing any other shard.
     fn lacks_journal(&self, core: CoreId, newest: &NewestCheckpoint) -> bool {
         core == CoreId(0)
             && newest.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.included > 0)
             && !self.files.keys().any(|name| name.base().contains("journal-"))
     }
 
-    /// The previous checkpoint can replace a lost one if the journal still has every frame between the two.
+    /// Checks whether the previous checkpoint can replace a lost newer checkpoint. It can if the journal still has
+    /// every frame between the two.
     async fn check_older_checkpoint<D: Disk>(
         &mut self,
         disk: &D,

@@ -29,7 +29,8 @@ use crate::shard::components::Shard;
 
 const FILE: &str = "start-counter";
 
-/// The most data directories with a range. Beyond it, those that have been absent longest are forgotten.
+/// The maximum number of data directories whose counter bounds are stored. Above this limit, the directories that
+/// have been absent longest are forgotten.
 const RANGES_MAX: usize = 1024;
 const RANGE_BYTES: usize = 32;
 const FILE_BYTES_MAX: usize = 40 + RANGES_MAX * RANGE_BYTES;
@@ -46,14 +47,15 @@ pub struct StartCounter {
 
 #[derive(Clone, Debug)]
 enum StoredCounter {
-    /// The directory is new, or only releases without the counter have used it.
+    /// The directory is new, or has only been used by releases that have no start counter.
     NeverWritten,
     /// The file is corrupt, unreadable or deleted, or the operator has accepted the directory.
     Unknown,
     Valid(StartCounter),
 }
 
-/// A part of a broker's storage that is older than the rest. Directories are given by their position in the list.
+/// A part of a broker's storage that is older than the rest. Directories are identified by their index in the list
+/// passed to [`StartCounters::read`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StaleStorage {
     /// This data directory is older than the metadata directory.
@@ -62,15 +64,16 @@ pub enum StaleStorage {
     MetadataDirectory(usize),
     /// The metadata log lacks entries that the broker has applied.
     MetadataLog {
-        /// The index of its last committed entry.
+        /// The index of the metadata log's last committed entry.
         end: u64,
-        /// The index that it must reach.
+        /// The index that the metadata log must reach.
         required: u64,
     },
 }
 
 impl StaleStorage {
-    /// The cause and the remedies. `paths` are those of the directories that were read.
+    /// Returns a message with the cause and the remedies. `paths` are the paths of the directories whose counters
+    /// were read.
     #[must_use]
     pub fn describe(self, paths: &[&str]) -> String {
         let (cause, stale) = match self {
@@ -102,7 +105,8 @@ impl StaleStorage {
 pub struct StartCounters(Vec<(Uuid, StoredCounter)>);
 
 impl StartCounters {
-    /// Reads the counters without modifying anything. `dirs` has each directory's own ID, the metadata directory first.
+    /// Reads the start counters without modifying anything. `dirs` holds the ID and disk of each directory, starting
+    /// with the metadata directory.
     pub async fn read<D: Disk>(dirs: &[(Uuid, D)]) -> StartCounters {
         let mut all = Vec::new();
         for (id, disk) in dirs {
@@ -115,7 +119,7 @@ impl StartCounters {
         StartCounters(all)
     }
 
-    /// Makes the next start trust a directory, whatever its age. Call it for all directories of a stopped broker.
+    /// Makes the next startup trust a directory even if it is stale. Call it for all directories of a stopped broker.
     ///
     /// # Errors
     /// Returns any disk error.
@@ -123,7 +127,7 @@ impl StartCounters {
         disk.replace(&FileName::new(FILE), Vec::new()).await
     }
 
-    /// The directories that are older than another one.
+    /// Returns the directories whose start counter shows that they are older than another directory of the broker.
     pub fn stale_directories(&self) -> impl Iterator<Item = StaleStorage> {
         (1..self.0.len()).filter_map(|at| {
             let (id, stored) = &self.0[at];
@@ -140,24 +144,28 @@ impl StartCounters {
             if counter < lower {
                 return Some(StaleStorage::DataDirectory(at));
             }
-            // While the metadata directory was absent, its replacement may have advanced the counter.
+            // A higher counter does not show staleness if another metadata directory wrote it. A replacement may have
+            // been in use while this metadata directory was absent.
             (counter > upper && !self.is_unpaired(at)).then_some(StaleStorage::MetadataDirectory(at))
         })
     }
 
-    /// Checks a metadata log whose last committed entry has the index `end`.
+    /// Checks whether the metadata log lacks entries that the broker had already applied. `end` is the index of the
+    /// log's last committed entry.
     #[must_use]
     pub fn stale_metadata(&self, end: u64) -> Option<StaleStorage> {
         let required = self.metadata_index();
         (end < required).then_some(StaleStorage::MetadataLog { end, required })
     }
 
-    /// The index that the metadata must reach. Recovery with older metadata would drop the replicas added since.
+    /// Returns the index that the metadata log must reach before recovery. Recovery with older metadata would drop
+    /// the replicas that were added later.
     pub fn metadata_index(&self) -> u64 {
         self.valid().map(|file| file.metadata_index).max().unwrap_or(0)
     }
 
-    /// Whether the data directory at this position has no counter yet, or one from another metadata directory.
+    /// Whether the data directory at index `at` has no start counter yet, or has a counter that was written with a
+    /// different metadata directory.
     pub fn is_unpaired(&self, at: usize) -> bool {
         match &self.0[at].1 {
             StoredCounter::NeverWritten => true,
@@ -166,7 +174,7 @@ impl StartCounters {
         }
     }
 
-    /// The state from which this run advances the counter.
+    /// Returns the start counter that this run of the broker continues from.
     pub fn resume(&self) -> StartCounter {
         let stored = match &self.0[0].1 {
             StoredCounter::Valid(file) => file.clone(),
@@ -187,21 +195,24 @@ impl StartCounters {
 async fn read_counter<D: Disk>(disk: &D) -> DiskResult<StoredCounter> {
     Ok(match disk.read_small(&FileName::new(FILE), FILE_BYTES_MAX).await? {
         Some(bytes) => StartCounter::decode(&bytes).map_or(StoredCounter::Unknown, StoredCounter::Valid),
-        // The rest of the inventory distinguishes a deleted file from a copy that predates the counter.
+        // The counter file is missing. If `inventory/` is empty too, the directory predates the start counter.
+        // Otherwise the file was deleted.
         None if disk.list(&FileName::new("inventory")).await?.is_empty() => StoredCounter::NeverWritten,
         None => StoredCounter::Unknown,
     })
 }
 
 impl StartCounter {
-    /// Step 1: raises the counter and the upper bounds of the `online` data directories. Returns their file for step 2.
+    /// Raises the counter, and the upper bounds of the `online` data directories (step 1). Returns the
+    /// `start-counter` contents that those directories must store in step 2.
     pub fn advance(
         &mut self,
         online: impl Iterator<Item = Uuid>,
         metadata_index: u64,
         now: Now,
     ) -> StartCounter {
-        // Skipping to the current time keeps a restored broker from repeating the counters of the disks that it replaced.
+        // Advance at least to the current time. A broker restored from a backup then cannot repeat the counter values
+        // of the disks that the backup replaced.
         self.counter = self.counter.saturating_add(1).max(now.wall.0.try_into().unwrap_or(0));
         self.metadata_index = metadata_index;
         for id in online {
@@ -215,7 +226,7 @@ impl StartCounter {
         StartCounter { ranges: BTreeMap::new(), ..*self }
     }
 
-    /// Step 3: records that a data directory has stored the current counter.
+    /// Records that a data directory has stored the current counter, which raises its lower bound (step 3).
     pub fn confirm(&mut self, directory: Uuid) {
         self.ranges.insert(directory, (self.counter, self.counter));
     }

@@ -35,7 +35,8 @@ impl InventoryWriter {
         change(&mut self.inventory.borrow_mut());
     }
 
-    /// Writes the inventory. A failure only weakens the next start's check, so it does not fail the caller.
+    /// Writes the inventory file. Errors are not returned, because a failure only weakens the check for lost files at
+    /// the next startup.
     pub(crate) async fn save<D: Disk>(&self, disk: &D) {
         while self.is_writing.replace(true) {
             self.written.wait().await;
@@ -48,8 +49,8 @@ impl InventoryWriter {
         self.written.notify();
     }
 
-    /// Overwrites the file in place, which takes one flush and no free space. Up to 22 journal files fit in one sector,
-    /// and a torn write of a longer list reads as a missing inventory.
+    /// Overwrites the inventory file in place, which takes one flush and no free space. A list of up to 22 journal
+    /// files fits in one sector. If the write of a longer list is torn, the inventory is treated as missing.
     async fn write<D: Disk>(&self, disk: &D) -> DiskResult<()> {
         if !self.is_name_durable.get() {
             disk.make_dir(&inventory_dir()).await?;

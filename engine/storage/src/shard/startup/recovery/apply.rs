@@ -23,16 +23,17 @@ pub(super) struct FrameOrigin {
 }
 
 impl<D: Disk> Recovery<D> {
-    /// Whether unflushed frames of `lane` explain a gap in a partition's log. The durable lane has such frames only if
-    /// a release without lanes wrote it.
+    /// Whether the loss of unflushed frames in journal `lane` explains a gap in a partition's log. The durable lane
+    /// can have unflushed frames only if it was written by a release that had no separate lanes.
     fn is_unflushed_loss(&self, lane: Lane, partition: &Partition<D>) -> bool {
-        // The topic may have become durable since its records entered the relaxed lane.
+        // Do not rely only on the topic's current setting. It may have changed from relaxed to durable after the
+        // records were written to the relaxed lane.
         let has_no_other_cause = lane == Lane::Relaxed && self.report.frames_corrupt == 0;
         self.lost_unflushed[lane] && (partition.settings().is_relaxed() || has_no_other_cause)
     }
 
-    /// Whether an entry in a frame above the flush mark may be applied. An extent qualifies only if its blocks reached
-    /// the segment. If they did not, the partition's log ends before that extent.
+    /// Whether an entry may be applied although its frame is not known to have been flushed. An extent entry may be
+    /// applied only if its blocks reached the segment. If they did not, the partition's log ends before that extent.
     pub(super) async fn is_entry_complete(
         &mut self,
         core: CoreId,
@@ -67,8 +68,8 @@ impl<D: Disk> Recovery<D> {
         })
     }
 
-    /// Checks a log end offset that a frame recorded for the frame before it. A recovered log that ends earlier has
-    /// lost records in a corrupt or unflushed frame.
+    /// Compares a partition's recovered log with the log end offset that a journal frame recorded as of the previous
+    /// frame. If the log ends earlier, it has lost records in a corrupt or unflushed frame.
     pub(super) fn check_log_end(&mut self, origin: FrameOrigin, recorded: &LogEnd) {
         let FrameOrigin { core, lane, sequence } = origin;
         let key = recorded.key();
@@ -115,8 +116,9 @@ impl<D: Disk> Recovery<D> {
         let Some(partition) = table.partition(slot) else { return };
         if is_from_other_core || place.generation != partition.generation() || entry.kind == EntryKind::State
         {
-            // A lower generation predates a truncation or a move to another core. A higher one means that the state
-            // entry which started it was lost to corruption.
+            // Skip an entry of another generation. A lower generation predates a truncation or a move to another
+            // core. A higher generation means that the state entry that started it was lost to corruption, so
+            // quarantine the partition.
             if place.generation > partition.generation() && !partition.health().is_quarantined() {
                 quarantine(&shard.inner.env, partition, sequence, &mut self.report);
             }
@@ -124,27 +126,30 @@ impl<D: Disk> Recovery<D> {
         }
         self.old_owner.entry(place.key).or_insert(core);
         if entry.kind == EntryKind::LogStart {
-            // This also applies to a quarantined partition, so that deleted records stay deleted.
+            // Apply the log start offset even to a quarantined partition, so that deleted records stay deleted.
             if place.base_offset <= partition.head().end() {
                 partition.raise_log_start(place.base_offset);
             } else if let Some(lost) =
                 Lane::ALL.into_iter().find(|lane| self.is_unflushed_loss(*lane, partition))
             {
-                // The deleted records were never flushed and are lost. Keep the maximum, because of two concurrent
-                // deletions the later one may have the lower offset.
+                // The deleted records were never flushed and are lost, so the log resumes at the new log start
+                // offset. Keep the highest such offset, because concurrent deletions may be journaled out of offset
+                // order.
                 let start = self.resume_offsets.entry(place.key).or_default();
                 *start = place.base_offset.max(*start);
                 self.ended.insert(place.key, lost);
             } else {
                 partition.raise_log_start(partition.head().end());
-                // Consumers could see offsets up to this one, so appending below it would reuse offsets.
+                // The log start offset is beyond the recovered log end. Consumers may have seen the missing offsets,
+                // so quarantine the partition instead of assigning them again.
                 if !partition.health().is_quarantined() {
                     quarantine(&shard.inner.env, partition, sequence, &mut self.report);
                 }
             }
             return;
         }
-        // A durable batch after lost relaxed ones was acknowledged, so it must not be dropped silently.
+        // Skip the batch if the log has already ended early. The exception is a batch in the durable lane after lost
+        // relaxed batches: it was acknowledged as durable, so it must not be dropped silently.
         if partition.health().is_quarantined()
             || self.ended.get(&place.key).is_some_and(|lost| *lost == Lane::Durable || lane == Lane::Relaxed)
         {
@@ -178,7 +183,8 @@ impl<D: Disk> Recovery<D> {
         } else {
             TailBatchLayout::Whole
         };
-        // Sequence numbers of different lanes and cores are not comparable.
+        // Use the count of replayed frames as the commit number, because frame sequence numbers of different lanes
+        // and cores are not comparable.
         let commit = self.report.frames;
         partition.on_durable(TailBatch {
             base_offset: place.base_offset,

@@ -1,4 +1,5 @@
-//! Restores the backlog. Its records are read only for partitions that change cores.
+//! Restores the journal backlog, which is the segment data that is still stored only in journal files. Recovery
+//! copies that data to the segments only if its partition moves to another core.
 
 use base::io::{Disk, DiskResult};
 use base::{CoreId, Now};
@@ -13,8 +14,8 @@ use crate::shard::disk::space::admission::CRITICAL_FREE_BYTES;
 use crate::shard::write::backlog::read::Unreadable;
 
 impl<D: Disk> Recovery<D> {
-    /// Retains the journal files that deferred ranges refer to. Call it after the replay, which determines the ranges
-    /// that truncation and retention have left, and before the new checkpoints.
+    /// Retains the journal files that the partitions' deferred ranges refer to. Call it after the replay, because
+    /// replayed truncations and deletions can remove ranges, and before the new checkpoints are written.
     pub(super) async fn restore_backlog(&self) -> Result<(), RecoveryError> {
         let leaving: Vec<_> =
             self.old_checkpoints.keys().map(|&core| (core, self.take_backlog_leaving(core))).collect();
@@ -24,7 +25,8 @@ impl<D: Disk> Recovery<D> {
             .map(|(_, state)| state.deferred.bytes())
             .sum();
         if bytes > 0 {
-            // No journal file is released until the copy is complete, so a partial copy would only fill the disk.
+            // Check the free space first. No journal file is released until all the data is copied to segments, so a
+            // partial copy would only fill the disk.
             let (needed, free) = (bytes + bytes.min(CRITICAL_FREE_BYTES), self.disk.space().await?.free);
             if needed > free {
                 return Err(RecoveryError::NoSpaceForBacklog { needed, free });
@@ -42,7 +44,8 @@ impl<D: Disk> Recovery<D> {
         Ok(())
     }
 
-    /// Completes the segments of the partitions that leave `core`, because a core reads only its own journal files.
+    /// Copies the deferred ranges of the partitions that move away from `core` to their segments, because their new
+    /// cores cannot read this core's journal files.
     async fn backfill_leaving(
         &self,
         core: CoreId,

@@ -8,16 +8,17 @@ use crate::shard::write::checkpoint::format::Checkpoint;
 /// The part of the journal that a core's checkpoint covers.
 #[derive(Clone, Debug, Default)]
 pub struct CheckpointCoverage {
-    /// The sequence number of each lane's last covered frame.
+    /// The sequence number of the last frame that the checkpoint covers, for each journal lane.
     pub up_to: PerLane<u64>,
-    /// This may be the older of the two checkpoints, so the newer one may have released journal files for reuse.
+    /// Whether recovery may be using the older of the core's two checkpoints. If so, the lost newer checkpoint may
+    /// have released journal files for reuse.
     pub may_be_older: bool,
     /// The numbers of the files that are retained only for the backlog. Recovery never opens them.
     pub(super) retained: BTreeSet<u32>,
 }
 
 impl CheckpointCoverage {
-    /// The coverage of `checkpoint`.
+    /// Returns the part of the journal that `checkpoint` covers.
     #[must_use]
     pub fn of(checkpoint: &Checkpoint, may_be_older: bool) -> CheckpointCoverage {
         let up_to = PerLane::from_fn(|lane| lane_position(checkpoint, lane).map_or(0, |at| at.included));

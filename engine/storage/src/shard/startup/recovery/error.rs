@@ -44,7 +44,8 @@ pub enum RecoveryError {
     /// A file is missing, shortened or stale, and recovery would make the loss of its records permanent.
     #[error("{0}: {remedy}", remedy = DISCREPANCY_REMEDY)]
     Incomplete(Discrepancy),
-    /// The disk cannot hold a second copy of the backlog of the partitions that change cores.
+    /// Partitions that move to another core must have their deferred records copied from the journal to segments, and
+    /// the disk has too little space for that.
     #[error(
         "moving partitions between cores needs {} MiB of free space for their journal backlog, but only {} MiB are \
          free: free more space, or run `ringlog log seal` before changing the number of cores",
@@ -61,15 +62,16 @@ pub enum RecoveryError {
     NewerFormat(FileName),
 }
 
-/// How recovery proceeds when a corrupt or missing journal file or checkpoint hides which records were acknowledged.
+/// How recovery proceeds if a journal file or checkpoint is corrupt or missing, so that acknowledged records may be
+/// lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LossPolicy {
     /// Abort startup and change nothing, because no other broker can supply the lost records.
     Refuse,
     /// Recover what can be read, and quarantine the partitions until their leaders have replicated the rest.
     Replicate,
-    /// As `Replicate`, and keep the old journal files and checkpoints: this broker has the only complete copy of some
-    /// partition.
+    /// Like `Replicate`, but also keep the old journal files and checkpoints, because this broker has the only
+    /// complete copy of some partition.
     Preserve,
 }
 

@@ -15,8 +15,9 @@ use crate::log::names::SegmentFile;
 use crate::partition::stored::PartitionState;
 
 impl<D: Disk> Recovery<D> {
-    /// Rolls a new segment for each log whose start offset equals its end offset. The old segment's files may already
-    /// be deleted, and batches appended after its missing beginning could not be found.
+    /// Rolls a new segment for each log whose start offset equals its end offset. The old segment's file may already
+    /// be deleted. Batches appended to that segment could not be located, because the start of the file would be
+    /// missing.
     pub(super) fn roll_emptied_logs(&self) {
         for shard in self.shards.values() {
             let now = shard.inner.clock.now();
@@ -45,7 +46,8 @@ impl<D: Disk> Recovery<D> {
             let dir = FileName::partition_dir(*key);
             let mut stale = self.disk.list(&dir).await?;
             stale.retain(|entry| match SegmentFile::parse(entry.name.base()) {
-                // Keep the snapshots of segments that compaction merged.
+                // Delete only the producer snapshots beyond the log end. Earlier snapshots are kept even if
+                // compaction has merged their segments.
                 Some((base, SegmentFile::Snapshot)) => base > end,
                 Some((base, _)) => Some(&base) > bases.first() && !bases.contains(&base),
                 None => false,
@@ -60,15 +62,17 @@ impl<D: Disk> Recovery<D> {
         Ok(())
     }
 
-    /// Writes new checkpoints for every core. Either of a core's two checkpoints can be lost, so a moved partition is
-    /// written to both checkpoints of its new core, under a higher generation, before its old core drops it.
+    /// Writes new checkpoints for every core. Either of a core's two checkpoints can be lost. A moved partition is
+    /// therefore written to both checkpoints of its new core, under a higher generation, before the old core's
+    /// checkpoints omit it.
     pub(super) async fn checkpoint(&mut self) -> DiskResult<()> {
-        // Once the new checkpoints cover the corrupt frames, these marker files are the only record of the corruption.
+        // Create an empty marker file for each corrupt file first. Once the new checkpoints cover the corrupt frames,
+        // the markers are the only record of the corruption.
         for file in &self.corrupt_files {
             self.disk.replace(&set_aside_name(file), Vec::new()).await?;
         }
-        // A moved partition is written by its new core, but its old core's checkpoint may refer to its segments first.
-        // So make all segments and their directory entries durable now.
+        // Make all segments and their directory entries durable before writing any checkpoint. A moved partition's
+        // segments are written by its new core, but the old core's checkpoint may be the first to refer to them.
         for shard in self.shards.values() {
             shard.inner.files.flush_written().await?;
         }
@@ -91,10 +95,11 @@ impl<D: Disk> Recovery<D> {
         self.shards.values().for_each(|shard| restart_lanes(shard, positions));
         let moved = !leaving.is_empty();
         self.checkpoint_all(&leaving).await?;
-        // Overwrite the older checkpoint too if falling back to it would be unsafe. It must not depend on files that
-        // compaction replaced, on a journal file that is set aside, or on a frame that is abandoned or lacks its
-        // extents, because the next journal file implies that all frames before its first are durable. Nor may it
-        // expose a partition state newer than the one from which that partition now continues on another core.
+        // Overwrite the older checkpoint too if falling back to it would be unsafe. That is the case if it depends on
+        // files that compaction replaced, or on a journal file that is set aside. It is also unsafe if it depends on
+        // a frame that is abandoned or lacks its extents, because the next journal file implies that all earlier
+        // frames are durable. Finally, it must not expose a partition state that is newer than the state from which
+        // that partition now continues on another core.
         let torn =
             Lane::ALL.iter().any(|lane| self.numbering[*lane].leaves_gap()) || self.report.extents_torn > 0;
         // A retained journal file can be released only when neither checkpoint lists it.

@@ -1,6 +1,9 @@
-//! Merges the frames of a core's two journal lanes, so that each partition's entries are read in order.
+//! Merges the frames of a core's durable and relaxed journal lanes, so that each partition's entries are read in
+//! order.
 //!
-//! A durable frame follows the relaxed frames up to its relaxed mark, and precedes all later ones.
+//! Each durable frame stores a *relaxed mark*: the last relaxed frame that was acknowledged before the durable frame
+//! was sealed. The durable frame is replayed after the relaxed frames up to that mark, and before all later relaxed
+//! frames.
 
 use base::CoreId;
 use base::io::Disk;

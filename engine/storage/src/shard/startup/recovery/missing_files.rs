@@ -23,8 +23,9 @@ use crate::shard::write::checkpoint::newest::NewestCheckpoint;
 /// lists them all.
 const REPLICAS_LOGGED_MAX: usize = 100;
 
-/// Checks the directory before recovery changes it. Notes each shard's loss in `checkpoints`, and returns the replicas
-/// that must stay offline, and the partitions that have state entries in a journal.
+/// Checks the directory for missing, shortened and stale files before recovery changes it, and records each shard's
+/// losses in `checkpoints`. Returns the replicas that must stay offline, and the partitions that have state entries
+/// in a journal.
 pub(super) async fn check_files<D: Disk>(
     disk: &D,
     checkpoints: &mut BTreeMap<CoreId, NewestCheckpoint>,
@@ -44,7 +45,8 @@ pub(super) async fn check_files<D: Disk>(
     let affected = hosted.iter().filter_map(|partition| Some((partition, incomplete.get(&partition.key)?)));
     for (partition, replica) in affected.clone() {
         let needs_journal = replica.blocks_recovery || replica.backlog_core.is_some();
-        // A change of cores backfills the replica, which would replace its missing records with zeros.
+        // Moving the replica to another core would copy its deferred ranges to the segments, and write zeros in place
+        // of the missing records.
         let needs_backfill = replica.backlog_core.is_some_and(|core| core != partition.core);
         if needs_backfill || needs_journal && is_only_copy(partition.key) {
             return Err(RecoveryError::Incomplete(replica.discrepancies[0].clone()));
@@ -78,7 +80,8 @@ pub(super) async fn check_files<D: Disk>(
 }
 
 impl<D: Disk> Recovery<D> {
-    /// Marks the incomplete replicas. Call it after the state entries are applied, and before any batch is.
+    /// Marks the replicas whose files lack records. Call it after the journal's state entries are applied, and before
+    /// any batch is replayed.
     pub(super) fn mark_incomplete(&mut self, incomplete: &IncompleteReplicas) {
         for (&key, replica) in incomplete {
             if replica.blocks_recovery {
@@ -92,8 +95,9 @@ impl<D: Disk> Recovery<D> {
         }
     }
 
-    /// Checks that the segment of a journaled extent exists, which no checkpoint can show. The file's name was durable
-    /// before the extent was written, and so is its length if the frame `is_flushed`.
+    /// Checks that the segment file of a journaled extent exists, because no checkpoint lists that extent yet. The
+    /// file's directory entry was durable before the extent was written. If `is_flushed` is true, the file must also
+    /// be long enough to hold the extent.
     pub(super) async fn check_extent_file(
         &mut self,
         core: CoreId,
@@ -103,7 +107,8 @@ impl<D: Disk> Recovery<D> {
     ) -> Result<(), RecoveryError> {
         let place = &entry.place;
         let Some(extent) = entry.extent().filter(|_| self.continues_log(core, place)) else { return Ok(()) };
-        // The previous run may have deleted the files of a stray replica, or set them aside.
+        // Skip replicas that the metadata no longer assigns to this directory. The previous run may have deleted
+        // their files or set them aside.
         if self.owner[&place.key] == STRAY_SHARD {
             return Ok(());
         }

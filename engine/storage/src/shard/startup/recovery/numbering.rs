@@ -6,7 +6,7 @@ use super::replay::ReplayEnd;
 use crate::journal::{Lane, LanePosition, PerLane, next_incarnation};
 use crate::shard::components::Shard;
 
-/// Makes the lanes of a shard continue at `positions`.
+/// Sets the sequence number and incarnation with which each journal lane of a shard continues.
 pub(super) fn restart_lanes<D: Disk>(shard: &Shard<D>, positions: PerLane<Option<LanePosition>>) {
     for lane in Lane::ALL {
         if let Some(position) = positions[lane] {
@@ -15,12 +15,12 @@ pub(super) fn restart_lanes<D: Disk>(shard: &Shard<D>, positions: PerLane<Option
     }
 }
 
-/// The numbers that one lane has used, across all replayed cores.
+/// The sequence numbers and incarnations that one journal lane has used, across all replayed cores.
 pub(super) struct LaneNumbering {
     /// Whether the lane needs a position in the new checkpoints.
     is_used: bool,
     sequence_max: u64,
-    /// The last replayed sequence number of the core whose lane ends first.
+    /// The lowest, over all cores, of the last sequence number replayed in this lane.
     sequence_reached: u64,
     /// The maximum number of frames that fit in one journal file.
     frames_max: u64,
@@ -45,7 +45,7 @@ impl LaneNumbering {
         numbering
     }
 
-    /// Accounts for the replay of one core's lane.
+    /// Updates the numbers with the result of replaying this lane on one core.
     pub(super) fn record(&mut self, end: &ReplayEnd) {
         assert!(end.sequence_reached <= end.sequence_max, "a replayed sequence number would be reused");
         self.is_used |= end.frames_max > 0 || end.sequence_max > 0;
@@ -60,15 +60,17 @@ impl LaneNumbering {
         self.sequence_reached < self.sequence_max
     }
 
-    /// Where the lane continues, or `None` if it was never used.
+    /// Returns the position at which the lane continues, or `None` if the lane was never used.
     ///
-    /// The header that marks frames as abandoned may be set aside, fail or be unreadable at the next start. So with
-    /// `skips_file`, enough sequence numbers are skipped to cover all such frames: each is in a file whose first
-    /// sequence number is known.
+    /// Frames in a failed file are marked as abandoned only by the header of a later file. At the next startup that
+    /// header may be set aside, corrupt or unreadable. With `skips_file`, the lane therefore skips as many sequence
+    /// numbers as one file can hold. That passes all abandoned frames, because each is in a file whose first sequence
+    /// number is known.
     pub(super) fn restart(&self, skips_file: bool) -> Option<LanePosition> {
         let included = self.sequence_max + if skips_file { self.frames_max } else { 0 };
         assert!(self.is_used || self.sequence_max == 0, "a lane with frames needs a position");
-        // Skip one incarnation, because frames whose file header was never flushed may still carry it.
+        // Skip one incarnation number, because frames on disk may already use it although their file header was never
+        // flushed.
         let incarnation = next_incarnation(self.incarnation_max, 0);
         self.is_used.then_some(LanePosition { included, next_sequence: included + 1, incarnation })
     }

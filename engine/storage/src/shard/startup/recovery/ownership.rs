@@ -20,7 +20,8 @@ pub(super) fn can_recover_independently(
     cores: u16,
     never_moved: impl Fn(PartitionKey) -> bool,
 ) -> bool {
-    // The first start, or a loss of all shards that `missing_files` has handled.
+    // There are no checkpoints at the first startup, or after a loss of all shards, which `missing_files` has already
+    // handled.
     if checkpoints.is_empty() {
         return true;
     }

@@ -14,7 +14,7 @@ pub enum ReadFrame<'a> {
         view: FrameView<'a>,
         /// The encoded frame, without padding.
         bytes: &'a [u8],
-        /// Whether a flush mark covers the frame, including the blocks of its extents.
+        /// Whether a later flush mark proves that the frame is durable, including the segment blocks of its extents.
         is_flushed: bool,
     },
     /// A frame that was durable and is now corrupt.
@@ -26,7 +26,7 @@ pub enum ReadFrame<'a> {
         /// The frame's expected byte position in that file.
         position: u64,
     },
-    /// A lost frame of relaxed topics, which was acknowledged but never flushed.
+    /// A frame of relaxed topics that was acknowledged but never flushed, and is now lost.
     Unflushed {
         /// The frame's sequence number.
         sequence: u64,

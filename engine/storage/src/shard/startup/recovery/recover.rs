@@ -34,7 +34,8 @@ use crate::shard::startup::inventory::replicas::IncompleteReplicas;
 use crate::shard::write::checkpoint::format::{CHECKPOINT_BYTES_MAX, file_name};
 use crate::shard::write::checkpoint::newest::{NewestCheckpoint, newest, read_checkpoints};
 
-/// Replayed batches are written to segments once they and the read buffers use more than 1/N of the pool.
+/// Replayed batches are written to their segments once those batches and the read buffers together use more than 1/N
+/// of the buffer pool.
 const REPLAY_SHARE: usize = 4;
 
 /// Proof that a core can recover from its own checkpoint and journal. Returned by [`prepare_recovery`].
@@ -42,7 +43,7 @@ pub struct CoreJournal {
     core: CoreId,
     /// The core's checkpoint, if it has already been read.
     newest: Option<NewestCheckpoint>,
-    /// An earlier replay of all journals during this start found corrupt frames.
+    /// Whether corrupt frames were found when all journals were replayed together earlier in this startup.
     had_corrupt_frames: bool,
     policy: LossPolicy,
     strays: StrayFilter,
@@ -55,7 +56,8 @@ impl CoreJournal {
         self.incomplete.keys().copied()
     }
 
-    /// Whether this core may have lost records without a gap that reveals the loss.
+    /// Whether an earlier replay during this startup found corrupt frames. This core may then have lost records even
+    /// if its logs have no gaps.
     #[must_use]
     pub fn had_corrupt_frames(&self) -> bool {
         self.had_corrupt_frames
@@ -114,7 +116,8 @@ pub async fn prepare_recovery<D: Disk>(
     let (incomplete, with_states) =
         Box::pin(check_files(disk, &mut found, hosted, has_other_copy, policy)).await?;
     let incomplete = Arc::new(incomplete);
-    // A stray replica that moved between cores before any checkpoint listed it has records in two journals.
+    // Replay all journals together if there is a stray replica, which the metadata does not assign to this directory.
+    // If it moved between cores before any checkpoint listed it, its records are in two journals.
     let has_strays =
         strays.matches_any(&found) || with_states.into_iter().any(|key| strays.image_if_stray(key).is_some());
     for (&core, newest) in &mut found {
@@ -165,7 +168,8 @@ impl<D: Disk> Recovery<D> {
         {
             self.restore_high_watermark(&watermark);
         }
-        // A state entry supersedes its partition's earlier entries in every journal, so collect them all first.
+        // Collect the state entries of all journals first, because a state entry supersedes its partition's earlier
+        // entries in every journal.
         let mut readers = Vec::new();
         for core in self.old_checkpoints.keys().copied().collect::<Vec<_>>() {
             readers.push((core, self.open_journal(core, policy).await?));
@@ -187,7 +191,8 @@ impl<D: Disk> Recovery<D> {
         Ok(())
     }
 
-    /// Opens one old core's journal, stabilizes it and applies its state entries.
+    /// Opens the journal that `core` wrote before this startup, ensures that later startups read the same frames, and
+    /// applies the journal's state entries.
     async fn open_journal(
         &mut self,
         core: CoreId,
@@ -215,7 +220,7 @@ impl<D: Disk> Recovery<D> {
         Ok(reader)
     }
 
-    /// Replays one old core's journal.
+    /// Replays the journal that `core` wrote before this startup.
     async fn replay(
         &mut self,
         core: CoreId,
@@ -235,8 +240,9 @@ impl<D: Disk> Recovery<D> {
                     self.report.frames += 1;
                     let chunks = self.buffer_frame(bytes, proven).await?;
                     for entry in view.entries() {
-                        // These end offsets describe the previous frame. If the checkpoint covers that frame it takes
-                        // precedence, because the partition may have moved in and out again.
+                        // These log end offsets describe the previous frame. Skip them if the checkpoint covers that
+                        // frame, because the checkpoint takes precedence: the partition may have moved to this core
+                        // and away again.
                         if sequence > included[lane] + 1 {
                             entry.log_ends().iter().for_each(|end| self.check_log_end(origin, end));
                         }
@@ -315,7 +321,8 @@ impl<D: Disk> Recovery<D> {
             let names = self.disk.list(&FileName::core_dir(core)).await?.into_iter().map(|entry| entry.name);
             let is_replayed = |number| !self.coverage[&core].retained.contains(&number);
             self.corrupt_files.extend(names.filter(|name| file_number(name.base()).is_some_and(is_replayed)));
-            // Copied, not renamed: after a crash here, the next start must detect the same loss.
+            // Copy the checkpoints instead of renaming them, so that after a crash here the next startup detects the
+            // same loss.
             for name in [file_name(core, 0), file_name(core, 1)] {
                 match self.disk.read_small(&name, CHECKPOINT_BYTES_MAX as usize).await {
                     Ok(Some(bytes)) => {
@@ -368,10 +375,10 @@ impl<D: Disk> Recovery<D> {
         self.report.unreadable_skipped += 1;
     }
 
-    /// Copies a frame into buffers, where its batches wait for the segment writer. If the pool is too full, pending
-    /// batches are written out first. A frame that still does not fit is allocated outside the pool, one at a time.
-    /// `is_flushed` says whether a flush mark covers the frame. If not, one more buffer is kept free to verify its
-    /// extents.
+    /// Copies a frame into pool buffers, where its batches wait for the segment writer. If the pool is too full,
+    /// pending batches are written out first. If the frame still does not fit, it is allocated outside the pool, and
+    /// only one such frame is in memory at a time. `is_flushed` says whether the frame is known to be durable. If it
+    /// is not, one more buffer is kept free to verify its extents.
     async fn buffer_frame(&self, frame: &[u8], is_flushed: bool) -> DiskResult<Vec<D::Chunk>> {
         let disk = &self.disk;
         // Verifying extents needs one more buffer.

@@ -36,8 +36,8 @@ pub(crate) async fn write_empty_checkpoints<D: Disk>(
     Ok(())
 }
 
-/// Deletes the inventory and journal files of a core whose checkpoints are empty. They must be deleted first, because
-/// they would show that the checkpoints are missing.
+/// Deletes the inventory and journal files of a removed core whose checkpoints are empty. These files must be deleted
+/// before the checkpoints, or the next startup would conclude that the checkpoints were lost.
 pub(crate) async fn remove_journal<D: Disk>(disk: &D, core: CoreId) -> DiskResult<()> {
     ShardInventory::remove(disk, core).await?;
     let dir = FileName::core_dir(core);

@@ -35,8 +35,9 @@ use crate::shard::write::checkpoint::format::decode_state;
 /// The name prefix of a journal file that is set aside because it is corrupt or partly unreadable.
 const SET_ASIDE_PREFIX: &str = "damaged-";
 
-/// Returns the name under which a journal file is set aside. An empty file of this name is created before the
-/// checkpoints that cover the corruption, so that a crash before the rename cannot hide the corruption.
+/// Returns the name under which a corrupt journal file is set aside. Recovery creates an empty file of this name
+/// before it writes the checkpoints that cover the corrupt frames. A crash before the rename therefore cannot hide
+/// the corruption.
 pub(crate) fn set_aside_name(file: &FileName) -> FileName {
     file.parent()
         .expect("a journal file has a directory")
@@ -52,26 +53,30 @@ pub struct ReplayEnd {
     pub(crate) files: u64,
     /// The number of files that earlier starts set aside.
     pub(crate) files_set_aside: u64,
-    /// Files still to be set aside, including those marked by an interrupted start.
+    /// Files that have yet to be set aside, including files for which an interrupted startup already created a marker
+    /// file.
     pub(crate) to_set_aside: Vec<FileName>,
     /// The highest sequence number in any frame or file header, including abandoned frames.
     pub(crate) sequence_max: u64,
     /// The sequence number of the last frame that is valid or covered by the checkpoint.
     pub(crate) sequence_reached: u64,
-    /// Whether a durable frame showed that acknowledged relaxed frames are missing after `sequence_reached`.
+    /// Whether a frame in the durable lane showed that acknowledged relaxed frames after `sequence_reached` are
+    /// missing.
     has_lost_tail: bool,
     /// The maximum number of frames that fit in one file.
     pub(crate) frames_max: u64,
     pub(crate) incarnation_max: u64,
-    /// Whether frames that were never acknowledged as flushed follow the end of the journal.
+    /// Whether frames were found beyond the point where replay ended. They were never acknowledged as flushed.
     pub torn: bool,
     /// Whether the journal ends with an incomplete frame.
     pub has_partial_frame: bool,
-    /// Whether a failed file contains frames that only a later file's header marks as abandoned.
+    /// Whether a failed journal file still contains frames that must not be replayed, and only a later file's header
+    /// shows that.
     pub(crate) has_abandoned_frames: bool,
     /// Files whose corrupt header was reconstructed from their first frame.
     pub headers_corrupt: Vec<FileName>,
-    /// Files whose header was reconstructed because power failed before its deferred flush. This is not corruption.
+    /// Files whose header was reconstructed from their first frame, because power failed before the header's
+    /// background flush. This is not corruption.
     pub(super) headers_unflushed: Vec<FileName>,
     /// Files with unreadable blocks that recovery does not need.
     pub(crate) skipped: Vec<SkippedBlocks>,
@@ -106,8 +111,8 @@ impl ReplayEnd {
     }
 }
 
-/// Iterates over a lane's journal files in incarnation order, and over the frames of each. It flushes the files that it
-/// reads, but only the methods in `stabilize` write to them. The caller logs any problems.
+/// Iterates over the journal files of one lane in incarnation order, and over the frames of each file. It flushes the
+/// files that it reads, but only the methods in `stabilize` write to them. The caller logs any problems.
 pub(super) struct FrameReader<D: Disk> {
     pub(super) disk: D,
     pub(super) files: VecDeque<ReplayFile<D>>,
@@ -201,7 +206,8 @@ impl<D: Disk> FrameReader<D> {
             files.push(ReplayFile { name: entry.name.clone(), handle, header, bytes: entry.len });
         }
         for (index, frame) in frames {
-            // Each use of a file has a unique incarnation. If another file has this one, the write was misdirected.
+            // Trust the first frame over the header only if no other file has the frame's incarnation. Incarnations
+            // are unique, so otherwise the frame is a misdirected write.
             if files.iter().all(|f: &ReplayFile<D>| f.header.incarnation() != frame.incarnation()) {
                 let file = &mut files[index];
                 end.record_lost_header(&file.name, frame);
@@ -211,8 +217,9 @@ impl<D: Disk> FrameReader<D> {
             }
         }
         files.sort_by_key(|f| f.header.incarnation());
-        // A killed broker may not have flushed these files. Losing a header later would revive the abandoned frames of
-        // earlier files, and records that become visible now would depend on the new checkpoint alone.
+        // Flush the files, because a killed broker may not have done so. If a header were lost later, the abandoned
+        // frames of earlier files would be replayed. Records that become visible now would also depend on the new
+        // checkpoint alone.
         if !files.is_empty() {
             let handles: Vec<D::File> = files.iter().map(|f: &ReplayFile<D>| f.handle.clone()).collect();
             disk.flush_all(&handles).await?;
@@ -220,7 +227,8 @@ impl<D: Disk> FrameReader<D> {
         let mut files = VecDeque::from(files);
         let found = files.len();
         while files.get(1).is_some_and(|next| next.header.first_sequence() <= up_to + 1) {
-            // A file that was replaced starting at its first frame must have failed.
+            // If the next file starts at the same sequence number as this file, this file must have failed, and its
+            // frames are abandoned.
             end.has_abandoned_frames |= files[0].header.first_sequence() == up_to + 1;
             files.pop_front();
         }
@@ -251,7 +259,8 @@ impl<D: Disk> FrameReader<D> {
     /// supersedes all of its partition's entries with a lower generation, in any journal.
     pub(super) async fn states(&self) -> Result<Vec<PartitionState>, RecoveryError> {
         let mut newest: FxHashMap<PartitionKey, PartitionState> = FxHashMap::default();
-        // A reconstructed header does not say whether the file contains state entries.
+        // A reconstructed header does not say whether the file contains state entries, so such a file must be
+        // scanned.
         let has_reconstructed_header = self.end.reconstructed_headers().next().is_some();
         if !has_reconstructed_header && !self.files.iter().any(|file| file.header.may_hold_states()) {
             return Ok(Vec::new());
@@ -317,12 +326,14 @@ impl<D: Disk> FrameReader<D> {
         }
     }
 
-    /// The relaxed mark of the frame that was read last.
+    /// Returns the relaxed mark of the frame that was read last: the last relaxed frame that was acknowledged before
+    /// that frame was sealed.
     pub(super) fn relaxed_mark(&self) -> u64 {
         FrameHeader::peek(&self.scratch).map_or(0, |header| header.relaxed_mark())
     }
 
-    /// Notes, at the end of the lane, that frames up to `sequence` were acknowledged. Reports their loss once.
+    /// Records, once the lane has been read to its end, that frames up to `sequence` had been acknowledged. If some
+    /// of them are missing, the first such call returns a step that reports the loss.
     pub(super) fn lost_up_to(&mut self, sequence: u64) -> Option<ScanStep> {
         let end = &mut self.end;
         end.sequence_max = end.sequence_max.max(sequence);
@@ -330,7 +341,7 @@ impl<D: Disk> FrameReader<D> {
         is_new.then(|| ScanStep::Unflushed(end.sequence_reached + 1))
     }
 
-    /// Returns the frame of the latest `step`.
+    /// Converts `step`, which must be the result of the latest advance, into its frame.
     pub(super) async fn frame_of(&mut self, step: ScanStep) -> Result<ReadFrame<'_>, RecoveryError> {
         let sequence = match step {
             ScanStep::Corrupt { sequence, file, position } => {
@@ -368,7 +379,8 @@ impl<D: Disk> FrameReader<D> {
         loop {
             let Some(file) = self.files.front() else { return Ok(None) };
             let (incarnation, expected) = (file.header.incarnation(), self.expected);
-            // A later file takes over here. Any further frames in this file were abandoned when it failed.
+            // A later file continues from this sequence number. Any further frames in the current file were abandoned
+            // when that file failed.
             if self.files.iter().skip(1).any(|later| later.header.first_sequence() <= expected) {
                 self.check_for_abandoned_frames(incarnation).await;
                 self.next_file("a later file supersedes those blocks");
@@ -387,7 +399,8 @@ impl<D: Disk> FrameReader<D> {
             }
             let claimed = FrameHeader::peek(&self.scratch)
                 .is_some_and(|h| h.incarnation() == incarnation && h.sequence() == expected);
-            // This is either the end of the file's frames or corruption. Later frames and files show which.
+            // No valid frame starts here, so either the file's frames have ended or this frame is corrupt. Scan the
+            // later frames and files to find out which.
             let later = self.look_ahead().await?;
             self.end.flush_mark = self.end.flush_mark.max(later.flush_mark);
             // The first missing frame that the checkpoint does not cover.
@@ -440,7 +453,8 @@ impl<D: Disk> FrameReader<D> {
                     return Ok(Some(corrupt));
                 }
                 (ScanVerdict::Corrupt, None) => {
-                    // The lost newer checkpoint had released the file that contained the frame.
+                    // Recovery is using the older checkpoint. The lost newer checkpoint had released the file with
+                    // the missing frame for reuse.
                     if self.is_on_older_checkpoint && self.files.len() > 1 {
                         self.end.tolerate(self.policy, self.gap_before(&self.files[1]))?;
                     }
@@ -463,7 +477,8 @@ impl<D: Disk> FrameReader<D> {
         RecoveryError::JournalGap { core, lane: self.lane, included, first }
     }
 
-    /// Records whether an abandoned frame follows this file's last needed frame. A read error there is harmless.
+    /// Records whether an abandoned frame follows the last frame that recovery needs from this file. A read error is
+    /// ignored, because that frame is not needed.
     async fn check_for_abandoned_frames(&mut self, incarnation: u64) {
         let saw_unreadable = self.window.saw_unreadable;
         let is_read = matches!(self.load(self.position).await, Ok(None));
@@ -490,8 +505,9 @@ impl<D: Disk> FrameReader<D> {
         }
     }
 
-    /// Scans past this file's last valid frame for evidence of flushes: the flush marks of later frames, and later
-    /// files, each of which was started only after everything before it was flushed.
+    /// Scans past the current file's last valid frame to find out which frames were flushed. The evidence is the
+    /// flush marks in later frames, and later files, because a file is started only after all earlier frames were
+    /// flushed.
     async fn look_ahead(&mut self) -> Result<Lookahead, RecoveryError> {
         let mut later = Lookahead::default();
         for file in self.files.iter().skip(1) {
@@ -548,7 +564,8 @@ impl<D: Disk> FrameReader<D> {
 struct Lookahead {
     flush_mark: u64,
     has_frames: bool,
-    /// The file was reused after a checkpoint released it, but power failed before its new header was flushed.
+    /// Whether the file was reused after a checkpoint released it, and power failed before its new header was
+    /// flushed.
     is_reused: bool,
     /// The position and sequence number of the next valid frame in this file.
     next: Option<(u64, u64)>,

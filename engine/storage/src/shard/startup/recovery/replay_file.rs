@@ -32,8 +32,8 @@ pub(crate) enum JournalHeaderState {
     Zeroed(FileHeader),
     /// The header is unreadable and was reconstructed from the first frame.
     Unreadable(FileHeader),
-    /// The header is valid, but the first frame has a later incarnation. Either the newer header was lost, or the frame
-    /// is a misdirected write that belongs to another file.
+    /// The header is valid, but the first frame has a later incarnation. Either the file was reused and its new
+    /// header was lost, or the frame is a misdirected write that belongs to another file.
     OlderThanFrame { header: FileHeader, frame: FileHeader },
     /// The file was preallocated but never used.
     Unused,
@@ -41,8 +41,8 @@ pub(crate) enum JournalHeaderState {
     UnreadableUnused,
 }
 
-/// Holds the most recently read chunk of a journal file. It is copied out of the pool, because several readers are open
-/// at once and a large frame may need the whole pool.
+/// Holds the most recently read chunk of a journal file. The chunk is copied out of the buffer pool, because several
+/// readers are open at once and a large frame may need the whole pool.
 #[derive(Default)]
 pub(crate) struct JournalReadWindow {
     chunk: Vec<u8>,
@@ -220,8 +220,8 @@ pub(crate) async fn open_journal<D: Disk>(
     }
 }
 
-/// Whether the block after `header` claims to start a frame of a later incarnation. Only that block is read, so that
-/// the cost of skipping a file does not depend on its frame sizes.
+/// Whether the block after `header` looks like the start of a frame with a later incarnation. Only that block is
+/// read, so that the cost of skipping a file does not depend on its frame sizes.
 async fn starts_with_later_incarnation<D: Disk>(
     disk: &D,
     handle: &D::File,

@@ -17,9 +17,9 @@ pub struct RecoveryReport {
     pub states: u64,
     /// Replayed batches whose full blocks had been written directly to their segments.
     pub extents: u64,
-    /// Extents above the flush mark, whose blocks were read back and verified.
+    /// Extents in frames that were not known to be flushed, whose blocks were therefore read back and verified.
     pub extents_read: u64,
-    /// Extents that failed verification. Each ends its partition's log.
+    /// Extents that failed verification. The partition's log ends before such an extent.
     pub extents_torn: u64,
     /// Frames that were durable and are now corrupt.
     pub frames_corrupt: u64,
@@ -27,7 +27,7 @@ pub struct RecoveryReport {
     pub journals_set_aside: u64,
     /// Partitions quarantined because records may be missing. Their data is kept.
     pub partitions_quarantined: Vec<PartitionKey>,
-    /// Whether a frame that was never acknowledged as flushed followed the end of the journal.
+    /// Whether a frame was found beyond the point where replay ended. Such a frame was never acknowledged as flushed.
     pub torn: bool,
     /// Gaps where unflushed frames of relaxed topics were lost. The affected logs end before the gap.
     pub frames_unflushed: u64,

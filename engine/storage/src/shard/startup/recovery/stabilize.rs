@@ -1,7 +1,7 @@
-//! Ensures that every later start reads the same journal contents as this one.
+//! Ensures that every later startup reads the same journal contents as the current startup.
 //!
-//! Recovery truncates and deletes segments before its checkpoints are durable. If it is interrupted and the next start
-//! found more or fewer frames, that start would depend on data that no longer exists.
+//! Recovery truncates and deletes segments before its checkpoints are durable. If recovery were interrupted and the
+//! next startup found more or fewer frames, that startup would depend on data that no longer exists.
 
 use std::ops::Range;
 
@@ -15,8 +15,9 @@ use super::replay_file::{ReplayFile, SkippedBlocks};
 use crate::journal::{EntryKind, Lane};
 
 impl<D: Disk> FrameReader<D> {
-    /// Rewrites the header of every journal file that has a predecessor. The header determines which frames of older
-    /// files are abandoned. If its flush had failed, those frames would reappear after a power loss.
+    /// Rewrites the header of every journal file that follows another file. The header determines which frames of
+    /// older files are abandoned. If the header's original flush had failed, those frames would reappear after a
+    /// power loss.
     pub(super) async fn rewrite_headers(&self) -> DiskResult<()> {
         let has_own_header =
             |file: &&ReplayFile<D>| self.end.reconstructed_headers().all(|other| *other != file.name);
@@ -27,7 +28,8 @@ impl<D: Disk> FrameReader<D> {
                 rewrite_and_flush(&self.disk, &file.handle, 0, header).await?;
                 continue;
             }
-            // Direct and buffered writes never share a file.
+            // Avoid direct I/O here. The relaxed lane is written through the page cache, and a file must not mix
+            // direct and buffered writes.
             let mut block = self.disk.take(BLOCK).unwrap_or_else(|| self.disk.take_outside_pool(BLOCK));
             block[..BLOCK].fill(0);
             block[..header.len()].copy_from_slice(header);
@@ -36,8 +38,8 @@ impl<D: Disk> FrameReader<D> {
         Ok(())
     }
 
-    /// Rewrites the partition state entries above the flush mark and the frames before them, so that a truncation
-    /// recorded there cannot be undone.
+    /// Rewrites and flushes the frames that are not known to be durable, up to the last frame with a partition state
+    /// entry. A power loss then cannot undo a truncation that such an entry records.
     pub(super) async fn rewrite_unflushed_states(&self) -> Result<(), RecoveryError> {
         let Some((file, range)) = self.files.back().zip(self.unflushed_states_range().await?) else {
             return Ok(());
@@ -53,8 +55,9 @@ impl<D: Disk> FrameReader<D> {
         Ok(self.disk.flush(&file.handle).await?)
     }
 
-    /// Returns the byte range of the last file from its first frame above the flush mark to its last frame with a state
-    /// entry. That file's header already proves the earlier files durable.
+    /// Returns the byte range of the last file that must be rewritten: from the first frame that is not known to be
+    /// flushed, to the last frame with a state entry. Earlier files need no rewrite, because the last file's header
+    /// proves that they are durable.
     async fn unflushed_states_range(&self) -> Result<Option<Range<u64>>, RecoveryError> {
         let (mut ahead, mut frames, mut states_end) = (self.fork(), Vec::new(), 0);
         while let Some(frame) = ahead.next().await? {
@@ -70,9 +73,9 @@ impl<D: Disk> FrameReader<D> {
         Ok(first.map(|(_, position)| position..states_end).filter(|bytes| !bytes.is_empty()))
     }
 
-    /// Sets aside and returns the files that have an unreadable header and no frames to replay. Such a header may mark
-    /// frames as abandoned that this start replays. No later start may read that header once those frames have
-    /// truncated segments.
+    /// Sets aside and returns the files that have an unreadable header and no frames to replay. Such a header may
+    /// mark frames as abandoned that this startup replays. Replaying those frames can truncate segments, so no later
+    /// startup may read the header and skip them.
     pub(super) async fn set_aside_unreadable(&mut self) -> DiskResult<Vec<SkippedBlocks>> {
         let has_no_frame =
             |skipped: &mut SkippedBlocks| self.files.iter().all(|file| file.name != skipped.file);

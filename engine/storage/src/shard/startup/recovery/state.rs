@@ -30,11 +30,12 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) owner: FxHashMap<PartitionKey, CoreId>,
     /// The checkpoint of each core whose journal is replayed.
     pub(super) old_checkpoints: BTreeMap<CoreId, Checkpoint>,
-    /// The part of each of those journals that is not replayed.
+    /// The part of each core's journal that its checkpoint covers, and that is therefore not replayed.
     pub(super) coverage: BTreeMap<CoreId, CheckpointCoverage>,
     /// The core whose checkpoint or journal each partition was found in.
     pub(super) old_owner: FxHashMap<PartitionKey, CoreId>,
-    /// Partitions that a previous owner still lists because a move was interrupted, each with that core.
+    /// Partitions that their previous core still lists because a move was interrupted, each paired with that previous
+    /// core.
     pub(super) stale_owners: Vec<(PartitionKey, CoreId)>,
     pub(super) numbering: PerLane<LaneNumbering>,
     /// Whether each lane of the journal being replayed has lost unflushed frames so far.
@@ -45,8 +46,8 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) corrupt_files: BTreeSet<FileName>,
     /// Cores whose directories already contain files that were set aside.
     pub(super) cores_with_corrupt_files: BTreeSet<CoreId>,
-    /// Partitions whose log ends early, at an incompletely written extent or a lost unflushed batch of a relaxed topic.
-    /// The value is the lane of that batch.
+    /// Partitions whose log ends early, at an incompletely written extent or at a lost unflushed batch of a relaxed
+    /// topic. The value is the journal lane of that extent or batch.
     pub(super) ended: FxHashMap<PartitionKey, Lane>,
     /// The offset at which each `ended` partition resumes, if its recovered log ends below its log start offset.
     pub(super) resume_offsets: FxHashMap<PartitionKey, Offset>,
@@ -54,16 +55,19 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) swaps: Vec<FileName>,
     /// Partitions whose state came from a journal. A truncation may have left segment files beyond their log end.
     pub(super) restored_from_journal: Vec<PartitionKey>,
-    /// Whether a journal has the state of a partition whose move to that core never completed.
+    /// Whether a core's journal has a state entry for a partition whose move to that core never completed.
     pub(super) has_orphaned_states: bool,
-    /// Why any partition may lack records, for each core whose recovery continued after such an error.
+    /// For each core that recovered despite lost journal frames or checkpoints, the error that was tolerated. Any
+    /// partition of that core may lack records.
     pub(super) losses: BTreeMap<CoreId, RecoveryError>,
-    /// Missing files keep journaled records from being replayed. The other replicas may have lost the same files.
+    /// Whether missing files keep journaled records from being replayed. The other replicas may have lost the same
+    /// files.
     pub(super) has_missing_files: bool,
     pub(super) strays: StrayFilter,
     /// The length of each segment file that a replayed extent refers to, if it exists.
     pub(super) extent_files: FxHashMap<FileName, Option<u64>>,
-    /// The journals that were read ahead to explain a missing file.
+    /// A summary of the journals that were read before the replay, to check whether a missing file was deleted
+    /// legitimately.
     pub(super) journaled: JournaledChanges,
     pub(super) report: RecoveryReport,
 }
@@ -128,7 +132,8 @@ impl<D: Disk> Recovery<D> {
         let hosted: Vec<HostedPartition> = hosted.collect();
         let swaps = recover_swaps(disk, old.keys().copied(), &mut states, policy, &hosted).await?;
         let numbering = PerLane::from_fn(|lane| {
-            // Lost files may be restored later, so their numbers must not be used again.
+            // Continue above the sequence numbers and incarnations of lost journal files, because those files may be
+            // restored later.
             let lost = losses.keys().filter_map(|core| inventories.get(core)?.lane_limit(lane));
             LaneNumbering::new(
                 lane,

@@ -13,8 +13,8 @@ use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::write::checkpoint::newest::{NewestCheckpoint, read_checkpoints};
 
-/// Recognizes the stray replicas of one log directory. The default filter treats every unassigned partition as
-/// deleted.
+/// Recognizes stray replicas, which a log directory stores although the metadata does not assign them to it. The
+/// default filter treats every unassigned partition as deleted.
 #[derive(Clone, Default)]
 pub struct StrayFilter(Option<Arc<Assignment>>);
 
@@ -25,7 +25,8 @@ struct Assignment {
 }
 
 impl StrayFilter {
-    /// Every partition is a stray unless it is `hosted` in the directory or its topic is known to be `deleted`.
+    /// Creates a filter that treats a partition as a stray unless it is `hosted` in the directory or its topic is
+    /// known to be `deleted`.
     #[must_use]
     pub fn new(image: &Image, hosted: &[HostedPartition], deleted: &[TopicId]) -> StrayFilter {
         StrayFilter(Some(Arc::new(Assignment {
@@ -35,13 +36,15 @@ impl StrayFilter {
         })))
     }
 
-    /// The metadata, if the partition is a stray.
+    /// Returns the metadata image if the partition is a stray, meaning that it is neither assigned to this directory
+    /// nor deleted.
     pub(super) fn image_if_stray(&self, key: PartitionKey) -> Option<&Image> {
         let known = self.0.as_deref()?;
         (!known.hosted.contains(&key) && !known.deleted.contains(&key.topic)).then_some(&known.image)
     }
 
-    /// Whether a checkpoint lists a stray. Its latest records can be in the journal of any core.
+    /// Whether any checkpoint lists a stray replica. The latest records of such a replica can be in the journal of
+    /// any core.
     pub(super) fn matches_any(&self, checkpoints: &BTreeMap<CoreId, NewestCheckpoint>) -> bool {
         states(checkpoints).any(|state| self.image_if_stray(state.key).is_some())
     }

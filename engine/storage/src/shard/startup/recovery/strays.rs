@@ -1,7 +1,8 @@
-//! Sets aside stray replicas: those that a log directory stores although the metadata does not assign them to it.
+//! Sets aside stray replicas, which a log directory stores although the metadata does not assign them to it.
 //!
-//! The new checkpoints omit them, which gives up their open blocks, journal entries and backlog. So they are replayed
-//! into an extra shard first, like partitions that change cores. That shard writes no checkpoint.
+//! The new checkpoints omit stray replicas, which would lose their partial last blocks, journal entries and deferred
+//! ranges. They are therefore first replayed into an extra shard, like partitions that change cores. That shard
+//! writes no checkpoint.
 
 use std::collections::BTreeSet;
 
@@ -19,11 +20,12 @@ use crate::shard::components::Shard;
 use crate::shard::context::env::UNKNOWN_TOPIC;
 use crate::shard::context::settings::CoreState;
 
-/// The key of the extra shard in [`Recovery::shards`].
+/// The key in [`Recovery::shards`] of the extra shard into which stray replicas are replayed.
 pub(super) const STRAY_SHARD: CoreId = CoreId(u16::MAX);
 
 impl<D: Disk> Recovery<D> {
-    /// Adds the partition of a state that `core` stored to the recovery, if it is a stray.
+    /// Adds the partition in `state` to the shard for stray replicas, if the metadata does not assign it to this
+    /// directory. `core` is the core that stored `state`.
     pub(super) async fn adopt_stray(&mut self, core: CoreId, state: &PartitionState) -> DiskResult<()> {
         let key = state.key;
         let Some(image) = self.strays.image_if_stray(key).filter(|_| !self.owner.contains_key(&key)) else {
@@ -53,12 +55,13 @@ impl<D: Disk> Recovery<D> {
         table.insert(partition);
         self.owner.insert(key, STRAY_SHARD);
         self.old_owner.insert(key, core);
-        // The older checkpoint must not bring the replica back without its files.
+        // Have the older checkpoint overwritten too, so that it cannot bring the replica back without its files.
         self.has_orphaned_states = true;
         Ok(())
     }
 
-    /// Adopts a stray that was created after the checkpoint, if `entry` holds its first batch.
+    /// Adds a stray replica that was created after the checkpoint to the shard for stray replicas, if `entry` holds
+    /// its first batch.
     pub(super) async fn adopt_new_stray(&mut self, core: CoreId, entry: &JournalEntry<'_>) -> DiskResult<()> {
         let place = &entry.place;
         if place.base_offset != Offset::ZERO

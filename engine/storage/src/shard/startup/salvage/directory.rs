@@ -50,9 +50,10 @@ impl SalvageReplica {
     }
 }
 
-/// Makes an incomplete directory consistent, and returns the partitions that were rebuilt. Returns `None` and changes
-/// nothing if no file is missing, and no replica that is the only copy of its partition is quarantined or known to be
-/// corrupt.
+/// Makes an incomplete directory consistent, and returns the partitions that were rebuilt.
+///
+/// Returns `None` and changes nothing if salvage is not needed. Salvage is needed if a file is missing, or if the
+/// only copy of a partition is quarantined or known to be corrupt.
 ///
 /// # Errors
 /// A disk operation failed, or a later release wrote the directory. Salvage can then be repeated.
@@ -78,7 +79,8 @@ pub async fn salvage_directory<D: Disk>(
     let set_aside = SalvageEntries::unused(disk).await?;
     let (mut states, mut reports) = (Vec::new(), Vec::new());
     for key in hosted.keys().chain(evidence.partitions.keys()).copied().collect::<BTreeSet<_>>() {
-        // The journal still has records of deleted topics. A stray replica with files is left to the next start.
+        // Skip an unassigned partition without files, because the journal may still have records of deleted topics.
+        // If it has files, the next startup handles it as a stray replica.
         if !hosted.contains_key(&key) && disk.list(&FileName::partition_dir(key)).await?.is_empty() {
             continue;
         }
@@ -91,7 +93,8 @@ pub async fn salvage_directory<D: Disk>(
     }
     disk.sync_all(&[]).await?;
 
-    // Core 0's checkpoints take all partitions and are written first. The next start distributes the partitions.
+    // Write core 0's checkpoints first, and list all partitions in them. The next startup distributes the partitions
+    // over the cores.
     for core in evidence.cores.iter().copied().chain([CoreId(0)]).collect::<BTreeSet<_>>() {
         disk.make_dir(&FileName::core_dir(core)).await?;
         let states = if core == CoreId(0) { &states[..] } else { &[] };

@@ -86,9 +86,10 @@ impl PartitionEvidence {
 pub(super) struct Evidence {
     pub(super) partitions: BTreeMap<PartitionKey, PartitionEvidence>,
     pub(super) cores: Vec<CoreId>,
-    /// Whether corruption has destroyed both checkpoints of a shard, or frames that they do not cover.
+    /// Whether corruption has destroyed both checkpoints of a shard, or journal frames that no checkpoint covers.
     pub(super) has_corrupt_shard: bool,
-    /// The highest numbers in use. New checkpoints must exceed them to supersede the old files.
+    /// The highest checkpoint generation found. New checkpoints must exceed it, and also `sequence` and
+    /// `incarnation`, to supersede the old files.
     pub(super) checkpoint_generation: u64,
     pub(super) sequence: u64,
     pub(super) incarnation: u64,
@@ -141,7 +142,7 @@ impl Evidence {
         Ok(Evidence { cores, ..evidence })
     }
 
-    /// Reads the valid frames of a file's latest use, including those after a corrupt frame.
+    /// Reads the valid frames written since the journal file was last reused, including frames after a corrupt one.
     async fn read_journal<D: Disk>(
         &mut self,
         disk: &D,
@@ -155,7 +156,8 @@ impl Evidence {
             let (start, is_first) = (position, position == FILE_HEADER_BYTES);
             position += BLOCK as u64;
             let Some(header) = FrameHeader::peek(&file.read(start, BLOCK).await?) else { continue };
-            // Only the first frame can replace the file header. Any other block may be inside a producer's record.
+            // Accept a later incarnation than the file header's only from the first frame. Any other block that looks
+            // like a frame may be part of a producer's record.
             let claimed = Some(header.incarnation());
             if claimed < incarnation || (claimed > incarnation && !is_first) {
                 continue;

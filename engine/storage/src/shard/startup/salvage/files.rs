@@ -74,7 +74,8 @@ impl SalvageEntries {
         disk.sync_all(&[]).await
     }
 
-    /// Keeps a copy of a file that is about to be replaced. Moving it would hide it from a repeated salvage.
+    /// Copies a file that is about to be replaced to `set-aside/`. The file is not moved, because a repeated salvage
+    /// must still find it.
     pub(super) async fn copy_file<D: Disk>(&self, disk: &D, file: &FileName) -> DiskResult<()> {
         let mut source = FileReader::open(disk, file).await?;
         let Some(len) = source.size() else { return Ok(()) };

@@ -49,8 +49,8 @@ impl<'a, D: Disk> SegmentOutput<'a, D> {
         Ok(())
     }
 
-    /// Returns the name of the temporary file. The broker removes files with its suffix, in case an interrupted
-    /// salvage leaves one behind.
+    /// Returns the name of the temporary file. The name has a suffix that the broker cleans up, in case an
+    /// interrupted salvage leaves the file behind.
     fn temporary_name(&self) -> FileName {
         self.dir.join(SegmentFile::Log.copied_name(self.index.base(), 0))
     }

@@ -49,13 +49,14 @@ struct LogBuilder<'a, D: Disk> {
     input: &'a SalvageInput,
     dir: FileName,
     now: Now,
-    /// Lists the finished segments. Its producers and epochs include the segment in progress.
+    /// The partition state built so far. Its segment list has only the finished segments, but its producer state and
+    /// leader epochs also include the segment in progress.
     state: PartitionState,
     /// The report so far. Its end offset is that of the last salvaged batch.
     report: SalvagedPartition,
 }
 
-/// Returns the partition's new state, with a report unless its files needed no salvage.
+/// Salvages one partition and returns its new state. Also returns a report, unless the partition's files were intact.
 pub(super) async fn salvage_partition<D: Disk>(
     disk: &D,
     set_aside: &SalvageEntries,
@@ -89,14 +90,16 @@ pub(super) async fn salvage_partition<D: Disk>(
         LogBuilder { disk, set_aside, input: &input, dir: dir.clone(), now, state: empty.clone(), report };
     log.state.segments.skip_to(start, now);
     for &base in bases.range(start..) {
-        // Without a state, the journal may name segments that compaction has merged.
+        // Without a stored partition state, only existing files mark segment boundaries, because the journal may name
+        // segments that compaction has since merged.
         let is_boundary = |next: &Offset| evidence.state.is_some() || files.contains_key(next);
         log.add_segment(base, bases.range(base.plus(1)..).copied().find(is_boundary)).await?;
     }
     let (state, mut report) = log.finish().await?;
     let may_have_holes = !report.lost.is_empty() || (evidence.state.is_none() && state.gaps);
     if input.has_other_copy && may_have_holes {
-        // A leader would not notice holes in a follower's log, so the replica starts again from nothing.
+        // The leader would not notice missing records in the middle of a follower's log, so set all files aside and
+        // let the replica start empty.
         for entry in disk.list(&dir).await? {
             set_aside.move_file(disk, &entry.name).await?;
         }
@@ -106,7 +109,7 @@ pub(super) async fn salvage_partition<D: Disk>(
     Ok((PartitionState { quarantined: input.has_other_copy && is_end_unknown, ..state }, Some(report)))
 }
 
-/// Adds the partition's own files to the evidence, and returns the length of each segment file.
+/// Adds the information in the partition's own directory to `input`, and returns the length of each segment file.
 async fn survey<D: Disk>(
     disk: &D,
     set_aside: &SalvageEntries,
@@ -138,7 +141,8 @@ async fn survey<D: Disk>(
     }
     input.is_compacted |= evidence.state.as_ref().is_some_and(|state| state.gaps);
     if input.is_compacted {
-        // The journal may still have records that compaction removed from closed segments.
+        // Ignore journaled batches of closed segments, because the journal may still have records that compaction
+        // removed.
         let active = evidence.state.as_ref().map(|state| state.segments.active().base);
         let deferred =
             evidence.state.as_ref().and_then(|state| Some(state.deferred.as_slice().first()?.segment));
@@ -148,7 +152,7 @@ async fn survey<D: Disk>(
     Ok(files)
 }
 
-/// Whether a clean shutdown left this state, and its segment files are still the same.
+/// Whether `state` was stored by a clean shutdown, and the segment files still match it.
 fn is_intact(state: &PartitionState, input: &SalvageInput, files: &BTreeMap<Offset, u64>) -> bool {
     let expected = state.segments.iter().map(|segment| (segment.base, u64::from(segment.bytes)));
     let found = files.iter().map(|(base, len)| (*base, *len));
@@ -192,7 +196,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
             self.state.gaps |= first > self.end() || batch.header.is_compacted();
             self.append(&mut output, &batch.bytes, batch.is_in_file.then_some(batch.position)).await?;
         }
-        // Compaction may have removed the last offsets of a complete segment.
+        // Compaction may have removed the last offsets of a complete segment, so do not count those offsets as lost.
         let complete_end = match evidence.state {
             Some(_) => {
                 listed.filter(|(bytes, _)| *bytes == output.index.end()).map(|(_, end)| end.min(limit))
@@ -214,7 +218,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         self.close(output, has_holes || self.end() < limit).await
     }
 
-    /// Covers lost offsets up to `end` with new segments.
+    /// Adds new segments of empty filler batches in place of the lost offsets up to `end`.
     async fn add_filler_segments(&mut self, end: Offset) -> DiskResult<()> {
         while self.end() < end {
             let mut output = SegmentOutput::open(self.disk, self.dir.clone(), self.end()).await?;
@@ -224,7 +228,8 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         Ok(())
     }
 
-    /// Replaces the lost offsets up to `end`.
+    /// Reports the offsets up to `end` as lost, aborts the open transactions, and appends an empty batch in place of
+    /// the remaining offsets.
     async fn fill(&mut self, output: &mut SegmentOutput<'a, D>, end: Offset) -> DiskResult<()> {
         let first = self.end().max(self.report.offsets.start);
         match self.report.lost.last_mut() {
@@ -293,7 +298,8 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         let (base, end) = (index.base(), self.end());
         let mut segment =
             Segment { base, bytes: index.end(), max: index.max_timestamp(), last_append: self.now.wall };
-        // Retention stops at the first segment that has not expired, so a filler must not look new.
+        // Give a segment with only an empty filler batch the oldest possible append time. Retention stops at the
+        // first unexpired segment, so a recent time would block it.
         if segment.bytes as usize <= HEADER_BYTES {
             segment.last_append = Now::default().wall;
         }

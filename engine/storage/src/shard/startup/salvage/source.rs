@@ -24,8 +24,8 @@ pub(super) struct SalvagedBatch {
     pub(super) position: u64,
     /// Whether the segment file contains the whole batch.
     pub(super) is_in_file: bool,
-    /// Whether the batch directly follows the previous one, so that only compaction can have removed offsets between
-    /// them.
+    /// Whether the batch directly follows the previous batch in the segment. If so, any offset gap between the two
+    /// was left by compaction.
     pub(super) is_adjacent: bool,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct SegmentSource<'a, D: Disk> {
     disk: &'a D,
     evidence: &'a PartitionEvidence,
     base: Offset,
-    /// The offsets that later batches may have.
+    /// The offset range in which the remaining batches of the segment must lie.
     offsets: Range<Offset>,
     allows_gaps: bool,
     position: u64,
@@ -44,8 +44,8 @@ pub(super) struct SegmentSource<'a, D: Disk> {
 }
 
 impl<'a, D: Disk> SegmentSource<'a, D> {
-    /// Opens a segment. `allows_gaps` must be false for an active segment, whose reused file may end with another
-    /// partition's batches.
+    /// Opens a segment. `allows_gaps` must be false for an active segment, because its file may be reused and end
+    /// with another partition's batches.
     pub(super) async fn open(
         disk: &'a D,
         dir: &FileName,
@@ -104,7 +104,8 @@ impl<'a, D: Disk> SegmentSource<'a, D> {
         })
     }
 
-    /// The batch at a position of the file, completed from the checkpoint's open block if necessary.
+    /// Reads the batch at `position` of the segment file. If the batch extends into the partial last block, those
+    /// bytes come from the checkpoint.
     async fn read_stored(&mut self, position: u64) -> DiskResult<Option<SalvagedBatch>> {
         let state = self.evidence.state.as_ref().filter(|state| state.segments.active().base == self.base);
         let open_block = state.map(|state| {

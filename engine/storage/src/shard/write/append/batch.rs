@@ -18,7 +18,8 @@ use crate::shard::read::segment_reader::read_budget::READ_HEADROOM_SHARE;
 use crate::shard::write::journal::open_frame::FRAME_BYTES_TARGET;
 use crate::shard::write::journal::ticket::Ticket;
 
-/// The most buffer space that a frame needs for an extent's entry header and its unaligned head and tail.
+/// The most buffer space that a journal frame needs for a batch written as an extent: the entry header and the
+/// unaligned bytes at both ends of the batch.
 const EXTENT_OVERHEAD_BYTES: usize = 4 * BLOCK;
 
 /// Batches above this size, or too large for the buffer pool, are allocated outside the pool, one at a time. In the
@@ -198,15 +199,17 @@ impl<D: Disk> Appender<D> {
         }
     }
 
-    /// Tries to evict the last batch allocated outside the pool, and returns whether another may be admitted. Readers
-    /// may still hold the evicted batch's buffers. If the batch is not in its segment yet, this schedules the write.
+    /// Tries to evict the last batch that was allocated outside the buffer pool, and returns whether another such
+    /// batch may be accepted. Readers may still hold the evicted batch's buffers. If the batch is not in its segment
+    /// yet, this schedules the write.
     fn try_evict_large_batch(&self, state: &mut AppendState, table: &mut Partitions<D>) -> bool {
         let Some(last) = &mut state.large else { return true };
         if !self.journal.durable().covers(last.ticket) {
             return false;
         }
         let (slot, commit) = (last.slot, *last.commit.get_or_insert(self.journal.commits()));
-        // An offline partition keeps its batch, but memory stays bounded because it accepts no further appends.
+        // An offline partition cannot evict its large batch, but count it as evicted. Memory stays bounded, because
+        // the partition accepts no further appends.
         let evicted = table.partition(slot).is_none_or(|p| p.evict_tail(commit) || p.health().is_offline());
         if evicted {
             state.large = None;
@@ -243,7 +246,8 @@ impl<D: Disk> Appender<D> {
         let header = BatchHeader::peek(batch).expect("a validated batch has a header");
         let lane =
             self.journal.flusher.enter_lane(partition, header, now.mono).ok_or(AppendError::Backpressure)?;
-        // A large batch may join a non-empty frame. Otherwise a steady stream of small batches would starve it.
+        // Let a large batch join a non-empty frame beyond the usual size limit. Otherwise a steady stream of small
+        // batches would starve the large batch.
         let frame_bytes = if large { FRAME_BYTES_MAX } else { FRAME_BYTES_TARGET };
         let force_new_frame = !self.journal.frame(lane).is_empty() && buggify(Site::FrameAlone);
         if force_new_frame || !self.journal.frame(lane).fits(batch.len(), frame_bytes) {
@@ -278,7 +282,8 @@ impl<D: Disk> Appender<D> {
                 let verdict =
                     check_producer_state(partition.producers(), header, end, txn_check).map_err(|error| {
                         match error {
-                            // The original batch may not be replicated yet, so make the producer retry.
+                            // This batch duplicates an older batch that may not be replicated yet, so return a
+                            // retriable error.
                             ProducerError::Old { end, .. } if end > partition.offsets().high_watermark() => {
                                 AppendError::Moved
                             }
@@ -301,7 +306,8 @@ impl<D: Disk> Appender<D> {
             SequenceVerdict::Append => {}
             SequenceVerdict::Duplicate { base_offset, last_offset, append_time } => {
                 self.env.stats().duplicates += 1;
-                // The original may still be in flight, at the latest in the open frame.
+                // The original batch may not be durable yet, and may even be in the open frame, so wait for the
+                // lane's last frame.
                 let ticket = self.journal.last_ticket_in(lane);
                 let original_timestamp = Some(append_time);
                 let end = last_offset.plus(1);

@@ -22,7 +22,7 @@ use crate::shard::write::journal::ticket::Ticket;
 pub(super) struct LargeBatch {
     pub(super) slot: u32,
     pub(super) ticket: Ticket,
-    /// A commit number at or after that of its frame, once the frame is acknowledged.
+    /// Set once the batch's frame is acknowledged, to the number of that group commit or a later one.
     pub(super) commit: Option<u64>,
     pub(super) since: Instant,
 }

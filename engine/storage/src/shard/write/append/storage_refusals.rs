@@ -1,8 +1,8 @@
-//! Idempotent batches that were refused with a storage error, and that their producers will retry.
+//! Tracks idempotent batches that were rejected with a storage error, and that their producers will retry.
 //!
-//! The batches in flight after such a batch have a sequence gap. OUT_OF_ORDER_SEQUENCE_NUMBER makes librdkafka bump its
-//! epoch and resend the unacknowledged batches of all partitions, which duplicates them. So those batches get the
-//! storage error too.
+//! The producer's later batches in flight then have a sequence gap. OUT_OF_ORDER_SEQUENCE_NUMBER would make
+//! librdkafka bump its epoch and resend the unacknowledged batches of all partitions, which duplicates them. The
+//! later batches therefore get the storage error too.
 
 use base::PartitionKey;
 use base::record::BatchHeader;
@@ -11,7 +11,8 @@ use rustc_hash::FxHashMap;
 use crate::log::ProducerTable;
 use crate::log::producers::SequenceVerdict;
 
-/// The maximum number of refusals tracked per core. On overflow all are cleared; retries restore the relevant ones.
+/// The maximum number of rejected batches tracked per core. On overflow all entries are cleared, and a batch is
+/// tracked again if its retry is rejected.
 const REFUSALS_MAX: usize = 32 * 1024;
 
 /// The first refused batch, by partition and producer id. Only failed appends access this map.
@@ -19,7 +20,7 @@ const REFUSALS_MAX: usize = 32 * 1024;
 pub(super) struct StorageRefusals(FxHashMap<(PartitionKey, i64), BatchHeader>);
 
 impl StorageRefusals {
-    /// Remembers a refused batch if it was its producer's next one.
+    /// Remembers a rejected batch if it had the sequence number that was expected next from its producer.
     pub(super) fn note(&mut self, key: PartitionKey, producers: &ProducerTable, header: &BatchHeader) {
         if header.producer_id() < 0 || header.base_sequence() < 0 || !is_next(producers, header) {
             return;
@@ -30,7 +31,7 @@ impl StorageRefusals {
         self.0.insert((key, header.producer_id()), *header);
     }
 
-    /// Whether a refused batch of the same producer and epoch has yet to be appended.
+    /// Whether this batch must wait for the retry of an earlier rejected batch with the same producer and epoch.
     pub(super) fn blocks(&self, key: PartitionKey, producers: &ProducerTable, header: &BatchHeader) -> bool {
         self.0.get(&(key, header.producer_id())).is_some_and(|refused| {
             refused.producer_epoch() == header.producer_epoch() && is_next(producers, refused)

@@ -24,7 +24,8 @@ pub struct Marker {
     /// True for a commit, false for an abort.
     pub committed: bool,
     /// The `transaction.version` under which the coordinator ended the transaction, or 0 for an administrative abort.
-    /// From version 2, every marker bumps the producer epoch, so one that does not is stale (KIP-890, KIP-1228).
+    /// From version 2, every marker bumps the producer epoch, so a marker without an epoch bump is stale (KIP-890,
+    /// KIP-1228).
     pub transaction_version: i8,
 }
 
@@ -134,7 +135,8 @@ impl<D: Disk> Appender<D> {
     }
 }
 
-/// A verification that checks only the last marker, because no coordinator has supplied its epoch.
+/// Returns a verification that checks only the producer's last marker. It does not check the coordinator epoch, which
+/// is not known yet.
 fn marker_only_verification(marker: Option<Offset>) -> Verification {
     Verification::After { marker, coordinator_epoch: i32::MAX }
 }

@@ -15,17 +15,18 @@ use crate::shard::disk::transfer::yield_now;
 use crate::shard::write::backlog::read::Unreadable;
 use crate::shard::write::checkpoint::state::Checkpointer;
 
-/// The number of partitions that are backfilled concurrently when the work cannot wait.
+/// The number of partitions that are backfilled concurrently when backfill cannot wait for spare disk bandwidth.
 pub(crate) const URGENT_CONCURRENCY: usize = 4;
 
-/// How often the backlog's size and files are recomputed, which takes a scan of all ranges.
+/// How often the backlog's size and the set of journal files that it needs are recomputed. Each time, all deferred
+/// ranges are scanned.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a partition is skipped after its backfill fails.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Backfiller<D> {
-    /// Updates the bandwidth estimate and the backlog's accounts until the shard closes.
+    /// Periodically updates the disk bandwidth estimate and recomputes the backlog's size, until the shard closes.
     pub(in crate::shard) async fn run_accounting(&self) {
         let mut refresh_at = Instant(0);
         while !self.health.is_closing() {
@@ -41,7 +42,8 @@ impl<D: Disk> Backfiller<D> {
         }
     }
 
-    /// Backfills with spare bandwidth, or to release disk space, until shutdown begins.
+    /// Copies deferred ranges to their segments until shutdown begins. It does so when the disk has spare bandwidth,
+    /// or when space must be freed.
     pub(in crate::shard) async fn run_backfill(&self, checkpointer: &Checkpointer<D>) {
         while !self.health.is_draining() && !self.health.is_closing() && !self.env.settings().read_only {
             let concurrency = self.concurrency();
@@ -60,7 +62,8 @@ impl<D: Disk> Backfiller<D> {
             self.backlog.refresh();
         }
         if self.backlog.is_space_tight() {
-            // Use more space only once the files that are already copied have been released.
+            // Backfill needs more space, so pause it until a checkpoint has released the journal files that are
+            // already copied.
             usize::from(!self.backlog.needs_checkpoint())
         } else if self.backlog.wastes_space() {
             URGENT_CONCURRENCY
@@ -69,8 +72,9 @@ impl<D: Disk> Backfiller<D> {
         }
     }
 
-    /// Takes one step for up to `count` partitions that need the oldest file, or releases the whole file if space is
-    /// tight. Returns false if there is no such partition, or if the disk cannot take the rest of that file.
+    /// Runs one backfill step for each of up to `count` partitions that have deferred ranges in the oldest retained
+    /// journal file. If space is tight, backfills and releases that whole file instead. Returns false if no partition
+    /// can be backfilled, or if the rest of the file does not fit on the disk.
     ///
     /// # Errors
     /// Returns the error of a failed step. That partition is skipped for a while, or for the rest of a shutdown.
@@ -86,8 +90,9 @@ impl<D: Disk> Backfiller<D> {
         self.step_partitions(&slots, count, SpaceBudget::Share).await.map(|()| true)
     }
 
-    /// Copies and releases the file with incarnation `file` while the other shards wait. One shard's share of the free
-    /// space may be smaller than a file, and concurrent copies could fill the disk before any of them is complete.
+    /// Backfills and releases the journal file with incarnation `file` while the other shards wait for their turn.
+    /// One shard's share of the free space may be smaller than a journal file, and concurrent backfills could fill
+    /// the disk before any of them releases a file.
     async fn release_in_turn(
         &self,
         file: u64,
@@ -113,13 +118,13 @@ impl<D: Disk> Backfiller<D> {
 
     async fn step_partitions(&self, slots: &[u32], count: usize, budget: SpaceBudget) -> DiskResult<()> {
         let steps = join_all(slots.iter().take(count).map(|&slot| self.step_or_postpone(slot, budget))).await;
-        // A step may end without I/O.
+        // Yield explicitly, because a backfill step may finish without waiting for any I/O.
         yield_now().await;
         steps.into_iter().collect()
     }
 
-    /// Whether there is space for all that these partitions need from the oldest file. A partial copy would use up the
-    /// disk's reserve and release nothing.
+    /// Whether the disk has space for all the deferred data that these partitions have in the oldest journal file.
+    /// Copying only part of that data would use up the disk's reserve without releasing the file.
     async fn can_release_file(&self, slots: &[u32]) -> DiskResult<bool> {
         let mut bytes = 0;
         for &slot in slots {
@@ -132,7 +137,7 @@ impl<D: Disk> Backfiller<D> {
                 continue;
             };
             for range in ranges {
-                // The step reports a read error.
+                // Ignore a read error here, because the backfill step reports it.
                 let end = self.backlog.end_of_first_file(key, &range).await.unwrap_or(range.start);
                 bytes += range.end.min(end + BLOCK as u64) - range.start;
             }
@@ -140,7 +145,7 @@ impl<D: Disk> Backfiller<D> {
         self.space.fits_in_turn(bytes).await
     }
 
-    /// Ends the delay for partitions whose backfill has failed.
+    /// Lets partitions whose backfill has failed be retried immediately.
     pub(in crate::shard) fn retry_failed(&self) {
         self.table
             .borrow_mut()
@@ -148,7 +153,8 @@ impl<D: Disk> Backfiller<D> {
             .for_each(|partition| partition.schedule_mut().retry_backfill_at(Instant(0)));
     }
 
-    /// The incarnation of the oldest file that can be backfilled, and the partitions that need it.
+    /// Returns the incarnation of the oldest journal file that can be backfilled, and the slots of the partitions
+    /// with deferred ranges in it.
     fn oldest_file(&self) -> Option<(u64, Vec<u32>)> {
         let (table, now) = (self.table.borrow(), self.clock.now().mono);
         let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {

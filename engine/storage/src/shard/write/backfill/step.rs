@@ -1,7 +1,7 @@
-//! Copies the start of a partition's first deferred range.
+//! One backfill step, which copies the start of a partition's first deferred range from the journal to the segment.
 //!
-//! The bytes are read without the partition's write lock, because slow consumers can delay a read and must not delay the
-//! segment writer. They are written under the lock, if the range has not changed meanwhile.
+//! The bytes are read without the partition's write lock, because slow consumers can delay a read and must not delay
+//! the segment writer. The bytes are then written under the lock, if the range has not changed meanwhile.
 
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, IO_BYTES_MAX, Open};
 use base::{Bug, planted};
@@ -16,19 +16,21 @@ use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::write::backlog::read::{DeferredRead, Unreadable};
 use crate::shard::write::buffer::write_guard::WriteGuard;
 
-/// The bytes per step and flush. A larger step would stall commits on a throttled disk.
+/// The number of bytes that one backfill step writes and flushes. A larger step would stall commits on a throttled
+/// disk.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
 
 /// The free space that a step may use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SpaceBudget {
-    /// This shard's share, which the step checks.
+    /// Only this shard's share of the free space. The step checks that its bytes fit.
     Share,
-    /// All of it. The caller holds the turn and has checked that the rest of the oldest journal file fits.
+    /// All of the disk's free space. The other shards are waiting for their turn, and the caller has checked that the
+    /// rest of the oldest journal file fits.
     Whole,
 }
 
-/// The first bytes of a range, ready to be written.
+/// The first bytes of a deferred range, read from the journal and ready to be written to the segment.
 struct Step {
     log: FileKey,
     range: DeferredRange,
@@ -37,8 +39,9 @@ struct Step {
 }
 
 impl<D: Disk> Backfiller<D> {
-    /// Writes and flushes everything that the partition has deferred so far. The caller must not hold its write lock.
-    /// Returns early if the partition is quiesced, which the lock on its closed segments rules out. Not cancel-safe.
+    /// Copies all of the partition's current deferred ranges to its segments and flushes them. The caller must not
+    /// hold the partition's write lock. Returns early if the partition is quiesced, which cannot happen while the
+    /// caller holds the lock on its closed segments. This method is not cancel-safe.
     pub(in crate::shard) async fn backfill_partition(
         &self,
         slot: u32,
@@ -53,7 +56,7 @@ impl<D: Disk> Backfiller<D> {
             if self.table.borrow_mut().partition(slot).is_some_and(|p| p.is_quiesced()) {
                 break;
             }
-            // An unlimited backlog must not delay a shutdown.
+            // Stop at shutdown, because the backlog may be arbitrarily large and must not delay the shutdown.
             if self.health.is_draining() {
                 return Err(DiskError::found(DiskOp::Write, log.name()));
             }
@@ -75,7 +78,8 @@ impl<D: Disk> Backfiller<D> {
         Ok(())
     }
 
-    /// Copies up to [`STEP_BYTES`]. Does nothing if another task changes the range or quiesces the partition first.
+    /// Copies up to [`STEP_BYTES`] of the partition's first deferred range to its segment. Does nothing if another
+    /// task changes the range or quiesces the partition first.
     pub(super) async fn step(
         &self,
         slot: u32,
@@ -89,7 +93,8 @@ impl<D: Disk> Backfiller<D> {
         written
     }
 
-    /// Takes the write lock. A partition that is quiesced for a move may never release it.
+    /// Waits for the partition's write lock. Returns `None` if the partition is quiesced, because a move to another
+    /// core may never release the lock.
     async fn lock_unless_quiesced(&self, slot: u32) -> Option<WriteGuard<'_, D>> {
         loop {
             let wait = self.env.signals.files.wait();
@@ -129,7 +134,8 @@ impl<D: Disk> Backfiller<D> {
         self.segment_reader.free_memory_for_read(&self.env.disk);
         let mut end = range.end.min(range.start + STEP_BYTES);
         if budget == SpaceBudget::Whole || self.backlog.is_space_tight() {
-            // Stop just after the oldest journal file, so that it is released before more space is used.
+            // Stop just after the data that is in the oldest journal file, so that this file is released before more
+            // space is used.
             let boundary = self.backlog.end_of_first_file(log.partition, &range).await?;
             end = end.min((boundary + 1).next_multiple_of(BLOCK as u64));
         }
@@ -148,9 +154,10 @@ impl<D: Disk> Backfiller<D> {
         let mut read =
             self.backlog.read_deferred(log.partition, &range, range.start, &mut bytes, unreadable).await?;
         if read.missing_bytes > 0 && unreadable == Unreadable::Fail {
-            // The operator can still put a missing file back, unless zeros have taken the place of its records.
+            // Fail if a journal file is missing. The operator can still restore it, but not after zeros have been
+            // written in place of its records.
             self.backlog.check_files_exist(&range).await?;
-            // The missing file may have been put back just after the read.
+            // Read again, because the missing file may have been restored just after the first read.
             read = self
                 .backlog
                 .read_deferred(log.partition, &range, range.start, &mut bytes, unreadable)
@@ -184,13 +191,15 @@ impl<D: Disk> Backfiller<D> {
         let flush_failures = || self.table.borrow_mut().partition(slot).map(|p| p.health().flush_failures());
         let failures_before = flush_failures();
         let file = match self.files.open_file(step.log, Open::Existing).await {
-            // The segment is lost, which readers report. Its range must not retain journal files forever.
+            // The segment file is lost, and readers will report that. Treat the step as done, so that the deferred
+            // range does not retain journal files forever.
             Err(error) if error.fault == DiskFault::NotFound => return Ok(()),
             opened => opened?,
         };
         let parts = step.bytes.chunks(IO_BYTES_MAX).zip((step.range.start..).step_by(IO_BYTES_MAX));
         let written = join_all(parts.map(|(part, at)| self.buffer.write_padded(&file, at, part))).await;
-        // A timeout takes precedence, because that write may still complete.
+        // If several writes failed, report a timeout in preference to other errors, because a timed-out write may
+        // still complete.
         if let Some(error) =
             written.into_iter().filter_map(Result::err).max_by_key(|e| e.fault == DiskFault::Timeout)
         {
@@ -200,7 +209,8 @@ impl<D: Disk> Backfiller<D> {
         if !planted(Bug::BackfillWithoutFlush)
             && let Err(error) = self.env.disk.flush(&file).await
         {
-            // The failure also concerns the unflushed writes of an active segment.
+            // If this is the active segment, the failed flush may also have lost the segment writer's unflushed
+            // writes.
             if self
                 .table
                 .borrow_mut()
@@ -211,7 +221,8 @@ impl<D: Disk> Backfiller<D> {
             }
             return Err(error);
         }
-        // A concurrent flush of the file may have received the error for these writes.
+        // The kernel may have reported an error for these writes to a checkpoint's concurrent flush of the file, so
+        // wait for its result.
         self.files.until_no_checkpoint_flushes(step.log).await;
         if flush_failures() > failures_before {
             return Err(DiskError::found(DiskOp::Flush, step.log.name()));

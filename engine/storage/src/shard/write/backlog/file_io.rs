@@ -9,7 +9,7 @@ use crate::partition::deferred::DeferredRange;
 /// The maximum number of retained files that stay open.
 const OPEN_FILES_MAX: usize = 64;
 
-/// Retained files also use at most the segment files' descriptor limit divided by this.
+/// Open retained journal files are also limited to 1/N of the descriptor limit for segment files.
 const OPEN_FILES_DIVISOR: usize = 16;
 
 /// The number of attempts to read a block before it counts as unreadable.
@@ -27,7 +27,8 @@ impl<D: Disk> Backlog<D> {
         if let Some(file) = self.journal.files.open_handle(number) {
             return Ok(Some(file));
         }
-        // Recovery sets a file aside if any of its frames is corrupt. The other frames remain valid.
+        // Also try the name under which recovery sets a file aside when one of its frames is corrupt. The file's
+        // other frames remain valid.
         for prefix in ["", "damaged-"] {
             let name = FileName::core_dir(self.env.core).join(format_args!("{prefix}{}", file_name(number)));
             match self.env.disk.open(&name, Open::Existing).await {
@@ -92,7 +93,8 @@ impl<D: Disk> Backlog<D> {
         Ok((bytes, unreadable))
     }
 
-    /// Reads into `out`. Returns the last I/O error if all attempts end with one, and fails on any other error.
+    /// Reads into `out`, with retries. If every attempt hits an I/O error, returns the last such error inside `Ok`.
+    /// Any other disk error is returned as `Err`.
     async fn try_read(
         &self,
         file: &D::File,

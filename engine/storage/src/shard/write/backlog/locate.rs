@@ -1,4 +1,4 @@
-//! Finds the batches of a deferred range in the maps of the files that it spans.
+//! Finds the batches of a deferred range in the journal, using the map of each journal file that the range spans.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use super::map::MappedBatch;
 use super::state::Backlog;
 use crate::partition::deferred::DeferredRange;
 
-/// The batches that overlap some positions of a range.
+/// The journal locations of the batches that overlap a requested part of a deferred range.
 #[derive(Default)]
 pub(super) struct LocatedBatches {
     /// Each file's incarnation and batches, in segment order. No list is empty.
@@ -44,7 +44,8 @@ impl<D: Disk> Backlog<D> {
         Ok(located)
     }
 
-    /// Bisects the range's files for the last one that has a batch at or before `position`.
+    /// Binary searches the journal files of a deferred range for the last file that has a batch at or before segment
+    /// position `position`.
     async fn search_file(&self, key: PartitionKey, range: &DeferredRange, position: u64) -> DiskResult<u64> {
         let (mut low, mut high) = (range.first.incarnation, range.last.incarnation);
         while low < high && position > range.start {
@@ -58,7 +59,8 @@ impl<D: Disk> Backlog<D> {
         Ok(low)
     }
 
-    /// The first file in `from..=to` that has batches of the range, and the segment positions that they cover.
+    /// Returns the first journal file with an incarnation in `from..=to` that has batches of the range, and the
+    /// segment positions that those batches cover.
     async fn first_file_with_batches(
         &self,
         key: PartitionKey,
@@ -77,7 +79,7 @@ impl<D: Disk> Backlog<D> {
         Ok(None)
     }
 
-    /// The segment position at which the range continues in its second journal file.
+    /// Returns the segment position up to which the deferred range is stored in its first journal file.
     pub(in crate::shard) async fn end_of_first_file(
         &self,
         key: PartitionKey,

@@ -19,7 +19,7 @@ use crate::partition::deferred::{DeferredRange, JournalAddress};
 
 const MAGIC: [u8; 8] = *b"RLJMAP01";
 
-/// The approximate memory of a segment's entry in the tree, in bytes.
+/// The approximate memory, in bytes, of one segment's entry in a [`JournalMap`].
 const SEGMENT_MEMORY_BYTES: usize = 128;
 
 /// The location of one batch in its segment and in a journal file.
@@ -41,7 +41,7 @@ impl MappedBatch {
     }
 }
 
-/// Locates batches in one journal file. It lists at least the deferred ones.
+/// An index that locates batches in one journal file. It lists at least all batches whose segment write was deferred.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JournalMap {
     incarnation: u64,
@@ -74,7 +74,8 @@ impl JournalMap {
     /// frame's length on disk, or `None` if no valid frame starts there. Add frames in file order.
     pub fn add_frame(&mut self, at: u64, bytes: &[u8]) -> Option<usize> {
         let header = FrameHeader::peek(bytes)?;
-        // Readers verify each batch, so a corrupt one need not hide the others in its frame.
+        // Verify only the headers. Readers verify each batch, so a corrupt batch need not hide the other batches in
+        // its frame.
         let frame = FrameView::verify_headers(bytes, self.incarnation, header.sequence()).ok()?;
         for entry in frame.entries().filter(|entry| entry.kind == EntryKind::Batch) {
             let batch = MappedBatch {
@@ -87,8 +88,8 @@ impl JournalMap {
         Some(header.disk_bytes())
     }
 
-    /// The batches between the first and last address of a partition's `range`, in segment order. They may extend
-    /// beyond the range's blocks.
+    /// Returns this file's batches that lie between the first and last journal address of a partition's deferred
+    /// `range`, in segment order. The batches may extend beyond the range's blocks.
     #[must_use]
     pub fn batches(&self, key: PartitionKey, range: &DeferredRange) -> &[MappedBatch] {
         let all = self.segments.get(&(key, range.segment)).map_or(&[][..], Vec::as_slice);

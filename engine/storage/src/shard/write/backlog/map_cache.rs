@@ -1,4 +1,4 @@
-//! Loads, rebuilds, caches and saves maps.
+//! Loads, rebuilds, caches and saves the maps that locate batches in retained journal files.
 
 use std::rc::Rc;
 
@@ -9,17 +9,19 @@ use super::map::JournalMap;
 use super::state::{Backlog, CachedMap};
 use crate::journal::{FILE_HEADER_BYTES, FrameHeader};
 
-/// Cached maps may take the size of the buffer pool divided by this. A map of 16 KiB batches is a thousandth of its
-/// journal file.
+/// Cached journal maps may use as much memory as 1/N of the buffer pool. With 16 KiB batches, a map is a thousandth
+/// of the size of its journal file.
 const CACHE_DIVISOR: usize = 8;
 
 /// A longer map file is treated as corrupt.
 const MAP_BYTES_MAX: usize = 256 << 20;
 
-/// A rebuild stops after this many reads with unreadable blocks, because each can take seconds on a failing disk.
+/// Rebuilding a journal map stops after this many reads have hit unreadable blocks, because each such read can take
+/// seconds on a failing disk.
 const FAILED_READS_MAX: usize = 8;
 
-/// The right to load a map. It is released on drop, because a fetch may be cancelled.
+/// A lock that lets one task at a time load a journal map. It is released on drop, because the fetch that holds it
+/// may be cancelled.
 struct LoadGuard<'a, D: Disk>(&'a Backlog<D>);
 
 impl<D: Disk> Drop for LoadGuard<'_, D> {
@@ -48,7 +50,8 @@ impl<D: Disk> Backlog<D> {
                 Some(map) => (map, None),
                 None => match self.open_retained(incarnation).await? {
                     Some(file) => self.rebuild_map(&file, incarnation).await?,
-                    // Not cached, because the file may be put back.
+                    // The journal file is missing. Return an empty map without caching it, because the file may be
+                    // restored.
                     None => {
                         let map = Rc::new(JournalMap::new(incarnation));
                         return Ok(CachedMap { incarnation, map, memory_bytes: 0, read_error: None });
@@ -128,7 +131,7 @@ impl<D: Disk> Backlog<D> {
         Ok((map, errors.pop()))
     }
 
-    /// Saves the maps that get no further batches, and frees their memory.
+    /// Saves the maps of journal files that receive no further batches, and frees the memory of those maps.
     pub(super) async fn save_maps(&self) {
         let complete: Vec<(u64, Rc<JournalMap>)> = {
             let state = self.state.borrow();

@@ -28,7 +28,8 @@ pub(crate) enum Unreadable {
 
 /// The outcome of reading a part of a deferred range.
 pub(crate) struct DeferredRead {
-    /// No later position of the range has a batch below this address.
+    /// The journal address at which to search for the rest of the deferred range. No remaining batch is stored before
+    /// it.
     pub(crate) next: JournalAddress,
     /// The number of bytes that no journal file holds.
     pub(crate) missing_bytes: usize,
@@ -82,7 +83,8 @@ impl<D: Disk> Backlog<D> {
         parts: &[(u64, usize)],
     ) -> Vec<DiskResult<D::Chunk>> {
         let disk = &self.env.disk;
-        // Decide first: a block that is backfilled during the read may still be read as stale.
+        // Check which parts are deferred before reading. If a block is backfilled during the read, the read may still
+        // return the segment file's old bytes.
         let deferred: Vec<bool> =
             parts.iter().map(|&(at, len)| self.overlaps(key, segment, at, len)).collect();
         let mut chunks = disk.read_outside_pool(file, parts).await;
@@ -96,7 +98,8 @@ impl<D: Disk> Backlog<D> {
         chunks
     }
 
-    /// Reads blocks of one deferred range with a single copy. Returns `None` if the general path must read them.
+    /// Reads blocks of one deferred range directly into a pool buffer, copying them only once. Returns `None` if the
+    /// caller must assemble them on the heap instead.
     async fn assemble_in_pool(
         &self,
         segment: (PartitionKey, Offset),
@@ -129,7 +132,7 @@ impl<D: Disk> Backlog<D> {
                 .inspect_err(|_| self.prevent_reuse(*incarnation))
         });
         let copied = join_all(copies).await.into_iter().sum::<DiskResult<usize>>()?;
-        // The buffer is recycled, so a gap would expose its previous contents.
+        // Give up if some bytes were not found. The buffer is recycled, so a gap would expose its previous contents.
         if copied != len {
             return Ok(None);
         }
@@ -158,7 +161,8 @@ impl<D: Disk> Backlog<D> {
         loop {
             let releases = self.state.borrow().releases;
             let assembled = self.try_assemble(segment, file, at..at + len as u64).await;
-            // A released file may have been overwritten or deleted during the read.
+            // The result is valid only if no journal file was released during the read, because a released file may
+            // have been overwritten or deleted.
             if self.state.borrow().releases == releases {
                 return assembled;
             }
@@ -193,8 +197,9 @@ impl<D: Disk> Backlog<D> {
         Ok(out)
     }
 
-    /// Fills the zeroed `out` with the bytes of `range` from position `at` on. The result is valid only if those
-    /// positions are still deferred afterwards, or no file was released meanwhile.
+    /// Fills `out`, which must be zeroed, with the bytes of the deferred `range` from segment position `at` on. The
+    /// result is valid only if those positions are still deferred afterwards, or if no journal file was released
+    /// meanwhile.
     pub(in crate::shard) async fn read_deferred(
         &self,
         key: PartitionKey,
@@ -258,7 +263,8 @@ impl JournalRead {
         (self.blocks.end - self.blocks.start) as usize
     }
 
-    /// Copies the pieces that `blocks` contains, and returns their size.
+    /// Copies this read's batch data from `blocks`, which were read from the journal, to `out`. Returns the number of
+    /// bytes copied.
     fn copy(&self, blocks: &[u8], out: &mut [u8]) -> usize {
         let index = |position: u64| ((position - self.blocks.start) as usize).min(blocks.len());
         let mut copied = 0;

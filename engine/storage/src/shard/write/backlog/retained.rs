@@ -26,8 +26,8 @@ pub struct RetainedFile {
 }
 
 impl<D: Disk> Backlog<D> {
-    /// Retains the files that the recovered partitions need. `listed` comes from the core's checkpoint. The next
-    /// checkpoint must cover the whole journal.
+    /// Retains the journal files that the deferred ranges of the recovered partitions refer to. `listed` comes from
+    /// the core's checkpoint. The next checkpoint must cover the whole journal.
     pub(in crate::shard) async fn restore(&self, listed: &[RetainedFile]) -> DiskResult<()> {
         let entries = self.env.disk.list(&FileName::core_dir(self.env.core)).await?;
         let mut unlisted: BTreeMap<_, _> =
@@ -36,7 +36,8 @@ impl<D: Disk> Backlog<D> {
             let bytes = unlisted.remove(&file.number).map_or(0, |entry| entry.len);
             self.restore_file(file.number, file.incarnation, bytes);
         }
-        // A state entry may have ranges that are newer than the checkpoint.
+        // Also check the journal files that the checkpoint does not list, because a state entry may have deferred
+        // ranges that are newer than the checkpoint.
         let spans = self.spans();
         for (number, entry) in unlisted.into_iter().filter(|_| !spans.is_empty()) {
             if let Some(incarnation) = self.read_incarnation(&entry.name).await?
@@ -69,7 +70,7 @@ impl<D: Disk> Backlog<D> {
         Ok(FileHeader::read(&blocks).map(|header| header.incarnation()).or_else(from_frame))
     }
 
-    /// The first and last incarnation of every range, sorted.
+    /// Returns the incarnations of the first and last journal file of every deferred range, sorted.
     fn spans(&self) -> Vec<(u64, u64)> {
         let table = self.table.borrow();
         let ranges = table.iter().flat_map(|partition| partition.deferred().as_slice());
@@ -79,12 +80,13 @@ impl<D: Disk> Backlog<D> {
         spans
     }
 
-    /// Drops the ranges of segments that retention has deleted. Their files may already be reused.
+    /// Drops the deferred ranges of segments that retention has deleted. The files of those segments may already have
+    /// been reused.
     pub(in crate::shard) fn skip_expired(&self, partition: &mut Partition<D>) {
         self.env.stats().backlog_bytes_skipped += partition.drop_expired_deferred_ranges();
     }
 
-    /// Recomputes the backlog's size and the files that it needs from the partitions' ranges.
+    /// Recomputes the backlog's size, and which journal files it needs, from the partitions' deferred ranges.
     pub(in crate::shard) fn refresh(&self) {
         let state = &mut *self.state.borrow_mut();
         (state.bytes, state.spanned_file_bytes, state.obsolete_files) = (0, 0, 0);
@@ -103,11 +105,12 @@ impl<D: Disk> Backlog<D> {
                 state.obsolete_files += 1;
             }
         }
-        // The unreadable blocks may have become readable.
+        // Drop the maps that were built despite read errors, because the unreadable blocks may have become readable.
         state.maps.retain(|cached| cached.read_error.is_none());
     }
 
-    /// Whether a checkpoint should be taken only to release files. Under load, checkpoints are frequent anyway.
+    /// Whether to take an extra checkpoint just to release journal files that the backlog no longer needs. Under load
+    /// that is usually unnecessary, because checkpoints are frequent anyway.
     pub(in crate::shard) fn needs_checkpoint(&self) -> bool {
         let state = self.state.borrow();
         let is_worthwhile = state.bytes == 0 || state.obsolete_files >= self.env.settings().journal_files;
@@ -115,7 +118,8 @@ impl<D: Disk> Backlog<D> {
         state.obsolete_files > 0 && (is_worthwhile && is_idle || self.is_space_tight())
     }
 
-    /// Starts the list of files for a checkpoint. Call it before capturing the first partition.
+    /// Starts collecting the retained journal files that the next checkpoint must list. Call it before capturing the
+    /// first partition.
     pub(in crate::shard) fn begin_checkpoint(&self) {
         if !self.is_empty() {
             self.state.borrow_mut().files.values_mut().for_each(|file| file.listed = false);
@@ -123,7 +127,7 @@ impl<D: Disk> Backlog<D> {
         }
     }
 
-    /// The files that any range has needed since [`Self::begin_checkpoint`].
+    /// Returns the journal files that any deferred range has needed since [`Self::begin_checkpoint`].
     pub(in crate::shard) fn listed_files(&self) -> Vec<RetainedFile> {
         let describe = |(&incarnation, file): (&u64, &BacklogFile)| RetainedFile {
             number: file.number,
@@ -133,8 +137,9 @@ impl<D: Disk> Backlog<D> {
         self.state.borrow().files.iter().filter(|(_, file)| file.listed).map(describe).collect()
     }
 
-    /// Releases the files that neither checkpoint lists, and saves the maps that are complete. Call it once the
-    /// checkpoint is durable and the journal has freed the files that it covers.
+    /// Releases the retained journal files that neither checkpoint lists, and saves the journal maps that are
+    /// complete. Call it once the checkpoint is durable and the journal has freed the files that the checkpoint
+    /// covers.
     pub(in crate::shard) async fn finish_checkpoint(&self) {
         if self.is_empty() {
             return;
@@ -148,7 +153,7 @@ impl<D: Disk> Backlog<D> {
         self.save_maps().await;
     }
 
-    /// Returns the incarnations of the released files.
+    /// Releases the retained journal files that neither checkpoint lists, and returns their incarnations.
     fn release_unlisted(&self) -> Vec<u64> {
         let state = &mut *self.state.borrow_mut();
         let mut released = Vec::new();
@@ -173,7 +178,8 @@ impl<D: Disk> Backlog<D> {
         released
     }
 
-    /// Refills the journal's ring from the spare files, and deletes those that are unlikely to be reused.
+    /// Returns released files to the journal for reuse if it needs more files, and deletes the files that are
+    /// unlikely to be reused.
     pub(in crate::shard) async fn release_spare_files(&self) {
         let expects_reuse =
             self.buffer.is_disk_saturated() && !self.is_space_tight() && !self.health.is_draining();
@@ -183,7 +189,8 @@ impl<D: Disk> Backlog<D> {
             while (self.journal.files.has_vacancy() || spare.len() > keep)
                 && let Some(number) = spare.pop()
             {
-                // On a nearly full disk, the backfill of the next file needs this file's space.
+                // On a nearly full disk, delete the file instead of reusing it, because the backfill of the next file
+                // needs its space.
                 self.journal.files.release(number, !self.is_space_tight());
             }
         }

@@ -19,10 +19,12 @@ use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::write::buffer::state::WriteBuffer;
 use crate::shard::write::journal::state::Journal;
 
-/// Batches that are smaller on average are always copied, because each would cost a disk read of its own.
+/// Segment writes are deferred only if their batches average at least this size, because reading each batch from the
+/// journal costs a separate disk read.
 const AVERAGE_BATCH_BYTES_MIN: usize = BLOCK;
 
-/// The bandwidth estimate sees only completed frames, so one in flight for this long overrides it.
+/// If a journal frame has been in flight for this long, the disk is assumed to have no spare bandwidth. The bandwidth
+/// estimate would miss such a stall, because it counts only completed frames.
 const STALLED_FRAME_AGE: Duration = Duration::from_millis(200);
 
 /// The number of checkpoint files of a core.
@@ -50,13 +52,14 @@ pub(crate) struct Backlog<D: Disk> {
 pub(super) struct BacklogState {
     /// The retained journal files by incarnation.
     pub(super) files: BTreeMap<u64, BacklogFile>,
-    /// The numbers of files that are no longer retained and wait for a vacancy in the journal's ring.
+    /// The numbers of files that the backlog no longer needs, and that are kept until the journal needs another file.
     pub(super) spare: Vec<u32>,
-    /// Counts the files that were removed from `files`.
+    /// The number of journal files released so far. A read compares it before and after, to detect a concurrent
+    /// release.
     pub(super) releases: u64,
     /// An upper bound on the size of all deferred ranges. It is exact after `Backlog::refresh`.
     pub(super) bytes: u64,
-    /// The total length of the files outside the ring that a range spans.
+    /// The total length of the journal files that are retained only because deferred ranges refer to them.
     pub(super) spanned_file_bytes: u64,
     /// The number of files that are retained only because a checkpoint lists them.
     pub(super) obsolete_files: usize,
@@ -67,15 +70,17 @@ pub(super) struct BacklogState {
 /// A retained journal file.
 pub(super) struct BacklogFile {
     pub(super) number: u32,
-    /// The file's length, once a checkpoint covers all its frames and it has left the ring.
+    /// The file's length. It is set once a checkpoint covers all the file's frames, so that the file is kept only for
+    /// the backlog.
     pub(super) covered_bytes: Option<u64>,
-    /// The map, until it is complete and saved.
+    /// The map of the file's batches. It is kept here until it is complete and saved to disk.
     pub(super) unsaved_map: Option<Rc<JournalMap>>,
-    /// The latest checkpoint, which may be in progress, lists the file.
+    /// Whether the latest checkpoint, which may still be in progress, lists the file.
     pub(super) listed: bool,
-    /// The number of checkpoint files that may list the file.
+    /// How many of the core's two checkpoints may still list this journal file.
     pub(super) listing_slots: u8,
-    /// False after a read error, and for files of an earlier process, which recovery may have set aside.
+    /// Whether the journal may reuse the file. This is false after a read error, and for a file from an earlier run,
+    /// because recovery may have set it aside.
     pub(super) reusable: bool,
 }
 
@@ -130,7 +135,8 @@ impl<D: Disk> Backlog<D> {
             && !partition.settings().cleanup.compacts()
             && !partition.files().is_being_copied()
             && (is_worthwhile || buggify(Site::DeferCopy))
-            // Very large batches are read outside the buffer pool, which only `Disk::read_outside_pool` limits.
+            // Never defer very large batches. They are read outside the buffer pool, and only
+            // `Disk::read_outside_pool` limits that memory.
             && write.sources.iter().all(|(_, bytes)| *bytes as usize <= IO_BYTES_MAX)
     }
 
@@ -144,7 +150,8 @@ impl<D: Disk> Backlog<D> {
         !self.is_space_tight() && !self.health.is_draining() && self.wasted_bytes() <= total
     }
 
-    /// Whether the disk could not take replacements for all files of the ring, each of which may become retained.
+    /// Whether the disk lacks the space to replace all of the journal's regular files. Deferring writes may retain
+    /// each of those files, and the journal then needs new ones.
     pub(in crate::shard) fn is_space_tight(&self) -> bool {
         self.space.is_low_on_space() || !self.space.has_space_for(self.ring_bytes())
     }
@@ -154,12 +161,14 @@ impl<D: Disk> Backlog<D> {
         self.journal.oldest_frame_age() < STALLED_FRAME_AGE && self.buffer.has_spare_bandwidth(bytes, now)
     }
 
-    /// Whether the retained files exceed 1.25 times the backlog, so that backfill cannot wait for spare bandwidth.
+    /// Whether the retained journal files are more than 1.25 times the size of the backlog. Backfill must then run
+    /// even without spare disk bandwidth.
     pub(in crate::shard) fn wastes_space(&self) -> bool {
         self.wasted_bytes() > self.state.borrow().bytes / 4
     }
 
-    /// The retained bytes that no range needs, beyond a tolerance of one ring.
+    /// Returns the bytes in retained journal files that no deferred range needs, less a tolerance of the journal's
+    /// normal total size.
     fn wasted_bytes(&self) -> u64 {
         let state = self.state.borrow();
         state.spanned_file_bytes.saturating_sub(state.bytes + self.ring_bytes())
@@ -169,8 +178,8 @@ impl<D: Disk> Backlog<D> {
         self.env.settings().journal_bytes * self.env.settings().journal_files as u64
     }
 
-    /// Defers the gathered blocks from position `start` on, and retains their journal files. The caller must apply the
-    /// write to the partition before its next await.
+    /// Leaves the blocks of `write` from segment position `start` on in the journal, and retains the journal files
+    /// that hold them. The caller must apply the write to the partition before its next await.
     pub(in crate::shard) fn defer(
         &self,
         partition: &mut Partition<D>,
@@ -219,7 +228,8 @@ impl BacklogFile {
         }
     }
 
-    /// Includes the file in the checkpoint in progress, if any, and keeps it until two later ones omit it.
+    /// Adds this journal file to the checkpoint in progress, if any, and retains the file until two later checkpoints
+    /// omit it.
     pub(super) fn list(&mut self) {
         (self.listed, self.listing_slots) = (true, CHECKPOINT_SLOTS);
     }

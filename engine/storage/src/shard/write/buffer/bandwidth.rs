@@ -11,22 +11,25 @@ use std::time::Duration;
 
 use base::Instant;
 
-/// Spans several of the 100 ms slices in which a cgroup grants bandwidth.
+/// The length of one measurement window. It spans several of the 100 ms slices in which a cgroup grants bandwidth.
 const WINDOW: Duration = Duration::from_millis(500);
 
-/// A frame grows to this size only if appends queue while the previous frames are written.
+/// A journal frame of this size indicates congestion, because a frame grows this large only if appends queue while
+/// earlier frames are written.
 const CONGESTED_FRAME_BYTES: u64 = 128 * 1024;
 
-/// A smaller frame that takes this long was throttled or queued. Even a hard disk commits faster.
+/// A journal frame that takes this long to commit indicates congestion whatever its size, because even a hard disk
+/// commits faster unless it is throttled or busy.
 const CONGESTED_FRAME_TIME: Duration = Duration::from_millis(20);
 
-/// A window is congested if such frames were in flight for more than its length divided by this.
+/// A measurement window is congested only if large or slow frames were in flight for more than 1/N of its length.
 const CONGESTED_DIVISOR: u32 = 4;
 
-/// Frames that reach [`CONGESTED_FRAME_TIME`] are outliers unless they take more than the window divided by this.
+/// Frames that take at least [`CONGESTED_FRAME_TIME`] are ignored as outliers, unless together they take more than
+/// 1/N of the window.
 const STALLED_DIVISOR: u32 = 10;
 
-/// The smallest increase of the allowance.
+/// The minimum step by which the bytes allowed for segment writes grow after a window without congestion.
 const INCREASE_BYTES_MIN: u64 = 1 << 20;
 
 /// The measurements of the current window.
@@ -44,7 +47,8 @@ struct Window {
 }
 
 impl Window {
-    /// Whether appends queued for bandwidth. A throttle stalls a few frames, and a slow device prolongs most writes.
+    /// Whether appends queued for disk bandwidth during this window. The cause is either throttling, which stalls a
+    /// few frames, or a slow device, which prolongs most writes.
     fn is_congested(&self, length: Duration) -> bool {
         let is_throttled = self.stalled > length / STALLED_DIVISOR;
         let is_write_bound = self.write_bound_frames * 2 > self.congested_frames;
@@ -55,7 +59,7 @@ impl Window {
 /// The bandwidth estimate of one core.
 pub(super) struct BandwidthEstimate {
     window: Window,
-    /// Congestion is counted up to this time, because frames overlap.
+    /// The time up to which congestion has been counted, so that overlapping frames are not counted twice.
     counted_to: Instant,
     last_commit: Instant,
     /// The shard's count of appends that met backpressure, at the start of the window.
@@ -121,7 +125,7 @@ impl BandwidthEstimate {
     pub(super) fn allows(&self, bytes: u64, now: Instant) -> bool {
         let BandwidthEstimate { window, allowance, last_commit, .. } = self;
         let elapsed = now.since(window.start).min(WINDOW);
-        // An idle journal needs no protection. Its next commit restores the limit.
+        // Do not limit segment writes while the journal is idle. The limit applies again from the next commit.
         let is_idle = now.since(*last_commit) >= 2 * WINDOW;
         is_idle
             || u128::from(window.copied + bytes)
@@ -133,7 +137,8 @@ impl BandwidthEstimate {
 mod tests {
     use super::*;
 
-    /// Commits large frames back to back for one window. `write_us` maps a frame's number to its write time.
+    /// Returns whether the disk counts as saturated after one window of large frames committed back to back.
+    /// `write_us` maps a frame's number to its write time.
     fn saturates(write_us: impl Fn(u64) -> u64) -> bool {
         let (mut estimate, mut now, mut frame) = (BandwidthEstimate::new(), Instant(0), 0);
         while now.since(Instant(0)) < WINDOW {
@@ -147,14 +152,14 @@ mod tests {
     }
 
     #[test]
-    fn queueing_for_flushes_is_not_saturation_despite_outliers() {
+    fn disk_is_not_saturated_if_appends_only_wait_for_flushes() {
         assert!(!saturates(|_| 300));
         assert!(!saturates(|frame| if frame % 5 == 0 { 9_000 } else { 300 }));
         assert!(!saturates(|frame| if frame == 7 { 30_000 } else { 300 }));
     }
 
     #[test]
-    fn slow_or_throttled_writes_are_saturation() {
+    fn disk_is_saturated_if_journal_writes_are_slow_or_throttled() {
         assert!(saturates(|_| 2_000));
         assert!(saturates(|frame| if frame % 80 == 0 { 20_000 } else { 300 }));
     }

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::state::{BufferState, WriteBuffer};
 use crate::shard::context::table::state::Partitions;
 
-/// Cached batches are evicted when the free space in the buffer pool falls below its size divided by this.
+/// Cached batches are evicted when less than 1/N of the buffer pool is free.
 const EVICTION_POOL_DIVISOR: usize = 4;
 
 impl<D: Disk> WriteBuffer<D> {
@@ -19,7 +19,8 @@ impl<D: Disk> WriteBuffer<D> {
         }
     }
 
-    /// Evicts cached batches when the buffer pool runs low, because tasks that are waiting for memory do not evict.
+    /// Evicts cached batches if the buffer pool is running low. Tasks that are already waiting for memory depend on
+    /// this, because they do not evict anything themselves.
     pub(in crate::shard) fn evict_if_pool_low(&self, table: &mut Partitions<D>, disk: &D) {
         let mut state = self.state.borrow_mut();
         let goal = disk.pool_size() / EVICTION_POOL_DIVISOR;
@@ -48,7 +49,7 @@ impl<D: Disk> WriteBuffer<D> {
                     continue;
                 }
             }
-            // Eviction has scheduled segment writes for the batches that it could not free.
+            // Wake the segment writer, because eviction has scheduled writes for the batches that it could not free.
             self.env.signals.writer_wakeup.notify();
             wait.await;
         }
@@ -79,7 +80,8 @@ impl BufferState {
     fn evict<D: Disk>(&mut self, table: &mut Partitions<D>, bytes: usize, disk: &D) -> bool {
         let goal = disk.pool_free() + bytes;
         let mut any = false;
-        // Frames to put back. Those pinned only by offline partitions are skipped, so they do not block eviction.
+        // Frames that cannot be evicted yet and go back into the queue. If only offline partitions still need a
+        // frame, it is skipped so that it does not block the eviction of later frames.
         let mut pinned = SmallVec::<[_; 1]>::new();
         while disk.pool_free() < goal {
             let Some(mut frame) = self.tails.take_oldest() else { break };
@@ -89,7 +91,8 @@ impl BufferState {
                 let slot = frame.slots[i];
                 let evicted = table.partition(slot).is_none_or(|p| p.evict_tail(sequence));
                 if !evicted {
-                    // Offline partitions are retried on the next tick, which avoids a busy loop.
+                    // Do not schedule an offline partition, which would cause a busy loop. It is retried on the next
+                    // tick.
                     if table.partition(slot).is_some_and(|p| !p.health().is_offline()) {
                         self.mark_write_due(table, slot);
                     }

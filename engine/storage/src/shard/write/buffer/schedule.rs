@@ -11,12 +11,13 @@ use super::state::{BufferState, WriteBuffer};
 use super::write_guard::WriteGuard;
 use crate::shard::context::table::state::Partitions;
 
-/// A partition with this many unwritten bytes is written immediately, since waiting cannot make the transfer larger.
+/// A partition with this many unwritten bytes is written immediately, because this is already the maximum size of one
+/// disk write.
 const WRITE_DUE_BYTES: usize = IO_BYTES_MAX;
 
 impl<D: Disk> WriteBuffer<D> {
-    /// Schedules a partition's journaled batches to be written to segments, where the next retention pass can see them.
-    /// Otherwise a partition with too little traffic to trigger a write would keep its records forever.
+    /// Schedules a partition's journaled batches to be written to segments, so that the next retention pass can
+    /// delete them. Otherwise a partition with too little traffic to trigger a write would keep its records forever.
     pub(in crate::shard) fn schedule_segment_write(&self, table: &mut Partitions<D>, slot: u32) {
         if table.partition(slot).is_some_and(|p| p.tail().unwritten_bytes() > 0) {
             self.state.borrow_mut().mark_write_due(table, slot);
@@ -79,14 +80,14 @@ impl<D: Disk> WriteBuffer<D> {
             || partition.tail().oldest_unwritten().is_some_and(|oldest| oldest <= state.force_below)
     }
 
-    /// Requeues a partition whose write lock was just released, if it has data to write or rewrite. The segment workers
-    /// discarded their requests for it while it was locked.
+    /// Requeues a partition whose write lock was just released, if it has data to write or rewrite. While the
+    /// partition was locked, the segment workers dropped its queue entries.
     pub(super) fn requeue_unlocked(&self, table: &mut Partitions<D>, slot: u32) {
         let mut state = self.state.borrow_mut();
         let force_below = state.force_below;
         let Some(partition) = table.partition(slot) else { return };
         if partition.health().is_offline() {
-            // Retry on the next tick.
+            // An offline partition is retried on the next tick instead.
             return;
         }
         // A flush may have failed meanwhile, and a checkpoint may be waiting for the rewrite.
@@ -103,8 +104,8 @@ impl<D: Disk> WriteBuffer<D> {
         }
     }
 
-    /// Schedules these partitions to be written first, at least up to frame `included`. The target is never lowered,
-    /// because a task waiting for a later frame would then wait forever.
+    /// Schedules these partitions to be written first, at least up to journal frame `included`. The frame to reach is
+    /// never lowered, because a task that is waiting for a later frame would then wait forever.
     pub(in crate::shard) fn force(&self, included: u64, slots: impl IntoIterator<Item = u32>) {
         let mut state = self.state.borrow_mut();
         state.force_below = state.force_below.max(included);

@@ -1,4 +1,5 @@
-//! Holds a partition's write lock, and gives the partition back to the segment workers afterwards.
+//! A guard that holds a partition's write lock, and requeues the partition for the segment workers when the lock is
+//! released.
 
 use base::io::Disk;
 
@@ -19,7 +20,7 @@ pub(in crate::shard) struct WriteGuard<'a, D: Disk> {
 }
 
 impl<'a, D: Disk> WriteGuard<'a, D> {
-    /// Takes charge of the write `lock` of the partition in `slot`.
+    /// Wraps the write `lock` of the partition in `slot`, which the caller has already acquired.
     pub(in crate::shard) fn new(buffer: &'a WriteBuffer<D>, slot: u32, lock: WriteLock) -> Self {
         WriteGuard { lock, requeue: RequeueOnDrop { buffer, slot } }
     }
@@ -40,14 +41,15 @@ impl<'a, D: Disk> WriteGuard<'a, D> {
         buffer.wake_lock_waiters();
     }
 
-    /// Like [`Self::unlock`], for a segment worker, which looks for the next partition itself and wakes the other tasks.
+    /// Like [`Self::unlock`], but wakes no tasks. A segment worker uses this, because it picks the next partition and
+    /// wakes the other tasks itself.
     pub(in crate::shard) fn unlock_without_waking(self, table: &mut Partitions<D>) {
         let (buffer, slot) = (self.requeue.buffer, self.slot());
         drop(self.into_lock());
         buffer.requeue_unlocked(table, slot);
     }
 
-    /// Returns the lock, still held.
+    /// Returns the write lock without releasing it or requeueing the partition.
     pub(in crate::shard) fn into_lock(self) -> WriteLock {
         std::mem::forget(self.requeue);
         self.lock
@@ -61,8 +63,8 @@ struct RequeueOnDrop<'a, D: Disk> {
 
 impl<D: Disk> Drop for RequeueOnDrop<'_, D> {
     fn drop(&mut self) {
-        // The buffer's own methods never drop a guard, so this borrow succeeds. A worker skips the entry if the
-        // partition is gone or has nothing to write.
+        // This borrow succeeds, because no method of `WriteBuffer` drops a guard. A worker skips the queue entry if
+        // the partition was removed or has nothing to write.
         if let Ok(mut state) = self.buffer.state.try_borrow_mut() {
             state.forced.push_back(self.slot);
         }

@@ -72,7 +72,8 @@ const MAGIC_WITH_TRANSACTIONS: [u8; 8] = *b"RLCHKPT2";
 /// Marks a checkpoint with `.txnindex` checksums, which older releases would otherwise mistake for corruption.
 const MAGIC_WITH_CHECKSUMS: [u8; 8] = *b"RLCHKPT3";
 
-/// Marks a checkpoint with a backlog or a relaxed lane. Older releases would lose the records in either.
+/// Marks a checkpoint of a core that has a journal backlog or a relaxed journal lane. Older releases must reject it,
+/// because they would lose the records stored there.
 const MAGIC_WITH_JOURNAL_SECTION: [u8; 8] = *b"RLCHKPT4";
 
 const MAGICS: [[u8; 8]; 4] =
@@ -231,7 +232,8 @@ pub struct Checkpoint {
     pub partitions: Vec<PartitionState>,
     /// The high watermarks of the replicated partitions.
     pub high_watermarks: Vec<HighWatermarkEntry>,
-    /// The position of the relaxed lane, if it is in use. The fields above describe the durable lane.
+    /// The position of the journal's relaxed lane, if that lane is in use. `included`, `next_sequence` and
+    /// `incarnation` describe the durable lane.
     pub relaxed: Option<LanePosition>,
     /// The journal files that hold the partitions' deferred ranges.
     pub retained: Vec<RetainedFile>,
@@ -285,7 +287,8 @@ pub(crate) fn add(out: &mut Vec<u8>, partition: &PartitionState) {
     partition.encode(out);
 }
 
-/// Appends the journal section after the last partition, unless an older version suffices.
+/// Appends the section that describes the relaxed lane and the retained journal files, after the last partition. The
+/// section is omitted if an older format version suffices.
 pub(crate) fn add_journal_section(
     out: &mut Vec<u8>,
     relaxed: Option<LanePosition>,
@@ -335,7 +338,8 @@ pub(crate) fn is_newer(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC[..VERSION_AT]) && !is_supported_version(bytes)
 }
 
-/// Whether a checkpoint of an unknown version has the checksum of a known one, so that no later release wrote it.
+/// Whether an unknown version in the magic is due to corruption and not to a later release. That is the case if the
+/// checksum matches once a known version is substituted.
 pub(crate) fn has_corrupt_version(bytes: &[u8]) -> bool {
     let rest = bytes.get(MAGIC.len()..).unwrap_or_default();
     let verifies_as = |magic: &[u8; 8]| Checkpoint::decode(&[&magic[..], rest].concat()).is_some();
@@ -403,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn magic_is_the_highest_version_that_any_partition_needs() {
+    fn checkpoint_uses_the_highest_format_version_that_any_partition_needs() {
         let head = CheckpointHeader {
             core: CoreId(0),
             generation: 1,

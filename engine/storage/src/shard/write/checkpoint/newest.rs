@@ -20,11 +20,12 @@ pub(crate) struct NewestCheckpoint {
     pub(crate) may_be_older: bool,
     /// The other checkpoint was skipped because of an I/O error.
     pub(crate) other_unreadable: bool,
-    /// Why any of the core's partitions may lack records, if the [`LossPolicy`] tolerates that.
+    /// The error that the [`LossPolicy`] tolerated, if any. It means that any of the core's partitions may lack
+    /// records.
     pub(crate) loss: Option<RecoveryError>,
-    /// For each file that exists but is invalid, the length that its header claims.
+    /// For each of the two checkpoint files that exists but is invalid, the length stated in its header.
     pub(crate) invalid: [Option<u64>; 2],
-    /// The checkpoint's file and contents, until it is known to be durable.
+    /// The checkpoint's file name and contents, which are kept until the checkpoint is known to be durable.
     unflushed: Option<(FileName, Vec<u8>)>,
 }
 
@@ -34,8 +35,9 @@ impl NewestCheckpoint {
         self.unflushed.is_none()
     }
 
-    /// The previous process may have been killed before flushing this checkpoint, or its flush may have failed. The
-    /// next checkpoint overwrites the other file, so a power loss could otherwise destroy both.
+    /// Rewrites and flushes the newest checkpoint. The previous process may have been killed before flushing it, or
+    /// that flush may have failed. The next checkpoint overwrites the other file, so a power loss could otherwise
+    /// destroy both checkpoints.
     pub(crate) async fn make_durable<D: Disk>(&mut self, disk: &D, core: CoreId) -> DiskResult<()> {
         let Some((name, bytes)) = self.unflushed.take() else { return Ok(()) };
         rewrite_and_flush(disk, &disk.open(&name, Open::Existing).await?, 0, &bytes).await?;
@@ -129,7 +131,8 @@ pub(crate) async fn newest<D: Disk>(
     })
 }
 
-/// Reads as much of a checkpoint file as its headers specify. Later bytes are left over from a longer checkpoint.
+/// Reads a checkpoint file up to the length that its headers specify. Any later bytes are left over from an earlier,
+/// longer checkpoint.
 async fn read_checkpoint_file<D: Disk>(disk: &D, file: &D::File) -> DiskResult<Vec<u8>> {
     let mut bytes = disk.read(file, 0, IO_BYTES_MAX).await?.to_vec();
     // A length above the limit is never written, so it indicates corruption.

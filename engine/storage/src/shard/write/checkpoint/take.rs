@@ -25,7 +25,7 @@ use crate::shard::disk::transfer::yield_now;
 use crate::shard::startup::inventory::format::CheckpointVersion;
 use crate::shard::write::journal::ticket::Ticket;
 
-/// The number of partitions captured between yields, about 50 µs of work.
+/// The number of partitions whose state is encoded between yields, about 50 µs of work.
 const CAPTURE_STEP: usize = 64;
 
 /// The delay before retrying a failed checkpoint.
@@ -55,7 +55,8 @@ impl<D: Disk> Checkpointer<D> {
             }
             match self.take_checkpoint().await {
                 Ok(true) => self.health.clear_offline_cause(OfflineCause::Checkpoint),
-                // The attempt notified this task's own signal, so wait for a tick to avoid a busy loop.
+                // Wait for a tick and not for `writer_wakeup`. The failed attempt notified that signal itself, so
+                // waiting on it would be a busy loop.
                 Ok(false) => {
                     let error = self.writer.error();
                     error.iter().for_each(|error| self.journal.capacity.go_offline_if_draining(error));
@@ -117,7 +118,8 @@ impl<D: Disk> Checkpointer<D> {
         while !self.capture_some(&mut slot, &mut count, out) {
             yield_now().await;
         }
-        // Add moved partitions last. One that moves during the capture may then appear twice, but is never missed.
+        // Add the partitions that moved to other cores last. A partition that moves during the capture may then
+        // appear twice, but is never missed.
         for state in self.table.borrow().moved_states() {
             add(out, state);
             count += 1;
@@ -239,7 +241,8 @@ impl<D: Disk> Checkpointer<D> {
             self.buffer.force(included, lagging.into_iter().map(|(_, slot)| slot));
         }
         self.env.signals.writer_wakeup.notify();
-        // A partition that has caught up to `included` stays caught up, so each scan resumes at `next`.
+        // A partition that is written up to frame `included` never falls behind again, so each scan resumes at slot
+        // `next`.
         let (mut next, mut reported) = (0, false);
         loop {
             let wait = self.env.signals.files.wait();
@@ -253,8 +256,8 @@ impl<D: Disk> Checkpointer<D> {
                 {
                     return Err(DiskError::found(DiskOp::Flush, dropped.segment_file(SegmentFile::Log)));
                 }
-                // During shutdown, offline partitions will not be written. Nor will data affected by a failed flush,
-                // once the segment workers have exited.
+                // Do not wait for data that will never be written during shutdown: the data of offline partitions
+                // and, once the segment workers have exited, data affected by a failed flush.
                 let closing = self.health.is_closing();
                 let is_unwritable = |p: &Partition<D>| {
                     p.health().is_offline()
@@ -272,8 +275,8 @@ impl<D: Disk> Checkpointer<D> {
                 reported &= self.journal.files.is_starved();
                 self.writer.error().filter(|_| !reported && self.journal.files.is_starved() && all_offline())
             };
-            // The journal is full, cannot grow, and is pinned by unwritable segments. Go offline so that producers get
-            // an error instead of waiting indefinitely.
+            // The journal is full and cannot grow, and no file can be freed because segments cannot be written. Go
+            // offline so that producers get an error instead of waiting indefinitely.
             if let Some(error) = stuck
                 && self.journal.capacity.needed_journal_bytes().is_none()
             {
@@ -319,8 +322,9 @@ impl<D: Disk> Checkpointer<D> {
         Ok(self.take_checkpoint().await? && self.take_checkpoint().await?)
     }
 
-    /// Writes a checkpoint of all partitions that depends on no core's journal. `leaving` lists moved partitions, which
-    /// are included until their new core's checkpoint is durable.
+    /// Writes a checkpoint of all partitions during recovery. The checkpoint does not depend on any core's journal.
+    /// `leaving` lists partitions that moved to other cores, which must be included until their new core's checkpoint
+    /// is durable.
     pub(in crate::shard) async fn checkpoint_with(&self, leaving: &[PartitionState]) -> DiskResult<()> {
         assert!(self.env.is_recovering(), "only recovery may checkpoint without the lock");
         assert_eq!(self.journal.durable(), self.journal.last_ticket(), "recovery must not journal entries");

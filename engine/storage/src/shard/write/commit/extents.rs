@@ -1,10 +1,11 @@
-//! Extents: the whole blocks of adjacent large batches, written directly to the segment. The journal frame
-//! stores only a reference to them and the unaligned ends of each batch.
+//! Writes extents. An extent is the part of one or more adjacent large batches that fills complete 4 KiB blocks, and
+//! it goes directly to the segment. The journal frame stores only a reference to the extent and the unaligned ends of
+//! each batch.
 //!
-//! An extent lies after everything that the segment writer can write before the batch is acknowledged, so no block has
-//! two writers. The segment must be open, have a durable directory entry, and have the blocks allocated; otherwise the
-//! batch is journaled in full. A roll waits for the preceding batches, so a segment is never truncated or closed while
-//! an extent is in flight.
+//! An extent lies after everything that the segment writer can write before the batch is acknowledged, so no block
+//! has two writers. The segment must be open, have a durable directory entry, and have the blocks allocated;
+//! otherwise the batch is journaled in full. A roll waits for the preceding batches, so a segment is never truncated
+//! or closed while an extent is in flight.
 //!
 //! | target blocks | minimum bytes | made durable by |
 //! |---|---|---|
@@ -91,9 +92,9 @@ impl<D: Disk> Committer<D> {
         extents.into_iter().map(place).collect()
     }
 
-    /// Writes the extents concurrently and flushes each segment once. With `shares_flush`, extents written in place are
-    /// left to the frame's flush. A failed extent is marked, and its partition rejects appends until the segment is
-    /// writable again.
+    /// Writes the extents concurrently and flushes each segment once. If `shares_flush` is set, extents that
+    /// overwrite a reused file in place are not flushed here, because the journal frame's flush covers them. If an
+    /// extent fails, it is marked as failed and its partition rejects appends until the segment is writable again.
     ///
     /// # Errors
     /// Returns one of the errors if any write or flush fails.
@@ -138,7 +139,8 @@ impl<D: Disk> Committer<D> {
                 result = Err(error);
             }
         }
-        // A write error is reported only once, possibly to another frame's flush of the same segment.
+        // Also fail the extents of segments for which another flush has failed. The kernel reports a write error only
+        // once, so another frame's flush of the same segment may have received it.
         let mut table = self.table.borrow_mut();
         for extent in extents.iter().filter(|e| !e.failed.get()) {
             let suspect = table.partition(extent.slot).filter(|p| p.health().needs_rewrite());
@@ -164,12 +166,12 @@ impl<D: Disk> Committer<D> {
     }
 }
 
-/// During recovery, checks whether an extent that is not known to be flushed is in its segment, and if so makes it
-/// durable. Only the extent's blocks are read. Unreadable blocks may have been acknowledged, so they count as present
-/// and later reads report the corruption.
+/// Checks during recovery whether an extent that is not known to be flushed has reached its segment, and if so makes
+/// it durable. Only the extent's blocks are read. Unreadable blocks count as present, because their batches may have
+/// been acknowledged. Later reads report the corruption.
 ///
 /// # Errors
-/// Returns other disk errors. A missing or short segment file yields `Ok(false)`.
+/// Returns any disk error other than an unreadable block. A missing or short segment file yields `Ok(false)`.
 pub(crate) async fn recover_extent<D: Disk>(
     disk: &D,
     topic: &str,
@@ -187,7 +189,8 @@ pub(crate) async fn recover_extent<D: Disk>(
         Err(error) => return Err(error),
     };
     // The next checkpoint will depend on these blocks, so rewrite and flush them. The previous process may have been
-    // killed before flushing, or its flush may have failed, which another flush alone would not repair.
+    // killed before flushing them, or its flush may have failed. After a failed flush, flushing again without
+    // rewriting would not make them durable.
     let file = disk.open(&segment_name(place.key, place), Open::Existing).await?;
     let mut at = extent.at;
     for part in middle.chunks(IO_BYTES_MAX) {

@@ -27,8 +27,8 @@ use crate::shard::write::journal::flight::InFlightFrame;
 use crate::shard::write::journal::frame_times::FrameTimes;
 use crate::shard::write::journal::seal::PlacedFrame;
 
-/// The maximum number of frames being written or flushed concurrently.
-/// Two give 1.15 times the throughput of one. A third adds tail latency and no throughput.
+/// The maximum number of journal frames being written or flushed concurrently. Two frames give 1.15 times the
+/// throughput of one. A third adds tail latency and no throughput.
 const FRAMES_IN_FLIGHT: usize = 2;
 
 impl<D: Disk> Committer<D> {
@@ -37,7 +37,7 @@ impl<D: Disk> Committer<D> {
         let durable = join_all((0..FRAMES_IN_FLIGHT).map(|_| self.run_commit_worker(Lane::Durable)));
         let relaxed = async {
             if self.journal.until_work(Lane::Relaxed).await == Ok(true) {
-                // Boxed, so that an unused lane takes no memory.
+                // Box the worker's future, so that the relaxed lane takes no memory until it is used.
                 Box::pin(
                     self.journal.flusher.run_with_flusher(Box::pin(self.run_commit_worker(Lane::Relaxed))),
                 )
@@ -154,12 +154,13 @@ impl<D: Disk> Committer<D> {
             }
             Ok(written)
         });
-        // After an error, a successful flush of the previous frame proves nothing. Mark the file as failed immediately
-        // instead of waiting for the extent writes.
+        // Mark the journal file as failed immediately, without waiting for the extent writes. After this error, a
+        // successful flush no longer proves that the previous frame is durable.
         let journal_write = async {
             journal_write.await.inspect_err(|error| self.journal.mark_journal_failed(Lane::Durable, error))
         };
-        // Await both even if one fails, so that a parked frame has no writes in flight.
+        // Await both writes even if one fails, so that a frame that is set aside for failover has no writes in
+        // flight.
         let (written, extents) = join(journal_write, self.write_extents(&flight.extents, true)).await;
         extents?;
         let written = written?;

@@ -52,7 +52,8 @@ impl<D: Disk> Committer<D> {
         keys
     }
 
-    /// Starts publishing in-flight batches once any partition is replicated.
+    /// Records a partition's role. Once any partition is replicated, batches are made available to followers while
+    /// their journal write is in flight.
     pub(in crate::shard) fn note_role(&self, role: Role) {
         self.has_replicas.set(self.has_replicas.get() || role != Role::SoleReplica);
     }

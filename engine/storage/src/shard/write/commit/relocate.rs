@@ -29,7 +29,8 @@ use crate::shard::write::journal::frame_times::FrameTimes;
 const RELOCATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<D: Disk> Committer<D> {
-    /// Sets an in-flight frame aside for rewriting. The worker that parks the last frame performs the failover.
+    /// Sets an in-flight frame aside, to be rewritten to another journal file. The worker that sets the last frame
+    /// aside performs the failover.
     pub(super) async fn park(&self, flight: InFlightFrame<D>) {
         let lane = flight.lane;
         let progress = &self.journal.progress[lane];
@@ -40,7 +41,8 @@ impl<D: Disk> Committer<D> {
         self.relocate_if_all_parked(lane).await;
     }
 
-    /// Fails over to another journal file if all frames in flight are parked.
+    /// Fails over to another journal file once all of the lane's frames in flight have been set aside by
+    /// [`Self::park`].
     pub(super) async fn relocate_if_all_parked(&self, lane: Lane) {
         let all_parked = {
             let state = self.state.borrow();
@@ -91,7 +93,8 @@ impl<D: Disk> Committer<D> {
     }
 
     async fn try_relocate_journal(&self, lane: Lane) -> DiskResult<()> {
-        // Extents that reach their segments do not have to be copied into the journal.
+        // Write the extents to their segments again first, so that only those that fail must be copied into the
+        // journal.
         self.rewrite_parked_extents(lane).await;
         let first = self.journal.progress[lane].acknowledged() + 1;
         let bytes = {
@@ -152,9 +155,10 @@ impl<D: Disk> Committer<D> {
         Ok(())
     }
 
-    /// Rewrites the parked frames' extents that have not failed yet. Batches of failed extents are journaled in full.
+    /// Rewrites the extents of the frames that await failover, except for extents that have already failed. The
+    /// batches of failed extents are journaled in full instead.
     async fn rewrite_parked_extents(&self, lane: Lane) {
-        // No other task accesses the parked frames during failover.
+        // The frames can be taken out of the shared state, because no other task accesses them during a failover.
         let parked = std::mem::take(&mut self.state.borrow_mut().parked[lane]);
         for flight in &parked {
             if let Err(error) = self.write_extents(&flight.extents, false).await {

@@ -34,9 +34,9 @@ pub struct Committer<D: Disk> {
 
 /// The mutable state of the [`Committer`].
 pub(super) struct CommitState<D: Disk> {
-    /// Frames that were in flight when the journal file failed.
+    /// Frames that were in flight when the journal file failed, and that wait to be rewritten to another file.
     pub(super) parked: PerLane<Vec<InFlightFrame<D>>>,
-    /// The slots of partitions with new batches for followers that are not yet durable locally.
+    /// The slots of partitions that have new batches to send to followers. Those batches are not yet durable locally.
     pub(super) replicable: Vec<u32>,
 }
 

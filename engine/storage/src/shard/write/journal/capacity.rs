@@ -65,8 +65,9 @@ impl<D: Disk> JournalCapacity<D> {
         })
     }
 
-    /// Handles a failure to make a journal file available. A running shard retries indefinitely. A draining shard that
-    /// needs the file goes offline instead, because its requests have already had their grace period.
+    /// Handles a failure to make a journal file available. A running shard retries indefinitely. A shard that is
+    /// shutting down and needs the file goes offline instead, because the grace period for its requests has already
+    /// passed.
     pub(in crate::shard) fn go_offline_if_draining(&self, error: &DiskError) {
         if self.health.is_draining() && self.files.is_starved() {
             self.health.go_offline(OfflineCause::Checkpoint, error);
@@ -107,11 +108,12 @@ impl<D: Disk> JournalCapacity<D> {
         Lane::ALL.into_iter().find_map(|lane| self.needed_file_bytes(lane))
     }
 
-    /// The size of the journal file to preallocate, if one is needed: the lane is half full and may grow, or the
-    /// open frame cannot use any existing file.
+    /// Returns the size of the journal file to preallocate, or `None` if no file is needed. A file is needed if the
+    /// lane is half full and may grow, or if the open frame cannot use any existing file.
     fn needed_file_bytes(&self, lane: Lane) -> Option<u64> {
         let ring = self.files.ring(lane);
-        // A lane creates its first file itself, when it has a frame to write.
+        // The first file of a lane is not preallocated here. It is created when the lane has its first frame to
+        // write.
         if ring.files() == 0 {
             return None;
         }
@@ -157,7 +159,8 @@ impl<D: Disk> JournalCapacity<D> {
         self.extents.set(0);
     }
 
-    /// Whether the open frame waits for a file that no checkpoint can provide, because the backlog holds the only one.
+    /// Whether the open frame waits for a journal file that no checkpoint can free, because the only file in use is
+    /// retained for the backlog.
     fn is_blocked_by_hold(&self, lane: Lane) -> bool {
         self.files.is_lane_starved(lane) && self.files.ring(lane).is_blocked_by_hold()
     }

@@ -1,4 +1,4 @@
-//! Issues tickets and waits until they are durable.
+//! Issues tickets, which identify journal frames, and lets callers wait until those frames are durable.
 
 use base::Signal;
 use base::io::Disk;
@@ -50,7 +50,7 @@ impl<D: Disk> Journal<D> {
         self.progress[lane].sequence() - u64::from(self.frame(lane).is_empty())
     }
 
-    /// The ticket that covers all entries that may be acknowledged.
+    /// Returns the ticket up to which all journal entries are committed and may be acknowledged.
     #[must_use]
     pub fn durable(&self) -> Ticket {
         Ticket::from_fn(|lane| self.progress[lane].acknowledged())
@@ -62,7 +62,7 @@ impl<D: Disk> Journal<D> {
         &self.env.signals.committed
     }
 
-    /// Waits until `ticket` may be acknowledged.
+    /// Waits until the journal entries that `ticket` identifies are committed and may be acknowledged.
     ///
     /// # Errors
     /// Returns [`Offline`] if the journal cannot be written. The frame may still become durable later.
@@ -79,8 +79,8 @@ impl<D: Disk> Journal<D> {
         }
     }
 
-    /// Waits until `ticket` may be acknowledged, even while the shard is offline. An accepted append is retried until
-    /// it is durable or the process exits.
+    /// Waits until the journal entries that `ticket` identifies are committed, and keeps waiting while the shard is
+    /// offline. An accepted append is retried until it is durable or the process exits.
     pub async fn until_eventually_durable(&self, ticket: Ticket) {
         loop {
             let wait = self.env.signals.committed.wait();
@@ -91,8 +91,9 @@ impl<D: Disk> Journal<D> {
         }
     }
 
-    /// The commit timestamps of a ticket's frame, preferring the durable lane. `None` if the frame is not acknowledged
-    /// yet or is too old to be tracked.
+    /// Returns the commit timestamps of the frame that `ticket` refers to. If the ticket refers to a frame in each
+    /// lane, the durable lane's frame is used. Returns `None` if the frame is not acknowledged yet or is too old to
+    /// be tracked.
     #[must_use]
     pub fn frame_times(&self, ticket: Ticket) -> Option<FrameTimes> {
         let lane = Ticket::default().lane_behind(ticket)?;

@@ -1,7 +1,8 @@
 //! Journals partition states and log start offsets.
 //!
-//! A state entry uses the same encoding as a partition in a checkpoint. Files are deleted on the strength of these
-//! entries, so they go to the durable lane even for relaxed topics, whose cached frames then need no flush.
+//! A state entry uses the same encoding as a partition in a checkpoint. Segment files are deleted once these entries
+//! are committed, so the entries go to the durable lane even for relaxed topics. The frames of the relaxed lane then
+//! need no flush.
 
 use base::io::Disk;
 use base::{Offset, WallMs};
@@ -17,9 +18,9 @@ use crate::shard::replication::quiesce_error::QuiesceError;
 use crate::shard::write::checkpoint::format::{decode_state, encode_state};
 
 impl<D: Disk> Journal<D> {
-    /// Adds a partition's full state to the open frame, waiting under backpressure as long as `is_current` holds.
-    /// `apply` updates the partition table as soon as the entry is added, with no await in between. `stored` must have
-    /// a new generation.
+    /// Adds a partition's full state to the open frame. Under backpressure it waits, but gives up if `is_current`
+    /// returns false. `apply` updates the partition table as soon as the entry is added, with no await in between.
+    /// `stored` must have a new ownership generation.
     pub(in crate::shard) async fn push_state(
         &self,
         slot: u32,

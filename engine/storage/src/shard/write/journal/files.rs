@@ -27,7 +27,7 @@ struct LaneFiles<F> {
     /// The open files, by number.
     handles: FxHashMap<u32, F>,
     next_file: u32,
-    /// The open frame is waiting for a free journal file.
+    /// Whether the open frame is waiting for a free journal file.
     starved: bool,
 }
 
@@ -66,7 +66,8 @@ impl<D: Disk> JournalFiles<D> {
         self.lanes[lane].borrow_mut()
     }
 
-    /// Borrows the lane's ring. The borrow must end before the next call that changes a file.
+    /// Borrows the ring that tracks the lane's journal files. The borrow must end before the next call that changes a
+    /// file.
     pub(super) fn ring(&self, lane: Lane) -> Ref<'_, JournalRing> {
         Ref::map(self.state(lane), |state| &state.ring)
     }
@@ -99,14 +100,15 @@ impl<D: Disk> JournalFiles<D> {
         };
         let dir = FileName::core_dir(self.env.core);
         let name = dir.join(file_name(number));
-        // A stray file can exhaust the lane's numbers. Recovery would not find a file with a higher one.
+        // Fail if the file number is outside the lane's range, because recovery would not find the file. That can
+        // happen if an unrelated file with a high number was found in the directory.
         if Lane::of_file(number) != lane || file_number(name.base()) != Some(number) {
             return Err(DiskError { op: DiskOp::Open, file: name, fault: DiskFault::TooLarge, errno: 0 });
         }
         let handle = self.env.disk.open(&name, Open::OrCreate).await?;
         if let Err(error) = self.fill_journal(lane, &handle, &dir, bytes).await {
             self.space.record_if_out_of_space(&error);
-            // Remove the partial file, so that repeated attempts on a failing disk do not fill it.
+            // Remove the partial file, so that repeated failed attempts do not fill the disk.
             self.env.disk.remove(&name).await?;
             return Err(error);
         }
@@ -122,7 +124,7 @@ impl<D: Disk> JournalFiles<D> {
     /// Allocates a new journal file and makes it durable.
     ///
     /// A file of the durable lane is filled with zeros, so that commits do not have to convert unwritten file system
-    /// extents. That second write is skipped while the disk is saturated or there is a backlog.
+    /// extents. Zero-filling is skipped while the disk is saturated or there is a backlog.
     async fn fill_journal(&self, lane: Lane, handle: &D::File, dir: &FileName, bytes: u64) -> DiskResult<()> {
         self.env.disk.allocate(handle, bytes).await?;
         let should_fill =
@@ -145,11 +147,12 @@ impl<D: Disk> JournalFiles<D> {
         state.next_file = state.next_file.max(number + 1);
     }
 
-    /// Takes over a file that an earlier run left in the core's directory, if it belongs to the journal. A file that
-    /// is too small or surplus is deleted after the next checkpoint, unless it is held.
+    /// Adds a file that an earlier run left in the core's directory to the journal, if it is a journal file. A file
+    /// that is too small or surplus is deleted after the next checkpoint, unless the backlog retains it.
     pub(super) fn adopt(&self, entry: &DirEntry) {
         let base = entry.name.base();
-        // Never reuse the number of a quarantined journal file: a later quarantine would overwrite that file.
+        // Never reuse the number of a corrupt journal file that was set aside. If the new file were set aside too, it
+        // would overwrite the old one.
         let name = base.strip_prefix("damaged-").unwrap_or(base);
         let Some(number) = file_number(name) else { return };
         self.reserve_file_number(number);
@@ -171,14 +174,16 @@ impl<D: Disk> JournalFiles<D> {
         self.state(lane).ring.has_free()
     }
 
-    /// Keeps a durable file from being reused or deleted until [`Self::release`]. See [`JournalRing::hold`].
+    /// Keeps a file of the durable lane from being reused or deleted until [`Self::release`]. See
+    /// [`JournalRing::hold`].
     pub(in crate::shard) fn hold(&self, number: u32) {
         self.reserve_file_number(number);
         self.state_mut(Lane::Durable).ring.hold(number);
     }
 
-    /// Ends [`Self::hold`]. A retained file returns to the ring if `reuse` is set and the ring needs it. Otherwise
-    /// [`Self::remove_failed_journals`] deletes it.
+    /// Ends the protection that [`Self::hold`] gave a file. If the file was kept only for the backlog, the journal
+    /// reuses it, provided that `reuse` is set and another file is needed. Otherwise [`Self::remove_failed_journals`]
+    /// deletes it.
     pub(in crate::shard) fn release(&self, number: u32, reuse: bool) {
         let retained = self.state(Lane::Durable).ring.retained(number);
         let reuse = reuse && retained.is_some_and(|file| self.is_reusable(file));
@@ -186,7 +191,7 @@ impl<D: Disk> JournalFiles<D> {
         self.env.signals.files.notify();
     }
 
-    /// The length of a held file, once it has left the ring.
+    /// Returns the length of a file that is kept only for the backlog, or `None` for any other file.
     pub(in crate::shard) fn retained_bytes(&self, number: u32) -> Option<u64> {
         self.state(Lane::Durable).ring.retained(number).map(|file| file.bytes)
     }
@@ -216,7 +221,7 @@ impl<D: Disk> JournalFiles<D> {
         self.state_mut(lane).ring.advance(first, bytes)
     }
 
-    /// Pins the relaxed lane's previous file. See [`JournalRing::pin_previous`].
+    /// Keeps the relaxed lane's previous journal file from being reused. See [`JournalRing::pin_previous`].
     pub(super) fn pin_previous(&self) -> bool {
         self.state_mut(Lane::Relaxed).ring.pin_previous()
     }
@@ -237,7 +242,7 @@ impl<D: Disk> JournalFiles<D> {
         self.state_mut(lane).ring.discard_active();
     }
 
-    /// Makes the active file available for another attempt.
+    /// Returns the active file to the free files after a failure, so that the next failover attempt can use it.
     pub(in crate::shard) fn free_active_file(&self, lane: Lane) {
         assert!(self.progress[lane].has_failed(), "the active file may hold acknowledged frames");
         self.state_mut(lane).ring.free_active();
@@ -268,7 +273,8 @@ impl<D: Disk> JournalFiles<D> {
     pub(super) fn trim(&self, lane: Lane, covered: u64) {
         let state = &mut *self.state_mut(lane);
         state.ring.trim(covered);
-        // A failed file stays open, because it may have been deleted.
+        // Close the files that are now kept only for the backlog. A failed file stays open, because it may have been
+        // deleted and could not be reopened.
         for file in state.ring.retained_files() {
             state.handles.remove(&file.number);
         }
@@ -311,7 +317,8 @@ impl<D: Disk> JournalFiles<D> {
         self.state(Lane::Durable).ring.retained_files().collect()
     }
 
-    /// Returns the journal files in `files` that recovery would not find.
+    /// Returns the journal files in `files` that another process has deleted, replaced or truncated, so that recovery
+    /// would not find their frames.
     pub(in crate::shard) async fn lost_files(&self, files: Vec<JournalFile>) -> Vec<JournalFile> {
         let mut lost = Vec::new();
         for file in files {
@@ -327,7 +334,8 @@ impl<D: Disk> JournalFiles<D> {
         lost
     }
 
-    /// Places no further frame in a lost file. Returns false if the file is no longer in use, or cannot be given up yet.
+    /// Stops using a journal file that another process has deleted, replaced or truncated. Returns false if the file
+    /// is no longer in use, or if a failover from it is still in progress.
     pub(in crate::shard) fn abandon(&self, file: JournalFile) -> bool {
         let lane = file.lane();
         let is_in_failover = self.progress[lane].has_failed() && self.active_file(lane) == Some(file);

@@ -30,7 +30,7 @@ impl<D: Disk> ExtentWrite<D> {
         Some(D::File::clone(file))
     }
 
-    /// The byte offset within this extent of the first whole block of `entry`'s batch.
+    /// Returns the byte offset, within this extent, of the first 4 KiB block that `entry`'s batch fills completely.
     pub(crate) fn start_of(&self, entry: &FrameEntry) -> usize {
         (entry.position.next_multiple_of(BLOCK as u64) - self.at) as usize
     }
@@ -49,7 +49,8 @@ impl<D: Disk> ExtentWrite<D> {
 pub(crate) struct InFlightFrame<D: Disk> {
     pub(crate) lane: Lane,
     pub(crate) sequence: u64,
-    /// Where the frame is stored for later reads. `None` in the relaxed lane, and after a failover has re-encoded it.
+    /// The frame's location in the journal, for reading its batches back later. It is `None` in the relaxed lane, and
+    /// after a failover has re-encoded the frame.
     pub(crate) location: Option<JournalLocation>,
     pub(crate) chunks: SmallVec<[D::Chunk; 8]>,
     pub(crate) extents: SmallVec<[ExtentWrite<D>; 2]>,

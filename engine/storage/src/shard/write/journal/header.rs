@@ -33,8 +33,9 @@ use crate::shard::context::health::causes::OfflineCause;
 use crate::shard::context::health::state::Health;
 use crate::shard::write::buffer::state::WriteBuffer;
 
-/// A clean shutdown resets the relaxed lane. Its numbering restarts from the `durable` incarnation, which every start
-/// raises, so that a file restored from an earlier run is recognized as stale. Each step leaves room for 65,536 files.
+/// Returns the first incarnation of a newly created relaxed lane. A clean shutdown deletes that lane, so its
+/// numbering restarts from the `durable` lane's incarnation, which every startup raises. A file restored from an
+/// earlier run is then recognized as stale. Each increment of `durable` leaves a range for 65,536 relaxed files.
 fn first_relaxed_incarnation(durable: u64) -> u64 {
     let base = Lane::Relaxed.incarnation_base();
     base + (durable << 16) % base
@@ -54,7 +55,8 @@ pub(crate) struct JournalRotator<D: Disk> {
     allows_state_entries: PerLane<Cell<bool>>,
     /// The relaxed lane's active file and its header block, while the header awaits its deferred flush.
     deferred_header: RefCell<Option<(D::File, D::Chunk)>>,
-    /// The [guard file](crate::journal::LANE_GUARD_NAME) is durable.
+    /// Whether the [guard file](crate::journal::LANE_GUARD_NAME) is durable. It keeps releases without a relaxed lane
+    /// from starting.
     has_guard: Cell<bool>,
 }
 
@@ -100,17 +102,17 @@ impl<D: Disk> JournalRotator<D> {
         lane == Lane::Relaxed && self.deferred_header.borrow().is_some()
     }
 
-    /// Whether the guard file exists.
+    /// Whether the guard file exists, which keeps releases without a relaxed lane from starting.
     pub(super) fn has_guard(&self) -> bool {
         self.has_guard.get()
     }
 
-    /// Records that an earlier run left the guard file.
+    /// Records that the relaxed lane's guard file already exists from an earlier run.
     pub(super) fn adopt_guard(&self) {
         self.has_guard.set(true);
     }
 
-    /// Continues the lane's incarnations after `incarnation`, while it has no active file.
+    /// Makes the lane's next journal file use an incarnation above `incarnation`. The lane must have no active file.
     pub(super) fn restart_at(&self, lane: Lane, incarnation: u64) {
         assert!(self.files.active_file(lane).is_none(), "renumbered a lane that has an active file");
         self.incarnations[lane].set(incarnation.max(lane.incarnation_base()));
@@ -130,8 +132,9 @@ impl<D: Disk> JournalRotator<D> {
         let (first, bytes) = (progress.sequence(), self.frames[lane].builder().disk_bytes());
         let last = self.files.active_file(lane);
         let Some(file) = self.files.advance(lane, first, bytes) else { return Ok(false) };
-        // A file from an earlier run may have a corrupt header, in which case recovery identifies it only by its
-        // first frame. Its new header must therefore be flushed before that frame is overwritten.
+        // Do not defer the header's flush for a file from an earlier run. Its old header may be corrupt, in which
+        // case recovery identifies the file only by its first frame. The new header must be durable before that frame
+        // is overwritten.
         let is_known = self.files.handle_in(lane, file.number).is_some();
         let follows_unflushed = progress.flush_mark() + 1 < first && last.is_some_and(|last| last != file);
         if lane == Lane::Relaxed && is_known && follows_unflushed && self.files.pin_previous() {
@@ -253,7 +256,8 @@ impl<D: Disk> JournalRotator<D> {
     }
 
     fn on_journal_started(&self) {
-        // The shard no longer needs a checkpoint to free a file. Clear that cause here, as none may become due.
+        // With a new journal file, the shard no longer needs a checkpoint to free one. Clear that offline cause here,
+        // because no further checkpoint may become due to clear it.
         if !self.files.is_starved() {
             self.health.clear_offline_cause(OfflineCause::Checkpoint);
         }

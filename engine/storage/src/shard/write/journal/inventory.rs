@@ -39,12 +39,14 @@ impl<D: Disk> JournalInventory<D> {
         })
     }
 
-    /// Keeps the file lengths that an earlier run recorded, because a retained file may have been shortened since.
+    /// Restores the journal files that an earlier run listed in the inventory. Their recorded lengths are kept
+    /// instead of measured again, because a retained file may have been shortened since.
     pub(in crate::shard) fn restore(&self, journals: Vec<ListedJournal>) {
         self.writer.update(|inventory| inventory.journals = journals);
     }
 
-    /// Lists the lane's active file. Its header must be durable, and only a checkpoint may release the file afterwards.
+    /// Adds the lane's active file to the inventory. The file's header must be durable. From then on, only a
+    /// checkpoint may release the file.
     pub(super) async fn list_active_file(&self, lane: Lane, incarnation: u64) {
         let Some(file) = self.files.active_file(lane).filter(|_| !self.health.is_closing()) else { return };
         let (number, bytes) = (file.number, file.bytes);
@@ -55,15 +57,17 @@ impl<D: Disk> JournalInventory<D> {
         self.save().await;
     }
 
-    /// Lists a durable checkpoint, directly after it has released the files that it `covered`. `retained` has the
-    /// incarnation of each retained file, by number.
+    /// Records a durable checkpoint in the inventory. Call it directly after the journal files with frames up to
+    /// `covered` have been released. `retained` maps the number of each file that the backlog retains to its
+    /// incarnation.
     pub(in crate::shard) fn list_checkpoint(
         &self,
         checkpoint: CheckpointVersion,
         covered: Ticket,
         mut retained: BTreeMap<u32, u64>,
     ) {
-        // A clean shutdown adds no more frames, and deletes the relaxed lane.
+        // At a clean shutdown, a lane's files are no longer in use: no more frames are added, and the relaxed lane is
+        // deleted.
         let is_finished = |lane| {
             self.health.is_closing()
                 && (lane == Lane::Relaxed || covered.sequence(lane) >= self.progress[lane].acknowledged())
@@ -87,7 +91,7 @@ impl<D: Disk> JournalInventory<D> {
         });
     }
 
-    /// Makes the listed files and checkpoint durable.
+    /// Writes the inventory file and makes it durable, unless the data directory is lost.
     pub(in crate::shard) async fn save(&self) {
         if !self.health.has_lost_directory() {
             self.writer.save(&self.env.disk).await;

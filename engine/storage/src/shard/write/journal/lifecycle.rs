@@ -1,4 +1,5 @@
-//! The journal's part in startup, checkpoints, failovers and shutdown. Each step changes several of its components.
+//! The journal's operations for startup, checkpoints, failovers and shutdown. Each operation changes several of the
+//! journal's components.
 
 use base::io::{DirEntry, Disk, DiskError, DiskResult};
 use base::{Bug, planted};
@@ -49,7 +50,7 @@ impl<D: Disk> Journal<D> {
 
     /// Frees the files whose frames are all `covered` by a durable checkpoint.
     pub(in crate::shard) fn release_checkpointed(&self, covered: Ticket) {
-        // A shutdown may renumber the relaxed lane while a checkpoint is being written.
+        // Skip this check during shutdown, which may renumber the relaxed lane while a checkpoint is being written.
         assert!(
             self.durable().covers(covered) || self.health.is_closing() || planted(Bug::TrimTooSoon),
             "released unacknowledged frames: {covered:?}"
@@ -96,7 +97,8 @@ impl<D: Disk> Journal<D> {
         }
     }
 
-    /// Whether the relaxed lane has left files or checkpoint fields that releases without lanes reject.
+    /// Whether there are files or checkpoint fields of the relaxed lane, which older releases without that lane would
+    /// reject.
     pub(in crate::shard) fn has_relaxed_files(&self) -> bool {
         self.rotator.has_guard() || self.relaxed_position(self.durable()).is_some()
     }

@@ -1,4 +1,4 @@
-//! The frame of a lane that accepts new entries.
+//! The open frame of a journal lane, which is the frame that accepts new entries.
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::ops::DerefMut;
@@ -12,7 +12,8 @@ pub(crate) const FRAME_BYTES_TARGET: usize = 2 * 1024 * 1024;
 /// The number of empty entry vectors kept to avoid allocations.
 const SPARE_LISTS: usize = 4;
 
-/// A lane's open frame over buffers of type `B`, and the facts about earlier frames that sealing it requires.
+/// The frame of a journal lane that accepts new entries, stored in buffers of type `B`. It also keeps the information
+/// about earlier frames that is needed to seal it.
 pub(crate) struct OpenFrame<B> {
     builder: RefCell<FrameBuilder<B>>,
     last_state: Cell<u64>,
@@ -42,7 +43,8 @@ impl<B: DerefMut<Target = [u8]>> OpenFrame<B> {
         self.builder.borrow_mut()
     }
 
-    /// The last frame with a partition state entry. Such a frame needs a file whose header allows state entries.
+    /// Returns the sequence number of the last frame with a partition state entry. Such a frame needs a file whose
+    /// header allows state entries.
     pub(super) fn last_state(&self) -> u64 {
         self.last_state.get()
     }
@@ -61,7 +63,8 @@ impl<B: DerefMut<Target = [u8]>> OpenFrame<B> {
         Ok(())
     }
 
-    /// Adds log end offsets. `collect` drains the slots of the last sealed frame and lists the offsets to add.
+    /// Adds the log end offsets of the previous frame's partitions to the open frame. `collect` must drain the slots
+    /// of those partitions from its first argument, and push the offsets to its second.
     pub(super) fn push_log_ends(
         &self,
         collect: impl FnOnce(&mut Vec<u32>, &mut Vec<LogEnd>),
@@ -126,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn next_frame_records_log_ends_for_the_slots_of_the_sealed_frame() {
+    fn frame_records_the_log_end_offsets_of_the_previous_frames_partitions() {
         let frame = OpenFrame::new();
         push_state(&frame, 7, 3);
         push_state(&frame, 7, 5);
@@ -143,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn last_state_entry_is_remembered_until_a_reset() {
+    fn sequence_of_the_last_state_entry_is_kept_until_the_lane_is_reset() {
         let frame = OpenFrame::new();
         push_state(&frame, 7, 0);
         frame.seal(1, 7, 6);

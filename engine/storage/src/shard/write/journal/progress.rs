@@ -71,7 +71,7 @@ impl LaneProgress {
         self.recent.borrow().get(sequence)
     }
 
-    /// Puts the open frame in flight.
+    /// Records that the open frame was sealed and is now in flight.
     pub(super) fn seal(&self, now: Instant) {
         assert!(!self.has_failed(), "sealed a frame in a failed journal file");
         self.sequence.set(self.sequence() + 1);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_failure_is_reported() {
+    fn failing_a_lane_returns_true_only_the_first_time() {
         let progress = LaneProgress::new(Lane::Durable, 1);
         assert!(progress.fail() && !progress.fail());
         progress.resume();

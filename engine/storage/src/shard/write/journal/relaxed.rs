@@ -23,12 +23,13 @@ use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::table::state::PartitionTable;
 
-/// The maximum number of files to flush individually. Segment writes wait for a flush once too many files are
-/// unflushed, and producers wait for segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s,
-/// and for seconds on a busy disk.
+/// The maximum number of files to flush individually instead of syncing the whole file system. Many flushes delay
+/// producers, because segment writes wait for a flush once too many files are unflushed, and producers wait for
+/// segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s, and for seconds on a busy disk.
 const INDIVIDUAL_FLUSHES_MAX: usize = 256;
 
-/// Flushes the relaxed lane, and holds back the partitions that need such a flush to change lanes.
+/// Flushes the journal's relaxed lane. It also delays the appends of a partition that must wait for a flush before it
+/// can change lanes.
 pub(crate) struct RelaxedFlusher<D: Disk> {
     env: Rc<ShardEnv<D>>,
     clock: Rc<ShardClock<D>>,
@@ -38,7 +39,7 @@ pub(crate) struct RelaxedFlusher<D: Disk> {
     files: Rc<JournalFiles<D>>,
     rotator: Rc<JournalRotator<D>>,
     unflushed: RefCell<UnflushedFrames>,
-    /// An append waits for a flush so that its partition can change lanes.
+    /// Whether an append is waiting for a flush, so that its partition can change journal lanes.
     lane_change_waits: Cell<bool>,
 }
 
@@ -101,7 +102,7 @@ impl<D: Disk> RelaxedFlusher<D> {
         Some(lane)
     }
 
-    /// Lets the appends that [`Self::enter_lane`] held back retry.
+    /// Wakes the appends that [`Self::enter_lane`] delayed, so that they retry.
     pub(super) fn wake_lane_changes(&self) {
         if self.lane_change_waits.take() {
             self.env.signals.capacity_freed.notify();
@@ -179,7 +180,7 @@ impl<D: Disk> RelaxedFlusher<D> {
         self.unflushed.borrow_mut().mark_suspect(self.progress[Lane::Relaxed].acknowledged());
     }
 
-    /// Forgets all frames, once the relaxed lane is deleted.
+    /// Discards the record of unflushed frames after the relaxed lane has been deleted.
     pub(super) fn reset(&self) {
         self.unflushed.take();
     }
@@ -189,15 +190,17 @@ impl<D: Disk> RelaxedFlusher<D> {
         self.unflushed.borrow().suspect() > self.files.ring(Lane::Relaxed).covered()
     }
 
-    /// Whether to flush `flushes` files and directories individually instead of syncing the file system. A sync would
-    /// also write the relaxed lane's pages, which are otherwise overwritten in the page cache before they reach the disk.
+    /// Whether to flush files and directories individually instead of syncing the file system. `flushes` is their
+    /// number. A file system sync would also write the relaxed lane's pages, which are otherwise overwritten in the
+    /// page cache before they reach the disk.
     pub(in crate::shard) fn prefers_individual_flushes(&self, flushes: usize) -> bool {
         let (progress, covered) = (&self.progress[Lane::Relaxed], self.files.ring(Lane::Relaxed).covered());
         let has_recent_pages = progress.acknowledged() > progress.flush_mark().max(covered);
         has_recent_pages && flushes <= INDIVIDUAL_FLUSHES_MAX
     }
 
-    /// Runs the relaxed lane's commit `worker`, and flushes deferred headers and requested frames until it returns.
+    /// Runs the relaxed lane's commit `worker`. Until the worker returns, this also performs the lane's background
+    /// flushes, of file headers and of frames whose flush was requested.
     pub(in crate::shard) async fn run_with_flusher(&self, worker: impl Future<Output = ()>) {
         let ended = Cell::new(false);
         let worker = async {
@@ -247,7 +250,8 @@ impl<D: Disk> RelaxedFlusher<D> {
         for file in &files {
             self.env.disk.flush(file).await?;
         }
-        // A failed write may have received this flush's error, and a shutdown may have deleted the lane.
+        // Do not raise the flush mark if the lane has failed, because the kernel may have reported this flush's error
+        // to a write instead. Do not raise it either if a shutdown has deleted the lane.
         if !self.progress[Lane::Relaxed].has_failed() && written < self.progress[Lane::Relaxed].sequence() {
             self.progress[Lane::Relaxed].raise_flush_mark(written);
         }

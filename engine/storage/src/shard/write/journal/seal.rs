@@ -29,7 +29,7 @@ impl<D: Disk> Journal<D> {
         let placed = self.place_frame(lane).await;
         self.placing[lane].set(false);
         self.placing_since[lane].set(None);
-        // The relaxed lane has only one worker.
+        // Only the durable lane has another commit worker to wake.
         if lane == Lane::Durable {
             self.env.signals.placed.notify();
         }
@@ -121,9 +121,10 @@ impl<D: Disk> Journal<D> {
         self.progress[lane].in_flight() == 0
     }
 
-    /// Lists the log end offsets of the partitions that appear in the previous frame (`slots`) but not in the open one.
-    /// If the previous frame is corrupted, recovery has no other way to tell which partitions lost records. A partition
-    /// in the other lane is left out, because its log end may include batches that are replayed after this frame.
+    /// Lists the log end offsets of the partitions that appear in the previous frame (`slots`) but not in the open
+    /// frame. If the previous frame is corrupted, recovery needs these offsets to tell which partitions lost records.
+    /// A partition that has moved to the other journal lane is left out, because its log end may include batches that
+    /// are replayed after this frame.
     fn collect_log_ends(
         &self,
         lane: Lane,

@@ -42,11 +42,12 @@ pub struct Journal<D: Disk> {
     pub(in crate::shard) flusher: Rc<RelaxedFlusher<D>>,
     pub(in crate::shard) capacity: Rc<JournalCapacity<D>>,
     pub(in crate::shard) high_watermarks: Rc<HighWatermarkWriter<D>>,
-    /// The number of frames that both lanes have acknowledged.
+    /// The total number of frames acknowledged in the durable and relaxed lanes together.
     pub(super) commits: Cell<u64>,
-    /// A commit worker holds the exclusive right to seal the open frame or switch journal files.
+    /// A lock per lane, held by the commit worker that may seal the open frame or switch journal files.
     pub(super) placing: PerLane<Cell<bool>>,
-    /// When the open frame began waiting for a file position. This detects a disk that hangs with no frame in flight.
+    /// When the open frame began waiting for a position in a journal file. It is used to detect a disk that hangs
+    /// while no frame is in flight.
     pub(super) placing_since: PerLane<Cell<Option<Instant>>>,
 }
 

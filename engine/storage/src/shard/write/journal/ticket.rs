@@ -2,15 +2,15 @@
 
 use crate::journal::{Lane, PerLane};
 
-/// The journal frames that hold a set of entries: the sequence number of the last one in each lane, or 0 if there is
-/// none. The entries may be acknowledged once `Journal::durable` covers their ticket.
+/// Identifies the journal frames that hold a set of entries. For each lane, it stores the sequence number of the last
+/// such frame, or 0 if there is none. The entries may be acknowledged once `Journal::durable` covers their ticket.
 ///
 /// Tickets have no order, because the lanes advance independently.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ticket(PerLane<u64>);
 
 impl Ticket {
-    /// Covers every ticket.
+    /// A ticket that is at or beyond every other ticket in both journal lanes.
     pub const MAX: Ticket = Ticket(PerLane([u64::MAX; 2]));
 
     /// The ticket of one frame.
@@ -44,15 +44,15 @@ impl Ticket {
         Lane::ALL.into_iter().find(|&lane| self.0[lane] < other.0[lane])
     }
 
-    /// The lowest ticket that covers both.
+    /// Returns the ticket that has, in each lane, the higher sequence number of `self` and `other`.
     #[must_use]
     pub fn max(self, other: Ticket) -> Ticket {
         Ticket(PerLane::from_fn(|lane| self.0[lane].max(other.0[lane])))
     }
 }
 
-/// The core's journal failed. Nothing is acknowledged until the shard finds a writable journal file, which it attempts
-/// every second. Pending appends may still become durable then.
+/// The core's journal has failed. Nothing is acknowledged until the shard finds a writable journal file, and it tries
+/// every second. Pending appends may still become durable once it succeeds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the journal of this core cannot be written")]
 pub struct Offline;

@@ -3,20 +3,21 @@
 use base::io::DiskError;
 use base::{Bug, Instant, planted};
 
-/// What the relaxed lane has yet to flush.
+/// The frames that the journal's relaxed lane has written but not flushed yet.
 #[derive(Default)]
 pub(super) struct UnflushedFrames {
     /// The sequence number of the last written frame.
     written: u64,
     /// The bytes written since the last flush began.
     bytes: u64,
-    /// When the first of those bytes was written.
+    /// When the first write since the start of the last flush was made.
     since: Option<Instant>,
-    /// The numbers of the files that hold those bytes.
+    /// The numbers of the journal files written since the last flush began.
     files: Vec<u32>,
-    /// Frames up to this one are flushed as soon as they are written.
+    /// The sequence number up to which frames are flushed as soon as they are written.
     requested: u64,
-    /// An I/O error may have dropped frames up to this one. No later flush makes them durable, only a checkpoint.
+    /// The sequence number up to which an I/O error may have dropped frames. A later flush cannot make those frames
+    /// durable; only a checkpoint can.
     suspect: u64,
     /// A background flush failed, so the lane must move to another file.
     error: Option<DiskError>,
@@ -84,7 +85,8 @@ impl UnflushedFrames {
         self.error = Some(error);
     }
 
-    /// Leaves the frames up to `acknowledged` to the next checkpoint, at the start of a failover.
+    /// Marks the frames up to `acknowledged` as possibly lost, at the start of a failover. Only the next checkpoint
+    /// makes their records durable.
     pub(super) fn mark_suspect(&mut self, acknowledged: u64) {
         self.suspect = acknowledged;
         self.files.clear();

@@ -1,4 +1,4 @@
-//! Leaves gathered batches in the journal instead of writing them to their segment.
+//! Defers segment writes: leaves batches in the journal instead of copying them to their segment.
 
 use base::io::{BLOCK, Disk, DiskResult};
 
@@ -8,16 +8,20 @@ use crate::partition::next_write::GatheredWrite;
 use crate::partition::segment_file::SegmentHandle;
 
 impl<D: Disk> SegmentWriter<D> {
-    /// The position from which the gathered blocks should be deferred, or `None` if all should be written.
+    /// Returns the segment position from which the blocks in `gathered` should stay in the journal, or `None` if all
+    /// of them should be written now.
     pub(super) fn plan_deferral(&self, slot: u32, gathered: &GatheredWrite<D::Chunk>) -> Option<u64> {
         let mut table = self.table.borrow_mut();
         let partition = table.partition(slot).filter(|p| self.backlog.should_defer(p, gathered))?;
         partition.deferral_start(gathered).filter(|_| self.backlog.admits(gathered.total_bytes() as u64))
     }
 
-    /// Defers the gathered blocks from `start` on. They begin at `at`, which is one block earlier if that block is shared
-    /// with batches outside the range. Returns false if the blocks must be written after all. Otherwise the caller must
-    /// apply the write before its next await.
+    /// Leaves the blocks of `gathered` from segment position `start` on in the journal. `gathered` begins at position
+    /// `at`. If that is one block before `start`, the first block is shared with batches outside the deferred range
+    /// and is written now.
+    ///
+    /// Returns false if all blocks must be written after all. Otherwise the caller must apply the write before its
+    /// next await.
     pub(super) async fn defer_blocks(
         &self,
         slot: u32,
@@ -32,7 +36,7 @@ impl<D: Disk> SegmentWriter<D> {
             self.buffer.record_copy(BLOCK as u64);
         }
         let mut table = self.table.borrow_mut();
-        // Other workers may have reached the backlog limit meanwhile.
+        // Check the backlog limit again, because other workers may have reached it during the write above.
         let admitted = self.backlog.admits(gathered.total_bytes() as u64);
         let Some(partition) = table.partition(slot).filter(|_| admitted) else { return Ok(false) };
         if at < start {

@@ -72,7 +72,7 @@ impl<D: Disk> SegmentWriter<D> {
             let Some(partition) = table.partition(slot) else { return Ok(true) };
             let (key, base) = (partition.key(), partition.segment().index.base());
             let name = partition.segment_file(SegmentFile::Log);
-            // Cached data does not show what is on disk.
+            // Drop the read caches, so that the verification reads what is on disk.
             self.segment_reader.invalidate_read_caches(key);
             (key, base, name)
         };
@@ -102,7 +102,7 @@ impl<D: Disk> SegmentWriter<D> {
                         .await
                         .map_err(|_| failed())?;
                     let below = u64::from(range.end_position) <= flushed;
-                    // The end of the corrupt range is not known yet.
+                    // Fail for now, because the end of an unreadable range is not known yet.
                     if !below && range.cause == CorruptionCause::Unreadable {
                         return Err(failed());
                     }

@@ -40,8 +40,8 @@ pub(super) struct WriterState {
     pub(super) error: Option<DiskError>,
     /// Some partition may be offline after a file error. While false, the scan for such partitions is skipped.
     pub(super) any_offline: bool,
-    /// A failed flush has lost segment data of some partition. While false, a waiting checkpoint skips the scan that it
-    /// would otherwise repeat after every write.
+    /// Whether a failed flush has lost segment data of any partition. While this is false, a waiting checkpoint skips
+    /// the scan for such partitions, which it would otherwise repeat after every write.
     pub(super) any_dropped: bool,
 }
 
@@ -76,8 +76,8 @@ impl<D: Disk> SegmentWriter<D> {
         })
     }
 
-    /// Schedules a retry for partitions whose segment writes failed. A partition with nothing left to write, as after
-    /// an index failure, goes back online and retries with its next append.
+    /// Schedules a retry for partitions whose segment writes failed. A partition with nothing left to write, for
+    /// example after a failed index write, goes back online and retries with its next append.
     pub(in crate::shard) fn retry_offline(&self) {
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();

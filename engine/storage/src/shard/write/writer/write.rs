@@ -22,7 +22,7 @@ use crate::shard::write::buffer::write_guard::WriteGuard;
 const WORKERS: usize = 3;
 
 /// The number of partitions written concurrently when the writer is lagging. A load spread over many partitions frees
-/// memory through small writes, and three of those do not saturate the device.
+/// memory through small writes, and three concurrent small writes do not saturate the device.
 const WORKERS_WHEN_LAGGING: usize = 8;
 
 /// The maximum number of buffers in flight for one partition.
@@ -118,7 +118,8 @@ impl<D: Disk> SegmentWriter<D> {
         }
     }
 
-    /// Writes one partition until the remainder is smaller than a full transfer and no checkpoint needs it.
+    /// Writes one partition's batches until less than one maximum-size disk write remains and no checkpoint is
+    /// waiting for the rest.
     async fn write_partition(&self, slot: u32, gathered: &mut GatheredWrite<D::Chunk>) -> DiskResult<()> {
         self.rewrite_after_failed_flush(slot).await?;
         loop {
@@ -146,7 +147,8 @@ impl<D: Disk> SegmentWriter<D> {
                     if !self.buffer.should_keep_writing(&table, slot) {
                         return Ok(());
                     }
-                    // A busy partition keeps its worker, but a checkpoint may only be waiting for this write.
+                    // The worker continues with this busy partition, so wake any checkpoint that was waiting only for
+                    // this write.
                     self.env.signals.files.notify();
                 }
             }
@@ -174,7 +176,8 @@ impl<D: Disk> SegmentWriter<D> {
         self.complete_segment_write(slot, gathered, Some(file)).await
     }
 
-    /// Whether the partition needs allocated blocks even while its copies are deferred.
+    /// Whether the partition writes extents directly to its segment. It then needs preallocated blocks even while its
+    /// other segment writes are deferred.
     fn uses_extents(&self, slot: u32) -> bool {
         self.table.borrow_mut().partition(slot).is_some_and(|p| p.appends().largest_extent_bytes > 0)
     }
@@ -182,7 +185,7 @@ impl<D: Disk> SegmentWriter<D> {
     /// Grows a segment file ahead of a write of `appended` bytes, without using reserved disk space. Running out of
     /// space is not an error here, because the data itself may still fit.
     async fn preallocate_segment(&self, slot: u32, file: &D::File, appended: usize) -> DiskResult<()> {
-        // Recovery does not know how much space is free.
+        // Do not preallocate during recovery, which does not know how much space is free, or while space is low.
         if self.env.is_recovering() || self.space.space_level() != SpaceLevel::Plenty {
             return Ok(());
         }
@@ -190,7 +193,8 @@ impl<D: Disk> SegmentWriter<D> {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let Some(bytes) = partition.segment_growth(appended) else { return Ok(()) };
-            // Deferred ranges must stay holes, or their bytes would take space twice.
+            // Allocate only from the current end of the segment on. Deferred ranges must stay holes in the file, or
+            // their bytes would take space both here and in the journal.
             let from = partition.segment().aligned;
             let additional = bytes.saturating_sub(partition.segment().reserved.max(from));
             if !self.space.has_space_for(additional) || buggify(Site::NothingAhead) {
@@ -260,8 +264,8 @@ impl<D: Disk> SegmentWriter<D> {
         Ok(())
     }
 
-    /// Writes the full blocks formed by the open block and the gathered batches. The remainder, or the bytes that
-    /// follow an extent, become the new open block in `gathered`.
+    /// Writes the full blocks formed by the segment's partial last block and the batches in `gathered`. The remaining
+    /// bytes, or the bytes that follow an extent, become the new partial last block in `gathered`.
     async fn write_blocks(
         &self,
         file: &D::File,
@@ -369,11 +373,13 @@ impl<D: Disk> SegmentWriter<D> {
         self.env.disk.replace(&name, snapshot.encode_snapshot()).await
     }
 
-    /// Writes out the active segment's files, truncates them to their exact lengths and flushes them. The in-memory
-    /// open block remains authoritative until the segment is rolled. The caller must hold the partition's write lock.
+    /// Writes out the active segment's files, truncates them to their exact lengths and flushes them. The partial
+    /// last block in memory remains authoritative until the segment is rolled. The caller must hold the partition's
+    /// write lock.
     ///
-    /// A failed flush may lose data even if a second flush succeeds, so a retry rewrites that data first. The error may
-    /// be reported to a checkpoint's flush instead, so this also waits for any such flush of the segment.
+    /// A failed flush may lose data even if a second flush succeeds, so a retry rewrites that data first. The kernel
+    /// may report a write error to a checkpoint's flush instead of this one, so this also waits for any checkpoint
+    /// that is flushing the segment.
     pub(in crate::shard) async fn finish_segment(&self, slot: u32) -> DiskResult<()> {
         if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment().size() == 0) {
             return Ok(());
@@ -411,7 +417,8 @@ impl<D: Disk> SegmentWriter<D> {
         for (key, at, bytes) in ends {
             let file = self.write_index(key, at, &bytes).await?;
             disk.truncate(&file, at + bytes.len() as u64).await?;
-            // Keep the index marked unflushed until this completes, because a concurrent checkpoint may depend on it.
+            // Keep the index marked as unflushed until this flush completes, because a concurrent checkpoint may
+            // depend on the index.
             self.flush_segment(slot, &file).await?;
             self.files.mark_flushed(key);
         }

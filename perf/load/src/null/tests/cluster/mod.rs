@@ -36,7 +36,7 @@ const UNAWARE: Duration = Duration::from_millis(90);
 /// Number of batches that the other brokers must accept before the failover completes.
 const MEANWHILE: usize = 20;
 
-/// A load of this duration ends as soon as it has reported a leader change.
+/// A special load duration that makes the test stop the load as soon as a leader change has been reported.
 const UNTIL_LEADER_CHANGE: Duration = Duration::from_secs(60);
 
 const NODES: usize = 3;
@@ -51,16 +51,18 @@ struct Brokers {
     killed: Option<Instant>,
     /// Number of batches accepted since the kill.
     taken: usize,
-    /// Whether the victim appends batches without responding. `swallowed` counts those batches.
+    /// Whether the broker that will be killed appends batches without responding. `swallowed` counts those batches.
     silent: bool,
     swallowed: usize,
     /// The offset assigned to each idempotent batch, by partition, producer ID and sequence number.
     known: HashMap<(i32, i64, i32), i64>,
     /// The next expected sequence number, by partition and producer ID.
     next: HashMap<(i32, i64), i32>,
-    /// False until the first InitProducerId, which fails as it does on a newly started Kafka broker.
+    /// Whether the brokers can hand out producer IDs. The first InitProducerId request fails and sets this flag,
+    /// which imitates a newly started Kafka broker.
     has_ids: bool,
-    /// The victim's response to every batch. With `LeaderNotAvailable`, metadata names no leader either.
+    /// The error that broker [`VICTIM`] returns for every batch. With `LeaderNotAvailable`, metadata also names no
+    /// leader for its partitions.
     rejection: Option<ErrorCode>,
     rejected: usize,
 }
@@ -126,7 +128,7 @@ impl Brokers {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let header = BatchHeader::peek(batch).expect("a batch");
-        // Each epoch has its own sequences.
+        // Combine the producer ID and epoch into one key, because each epoch has its own sequence numbers.
         let (producer, sequence) =
             (header.producer_id() << 16 | i64::from(header.producer_epoch()), header.base_sequence());
         if let Some(offset) = self.known.get(&(partition, producer, sequence)) {
@@ -271,8 +273,8 @@ impl Cluster {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Kills the victim once it has appended a batch without responding. If `forgets` is set, each partition that it
-    /// led loses its last batch. Returns the number of lost records.
+    /// Kills broker [`VICTIM`] once it has appended a batch without responding. If `forgets` is set, each partition
+    /// that it led loses its last batch. Returns the number of lost records.
     fn kill(&self, forgets: bool) -> u64 {
         self.brokers().silent = true;
         while self.brokers().swallowed == 0 {

@@ -3,7 +3,8 @@
 use super::*;
 use crate::null::NullBroker;
 
-/// Rejects batches until `is_done`, which gets the numbers of rejections and events. Returns the run's events.
+/// Runs a load during which one broker rejects batches with `code`, until `is_done` returns true for the numbers of
+/// rejections and cluster events so far. Returns the kinds of the run's cluster events.
 fn events(code: ErrorCode, is_done: fn(usize, usize) -> bool) -> Vec<ClusterEventKind> {
     let cluster = Cluster::start();
     let mut plan = crate::null::tests::plan(&NullBroker::start(false).expect("a broker in memory"));
@@ -23,7 +24,7 @@ fn events(code: ErrorCode, is_done: fn(usize, usize) -> bool) -> Vec<ClusterEven
 }
 
 #[test]
-fn a_leader_that_responds_with_an_error_is_not_unavailable() {
+fn leader_that_responds_with_errors_is_not_reported_as_unavailable() {
     assert_eq!(events(ErrorCode::NotEnoughReplicas, |rejected, _| rejected > 0), []);
 }
 

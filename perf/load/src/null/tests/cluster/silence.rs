@@ -8,7 +8,8 @@ use crate::interval::LatencyKind;
 use crate::null::NullBroker;
 use crate::plan::Arrivals;
 
-/// Runs a keyed load and silences the victim at its start. `watch` then sees each report, and returns true to stop the run.
+/// Runs a keyed load during which broker [`VICTIM`] stops responding from the start. `watch` receives each progress
+/// report, and returns true to stop the run.
 fn silence(change: impl FnOnce(&mut Plan), mut watch: impl FnMut(&Cluster, &Progress) -> bool) -> Outcome {
     let cluster = Cluster::start();
     let mut plan = crate::null::tests::plan(&NullBroker::start(false).expect("a broker in memory"));
@@ -36,20 +37,20 @@ fn silence(change: impl FnOnce(&mut Plan), mut watch: impl FnMut(&Cluster, &Prog
     outcome
 }
 
-/// Moves the victim's partitions to another broker without closing its connections.
+/// Moves the partitions of broker [`VICTIM`] to another broker, without closing the old leader's connections.
 fn elect_new_leaders(cluster: &Cluster) {
     let mut brokers = cluster.brokers();
     brokers.killed.get_or_insert_with(|| Instant::now() - UNAWARE);
     brokers.taken = MEANWHILE;
 }
 
-/// Whether an event of this kind names the victim as the former leader.
+/// Returns whether an event of this kind names broker [`VICTIM`] as the former leader.
 fn is_marked(outcome: &Outcome, kind: ClusterEventKind) -> bool {
     outcome.events.iter().any(|event| event.kind == kind && event.from.contains(&(VICTIM as i32 + 1)))
 }
 
 #[test]
-fn a_request_that_times_out_after_the_window_marks_the_leader_change() {
+fn request_timeout_after_the_measurement_still_reports_the_leader_change() {
     let outcome = silence(
         |plan| (plan.limits.request_timeout, plan.answers_max) = (2 * plan.duration, Duration::MAX),
         |cluster, progress| {
@@ -63,7 +64,7 @@ fn a_request_that_times_out_after_the_window_marks_the_leader_change() {
 }
 
 #[test]
-fn the_other_brokers_keep_their_load_and_abandoned_requests_count_in_the_pause() {
+fn hung_broker_does_not_block_others_and_abandoned_requests_count_as_failover_pause() {
     let outcome = silence(
         |plan| plan.read_back = true,
         |cluster, progress| {
@@ -81,7 +82,7 @@ fn the_other_brokers_keep_their_load_and_abandoned_requests_count_in_the_pause()
 }
 
 #[test]
-fn records_beyond_a_full_buffer_wait_in_the_schedule_and_are_timed() {
+fn records_left_unsent_by_a_full_buffer_still_get_a_response_time() {
     let outcome = silence(|plan| plan.limits.buffer_bytes = plan.batch_bytes, |_, _| false);
     assert!(outcome.records_sent < outcome.records_planned, "{}", outcome.records_sent);
     let response = outcome.measured.latency.of(LatencyKind::Response).expect("samples");
@@ -90,7 +91,7 @@ fn records_beyond_a_full_buffer_wait_in_the_schedule_and_are_timed() {
 }
 
 #[test]
-fn a_request_timeout_finds_the_new_leaders() {
+fn producer_finds_the_new_leaders_after_a_request_timeout() {
     const TIMEOUT: Duration = Duration::from_secs(1);
     for idempotence in [true, false] {
         let outcome = silence(
@@ -105,7 +106,8 @@ fn a_request_timeout_finds_the_new_leaders() {
                 false
             },
         );
-        // Without idempotence, only the requests in flight are given up.
+        // An idempotent producer retries all requests. Without idempotence, it gives up only the requests that were
+        // in flight.
         let expected = if idempotence { 0..1 } else { 1..200 };
         assert!(expected.contains(&outcome.unanswered), "{}", outcome.unanswered);
         assert!(outcome.failover.is_some_and(|failover| failover.pause >= TIMEOUT), "{:?}", outcome.failover);

@@ -1,5 +1,5 @@
-//! Conventions shared with the test programs for other clients: records, results, the output format, and the
-//! rebalance scenario.
+//! Conventions that this program shares with the test programs for other client libraries: records, results, the
+//! output format, and the rebalance scenario.
 
 use std::collections::HashSet;
 use std::fmt::{self, Debug};
@@ -84,8 +84,8 @@ pub(crate) fn restart_is_over() -> Done {
     same("the driver", &line.trim(), &"restarted")
 }
 
-/// The records that a group's members have consumed. Each must be seen at least once, and never again after it is
-/// committed.
+/// The records that a group's members have consumed. Each record must be consumed at least once, and never again
+/// after its offset is committed.
 #[derive(Default)]
 pub(crate) struct Ledger {
     seen: HashSet<Vec<u8>>,
@@ -109,7 +109,7 @@ impl Ledger {
 /// The consume loop of one group member, which runs until its flag tells it to leave.
 pub(crate) type Work = dyn Fn(&Mutex<Ledger>, &AtomicBool) -> Done + Send + Sync;
 
-/// Produces records while three members join a group one by one and the first then leaves.
+/// Produces records while three members join a group one by one, after which the first member leaves.
 pub(crate) fn flow(send: impl Fn(usize) -> Done, work: Arc<Work>) -> Done {
     let ledger = Arc::new(Mutex::new(Ledger::default()));
     let mut members = Vec::new();
