@@ -32,7 +32,8 @@ const CEILING_WINDOW: Duration = Duration::from_secs(2);
 /// Time for the broker to finish its background work before the hardware limits are measured after the run.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// The source of the hardware limits that `--floors` selects.
+/// The hardware limits (floors) that a run is compared with. `--floors` selects whether they are loaded from a
+/// file or measured.
 #[derive(Debug)]
 pub(super) enum RunFloors {
     /// No floors were requested.

@@ -33,7 +33,8 @@ pub enum TxnState {
 }
 
 impl TxnState {
-    /// All of Kafka's states, indexed by their stored code. Ringlog never keeps an id in the last two.
+    /// All of Kafka's transaction states, indexed by their stored code. Ringlog never puts a transactional ID in
+    /// `Dead` or `PrepareEpochFence`.
     pub const ALL: [TxnState; 8] = [
         TxnState::Empty,
         TxnState::Ongoing,

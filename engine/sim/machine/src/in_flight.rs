@@ -2,7 +2,8 @@
 
 use crate::world::World;
 
-/// Removes an in-flight write from the list when it completes or fails, or when its future is dropped.
+/// On drop, removes the write from the in-flight list and, if it was still listed, applies it to the file, even
+/// if its future was cancelled.
 pub(crate) struct InFlightGuard<'a> {
     pub(crate) world: &'a World,
     pub(crate) number: u64,

@@ -122,7 +122,7 @@ fn a_raised_replica_lag_limit_keeps_a_slow_follower_in_the_isr() {
 }
 
 #[test]
-fn a_metadata_change_waits_for_the_timeout_of_its_request() {
+fn metadata_change_waits_for_the_quorum_up_to_the_request_timeout() {
     for asked in 0..BROKERS {
         for (timeout_ms, expected) in [(60_000, ErrorCode::None), (2_000, ErrorCode::RequestTimedOut)] {
             let cluster = Cluster::start(6);

@@ -129,7 +129,8 @@ fn ask(
     Ok(found)
 }
 
-/// Returns the groups that have setting overrides. The list is empty if the broker cannot list them.
+/// Returns the groups that have setting overrides, or an empty list if the broker does not support
+/// ListConfigResources v1 or later.
 pub(in crate::cli) fn groups(cluster: &mut Cluster) -> Result<Vec<Resource>, ClientError> {
     let client = cluster.first();
     // Version 0 can only list client metrics resources.
