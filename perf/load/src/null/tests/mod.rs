@@ -275,8 +275,7 @@ fn stopping_a_run_returns_the_partial_measurements() {
     let plan = Plan { duration: Duration::from_secs(3_600), ..plan(&broker) };
     let stop = AtomicBool::new(false);
     let outcome = run(&plan, &stop, &mut |progress| {
-        let measuring = progress.phase == super::super::Phase::Measure && !progress.elapsed.is_zero();
-        if measuring {
+        if progress.intervals.iter().any(|interval| interval.counts.records_in > 0) {
             stop.store(true, Ordering::Relaxed);
         }
     })
