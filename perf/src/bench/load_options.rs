@@ -232,7 +232,7 @@ pub struct LoadOptions {
     /// Random seed for arrival times, sizes, keys and payloads [default: 1]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// Options from client properties. They take precedence over the workload's other options.
+    /// Options from client properties, which take precedence over this workload's own.
     #[arg(skip)]
     #[serde(skip)]
     pub properties: Option<Box<LoadOptions>>,

@@ -10,8 +10,7 @@ pub(super) type Topics = Names<false>;
 pub(super) type Groups = Names<true>;
 
 /// Topic or group names as positional arguments. For compatibility with Kafka's tools, `--topic` or `--group` works
-/// too. The flag is declared to conflict with the positional arguments, so clap does not require them when the flag
-/// is given.
+/// too. That flag conflicts with the positional argument, so clap then no longer requires the latter.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Names<const GROUPS: bool> {
     /// Names, or patterns that match existing names: NAME, NAME* or ^REGEX

@@ -7,7 +7,7 @@ use metadata::{CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
 use super::entry::{ALLOW, ANY, AclEntry, DENY, OPERATIONS, PATTERNS};
 use crate::cli::exit::UsageError;
 
-/// The flags that select ACL entries. Principals are not split at commas, because distinguished names contain commas.
+/// The flags that select ACL entries. Principals are not split at commas, because distinguished names contain them.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct AclFlags {
     /// Principal to allow: NAME, User:NAME, or * for all users; may be repeated

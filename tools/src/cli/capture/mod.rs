@@ -53,8 +53,7 @@ const DURATION_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// `ringlog bench capture`
 #[derive(clap::Args, Clone, Debug)]
-// Make the options non-global. Otherwise clap would copy them to `ringlog bench`, which has its own `--profile` and
-// `--json`.
+// Global options would be copied to `ringlog bench`, which has its own `--profile` and `--json`.
 #[command(mut_args(|arg| arg.global(false)))]
 pub(super) struct CaptureArgs {
     /// Topics to capture: NAME, NAME* or ^REGEX; may be repeated [default: all except those that begin with __]
