@@ -13,6 +13,7 @@
 //! | `memory` | each executor's registered buffer region |
 //! | `glommio_region` | the buffer region when a core uses glommio's rings |
 //! | `pool` | credit-based buffer allocation |
+//! | `cache_budget` | the memory that the record caches may use |
 //! | `chunk` | writable buffers and their immutable, shared form |
 //! | `pooled_rc` | reusable reference-counted allocations |
 //! | `file` | an open file |
@@ -51,6 +52,7 @@ pub mod lend;
 pub mod offload;
 
 mod blocking_fs;
+mod cache_budget;
 mod chunk;
 mod dir_watch;
 mod direct_io;
@@ -72,6 +74,7 @@ mod rlimit;
 mod watchdog;
 mod write_back;
 
+pub use cache_budget::CacheBudget;
 pub use chunk::{Buf, Chunk};
 pub use dir_watch::{DirCheck, DirWatch};
 pub use disk::{RingDisk, SYNCFS_ABOVE, ops_in_flight};
