@@ -3,6 +3,14 @@
 //! Each operation has a latency chosen by the seed, takes effect when it completes, and may fail or hang according to
 //! the machine's injected faults. New buffers are filled with noise, like recycled memory. The machine may crash
 //! before and after each operation that modifies the disk.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `operation` | The latency, faults and crash points that all operations share |
+//! | `write` | Writes and flushes |
+
+mod operation;
+mod write;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -15,11 +23,10 @@ use base::io::{
 };
 
 use crate::descriptor::Descriptor;
-use crate::faults::{Buggify, CrashPoint, IoOutcome, LONG_DELAY_EVERY, SilentFault, StepSide, delay_us};
+use crate::faults::{IoOutcome, SilentFault};
 pub use crate::file::File;
 use crate::file_system::NameError;
-use crate::in_flight::InFlightGuard;
-use crate::inode::{Inode, Write, WriteMode};
+use crate::inode::{Inode, WriteMode};
 use crate::memory::check_transfer;
 pub use crate::memory::{Buf, Chunk};
 use crate::world::World;
@@ -94,130 +101,6 @@ impl SimDisk {
             NameError::NotFound => SimDisk::error(op, file, DiskFault::NotFound, 2),
             NameError::IsDir => SimDisk::error(op, file, DiskFault::Io, 21),
         }
-    }
-
-    /// Counts an operation and decides whether it succeeds, fails or stalls.
-    fn begin(&self, op: DiskOp) -> IoOutcome {
-        assert_eq!(self.inner.life, self.world().inner.life.get(), "a disk of a life that has ended");
-        let number = self.storage(|s| {
-            s.counters.ops += 1;
-            s.counters.ops
-        });
-        let faults = self.world().volume.faults.borrow();
-        let may = faults.eio_ops.is_empty() || faults.eio_ops.contains(&op);
-        let draws = |ppm: u32| ppm > 0 && self.world().random(|r| r.chance(ppm));
-        let fate = if faults.stall_at.contains(&number) || draws(faults.stall_ppm) {
-            IoOutcome::Stalls
-        } else if faults.eio_at.contains(&number) || (may && draws(faults.eio_ppm)) {
-            IoOutcome::Eio
-        } else {
-            IoOutcome::Works
-        };
-        if fate != IoOutcome::Works {
-            let now = self.world().now().mono;
-            self.storage(|s| (s.counters.faults, s.counters.last_fault) = (s.counters.faults + 1, Some(now)));
-        }
-        fate
-    }
-
-    /// Waits for the operation's simulated latency.
-    async fn pass(&self, op: DiskOp) {
-        let (usual, long) = delay_us(op);
-        let (slow, late) = {
-            let faults = self.world().volume.faults.borrow();
-            (faults.buggify.slows(op), faults.late(op))
-        };
-        let us = self.world().random(|r| {
-            let is_long = r.within(0..LONG_DELAY_EVERY) == 0 || slow && r.chance(Buggify::FIRES_PPM);
-            let max = if is_long { long } else { usual };
-            r.within(1..max)
-        });
-        self.world().sleep(Duration::from_micros(us) + late).await;
-    }
-
-    /// Begins a step that modifies the disk. The machine may crash here, before the step takes effect.
-    async fn persist(&self, op: DiskOp, file: &FileName, at: u64, bytes: usize) -> u64 {
-        let step = self.storage(|s| {
-            s.counters.persist_steps += 1;
-            s.counters.persist_steps
-        });
-        self.world().note(&[op as u64, at, bytes as u64], || {
-            let place = if bytes > 0 { format!(" {bytes} bytes at {at}") } else { String::new() };
-            format!("  disk {step}: {op:?} {file}{place}")
-        });
-        self.stop_at(CrashPoint { step, side: StepSide::Before }).await;
-        step
-    }
-
-    /// Ends a step that has taken effect. The machine may crash here, before the caller sees the result.
-    async fn persisted(&self, step: u64) {
-        self.stop_at(CrashPoint { step, side: StepSide::After }).await;
-    }
-
-    async fn stop_at(&self, here: CrashPoint) {
-        if self.world().stops_at(here) {
-            std::future::pending::<()>().await;
-        }
-    }
-
-    /// Simulates the latency and faults of an operation that either succeeds or fails without any effect.
-    async fn operate(&self, op: DiskOp, file: &FileName) -> DiskResult<()> {
-        match self.begin(op) {
-            IoOutcome::Works => {
-                self.pass(op).await;
-                Ok(())
-            }
-            IoOutcome::Eio => {
-                self.pass(op).await;
-                Err(SimDisk::error(op, file, DiskFault::Io, EIO))
-            }
-            IoOutcome::Stalls => {
-                self.world().sleep(DEADLINE).await;
-                Err(SimDisk::error(op, file, DiskFault::Timeout, 0))
-            }
-        }
-    }
-
-    /// Checks that the disk has space for a file to grow from `old` to `new` bytes.
-    fn grows(&self, op: DiskOp, file: &FileName, old: usize, new: usize) -> DiskResult<()> {
-        let capacity = self.world().volume.faults.borrow().capacity;
-        let more = new.saturating_sub(old) as u64;
-        match capacity {
-            Some(capacity) if more > 0 && self.storage(|s| s.used()) + more > capacity => {
-                Err(SimDisk::error(op, file, DiskFault::NoSpace, ENOSPC))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Flushes `files`. The flush covers the writes that completed before it began, and makes them durable only when
-    /// it ends.
-    async fn flush_these(&self, files: &[File], alone: bool) -> DiskResult<()> {
-        let marks: Vec<u64> = files.iter().map(|f| f.inode.borrow().mark()).collect();
-        self.storage(|s| {
-            s.counters.flushes += files.len() as u64;
-            s.counters.syncs += 1;
-        });
-        let name = files[0].name.clone();
-        let step = self.persist(DiskOp::Flush, &name, 0, 0).await;
-        self.world().write_back(files.iter().map(|f| f.inode.borrow_mut().take_dirty_bytes()).sum()).await;
-        let mut result = self.operate(DiskOp::Flush, &name).await;
-        if files.len() > 1 && self.world().volume.faults.borrow().eio_flush_of_many {
-            self.storage(|s| s.counters.faults += 1);
-            result = Err(SimDisk::error(DiskOp::Flush, &name, DiskFault::Io, EIO));
-        }
-        for (file, mark) in files.iter().zip(marks) {
-            match &result {
-                Ok(()) if self.world().volume.faults.borrow().skips_flush(&file.name, alone) => {}
-                Ok(()) => file.inode.borrow_mut().flushed(mark),
-                Err(_) if self.world().volume.faults.borrow().drops_cache => {
-                    file.inode.borrow_mut().dropped(mark);
-                }
-                Err(_) => self.world().random(|r| file.inode.borrow_mut().flush_failed(mark, r)),
-            }
-        }
-        self.persisted(step).await;
-        result
     }
 
     /// Makes these directory changes durable.
@@ -526,64 +409,6 @@ impl Disk for SimDisk {
 }
 
 impl SimDisk {
-    async fn write_as(&self, mode: WriteMode, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
-        check_transfer(at, chunk.len());
-        let first_mode = file.inode.borrow_mut().begin_write(mode, blocks(at, chunk.len()));
-        assert_eq!(mode, first_mode, "direct and buffered writes share {}", file.name);
-        self.storage(|s| {
-            s.counters.writes += 1;
-            s.counters.bytes_written += chunk.len() as u64;
-        });
-        let step = self.persist(DiskOp::Write, &file.name, at, chunk.len()).await;
-        let blocks = blocks(at, chunk.len());
-        let at = at as usize;
-        let mut fate = self.begin(DiskOp::Write);
-        if self.world().volume.faults.borrow().stalls_write_of(&file.name) {
-            self.storage(|s| s.counters.faults += 1);
-            fate = IoOutcome::Stalls;
-        }
-        if self.world().volume.faults.borrow().breaks_write_of(&file.name) {
-            self.storage(|s| s.counters.faults += 1);
-            fate = IoOutcome::Eio;
-        }
-        let allocated = file.inode.borrow().allocated_bytes(at..at + chunk.len());
-        self.grows(DiskOp::Write, &file.name, allocated, chunk.len())?;
-        let number = self.storage(|s| s.counters.ops);
-        let bytes = chunk.memory();
-        let place = self.world().place_write(&file.name, file.inode.borrow().len(), at, bytes.len());
-        if place != Some(at) {
-            file.inode.borrow_mut().lose_write(at, bytes.len());
-        }
-        if let Some(place) = place {
-            let write = Write { at: place, bytes, astray: place != at };
-            self.world().volume.in_flight.borrow_mut().insert(number, (file.inode.clone(), write));
-        }
-        if fate == IoOutcome::Stalls {
-            // The write never completes, so its buffer is never released.
-            std::mem::forget(chunk);
-            self.world().sleep(DEADLINE).await;
-            return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Timeout, 0));
-        }
-        let under_way = InFlightGuard { world: self.world(), number };
-        if mode == WriteMode::Direct {
-            self.world().throttle(chunk.len() as u64).await;
-        }
-        self.pass(DiskOp::Write).await;
-        if fate == IoOutcome::Eio {
-            if self.world().random(|r| r.coin()) {
-                self.world().volume.in_flight.borrow_mut().remove(&number);
-            }
-            if self.world().volume.faults.borrow().hides_write_error(&file.name) {
-                return Ok(());
-            }
-            return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Io, EIO));
-        }
-        drop(under_way);
-        self.world().volume.faults.borrow_mut().heal(&file.name, blocks);
-        self.persisted(step).await;
-        Ok(())
-    }
-
     fn begin_read(&self, file: &File, blocks: std::ops::Range<u64>) -> IoOutcome {
         self.storage(|s| {
             s.counters.reads += 1;
