@@ -109,15 +109,15 @@ def standalone(binary: str, data: str, *settings: str) -> rig.Broker:
 
 
 class KafkaPackage:
-    """Kafka's jars, in `home` or in the cache of `ringlog bench versus`. They are downloaded if they are missing."""
+    """Kafka's jars, in the cache of `ringlog bench versus`. They are downloaded if they are missing."""
 
-    def __init__(self, data: str, home: str = "") -> None:
+    def __init__(self, data: str) -> None:
         with open(os.path.join(PEERS, "kafka.toml"), "rb") as file:
             peer = tomllib.load(file)
         self.title, self.start = f"{peer['title']} {peer['version']}", peer["start"]
         if missing := [program for program in peer["needs"] if not shutil.which(program)]:
             rig.refuse(f"{self.title} needs {' and '.join(missing)} on the path")
-        self.home = os.path.abspath(home or f"{data}/peers/kafka-{peer['version']}")
+        self.home = os.path.abspath(f"{data}/peers/kafka-{peer['version']}")
         if not os.path.exists(os.path.join(self.home, peer["fetch"]["proof"])):
             for step in peer["fetch"]["steps"]:
                 _run(step, {"here": PEERS, "home": self.home})
@@ -138,17 +138,17 @@ class KafkaPackage:
 class Kafka(Cluster):
     """Each node is broker and controller."""
 
-    def __init__(self, options, place):
+    def __init__(self, options, place, *overrides):
         super().__init__(options, place)
         package = KafkaPackage(options.data)
         self.title = package.title
         for node in NODES:
             clustered = partial(self._one_of_three, node=node)
             self.commands[node] = package.prepare(f"{self.place}/{node}", self.ports[node], self.quorum_ports[node], clustered)
+            self.commands[node] += [word for setting in overrides for word in ("--override", setting)]
 
     def _one_of_three(self, properties, node):
-        # The session's length decides how long a failover takes, so it is Kafka's default again.
-        dropped = ("node.id=", "controller.quorum.bootstrap.servers=", "broker.session.timeout.ms=")
+        dropped = ("node.id=", "controller.quorum.bootstrap.servers=")
         kept = [line for line in properties.splitlines() if not line.startswith(dropped)]
         return "\n".join([*kept, f"node.id={node}", f"controller.quorum.voters={self.voters}", ""])
 

@@ -103,23 +103,6 @@ def produce(topic, batch, client=CLIENT):
     return frame(0, 3, body, client)
 
 
-def fetch(stream, topic, offset, most):
-    """Fetch 4 of one partition: the bytes of the whole batches that came, and the offset behind them."""
-    body = struct.pack(">iiiibi", -1, 0, 0, most, 0, 1) + text(topic.encode()) + struct.pack(">iiqi", 1, 0, offset, most)
-    answer = ask(stream, frame(1, 4, body))
-    at = 4 + 4 + 4 + 2 + len(topic) + 4 + 4
-    error, _, _, aborted = struct.unpack_from(">hqqi", answer, at)
-    if error:
-        raise RuntimeError(f"a fetch was refused with error {error}")
-    at = first = at + 22 + 16 * max(aborted, 0) + 4
-    while at + 27 <= len(answer):
-        base, length, last = struct.unpack_from(">qi11xi", answer, at)
-        if at + 12 + length > len(answer):
-            break
-        at, offset = at + 12 + length, base + last + 1
-    return at - first, offset
-
-
 def stored(answer):
     """The error code lies behind the names and the partition's number."""
     at = 4 + 4
@@ -127,16 +110,3 @@ def stored(answer):
     error = struct.unpack_from(">h", answer, at)[0]
     if error:
         raise RuntimeError(f"records were refused with error {error}")
-
-
-def find_coordinator(stream: socket.socket, group: str) -> None:
-    """Sends FindCoordinator v1 and ignores the response."""
-    ask(stream, frame(10, 1, text(group.encode()) + b"\0"))
-
-
-def commit_offset(stream: socket.socket, group: str, topic: str) -> None:
-    """Commits offset 0 of partition 0 with OffsetCommit v6, as a consumer with assigned partitions does."""
-    body = text(group.encode()) + struct.pack(">i", -1) + text(b"") + struct.pack(">i", 1) + text(topic.encode())
-    response = ask(stream, frame(8, 6, body + struct.pack(">iiqi", 1, 0, 0, -1) + text(b"")))
-    if error := struct.unpack(">h", response[-2:])[0]:
-        raise RuntimeError(f"an offset commit failed with error {error}")

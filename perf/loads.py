@@ -7,7 +7,7 @@ from typing import Any
 import rig
 
 Report = dict[str, Any]
-# An invalid run (6) still has figures. The tables say how many there were.
+# An invalid run (6) still has a report, which gives the reasons.
 MEASURED_EXIT_CODES = (0, 6)
 CLEANUP_SECONDS = 10
 RETENTION_CHECK = "log.retention.check.interval.ms=500"
