@@ -1,6 +1,7 @@
 //! The work per request must grow no faster than the number of shards that the request touches.
 //!
-//! Run with `--nocapture` to print the figures of `docs/performance.md`.
+//! Run with `--nocapture` to print the counts. A wake-up is a transfer of messages between cores; timers and I/O are
+//! not counted. Copies are those to the heap, in addition to the copies into the journal, the segment and the socket.
 
 use std::array::from_fn;
 use std::time::Duration;
