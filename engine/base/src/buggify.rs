@@ -89,6 +89,8 @@ sites! {
     HoldBackfill,
     /// The map that locates the batches in a journal file is evicted from its cache after one use.
     DropMaps,
+    /// A segment is rolled to release its preallocated space, although the disk has enough free space.
+    TrimSegment,
 }
 
 /// A callback that decides, each time a site is reached, whether to take the rare path.

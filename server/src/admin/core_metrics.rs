@@ -97,6 +97,12 @@ const SHARD: &[ShardMetric] = &[
         r.shard.deleted_bytes
     }),
     ("reusable_bytes", "gauge", "Bytes of deleted segment files kept for reuse.", |r| r.shard.reusable_bytes),
+    ("preallocated_bytes", "gauge", "Disk space that active segment files hold beyond their records.", |r| {
+        r.shard.preallocated_bytes
+    }),
+    ("segments_trimmed_total", "counter", "Segments rolled early to release preallocated space.", |r| {
+        r.shard.segments_trimmed
+    }),
     ("duplicates", "counter", "Duplicate batches received from idempotent producers.", |r| {
         r.shard.duplicates
     }),

@@ -13,7 +13,29 @@ use super::segment_file::SegmentHandle;
 use super::segment_writer::ActiveSegment;
 use crate::log::segments::BatchLocation;
 
+/// Less unused space than this does not count, because a roll needs a few blocks for the next segment's files.
+const UNUSED_BYTES_MIN: u64 = 64 * 1024;
+
 impl<D: Disk> Partition<D> {
+    /// Returns the space that the active segment's file holds beyond its records, and that a roll would release.
+    pub(crate) fn unused_bytes(&self) -> u64 {
+        let unused = self.segment.allocated.saturating_sub(self.segment.size());
+        if unused < UNUSED_BYTES_MIN { 0 } else { unused }
+    }
+
+    /// Whether the active segment's file may have been preallocated before this shard took over the partition.
+    pub(crate) fn is_file_size_unknown(&self) -> bool {
+        let segment = &self.segment;
+        !segment.opened && !segment.sealed && segment.allocated < segment.size()
+    }
+
+    /// Records the length of the active segment's file, unless the file has been opened since it was measured.
+    pub(crate) fn on_file_measured(&mut self, bytes: u64) {
+        if !self.segment.opened {
+            self.segment.allocated = bytes.max(self.segment.size());
+        }
+    }
+
     /// Stores the handle of the active segment's open log file. The first call also records the file's length, and
     /// how many of its bytes are left over from a deleted segment whose file was reused.
     pub(crate) fn on_segment_opened(&mut self, file: &SegmentHandle<D>, bytes: u64, recycled_bytes: u64) {

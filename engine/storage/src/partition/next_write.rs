@@ -227,15 +227,20 @@ impl<D: Disk> Partition<D> {
         end - start
     }
 
-    /// Returns the file size to allocate before appending `bytes`, or `None` if no allocation is needed.
-    pub(crate) fn segment_growth(&mut self, bytes: usize) -> Option<u64> {
+    /// Returns the file size to allocate before appending `bytes`, or `None` if no allocation is needed. The file
+    /// extends at most `ahead_max` bytes beyond that write.
+    pub(crate) fn segment_growth(&mut self, bytes: usize, ahead_max: u64) -> Option<u64> {
         let end = self.segment.size() + bytes as u64;
-        let goal = if self.appends.largest_extent_bytes > 0 { self.extents_end(end) } else { end };
-        if goal <= self.segment.allocated || (end < ALLOCATE_FROM && self.appends.largest_extent_bytes == 0) {
+        let has_extents = self.appends.largest_extent_bytes > 0;
+        let goal = if has_extents { self.extents_end(end).min(end + ahead_max / 2) } else { end };
+        if goal <= self.segment.allocated
+            || ahead_max < ALLOCATE_STEP_MIN
+            || (end < ALLOCATE_FROM && !has_extents)
+        {
             return None;
         }
         let limit = u64::from(self.settings.segment_bytes).next_multiple_of(BLOCK as u64);
-        let ahead = goal + goal.clamp(ALLOCATE_STEP_MIN, ALLOCATE_STEP_MAX);
+        let ahead = (goal + goal.clamp(ALLOCATE_STEP_MIN, ALLOCATE_STEP_MAX)).min(end + ahead_max);
         let bytes = ahead.min(limit.max(end)).next_multiple_of(BLOCK as u64);
         let grows = bytes > self.segment.allocated;
         self.segment.allocated = self.segment.allocated.max(bytes);

@@ -18,9 +18,9 @@ pub(crate) struct ActiveSegment<D: Disk> {
     pub(crate) index: IndexTail,
     /// The log file, if it is open. It may be closed whenever no write is in progress.
     pub(crate) file: Weak<D::File>,
-    /// The file has been opened before, so it exists and `allocated` and `reserved` are valid.
+    /// The file has been opened before, so it exists and `reserved` is valid.
     pub(crate) opened: bool,
-    /// The file size that preallocation has requested, in bytes.
+    /// The file size that preallocation has requested, in bytes. Before the file is opened, its measured size or 0.
     pub(crate) allocated: u64,
     /// The file size that is known to be allocated, in bytes. Extents must lie below this size.
     pub(crate) reserved: u64,

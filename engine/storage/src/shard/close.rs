@@ -45,6 +45,7 @@ impl<D: Disk> Shard<D> {
         self.inner.env.signals.capacity_freed.notify();
         self.inner.env.signals.ticked.notify();
         self.inner.env.signals.deleted.notify();
+        self.inner.env.signals.space_checked.notify();
         if self.inner.health.has_lost_directory() {
             return finished;
         }

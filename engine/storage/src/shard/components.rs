@@ -16,6 +16,7 @@ use super::disk::space::state::SpaceMonitor;
 use super::maintenance::cleaner::state::Cleaner;
 use super::maintenance::retention::state::Retention;
 use super::maintenance::scrubber::state::Scrubber;
+use super::maintenance::trimmer::Trimmer;
 use super::read::reader::state::LogReader;
 use super::read::segment_reader::state::SegmentReader;
 use super::read::verifier::state::SegmentVerifier;
@@ -72,6 +73,7 @@ pub(super) struct Components<D: Disk> {
     pub(super) cleaner: Rc<Cleaner<D>>,
     pub(super) scrubber: Rc<Scrubber<D>>,
     pub(super) quiescer: Rc<Quiescer<D>>,
+    pub(super) trimmer: Rc<Trimmer<D>>,
     pub(super) truncator: Rc<Truncator<D>>,
     pub(super) copier: Rc<SegmentCopier<D>>,
     pub(super) retention: Rc<Retention<D>>,
@@ -168,6 +170,7 @@ impl<D: Disk> Shard<D> {
             &backfiller,
         );
         let quiescer = Quiescer::new(&env, &clock, &health, &table, &buffer, &journal, &files, &cleaner);
+        let trimmer = Trimmer::new(&env, &clock, &health, &table, &space, &writer, &quiescer);
         let truncator = Truncator::new(
             &env,
             &clock,
@@ -245,6 +248,7 @@ impl<D: Disk> Shard<D> {
                 cleaner,
                 scrubber,
                 quiescer,
+                trimmer,
                 truncator,
                 copier,
                 retention,

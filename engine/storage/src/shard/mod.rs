@@ -34,7 +34,7 @@
 //! | `disk` | Disk space and the files of segments |
 //! | `write` | The write path: from an append through the journal to segments and checkpoints |
 //! | `read` | The read path: fetches, offset lookups and checksum verification |
-//! | `maintenance` | Background work on closed segments |
+//! | `maintenance` | Background work on segments |
 //! | `replication` | Operations that replication and partition moves need |
 //! | `startup` | Checking, recovering and salvaging a log directory before the shard opens |
 //! | `api` | Accessors for the components, and shortcuts to the most common operations |

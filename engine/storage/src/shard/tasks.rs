@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::io::{Disk, DiskResult, Runtime};
 use base::{CoreId, Now};
-use futures_util::future::{join, join5};
+use futures_util::future::{join, join3, join5};
 
 use super::components::Shard;
 use super::disk::space::admission::SpaceLevel;
@@ -33,7 +33,7 @@ impl<D: Disk> Shard<D> {
         if self.inner.env.core == CoreId(0) { self.inner.space.maintain_ballast().await } else { Ok(()) }
     }
 
-    /// Runs segment writing, backfill, checkpoints, read-ahead, scrubbing and file deletion until [`Shard::close`].
+    /// Runs segment writing, backfill, checkpoints, read-ahead, scrubbing, trimming and file deletion until [`Shard::close`].
     /// Spawn it once.
     pub async fn run_writer(&self) {
         let workers = self.inner.writer.run_segment_workers();
@@ -41,7 +41,11 @@ impl<D: Disk> Shard<D> {
             self.inner.checkpointer.run_checkpoints(),
             self.inner.journal.capacity.run_journal_preallocator(),
         );
-        let maintenance = join(self.inner.scrubber.run_scrub(), self.inner.recycler.run_deletions());
+        // The next periodic check reports a failure to read the free space.
+        let trimmer =
+            self.inner.trimmer.run(async || drop(self.refresh_disk_space(self.inner.clock.now()).await));
+        let maintenance =
+            join3(self.inner.scrubber.run_scrub(), self.inner.recycler.run_deletions(), trimmer);
         let backfill = join(
             self.inner.backfiller.run_accounting(),
             self.inner.backfiller.run_backfill(&self.inner.checkpointer),

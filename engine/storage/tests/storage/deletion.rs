@@ -145,9 +145,14 @@ fn nearly_full_disk_frees_deleted_segments_immediately() {
     world.run(|inner| async move {
         let shard = open(&inner, 8 * MIB).await;
         fill(&inner, &shard).await;
-        let used = inner.used();
-        inner.faults(|f| f.capacity = Some(used + 4 * MIB));
-        shard.poll_disk_space(inner.now()).await.expect("a disk that works");
+        // The first check releases the preallocated space, which the second one finds taken as well.
+        let mut used = 0;
+        for _ in 0..2 {
+            inner.sleep(TICK).await;
+            used = inner.used();
+            inner.faults(|f| f.capacity = Some(used + 4 * MIB));
+            shard.poll_disk_space(inner.now()).await.expect("a disk that works");
+        }
         delete_all(&inner, &shard).await;
         assert_eq!((logs(&inner).await, of_core(&inner, "dead-").await.0), (0, 0));
         assert!(inner.used() < used - 6 * SEGMENT);

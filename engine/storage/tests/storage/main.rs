@@ -27,6 +27,7 @@ mod lanes;
 mod large_batches;
 mod late_writes;
 mod many_partitions;
+mod preallocation;
 mod regressions;
 mod regressions_faulty_disk;
 mod regressions_multi_core;

@@ -110,6 +110,10 @@ pub struct ShardStats {
     pub deleted_bytes: u64,
     /// Bytes of deleted segment files kept for reuse.
     pub reusable_bytes: u64,
+    /// An upper bound on the space that active segment files hold beyond their records.
+    pub preallocated_bytes: u64,
+    /// Segments that were rolled early to release their preallocated space.
+    pub segments_trimmed: u64,
     /// Operations on segments that failed.
     pub segment_errors: u64,
     /// Reads of segments that failed.

@@ -38,6 +38,8 @@ pub(in crate::shard) struct Signals {
     pub(in crate::shard) read_ahead_wakeup: Signal,
     /// Notified on every clock tick and when the shard closes.
     pub(in crate::shard) ticked: Signal,
+    /// Notified after each free-space check and when the shard closes.
+    pub(in crate::shard) space_checked: Signal,
     /// Notified when a file is queued for deletion and when the shard closes.
     pub(in crate::shard) deleted: Signal,
 }

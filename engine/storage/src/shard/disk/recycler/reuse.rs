@@ -121,7 +121,10 @@ impl<D: Disk> FileRecycler<D> {
 
     /// Renames a reusable file into place for a new segment that has no file yet. Returns whether a file was reused.
     pub(in crate::shard) async fn reuse_segment(&self, key: FileKey) -> DiskResult<bool> {
-        if buggify(Site::FreePoolEmpty) || self.state.borrow().reusable().0 == 0 {
+        if buggify(Site::FreePoolEmpty)
+            || self.state.borrow().reusable().0 == 0
+            || !self.space.has_room_for_reused_file()
+        {
             return Ok(false);
         }
         let (disk, name) = (&self.env.disk, key.name());

@@ -4,7 +4,7 @@
 //! floor. The rest is reserved for copying acknowledged records from the journal to segments, for offset commits, and
 //! for operations that free space.
 //!
-//! | Free space | Produce | Commits, groups | Reads, deletes, retention | Reusable files | Ballast file |
+//! | Free space | Produce | Commits, groups | Reads, deletes, retention | Reusable files, preallocation | Ballast file |
 //! |---|---|---|---|---|---|
 //! | at least 1.5 times the floor | yes | yes | yes | kept | kept |
 //! | at least the floor | yes | yes | expedited | deleted | kept |
@@ -41,6 +41,9 @@ pub const NO_SPACE_BACKOFF: Duration = Duration::from_secs(2);
 /// How long low space is still reported after a produce request is rejected. Otherwise a burst that is rejected
 /// between two free-space checks would go unreported, because both checks find enough space.
 const REPORT_LOW_FOR: Duration = Duration::from_secs(10);
+
+/// Active segment files may hold 1/N of the spare space beyond their records.
+const UNUSED_SHARE: u64 = 4;
 
 /// No ballast file is created if it would take more than 1/N of the file system.
 const BALLAST_SHARE: u64 = 4;
@@ -151,6 +154,14 @@ impl SpaceTracker {
     /// of deleted files must then be freed promptly, and no file is kept for reuse.
     pub(crate) fn is_tight(&self) -> bool {
         self.level != SpaceLevel::Plenty || self.free() < self.floor() + self.floor() / 2
+    }
+
+    /// The most space that this shard's active segment files may hold beyond their records. It falls to 0 as space
+    /// becomes [tight](Self::is_tight), and is unlimited before the first check.
+    pub(crate) fn unused_bytes_max(&self) -> u64 {
+        let Some(disk) = self.disk else { return u64::MAX / 2 };
+        let spare = if self.is_tight() { 0 } else { disk.free - (self.floor() + self.floor() / 2) };
+        spare / UNUSED_SHARE / u64::from(self.limits.shards.max(1))
     }
 
     /// The free bytes at the last check, or 0 before the first.

@@ -7,6 +7,7 @@ use base::CoreId;
 use base::io::Disk;
 
 use super::admission::{AppendPurpose, SpaceLevel, SpaceLimits, SpaceTracker};
+use super::preallocation::UnusedSpace;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::counters::ShardStats;
 use crate::shard::context::env::ShardEnv;
@@ -24,6 +25,7 @@ pub(super) struct SpaceState {
     pub(super) space: SpaceTracker,
     /// The space level that was last logged.
     pub(super) logged_space_level: SpaceLevel,
+    pub(super) unused: UnusedSpace,
     /// The size of the ballast file, once known.
     pub(super) ballast: Option<u64>,
 }
@@ -72,6 +74,7 @@ impl<D: Disk> SpaceMonitor<D> {
         stats.disk_bytes_free = state.space.free();
         stats.disk_bytes_floor = state.space.floor();
         stats.disk_level = state.space.reported_level() as u64;
+        stats.preallocated_bytes = state.unused.bytes();
         stats.ballast_bytes = state.ballast.unwrap_or(0);
     }
 
@@ -87,6 +90,11 @@ impl<D: Disk> SpaceMonitor<D> {
 
 impl SpaceState {
     fn new(limits: SpaceLimits) -> Self {
-        SpaceState { space: SpaceTracker::new(limits), logged_space_level: SpaceLevel::Plenty, ballast: None }
+        SpaceState {
+            space: SpaceTracker::new(limits),
+            logged_space_level: SpaceLevel::Plenty,
+            unused: UnusedSpace::default(),
+            ballast: None,
+        }
     }
 }

@@ -55,6 +55,9 @@ impl<D: Disk> SpaceMonitor<D> {
         let mut state = self.state.borrow_mut();
         state.space.set_ballast_size(ballast);
         state.space.update(now.mono, disk, unwritten() as u64);
+        let unused_bytes_max = state.space.unused_bytes_max();
+        state.unused.apply_limit(unused_bytes_max);
+        self.env.signals.space_checked.notify();
         let reported = state.space.reported_level();
         if std::mem::replace(&mut state.logged_space_level, reported) != reported {
             log_space_level(self.env.core, &state.space);

@@ -115,20 +115,11 @@ impl<D: Disk> Retention<D> {
                 self.buffer.schedule_segment_write(&mut table, slot);
                 return Ok(false);
             };
-            partition.roll_head(now);
             WriteGuard::new(&self.buffer, slot, lock)
         };
-        let finished = self.writer.finish_segment(slot).await;
-        if let Err(error) = &finished {
-            self.recycler.record_if_timed_out(error);
-        }
-        if finished.is_ok()
-            && let Some(partition) = self.table.borrow_mut().partition(slot)
-        {
-            partition.roll_written(now);
-        }
+        let rolled = self.writer.roll_now(&guard, now).await;
         guard.unlock();
-        finished.map(|()| true)
+        rolled.map(|()| true)
     }
 
     async fn drop_segments(&self, slot: u32, key: PartitionKey, below: Offset) -> DiskResult<()> {

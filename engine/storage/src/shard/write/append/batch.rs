@@ -321,6 +321,9 @@ impl<D: Disk> Appender<D> {
             let segment_bytes = partition.settings().segment_bytes;
             AppendError::LargerThanSegment { bytes: batch.len(), segment_bytes }
         })?;
+        if self.space.must_wait_for_space(purpose, batch.len() as u64) {
+            return Err(AppendError::Backpressure);
+        }
         if !self.space.admits(purpose, batch.len() as u64) {
             self.env.stats().appends_no_space += 1;
             return Err(AppendError::NoSpace);

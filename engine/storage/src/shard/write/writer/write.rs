@@ -5,7 +5,7 @@
 //! rewritten: the checkpoint stores the open block, and the journal stores all later data.
 
 use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
-use base::{Bug, Offset, Site, buggify, planted};
+use base::{Bug, Now, Offset, planted};
 use futures_util::future::join_all;
 use smallvec::SmallVec;
 
@@ -13,7 +13,6 @@ use super::state::SegmentWriter;
 use crate::log::names::SegmentFile;
 use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
 use crate::partition::segment_file::{FileKey, SegmentHandle};
-use crate::shard::disk::space::admission::SpaceLevel;
 use crate::shard::disk::transfer::write_chunks;
 use crate::shard::write::buffer::write_guard::WriteGuard;
 
@@ -182,43 +181,6 @@ impl<D: Disk> SegmentWriter<D> {
         self.table.borrow_mut().partition(slot).is_some_and(|p| p.appends().largest_extent_bytes > 0)
     }
 
-    /// Grows a segment file ahead of a write of `appended` bytes, without using reserved disk space. Running out of
-    /// space is not an error here, because the data itself may still fit.
-    async fn preallocate_segment(&self, slot: u32, file: &D::File, appended: usize) -> DiskResult<()> {
-        // Do not preallocate during recovery, which does not know how much space is free, or while space is low.
-        if self.env.is_recovering() || self.space.space_level() != SpaceLevel::Plenty {
-            return Ok(());
-        }
-        let (from, bytes) = {
-            let mut table = self.table.borrow_mut();
-            let Some(partition) = table.partition(slot) else { return Ok(()) };
-            let Some(bytes) = partition.segment_growth(appended) else { return Ok(()) };
-            // Allocate only from the current end of the segment on. Deferred ranges must stay holes in the file, or
-            // their bytes would take space both here and in the journal.
-            let from = partition.segment().aligned;
-            let additional = bytes.saturating_sub(partition.segment().reserved.max(from));
-            if !self.space.has_space_for(additional) || buggify(Site::NothingAhead) {
-                partition.cancel_preallocation();
-                return Ok(());
-            }
-            self.space.record_admitted(additional);
-            (from, bytes)
-        };
-        let allocated = self.env.disk.allocate_from(file, from, bytes).await;
-        if let Err(error) = &allocated
-            && !self.space.record_if_out_of_space(error)
-        {
-            return allocated;
-        }
-        if let Some(partition) = self.table.borrow_mut().partition(slot) {
-            match allocated {
-                Ok(()) => partition.on_preallocated(bytes),
-                Err(_) => partition.cancel_preallocation(),
-            }
-        }
-        Ok(())
-    }
-
     /// Returns the active segment's file, opening it if necessary. `None` if the partition was removed.
     pub(in crate::shard) async fn open_active(&self, slot: u32) -> DiskResult<Option<SegmentHandle<D>>> {
         let (key, opened, written) = {
@@ -250,6 +212,9 @@ impl<D: Disk> SegmentWriter<D> {
             && partition.file_key(SegmentFile::Log) == key
         {
             partition.on_segment_opened(&file, bytes, in_place);
+            if reused {
+                self.space.record_unused(0, partition.unused_bytes());
+            }
         }
         Ok(Some(file))
     }
@@ -356,6 +321,21 @@ impl<D: Disk> SegmentWriter<D> {
             next
         };
         self.write_snapshot(slot, next).await
+    }
+
+    /// Closes the active segment of a partition whose batches are all written, without waiting for another batch.
+    /// After an error, the next batch completes the roll.
+    pub(in crate::shard) async fn roll_now(&self, guard: &WriteGuard<'_, D>, now: Now) -> DiskResult<()> {
+        let slot = guard.slot();
+        match self.table.borrow_mut().partition(slot) {
+            Some(partition) => partition.roll_head(now),
+            None => return Ok(()),
+        }
+        self.finish_segment(slot).await.inspect_err(|error| self.recycler.record_if_timed_out(error))?;
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+            partition.roll_written(now);
+        }
+        Ok(())
     }
 
     /// Writes the producer state as of `offset` to `<offset>.snapshot`, unless it is empty.

@@ -1,0 +1,167 @@
+//! Releases the unused space of active segment files when the disk fills up.
+//!
+//! It does so by rolling the segment, which truncates the file to its records. Truncating a file that stays active
+//! would be unsafe: a truncation that times out can still complete, and would then cut off later records.
+
+use std::cmp::Reverse;
+use std::rc::Rc;
+
+use base::io::{Disk, DiskResult};
+use base::{PartitionKey, Site, buggify};
+
+use crate::log::names::SegmentFile;
+use crate::partition::hosted::Partition;
+use crate::shard::context::clock::state::ShardClock;
+use crate::shard::context::env::ShardEnv;
+use crate::shard::context::health::state::Health;
+use crate::shard::context::table::state::PartitionTable;
+use crate::shard::disk::space::state::SpaceMonitor;
+use crate::shard::replication::quiesce::state::Quiescer;
+use crate::shard::replication::quiesce_error::QuiesceError;
+use crate::shard::write::buffer::write_guard::WriteGuard;
+use crate::shard::write::writer::state::SegmentWriter;
+
+/// Keeps the unused space of a shard's active segments within the limit that the [`SpaceMonitor`] sets.
+pub(in crate::shard) struct Trimmer<D: Disk> {
+    env: Rc<ShardEnv<D>>,
+    clock: Rc<ShardClock<D>>,
+    health: Rc<Health<D>>,
+    table: Rc<PartitionTable<D>>,
+    space: Rc<SpaceMonitor<D>>,
+    writer: Rc<SegmentWriter<D>>,
+    quiescer: Rc<Quiescer<D>>,
+}
+
+impl<D: Disk> Trimmer<D> {
+    pub(in crate::shard) fn new(
+        env: &Rc<ShardEnv<D>>,
+        clock: &Rc<ShardClock<D>>,
+        health: &Rc<Health<D>>,
+        table: &Rc<PartitionTable<D>>,
+        space: &Rc<SpaceMonitor<D>>,
+        writer: &Rc<SegmentWriter<D>>,
+        quiescer: &Rc<Quiescer<D>>,
+    ) -> Rc<Self> {
+        Rc::new(Trimmer {
+            env: Rc::clone(env),
+            clock: Rc::clone(clock),
+            health: Rc::clone(health),
+            table: Rc::clone(table),
+            space: Rc::clone(space),
+            writer: Rc::clone(writer),
+            quiescer: Rc::clone(quiescer),
+        })
+    }
+
+    /// Checks the unused space after each free-space check, until the shard closes. `refresh` checks the free space
+    /// again, so that waiting appends see what was released.
+    pub(in crate::shard) async fn run(&self, refresh: impl AsyncFn()) {
+        while !self.health.is_closing() {
+            if !self.space.is_release_pending() {
+                self.env.signals.space_checked.wait().await;
+            }
+            if !self.health.is_stopping() && !self.env.settings().read_only && self.trim().await {
+                refresh().await;
+            }
+            self.space.end_release();
+        }
+    }
+
+    /// Counts the unused space if that is due, and releases it if it exceeds the limit. Returns whether any was released.
+    async fn trim(&self) -> bool {
+        if buggify(Site::TrimSegment) {
+            let largest = self.table.borrow().iter().max_by_key(|p| p.segment().size()).map(Partition::key);
+            if let Some(key) = largest {
+                self.trim_segment(key).await;
+            }
+        }
+        if !self.space.is_unused_count_due() {
+            return false;
+        }
+        if let Err(error) = self.measure_unopened_files().await {
+            tracing::debug!(%error, "failed to read the sizes of active segment files; will retry");
+        }
+        let mut files: Vec<(u64, PartitionKey)> = {
+            let table = self.table.borrow();
+            table.iter().map(|p| (p.unused_bytes(), p.key())).filter(|(bytes, _)| *bytes > 0).collect()
+        };
+        let mut unused = files.iter().map(|(bytes, _)| bytes).sum();
+        self.space.set_unused(unused, files.len() as u64);
+        if unused <= self.space.unused_bytes_max() {
+            return false;
+        }
+        files.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        let mut trimmed = 0;
+        for &(bytes, key) in &files {
+            // Go well below the limit, so that the next check does not start another round.
+            if unused <= self.space.unused_bytes_max() / 2 {
+                break;
+            }
+            if self.trim_segment(key).await {
+                unused -= bytes;
+                trimmed += 1;
+                self.space.set_unused(unused, files.len() as u64 - trimmed);
+            }
+        }
+        trimmed > 0
+    }
+
+    /// Reads the sizes of the active segment files that this shard has not opened. After a crash or a move between
+    /// cores, an idle partition would otherwise keep its preallocated space indefinitely.
+    async fn measure_unopened_files(&self) -> DiskResult<()> {
+        let keys: Vec<_> = {
+            let table = self.table.borrow();
+            table.iter().filter(|p| p.is_file_size_unknown()).map(|p| p.file_key(SegmentFile::Log)).collect()
+        };
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let lengths = self.env.disk.lengths(keys.iter().map(|key| key.name()).collect()).await?;
+        let mut table = self.table.borrow_mut();
+        for (key, bytes) in keys.into_iter().zip(lengths) {
+            if let Some(partition) = table.slot(key.partition).and_then(|slot| table.partition(slot))
+                && partition.file_key(SegmentFile::Log) == key
+            {
+                partition.on_file_measured(bytes.unwrap_or(0));
+            }
+        }
+        Ok(())
+    }
+
+    /// Rolls a partition's active segment. Returns false if the partition cannot be rolled now.
+    async fn trim_segment(&self, key: PartitionKey) -> bool {
+        if self.table.borrow().by_key(key).is_none_or(|p| p.is_quiesced() || !can_roll(p)) {
+            return false;
+        }
+        match self.quiesce_and_roll(key).await {
+            Ok(rolled) => {
+                self.env.stats().segments_trimmed += u64::from(rolled);
+                rolled
+            }
+            Err(error) => {
+                tracing::debug!(topic = %self.env.topic_name(key), partition = %key, %error, "failed to release the segment's preallocated space; will retry");
+                false
+            }
+        }
+    }
+
+    async fn quiesce_and_roll(&self, key: PartitionKey) -> Result<bool, QuiesceError> {
+        let guard = self.quiescer.quiesce(key).await?;
+        let rolled = self.roll(guard.write_guard()).await;
+        guard.end();
+        Ok(rolled?)
+    }
+
+    async fn roll(&self, guard: &WriteGuard<'_, D>) -> DiskResult<bool> {
+        let end =
+            self.table.borrow_mut().partition(guard.slot()).filter(|p| can_roll(p)).map(|p| p.log_end());
+        let Some(end) = end else { return Ok(false) };
+        self.writer.roll_now(guard, self.clock.now()).await?;
+        self.writer.write_snapshot(guard.slot(), end).await?;
+        Ok(true)
+    }
+}
+
+fn can_roll<D: Disk>(partition: &Partition<D>) -> bool {
+    partition.segment().size() > 0 && !partition.health().is_offline() && !partition.lacks_records()
+}

@@ -1,0 +1,118 @@
+//! Tests that space preallocated for segments is bounded by the free space, and is released before appends fail.
+
+use std::time::Duration;
+
+use ::storage::shard::{AppendError, Shard, ShardSettings, SpaceLimits};
+use base::io::{Disk, FileName};
+use metadata::config::TopicSettings;
+use sim_machine::script::{batch, fills, hosted, journals, key, produce};
+use sim_machine::{SimDisk, World, script as storage};
+
+const MIB: u64 = 1 << 20;
+const FLOOR: u64 = 2 * MIB;
+const PARTITIONS: i32 = 6;
+
+/// Batches of this size are written as extents, which preallocate the most.
+const BATCH_BYTES: usize = 200_000;
+const BATCHES: u8 = 8;
+
+async fn open(world: &World) -> Shard<SimDisk> {
+    let space = SpaceLimits { floor: Some(FLOOR), ballast: 0, shards: 1 };
+    let settings = ShardSettings { space, journal_files: 2, ..journals(2 * MIB) };
+    storage::open(world, 8 << 20, &hosted(PARTITIONS, &TopicSettings::default()), settings).await.0
+}
+
+/// Lets the shard check the free space and finish the work that follows from it.
+async fn check_space(world: &World, shard: &Shard<SimDisk>) {
+    shard.poll_disk_space(world.now()).await.expect("a disk that works");
+    world.sleep(Duration::from_millis(250)).await;
+    shard.tick(world.now());
+}
+
+/// Fills one partition after another, so that each is idle afterwards. Panics if an append is rejected.
+async fn fill_partitions(world: &World, shard: &Shard<SimDisk>) {
+    for index in 0..PARTITIONS {
+        for fill in 0..BATCHES {
+            check_space(world, shard).await;
+            produce(world, shard, key(index), &batch(fill, BATCH_BYTES)).await;
+        }
+    }
+}
+
+/// Returns the bytes by which the segment files are longer than their records.
+async fn unused_bytes(world: &World, shard: &Shard<SimDisk>) -> u64 {
+    let mut unused = 0;
+    for key in (0..PARTITIONS).map(key) {
+        let entries = world.disk(1 << 20).list(&FileName::partition_dir(key)).await.expect("listed");
+        let files: u64 = entries.iter().filter(|e| e.name.base().ends_with(".log")).map(|e| e.len).sum();
+        unused += files.saturating_sub(shard.table().log_bytes(key).expect("hosted"));
+    }
+    unused
+}
+
+/// Lets another program take the free space, so that the floor is reached unless the shard releases some.
+async fn take_free_space(world: &World, shard: &Shard<SimDisk>) {
+    assert!(unused_bytes(world, shard).await > 3 * FLOOR, "the segments were not preallocated");
+    let used = world.used();
+    world.faults(|faults| faults.capacity = Some(used + FLOOR - 1));
+    shard.poll_disk_space(world.now()).await.expect("a disk that works");
+}
+
+async fn assert_all_batches_are_intact(shard: &Shard<SimDisk>, extra: u8) {
+    for index in 0..PARTITIONS {
+        let batches = BATCHES + if index == 0 { extra } else { 0 };
+        assert_eq!(fills(shard, key(index)).await, Vec::from_iter(0..batches));
+    }
+}
+
+#[test]
+fn small_disk_is_filled_with_records_and_not_with_preallocated_space() {
+    World::new(1).run(|world| async move {
+        world.faults(|faults| faults.capacity = Some(24 * MIB));
+        let shard = open(&world).await;
+        fill_partitions(&world, &shard).await;
+        assert_eq!((shard.stats().appends_no_space, shard.stats().segments_trimmed), (0, 0));
+        assert!(unused_bytes(&world, &shard).await <= (24 * MIB - world.used()) / 4);
+        assert_all_batches_are_intact(&shard, 0).await;
+    });
+}
+
+#[test]
+fn append_waits_for_the_release_of_preallocated_space_and_fails_only_afterwards() {
+    let world = World::new(2);
+    world.run(|world| async move {
+        let shard = open(&world).await;
+        fill_partitions(&world, &shard).await;
+        take_free_space(&world, &shard).await;
+        produce(&world, &shard, key(0), &batch(BATCHES, BATCH_BYTES)).await;
+        assert!(shard.stats().segments_trimmed > 0 && shard.stats().appends_no_space == 0);
+
+        let used = world.used();
+        world.faults(|faults| faults.capacity = Some(used + FLOOR / 2));
+        check_space(&world, &shard).await;
+        let refused = shard.append(world.now(), key(0), &batch(0, BATCH_BYTES));
+        assert!(matches!(refused, Err(AppendError::NoSpace)), "{refused:?}");
+        assert_eq!(unused_bytes(&world, &shard).await, 0);
+    });
+    world.faults(|faults| faults.capacity = None);
+    world.crash();
+    world.run(|world| async move { assert_all_batches_are_intact(&open(&world).await, 1).await });
+}
+
+#[test]
+fn space_that_was_preallocated_before_a_crash_is_released_too() {
+    let world = World::new(3);
+    world.run(|world| async move {
+        let shard = open(&world).await;
+        fill_partitions(&world, &shard).await;
+    });
+    world.kill();
+    world.run(|world| async move {
+        let shard = open(&world).await;
+        take_free_space(&world, &shard).await;
+        produce(&world, &shard, key(0), &batch(BATCHES, BATCH_BYTES)).await;
+        check_space(&world, &shard).await;
+        assert_eq!(unused_bytes(&world, &shard).await, 0);
+        assert_all_batches_are_intact(&shard, 1).await;
+    });
+}
