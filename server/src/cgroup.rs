@@ -6,15 +6,24 @@
 //! |---|---|---|---|
 //! | v1 | `memory.limit_in_bytes` | `cpu.cfs_quota_us`, `cpu.cfs_period_us` | `throttled_time`, in nanoseconds |
 //! | v2 | `memory.max` | `cpu.max` | `throttled_usec` |
+//!
+//! I/O limits are in `blkio.throttle.*_device` (v1) or `io.max` (v2), with one line per disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use serde::Serialize;
+use storage::shard::DiskLimits;
 
 /// Cgroup v1 reports the absence of a memory limit as a number close to `i64::MAX`.
 const UNLIMITED_BYTES_MIN: u64 = 1 << 62;
+
+/// The cgroup lines of `/proc/self/mountinfo`. They are cached, because a container host can have thousands of mounts.
+static MOUNTS: LazyLock<String> = LazyLock::new(|| {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    mounts.split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect()
+});
 
 /// The current limits and the cumulative throttling counters.
 #[derive(Clone, Copy, Default, PartialEq, Debug, Serialize)]
@@ -32,11 +41,6 @@ pub(crate) struct CgroupStats {
 impl CgroupStats {
     /// Reads the current values. Limits and membership can change while the broker runs.
     pub(crate) fn read() -> CgroupStats {
-        // Cached, because a container host can have thousands of mounts.
-        static MOUNTS: LazyLock<String> = LazyLock::new(|| {
-            let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-            mounts.split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect()
-        });
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         CgroupStats::parse(&MOUNTS, &groups, |path| fs::read_to_string(path).ok())
     }
@@ -71,6 +75,40 @@ impl CgroupStats {
             }
         }
     }
+}
+
+/// Reads the current I/O limits for the disk whose device number is `disk`, given as `MAJOR:MINOR`.
+pub(crate) fn io_limits(disk: &str) -> DiskLimits {
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    parse_io_limits(&MOUNTS, &groups, disk, |path| fs::read_to_string(path).ok())
+}
+
+fn parse_io_limits(
+    mounts: &str,
+    groups: &str,
+    disk: &str,
+    read: impl Fn(PathBuf) -> Option<String>,
+) -> DiskLimits {
+    let mut limits = DiskLimits::default();
+    for dir in directories(mounts, groups, "blkio") {
+        let line = |file: &str| {
+            let text = read(dir.join(file))?;
+            text.lines().find_map(|line| Some(line.strip_prefix(disk)?.strip_prefix(' ')?.to_owned()))
+        };
+        let v2 = line("io.max").unwrap_or_default();
+        for (limit, v2_key, v1_name) in [
+            (&mut limits.read.ops, "riops=", "read_iops"),
+            (&mut limits.read.bytes, "rbps=", "read_bps"),
+            (&mut limits.write.ops, "wiops=", "write_iops"),
+            (&mut limits.write.bytes, "wbps=", "write_bps"),
+        ] {
+            let text = v2.split(' ').find_map(|pair| Some(pair.strip_prefix(v2_key)?.to_owned()));
+            let text = text.or_else(|| line(&format!("blkio.throttle.{v1_name}_device")));
+            let found = text.and_then(|text| text.trim().parse::<u64>().ok());
+            *limit = found.into_iter().chain([*limit]).filter(|rate| *rate > 0).min().unwrap_or(0);
+        }
+    }
+    limits
 }
 
 /// Parses `QUOTA PERIOD`. The quota of an unlimited cgroup is `max` or -1.
@@ -164,6 +202,30 @@ mod tests {
         ];
         assert_eq!(stats(&mounts, "0::/pod/x\n", &files), LIMITED);
         assert_eq!(stats(&mounts, "0::/pod/x\n", &files[..2]), CgroupStats::default());
+    }
+
+    #[test]
+    fn io_limits_are_the_lowest_of_all_enclosing_cgroups_for_that_disk() {
+        let files = [
+            ("/v1/a/b/blkio.throttle.write_iops_device", "8:16 10\n8:1 3000\n"),
+            ("/v1/a/blkio.throttle.write_iops_device", "8:1 5000\n"),
+            ("/v1/a/blkio.throttle.read_bps_device", "8:1 125\n"),
+            (
+                "/v2/a/b/io.max",
+                "8:16 rbps=1 wbps=1 riops=1 wiops=1\n8:1 rbps=max wbps=max riops=max wiops=3000\n",
+            ),
+            ("/v2/a/io.max", "8:1 rbps=125 wbps=max riops=max wiops=5000\n"),
+        ];
+        let read = |path: PathBuf| Some(files.iter().find(|(name, _)| Path::new(name) == path)?.1.to_owned());
+        let mut expected = DiskLimits::default();
+        (expected.write.ops, expected.read.bytes) = (3000, 125);
+        for (mounts, groups) in [
+            ("35 31 0:32 / /v1 rw - cgroup cgroup rw,blkio\n", "7:blkio:/a/b\n"),
+            ("29 22 0:26 / /v2 rw - cgroup2 cgroup2 rw\n", "0::/a/b\n"),
+        ] {
+            assert_eq!(parse_io_limits(mounts, groups, "8:1", read), expected);
+            assert_eq!(parse_io_limits(mounts, groups, "8:0", read), DiskLimits::default());
+        }
     }
 
     #[test]

@@ -574,6 +574,10 @@ impl Disk for RingDisk {
         }
     }
 
+    async fn sleep(&self, time: Duration) {
+        Sleep::new(time).await;
+    }
+
     async fn pause(&self) {
         fairness::rest().await;
     }

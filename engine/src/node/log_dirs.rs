@@ -7,7 +7,7 @@ use base::CoreId;
 use cluster::controller::LocalCordon;
 use metadata::config::BrokerSettings;
 use metadata::{BrokerDirectory, DirectoryHealth, locate};
-use storage::shard::SpaceTurns;
+use storage::shard::{DiskScheduler, SpaceTurns};
 use uuid::Uuid;
 
 use super::directory_status::DirectoryStatus;
@@ -28,6 +28,8 @@ pub struct LogDir {
     pub status: Arc<DirectoryStatus>,
     /// Makes the directory's cores take turns at copying deferred records to segments while the disk is nearly full.
     pub space_turns: SpaceTurns,
+    /// Schedules the I/O of the directory's disk.
+    pub scheduler: DiskScheduler,
 }
 
 impl LogDir {
@@ -41,6 +43,7 @@ impl LogDir {
             is_metadata_only: false,
             status: Arc::default(),
             space_turns: SpaceTurns::default(),
+            scheduler: DiskScheduler::default(),
         }
     }
 }

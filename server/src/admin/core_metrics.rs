@@ -228,6 +228,27 @@ const SHARD: &[ShardMetric] = &[
         "Bytes stored only in journal files because the disk was saturated. See journal.backlog_bytes.",
         |r| r.shard.backlog_bytes,
     ),
+    ("disk_paced_commit_ms", "counter", "Time that commits waited to stay below the disk's limits.", |r| {
+        r.shard.paced_commit_ms
+    }),
+    (
+        "disk_paced_write_ms",
+        "counter",
+        "Time that segment writes waited to stay below the disk's limits, summed over concurrent writes.",
+        |r| r.shard.paced_write_ms,
+    ),
+    (
+        "disk_paced_read_ms",
+        "counter",
+        "Time that reads waited to stay below the disk's limits, summed over concurrent reads.",
+        |r| r.shard.paced_read_ms,
+    ),
+    (
+        "disk_paced_background_ms",
+        "counter",
+        "Time that compaction, backfill and scrubbing waited to stay below the disk's limits.",
+        |r| r.shard.paced_background_ms,
+    ),
     ("backlog_file_bytes", "gauge", "Size of the journal files that are kept for the backlog.", |r| {
         r.shard.backlog_file_bytes
     }),

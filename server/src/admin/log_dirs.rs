@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use engine::node::LogDir;
 use engine::telemetry::escape_label;
+use storage::shard::RateLimit;
 
 use super::core_metrics::family;
 use super::state::CoreReport;
@@ -43,6 +44,7 @@ pub(super) fn render(out: &mut String, dirs: &[LogDir], cores: &[CoreReport]) {
             );
         }
     }
+    render_limits(out, dirs);
     let doc =
         "Always 1. Names the log directory of each core, so that per-core metrics can be grouped by disk.";
     family(out, "log_dir_info", "gauge", doc);
@@ -53,4 +55,21 @@ pub(super) fn render(out: &mut String, dirs: &[LogDir], cores: &[CoreReport]) {
             escape_label(&dir.path)
         );
     }
+}
+
+fn render_limits(out: &mut String, dirs: &[LogDir]) {
+    let mut render = |name: &str, doc: &str, value: fn(RateLimit) -> u64| {
+        family(out, name, "gauge", doc);
+        for dir in dirs {
+            let (limits, path) = (dir.scheduler.limits(), escape_label(&dir.path));
+            for (io, limit) in [("read", limits.read), ("write", limits.write), ("total", limits.total)] {
+                let _ = writeln!(out, "ringlog_{name}{{log_dir=\"{path}\",io=\"{io}\"}} {}", value(limit));
+            }
+        }
+    };
+    let doc = "The stated or learned IOPS limit of the log directory's disk, or 0 if none is known.";
+    render("log_dir_iops_limit", doc, |limit| limit.ops);
+    let doc =
+        "The stated or learned limit of the log directory's disk in bytes per second, or 0 if none is known.";
+    render("log_dir_bandwidth_limit_bytes", doc, |limit| limit.bytes);
 }

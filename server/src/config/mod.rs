@@ -29,6 +29,7 @@ use container::Environment;
 use known::{is_known, is_service_link};
 use metadata::config::{BrokerSettings, Layer, Origin, broker};
 use runtime::executor::{RingKind, ZeroCopyMode};
+use storage::shard::RateLimit;
 
 use crate::cores::CpuSelection;
 
@@ -85,6 +86,8 @@ pub struct Config {
     pub stop: Duration,
     /// The value of `server.tick_ms`.
     pub tick: Duration,
+    /// `disk.max_iops` and `disk.max_bytes_per_second`.
+    pub disk_limit: RateLimit,
     /// Whether reads may use the page cache (`memory.page_cache_reads`).
     pub caches_reads: bool,
     /// The total buffer pool size (`memory.pool_bytes`). 0 selects a default based on the core count.
@@ -238,6 +241,10 @@ impl Config {
             read_only: text("server.read_only").eq_ignore_ascii_case("true"),
             stop: ms("server.stop_ms"),
             tick: ms("server.tick_ms"),
+            disk_limit: RateLimit {
+                ops: number("disk.max_iops"),
+                bytes: number("disk.max_bytes_per_second"),
+            },
             caches_reads: text("memory.page_cache_reads").eq_ignore_ascii_case("true"),
             pool_bytes: at_least("memory.pool_bytes", 4 * MIB),
             receive_bytes: at_least("net.receive_bytes", MIB),

@@ -1,5 +1,5 @@
 //! Checks periodically that each log directory still exists and is writable. The cores read the result at their next
-//! tick.
+//! tick. The same thread keeps the limits of the directory's disk up to date.
 
 use std::io;
 use std::path::Path;
@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use engine::node::LogDir;
 use metadata::METADATA_DIRECTORY;
 use runtime::{DirCheck, DirWatch};
+use storage::shard::RateLimit;
 
+use super::disk_limits::DiskLimitWatch;
 use super::error::StartError;
 use crate::runtime::Core;
 
@@ -33,26 +35,28 @@ pub(super) struct DataDirMonitor {
 
 impl DataDirMonitor {
     /// Starts a monitor for each online directory. All cores must already have created their files.
-    pub(super) fn start_all(dirs: &[LogDir]) -> Result<Vec<DataDirMonitor>, StartError> {
+    pub(super) fn start_all(dirs: &[LogDir], limit: RateLimit) -> Result<Vec<DataDirMonitor>, StartError> {
         let start = |dir: &LogDir| {
-            DataDirMonitor::start(dir.clone()).map_err(|e| {
+            DataDirMonitor::start(dir.clone(), limit).map_err(|e| {
                 StartError::failed(format!("the data directory {} cannot be watched: {e}", dir.path))
             })
         };
         dirs.iter().filter(|dir| dir.cores > 0).map(start).collect()
     }
 
-    fn start(dir: LogDir) -> io::Result<DataDirMonitor> {
+    fn start(dir: LogDir, limit: RateLimit) -> io::Result<DataDirMonitor> {
         let cores: Vec<String> = (0..dir.cores).map(|core| format!("cores/{core}")).collect();
         let names: Vec<&str> =
             ["lock", "meta", "cores"].into_iter().chain(cores.iter().map(String::as_str)).collect();
         let mut watch = DirWatch::begin(Path::new(&dir.path), &names, &["topics"])?;
+        let mut limits = DiskLimitWatch::begin(&dir, limit);
         let (_stop, stopped) = mpsc::channel();
         std::thread::Builder::new().name("data-directory".to_owned()).spawn(move || {
             while dir.status.lost_reason().is_none()
                 && stopped.recv_timeout(CHECK_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout)
             {
                 update_status(&dir, watch.look());
+                limits.refresh_if_due();
             }
         })?;
         Ok(DataDirMonitor { _stop })

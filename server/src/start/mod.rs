@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `descriptors` | Divides the open file limit between segment files and connections |
 //! | `directory` | Detects that a log directory has disappeared or become read-only |
+//! | `disk_limits` | Gives each disk a scheduler and its I/O limits |
 //! | `log_dirs` | Identifies, locks and formats the log directories |
 //! | `error` | Startup errors and their exit codes |
 //! | `ports` | Binds every listener on every core |
@@ -27,6 +28,7 @@
 
 mod descriptors;
 mod directory;
+mod disk_limits;
 mod encryption;
 mod error;
 mod first_users;
@@ -66,7 +68,7 @@ use runtime::executor::{Cpu, Executor, ExecutorSettings};
 pub use salvage::{SalvageReport, salvage};
 use serve::{BootHandoff, BrokerContext, CoreParts};
 use stage::{Lifecycle, LifecycleStage};
-use storage::shard::SpaceTurns;
+use storage::shard::{DiskScheduler, SpaceTurns};
 use uuid::Uuid;
 
 use crate::admin::{self, AdminState};
@@ -199,7 +201,9 @@ fn try_start(
     if peers.is_some() {
         node_file::keep_copy(&data)?;
     }
-    let (extra_dirs, extras_unclean) = dirs.open_extras(&shards, config.read_only)?;
+    let (mut extra_dirs, extras_unclean) = dirs.open_extras(&shards, config.read_only)?;
+    let scheduler = DiskScheduler::default();
+    disk_limits::share_schedulers(&data, &scheduler, &mut extra_dirs);
     let clients = Arc::new(ClientSecurity::new(Uuid::new_v4()));
     let of_users = |e| {
         StartError::precondition(format!(
@@ -242,6 +246,7 @@ fn try_start(
         last_write: LastWrite::default(),
         tight_cores: ReadMemoryPressure::default(),
         space_turns: SpaceTurns::default(),
+        scheduler,
     };
     let log_dirs = setup.log_dirs();
     let board = Arc::new(AdminState::new(cores, log_dirs.to_vec()));
@@ -264,7 +269,7 @@ fn try_start(
         first_users::remove(&data).map_err(of_users)?;
     }
     dirs.adopt_extras(origin.directory);
-    let monitors = DataDirMonitor::start_all(&log_dirs)?;
+    let monitors = DataDirMonitor::start_all(&log_dirs, shared.config.disk_limit)?;
     board.set_serving();
     let stop = shared.config.stop;
     Ok(RunningBroker {

@@ -16,6 +16,7 @@ mod runtime;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
+use std::time::Duration;
 
 pub use credit::{Credit, Credits};
 pub use network::{Address, Link, LinkError, Network, Pieces};
@@ -263,6 +264,9 @@ pub trait Disk: Clone + 'static {
     /// engine uses this time only to measure I/O latency and to choose between I/O paths, so correctness does not
     /// depend on it.
     fn now(&self) -> Instant;
+
+    /// Sleeps for `time` on the clock of [`Disk::now`]. A disk without a clock returns at once.
+    async fn sleep(&self, _time: Duration) {}
 
     /// Yields to all other tasks on this core, including those that wait for I/O completions, and also sleeps if the
     /// core is busy. Background jobs call this between steps.

@@ -41,6 +41,24 @@ pub(super) const DEFS: &[Def] = &[
     secret("admin.ssl.truststore.password", "Password for admin.ssl.truststore.location."),
     text("cluster.id", None, "The cluster ID that clients see; the variable CLUSTER_ID also sets it. It applies only when the \
         cluster is created, so set it on all initial nodes. By default, an ID is generated."),
+    Def::new(
+        "disk.max_bytes_per_second",
+        LONG,
+        Some("0"),
+        "The bandwidth limit of each log directory's volume, for reads and writes together. The broker paces its \
+         I/O to stay below it. With 0, the broker uses the limit of its cgroup, or learns the limit when it is \
+         throttled.",
+    )
+    .fixed(),
+    Def::new(
+        "disk.max_iops",
+        LONG,
+        Some("0"),
+        "The IOPS limit of each log directory's volume, for reads, writes and flushes together. The broker spaces \
+         its commits to stay below it. With 0, the broker uses the limit of its cgroup, or learns the limit when \
+         it is throttled.",
+    )
+    .fixed(),
     // Kafka's `inter.broker.listener.name` selects one of the client listeners. Ringlog's inter-broker port is
     // separate and does not speak the Kafka protocol, so it has its own, similar name. Like Kafka's
     // `delegation.token.secret.key`, its secret is shared by all brokers.

@@ -1,7 +1,8 @@
-//! Device behavior: total failure, the bandwidth cap and misdirected writes.
+//! Device behavior: total failure, the caps and misdirected writes.
 
 use base::io::{BLOCK, FileName};
 
+use crate::bandwidth::Direction;
 use crate::world::World;
 
 /// The error rate of a failed disk, per million operations.
@@ -28,17 +29,25 @@ impl World {
         self.volume.faults.borrow().breaks_read_of(name, blocks)
     }
 
-    /// Waits until the bandwidth cap lets these bytes through.
-    pub(crate) async fn throttle(&self, bytes: u64) {
-        let Some(cap) = self.volume.faults.borrow().write_cap.filter(|_| bytes > 0) else { return };
-        let delay = self.volume.storage.borrow_mut().throttle.charge(cap, self.now().mono, bytes);
+    /// Waits until the caps let `ops` operations of `bytes` in total through.
+    pub(crate) async fn throttle(&self, direction: Direction, ops: u64, bytes: u64) {
+        let delay = {
+            let (faults, storage) = (self.volume.faults.borrow(), &mut *self.volume.storage.borrow_mut());
+            let (throttle, now) = (&mut storage.throttle, self.now().mono);
+            let write_cap = faults.write_cap.filter(|_| direction == Direction::Write && bytes > 0);
+            let for_write = write_cap.map(|cap| throttle.charge_write(cap, now, bytes));
+            let for_io = faults.io_cap.map(|cap| throttle.charge(cap, direction, now, ops, bytes));
+            let delay = for_write.max(for_io).unwrap_or_default();
+            storage.counters.throttled += u64::from(!delay.is_zero());
+            delay
+        };
         self.sleep(delay).await;
     }
 
-    /// Accounts for dirty pages that a flush writes from the page cache to the device.
+    /// Accounts for a flush, and for the dirty pages that it writes from the page cache to the device.
     pub(crate) async fn write_back(&self, bytes: u64) {
         self.volume.storage.borrow_mut().counters.bytes_written_back += bytes;
-        self.throttle(bytes).await;
+        self.throttle(Direction::Write, 2, bytes).await;
     }
 
     /// Returns the file position at which a write to `at` actually lands: `at` itself, another position if the write

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base::io::{DiskOp, FileName};
 
-use crate::bandwidth::WriteCap;
+use crate::bandwidth::{IoCap, WriteCap};
 
 /// The faults of a machine's disk. All are off by default, and they can be changed at any time.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +48,10 @@ pub struct Faults {
     pub reads_late: Duration,
     /// Limits the write bandwidth that all cores share.
     pub write_cap: Option<WriteCap>,
+    /// Limits the operations and the bandwidth that all cores share, also for reads.
+    pub io_cap: Option<IoCap>,
+    /// Whether operations never have their occasional long latency.
+    pub is_quiet: bool,
     /// The total capacity for all files in bytes, or `None` for no limit.
     pub capacity: Option<u64>,
     /// The maximum number of segment files that a shard keeps open, or `None` for a generous default.

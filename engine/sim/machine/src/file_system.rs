@@ -43,6 +43,8 @@ pub struct Counters {
     /// The number of times that a caller waited for the device to make data durable. Flushing several files together
     /// counts once.
     pub syncs: u64,
+    /// Operations that had to wait for a cap.
+    pub throttled: u64,
     /// The files that were read.
     pub files_read: BTreeSet<FileName>,
     /// Steps that modified the disk or were about to. Each step is a possible crash point.

@@ -8,7 +8,7 @@
 //! | [`network`] | [`Net`]: connections between machines, which can be refused, stall or break |
 //! | [`disk`] | [`SimDisk`]: implements `base::io::Disk` |
 //! | [`runtime`] | [`SimRuntime`]: implements `base::io::Runtime` |
-//! | `device`, `bandwidth` | misdirected writes, and the bandwidth cap ([`WriteCap`]) |
+//! | `device`, `bandwidth` | misdirected writes, and the caps on bandwidth and operations ([`WriteCap`], [`IoCap`]) |
 //! | `file`, `descriptor`, `in_flight` | tracking of open files and in-flight writes |
 //! | [`start`] | recovers a broker's storage without starting the rest of the broker |
 //! | [`script`] | starts a shard, produces and reads, for scripted tests |
@@ -54,7 +54,7 @@ pub mod universe;
 mod volume;
 pub mod world;
 
-pub use bandwidth::WriteCap;
+pub use bandwidth::{IoCap, WriteCap};
 pub use disk::SimDisk;
 pub use faults::{Faults, SilentFault};
 pub use file_system::Counters;

@@ -9,6 +9,7 @@ use sim_machine::start::{Recovered, recover_each};
 use storage::partition::HostedPartition;
 use storage::shard::{KnownCorruption, RecoveryReport, Shard};
 
+use super::io_limits::IoLimitPlan;
 use super::machine::{BEAT, Machine, NO_ERRORS};
 use super::maintenance;
 use super::plan::{Crash, FaultProfile};
@@ -148,6 +149,7 @@ impl Machine {
             f.files_max = self.scene.buggify.few_files.then_some(FEW_FILES);
         });
         self.scene.settings.backlog_bytes_max = self.scene.backlog.draw_limit(&self.world);
+        self.scene.settings.scheduler = IoLimitPlan::of_seed(self.scene.world_seed).apply(&self.world);
         let hosted: Vec<HostedPartition> = self.topics.iter().map(|t| t.hosted.borrow().clone()).collect();
         let (world, cores, settings) = (self.world.clone(), self.cores, self.scene.settings.clone());
         let cleaner = self.scene.cleaner;

@@ -13,6 +13,7 @@
 //! | [`cluster`] | simulation of a replicated cluster |
 //! | [`transactions`] | simulation of transactional producers and `read_committed` consumers |
 //! | `backlog` | backlog limits and forced deferral |
+//! | `io_limits` | IOPS limits, stated or not |
 //! | `stored_journal` | finds frames and deferred ranges on a stopped machine's disk |
 //! | `durability` | changes of `flush.messages`, and the records that a power loss may take |
 //! | `fault_atlas` | injected disk corruption and the data loss that it may cause |
@@ -40,6 +41,7 @@ mod durability;
 pub mod event_counts;
 mod fault_atlas;
 mod incarnation;
+mod io_limits;
 mod ledger;
 mod machine;
 mod maintenance;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use metadata::config::{BrokerSettings, CleanerSettings, Listener};
 use metadata::{Endpoint, METADATA_DIRECTORY};
-use storage::shard::{ScrubLimits, ShardSettings, SpaceLimits, SpaceTurns};
+use storage::shard::{DiskScheduler, ScrubLimits, ShardSettings, SpaceLimits, SpaceTurns};
 use uuid::Uuid;
 
 use crate::node::clients::ClientSecurity;
@@ -52,6 +52,8 @@ pub struct Setup {
     pub tight_cores: ReadMemoryPressure,
     /// Makes the cores take turns copying deferred data from the journal to segments when the disk is nearly full.
     pub space_turns: SpaceTurns,
+    /// Schedules the I/O of the data directory's disk.
+    pub scheduler: DiskScheduler,
     /// The log directories other than `data_dir`. `data_dir` holds the metadata, and gets the cores that these
     /// directories do not use.
     pub extra_dirs: Vec<LogDir>,
@@ -104,6 +106,7 @@ impl Setup {
             is_metadata_only: self.is_metadata_only,
             status: self.directory_status.clone(),
             space_turns: self.space_turns.clone(),
+            scheduler: self.scheduler.clone(),
         };
         LogDirs(std::iter::once(first).chain(self.extra_dirs.iter().cloned()).collect())
     }
@@ -129,6 +132,7 @@ impl Setup {
             scrub_interval_ms: scrub.interval_ms,
             space: space_limits(&self.settings, dir.cores),
             space_turns: dir.space_turns.clone(),
+            scheduler: dir.scheduler.clone(),
             clock_synchronised,
             ..ShardSettings::default()
         }

@@ -24,6 +24,7 @@ impl<D: Disk> Shard<D> {
     pub async fn close(&self, now: Now) -> DiskResult<()> {
         self.inner.clock.set_now(now);
         self.inner.health.begin_draining();
+        self.inner.env.disk.stop_pacing();
         self.inner.env.signals.files.notify();
         self.inner.env.signals.ticked.notify();
         self.inner.cleaner.until_compaction_stopped().await;

@@ -30,6 +30,7 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
+//! | `scheduler` | Shares the disk's operations and bandwidth between the kinds of I/O |
 //! | `context` | The state that all components of a shard share |
 //! | `disk` | Disk space and the files of segments |
 //! | `write` | The write path: from an append through the journal to segments and checkpoints |
@@ -55,6 +56,7 @@ mod maintenance;
 mod open;
 mod read;
 mod replication;
+mod scheduler;
 mod startup;
 mod stats;
 mod tasks;
@@ -100,6 +102,8 @@ pub use replication::replica_log::state::ReplicaLog;
 pub use replication::set_aside::state::SetAsideError;
 pub use replication::truncation::state::Truncator;
 pub use replication::truncation::truncate::TruncateError;
+pub use scheduler::load::{DiskLimits, RateLimit};
+pub use scheduler::shared::DiskScheduler;
 pub use startup::inventory::check::{check_directory, reset_inventory};
 pub use startup::inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepancy, DiscrepancyKind};
 pub use startup::inventory::start_counter::{StaleStorage, StartCounter, StartCounters};

@@ -4,6 +4,7 @@ use base::io::Disk;
 
 use super::components::Shard;
 use super::context::counters::ShardStats;
+use super::scheduler::budget::IoClass;
 
 impl<D: Disk> Shard<D> {
     /// Returns the current values of the shard's counters and gauges.
@@ -18,6 +19,12 @@ impl<D: Disk> Shard<D> {
         stats.pool_bytes = self.inner.env.disk.pool_size() as u64;
         stats.pool_bytes_free = self.inner.env.disk.pool_free() as u64;
         stats.unwritten_bytes = self.inner.buffer.unwritten_bytes() as u64;
+        let paced_ms = |class| self.inner.env.disk.waited(class).as_millis() as u64;
+        stats.paced_commit_ms = paced_ms(IoClass::Commit);
+        stats.paced_write_ms = paced_ms(IoClass::SegmentWrite);
+        stats.paced_read_ms = paced_ms(IoClass::Read);
+        stats.paced_background_ms =
+            paced_ms(IoClass::Compaction) + paced_ms(IoClass::Backfill) + paced_ms(IoClass::Scrub);
         stats.offline = u64::from(self.inner.health.is_offline());
         for partition in table.unhealthy_partitions() {
             stats.corrupt_ranges += partition.corrupt_ranges().as_slice().len() as u64;

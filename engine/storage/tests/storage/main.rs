@@ -36,6 +36,7 @@ mod regressions_unreadable_blocks;
 mod relaxed;
 mod replay_memory;
 mod reuse;
+mod scheduling;
 mod segment_copy;
 mod shard;
 mod shard_edges;

@@ -22,6 +22,7 @@ use base::io::{
     Open,
 };
 
+use crate::bandwidth::Direction;
 use crate::descriptor::Descriptor;
 use crate::faults::{IoOutcome, SilentFault};
 pub use crate::file::File;
@@ -70,6 +71,7 @@ impl SimDisk {
             self.world().sleep(DEADLINE).await;
             return Err(SimDisk::error(DiskOp::Read, &file.name, DiskFault::Timeout, 0));
         }
+        self.world().throttle(Direction::Read, 1, len as u64).await;
         self.pass(DiskOp::Read).await;
         let range = at as usize..at as usize + len;
         if fate == IoOutcome::Eio || !file.inode.borrow().is_readable(range.clone()) {
@@ -390,6 +392,10 @@ impl Disk for SimDisk {
             s.counters.note_file_read(name);
         });
         Ok(Some(memory[range].to_vec()))
+    }
+
+    async fn sleep(&self, time: Duration) {
+        self.world().sleep(time).await;
     }
 
     async fn pause(&self) {

@@ -35,13 +35,13 @@ impl SimDisk {
     /// Waits for the operation's simulated latency.
     pub(super) async fn pass(&self, op: DiskOp) {
         let (usual, long) = delay_us(op);
-        let (slow, late) = {
+        let (slow, is_quiet, late) = {
             let faults = self.world().volume.faults.borrow();
-            (faults.buggify.slows(op), faults.late(op))
+            (faults.buggify.slows(op), faults.is_quiet, faults.late(op))
         };
         let us = self.world().random(|r| {
             let is_long = r.within(0..LONG_DELAY_EVERY) == 0 || slow && r.chance(Buggify::FIRES_PPM);
-            let max = if is_long { long } else { usual };
+            let max = if is_long && !is_quiet { long } else { usual };
             r.within(1..max)
         });
         self.world().sleep(Duration::from_micros(us) + late).await;

@@ -3,6 +3,7 @@
 use base::io::{DiskFault, DiskOp, DiskResult};
 
 use super::{Chunk, DEADLINE, EIO, File, SimDisk, blocks};
+use crate::bandwidth::Direction;
 use crate::faults::IoOutcome;
 use crate::in_flight::InFlightGuard;
 use crate::inode::{Write, WriteMode};
@@ -55,7 +56,7 @@ impl SimDisk {
         }
         let under_way = InFlightGuard { world: self.world(), number };
         if mode == WriteMode::Direct {
-            self.world().throttle(chunk.len() as u64).await;
+            self.world().throttle(Direction::Write, 1, chunk.len() as u64).await;
         }
         self.pass(DiskOp::Write).await;
         if fate == IoOutcome::Eio {

@@ -26,6 +26,7 @@ use crate::run::act_selection::ActSelection;
 use crate::run::backlog::check_limit;
 use crate::run::durability::awaits_checkpoint;
 use crate::run::event_counts::EventCounts;
+use crate::run::io_limits::IoLimitPlan;
 use crate::run::plan::{self as disk, Crash, FaultProfile, StopKind};
 use crate::run::topic::CheckResult;
 use crate::run::{Op, Outcome, maintenance};
@@ -413,7 +414,8 @@ impl Machine {
         // Disable injected allocation failures, because startup would wait forever after one.
         self.world.faults(|f| f.buggify = Buggify { refuse_memory: false, ..self.scene.buggify });
         self.backlog_limit = self.scene.backlog.draw_limit(&self.world);
-        let (world, setup) = (self.world.clone(), self.setup());
+        let scheduler = IoLimitPlan::of_seed(self.scene.world_seed).apply(&self.world);
+        let (world, setup) = (self.world.clone(), Setup { scheduler, ..self.setup() });
         // Pass `true` because a `SimNode` always has a synchronized clock.
         self.story.clock_distrusted_starts += u64::from(self.world.begin_incarnation(true));
         let started = self.world.run_until_crash_point(async move { SimNode::start(&world, setup).await });

@@ -74,6 +74,8 @@ pub enum Feature {
     Telemetry,
     /// A group of any type gets more partitions, has its offsets reset and loses members to session expiry
     GroupOperations,
+    /// Disks limit their operations per second, and brokers either know the limit or have to learn it
+    IopsLimits,
 }
 
 impl Feature {
@@ -132,7 +134,9 @@ impl FeatureOverrides {
             let is_drawn = match feature {
                 // These features use their own random generators, so that they do not change the runs of seeds that
                 // leave them disabled.
-                Feature::LogDirs | Feature::Telemetry => feature.random(seed).index(4) == 0,
+                Feature::LogDirs | Feature::Telemetry | Feature::IopsLimits => {
+                    feature.random(seed).index(4) == 0
+                }
                 Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {
                     feature.random(seed).coin()
                 }

@@ -18,6 +18,7 @@ use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::plan::{Plan, Shutdown};
 use crate::node::{SimNode, setup, with_log_dirs};
+use crate::run::io_limits::IoLimitPlan;
 
 /// The maximum number of log directories per broker.
 const DISKS_MAX: usize = 3;
@@ -145,6 +146,15 @@ impl<'a> Machines<'a> {
         }
         setup.directory = Uuid::from_u128(100 * (1 + machine.disks_replaced) + broker as u128);
         with_log_dirs(&mut setup, self.universe.machine(broker), &machine.disks);
+        let io_limits = match plan.has(Feature::IopsLimits) {
+            true => IoLimitPlan::enabled(&mut Feature::IopsLimits.random(plan.seed).split()),
+            false => IoLimitPlan::default(),
+        };
+        let world = self.universe.machine(broker);
+        setup.scheduler = io_limits.apply(world);
+        for dir in &mut setup.extra_dirs {
+            dir.scheduler = io_limits.apply(&world.log_dir(dir.id.as_u64_pair().1 as usize));
+        }
         setup.unclean = std::mem::replace(&mut machine.unclean, true);
         setup.advertised[0].host = format!("machine-{broker}");
         let founds = broker < plan.founders;

@@ -26,6 +26,7 @@ use crate::run::act_selection::ActSelection;
 use crate::run::backlog::{BacklogPlan, check_limit};
 use crate::run::durability::awaits_checkpoint;
 use crate::run::event_counts::EventCounts;
+use crate::run::io_limits::IoLimitPlan;
 use crate::run::plan::StopKind;
 
 const POOL_BYTES: usize = 16 * IO_BYTES_MAX;
@@ -59,6 +60,7 @@ struct Run {
     partitions: Vec<Partition>,
     shards: Vec<Shard<SimDisk>>,
     backlog: BacklogPlan,
+    io_limits: IoLimitPlan,
     /// The limit on deferred segment writes with which the machine last started.
     backlog_limit: Option<u64>,
     story: EventCounts,
@@ -97,6 +99,7 @@ impl Run {
             world,
             backlog: plan.backlog.clone(),
             backlog_limit: None,
+            io_limits: IoLimitPlan::of_seed(plan.world_seed),
             partitions: (0..PARTITIONS).map(partition).collect(),
             shards: Vec::new(),
             story: EventCounts::default(),
@@ -418,6 +421,7 @@ impl Run {
         let hosted: Vec<HostedPartition> = self.partitions.iter().map(|p| p.hosted.clone()).collect();
         let journal_bytes = 256 * 1024;
         let settings = ShardSettings {
+            scheduler: self.io_limits.apply(&self.world),
             journal_bytes,
             journal_bytes_first: journal_bytes,
             extent_bytes_min: 4 * BLOCK,

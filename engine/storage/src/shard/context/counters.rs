@@ -80,6 +80,14 @@ pub struct ShardStats {
     pub files_opened: u64,
     /// Idle segment files closed to stay within the open file limit. They are reopened on demand.
     pub files_closed: u64,
+    /// Milliseconds for which the disk scheduler delayed commits.
+    pub paced_commit_ms: u64,
+    /// Milliseconds for which the disk scheduler delayed segment writes, summed over concurrent writes.
+    pub paced_write_ms: u64,
+    /// Milliseconds for which the disk scheduler delayed reads, summed over concurrent reads.
+    pub paced_read_ms: u64,
+    /// Milliseconds for which the disk scheduler delayed compaction, backfill and scrubbing, summed over the three.
+    pub paced_background_ms: u64,
     /// Checkpoints taken.
     pub checkpoints: u64,
     /// Appends that had to wait for memory, which applied backpressure to the connection.

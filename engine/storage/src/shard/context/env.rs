@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 use super::counters::ShardStats;
 use super::settings::ShardSettings;
 use crate::partition::assignment::HostedPartition;
+use crate::shard::scheduler::scheduled_disk::ScheduledDisk;
 
 /// Logged as the topic of a partition that is no longer hosted.
 pub(in crate::shard) const UNKNOWN_TOPIC: &str = "(unknown)";
@@ -46,7 +47,7 @@ pub(in crate::shard) struct Signals {
 
 /// The facilities that all components of a shard use. It holds no storage state.
 pub(in crate::shard) struct ShardEnv<D: Disk> {
-    pub(in crate::shard) disk: D,
+    pub(in crate::shard) disk: ScheduledDisk<D>,
     pub(in crate::shard) core: CoreId,
     pub(in crate::shard) signals: Signals,
     settings: OnceCell<ShardSettings>,
@@ -60,7 +61,7 @@ pub(in crate::shard) struct ShardEnv<D: Disk> {
 impl<D: Disk> ShardEnv<D> {
     pub(in crate::shard) fn new(disk: D, core: CoreId) -> Rc<Self> {
         Rc::new(ShardEnv {
-            disk,
+            disk: ScheduledDisk::new(disk),
             core,
             signals: Signals::default(),
             settings: OnceCell::new(),
@@ -80,6 +81,7 @@ impl<D: Disk> ShardEnv<D> {
     }
 
     pub(in crate::shard) fn configure(&self, settings: ShardSettings) {
+        self.disk.join(&settings.scheduler);
         assert!(self.settings.set(settings).is_ok(), "a shard is opened only once");
     }
 

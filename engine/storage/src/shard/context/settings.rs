@@ -9,6 +9,7 @@ use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::disk::space::admission::SpaceLimits;
 use crate::shard::disk::space::turns::SpaceTurns;
+use crate::shard::scheduler::shared::DiskScheduler;
 
 /// Limits and tuning parameters for one core's storage.
 #[derive(Clone, Debug)]
@@ -55,6 +56,8 @@ pub struct ShardSettings {
     /// The queue in which the shards of a data directory take turns using the free space when the disk is nearly
     /// full.
     pub space_turns: SpaceTurns,
+    /// The scheduler that all shards on this disk share.
+    pub scheduler: DiskScheduler,
     /// Whether the wall clock is synchronized externally, for example by NTP, and can be trusted after downtime.
     pub clock_synchronised: bool,
 }
@@ -99,6 +102,7 @@ impl Default for ShardSettings {
             scrub_interval_ms: 0,
             space: SpaceLimits::default(),
             space_turns: SpaceTurns::default(),
+            scheduler: DiskScheduler::default(),
             clock_synchronised: true,
         }
     }

@@ -3,6 +3,8 @@
 use base::io::{Disk, DiskFault, DiskResult};
 use futures_util::future::{OptionFuture, join, join4};
 
+use crate::shard::scheduler::scheduled_disk::ScheduledDisk;
+
 /// The maximum number of concurrent writes per call.
 const CONCURRENT_WRITES: usize = 8;
 
@@ -12,7 +14,7 @@ const CONCURRENT_WRITES: usize = 8;
 /// Stops after the first group of concurrent writes that has a failure. Returns a timeout if there was one, because
 /// that write may still complete, and otherwise the first error.
 pub(in crate::shard) async fn write_chunks<D: Disk>(
-    disk: &D,
+    disk: &ScheduledDisk<D>,
     file: &D::File,
     at: u64,
     chunks: &[D::Chunk],
@@ -52,7 +54,7 @@ pub(in crate::shard) async fn write_chunks<D: Disk>(
 /// # Errors
 /// Stops at the first failed write and returns its error.
 pub(in crate::shard) async fn write_chunks_cached<D: Disk>(
-    disk: &D,
+    disk: &ScheduledDisk<D>,
     file: &D::File,
     at: u64,
     chunks: &[D::Chunk],

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use base::io::{Disk, DiskFault, DiskResult, FileName};
 use base::{Bug, CoreId, PartitionKey, planted};
 
+use crate::shard::scheduler::scheduled_disk::ScheduledDisk;
+
 /// The directories in which files were created or renamed since the last sync.
 #[derive(Default)]
 pub(super) struct UnsyncedDirs {
@@ -30,7 +32,7 @@ impl UnsyncedDirs {
     ///
     /// # Errors
     /// Returns any disk error, but ignores directories that have been deleted.
-    pub(super) async fn sync_each<D: Disk>(&self, disk: &D, core: CoreId) -> DiskResult<()> {
+    pub(super) async fn sync_each<D: Disk>(&self, disk: &ScheduledDisk<D>, core: CoreId) -> DiskResult<()> {
         if self.partitions.is_empty() || planted(Bug::ForgetNewNames) {
             return Ok(());
         }

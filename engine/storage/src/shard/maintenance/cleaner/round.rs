@@ -16,6 +16,8 @@ use crate::log::scan::CorruptBatch;
 use crate::partition::assignment::Role;
 use crate::shard::disk::space::admission::SpaceLevel;
 use crate::shard::read::fetched::FetchError;
+use crate::shard::scheduler::budget::IoClass;
+use crate::shard::scheduler::load::Load;
 
 /// Bytes processed before yielding to the core's other tasks, about 50 µs of work. Bytes read, decompressed and written
 /// all count.
@@ -117,9 +119,9 @@ impl<D: Disk> Cleaner<D> {
                         return Err(CleanError::Interrupted);
                     }
                 }
-                Ok(None) => remove_cleaned(&self.env.disk, &swap).await?,
+                Ok(None) => remove_cleaned(&*self.env.disk, &swap).await?,
                 Err(error) => {
-                    remove_cleaned(&self.env.disk, &swap).await?;
+                    remove_cleaned(&*self.env.disk, &swap).await?;
                     self.remove_swap_file().await?;
                     return Err(error);
                 }
@@ -218,7 +220,7 @@ impl<D: Disk> Cleaner<D> {
                         if !fill.visit(batch) {
                             return Ok(false);
                         }
-                        yielder.step(fill.worked(), &self.env.disk).await;
+                        yielder.step(fill.worked(), &*self.env.disk).await;
                     }
                     Ok(true)
                 };
@@ -247,7 +249,7 @@ impl<D: Disk> Cleaner<D> {
         throttle: &mut Throttle,
     ) -> Result<Option<crate::log::Segment>, CleanError> {
         let before: RoundStats = survivors.tally();
-        let mut cleaned = CleanedSegment::create(&self.env.disk, target.key, group.base, interval).await?;
+        let mut cleaned = CleanedSegment::create(&*self.env.disk, target.key, group.base, interval).await?;
         let mut last_append = WallMs(i64::MIN);
         let mut yielder = CleanerYield { paused_at: survivors.worked() };
         let mut window = CleanerReadWindow::default();
@@ -265,7 +267,7 @@ impl<D: Disk> Cleaner<D> {
                 let work = async {
                     while let Some(batch) = window.next()? {
                         survivors.visit(batch, pending);
-                        yielder.step(survivors.worked(), &self.env.disk).await;
+                        yielder.step(survivors.worked(), &*self.env.disk).await;
                     }
                     Ok(())
                 };
@@ -303,7 +305,8 @@ impl<D: Disk> Cleaner<D> {
         Ok(self.env.disk.open(&name, Open::Existing).await?)
     }
 
-    /// Waits until the throttle allows this much I/O. Returns `Interrupted` if the round must stop.
+    /// Waits until the cleaner's I/O limit and the disk scheduler allow this much I/O. Returns `Interrupted` if the
+    /// round must stop.
     async fn throttle_cleaner(
         &self,
         target: &CompactionTarget,
@@ -334,14 +337,16 @@ impl<D: Disk> Cleaner<D> {
                     return Err(CleanError::Interrupted);
                 }
                 throttle.set_rate(now, settings.io_bytes_per_second);
-                if throttle.is_ready(now) {
-                    throttle.take(now, (read + written) as u64);
-                    self.env.stats().compaction_bytes_read += read as u64;
-                    self.env.stats().compaction_bytes_written += written as u64;
-                    return Ok(());
-                }
             }
-            wait.await;
+            let load = Load::reading(read as u64) + Load::writing(written as u64);
+            if !throttle.is_ready(now) {
+                wait.await;
+            } else if self.env.disk.try_start(IoClass::Compaction, load).await {
+                throttle.take(now, (read + written) as u64);
+                self.env.stats().compaction_bytes_read += read as u64;
+                self.env.stats().compaction_bytes_written += written as u64;
+                return Ok(());
+            }
         }
     }
 }

@@ -226,7 +226,7 @@ impl<D: Disk> Cleaner<D> {
             }
         }
         self.set_swap_state(slot, SwapState::InProgress);
-        while let Err(error) = rename_files(&self.env.disk, swap).await {
+        while let Err(error) = rename_files(&*self.env.disk, swap).await {
             tracing::error!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to rename compacted segment files; disk reads of this partition fail until a retry succeeds");
             self.set_swap_state(slot, SwapState::Failed);
             if !self.wait_to_retry_swap(slot).await {
@@ -287,6 +287,6 @@ impl<D: Disk> Cleaner<D> {
                     .await?;
             }
         }
-        sync_dir_if_exists(&self.env.disk, &dir).await
+        sync_dir_if_exists(&*self.env.disk, &dir).await
     }
 }

@@ -15,6 +15,8 @@ use crate::log::scrub::{SCRUB_FILE_BYTES_MAX, Scrub, ScrubPosition, ScrubThrottl
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::segment_reader::source::SegmentSource;
 use crate::shard::read::verifier::quarantine::{RangeVerification, VERIFY_BYTES};
+use crate::shard::scheduler::budget::IoClass;
+use crate::shard::scheduler::load::Load;
 
 /// Progress is saved after this many bytes, which bounds the work repeated after a crash.
 const SAVE_BYTES: u64 = 256 * 1024 * 1024;
@@ -100,7 +102,9 @@ impl<D: Disk> Scrubber<D> {
             let at = self.progress.borrow().at;
             match at {
                 Some(at) if throttle.may_go(now.mono, limits.bytes_per_second) => {
-                    throttle.spend(self.scrub_step(at).await);
+                    if self.env.disk.try_start(IoClass::Scrub, Load::reading(VERIFY_BYTES as u64)).await {
+                        throttle.spend(self.scrub_step(at).await);
+                    }
                 }
                 _ => wait.await,
             }

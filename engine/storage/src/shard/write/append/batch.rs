@@ -163,7 +163,7 @@ impl<D: Disk> Appender<D> {
             return Err(if has_moved { AppendError::Moved } else { AppendError::UnknownPartition });
         };
         let appended =
-            match is_large(batch, &self.env.disk) && !self.try_evict_large_batch(&mut state, &mut table) {
+            match is_large(batch, &*self.env.disk) && !self.try_evict_large_batch(&mut state, &mut table) {
                 true => Err(AppendError::Backpressure),
                 false => self.append_to_frame(&mut state, &mut table, origin, now, slot, batch),
             };
@@ -239,7 +239,7 @@ impl<D: Disk> Appender<D> {
         slot: u32,
         batch: &[u8],
     ) -> Result<(Appended, bool), AppendError> {
-        let (settings, disk) = (self.env.settings(), &self.env.disk);
+        let (settings, disk) = (self.env.settings(), &*self.env.disk);
         let (large, reserve, wanted) =
             (is_large(batch, disk), reserved_pool_bytes(disk), required_pool_bytes(batch, disk));
         let partition = table.partition(slot).expect("by_key contains only hosted partitions");

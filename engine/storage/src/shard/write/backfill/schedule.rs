@@ -12,6 +12,8 @@ use futures_util::future::join_all;
 use super::state::Backfiller;
 use super::step::{STEP_BYTES, SpaceBudget};
 use crate::shard::disk::transfer::yield_now;
+use crate::shard::scheduler::budget::IoClass;
+use crate::shard::scheduler::load::Load;
 use crate::shard::write::backlog::read::Unreadable;
 use crate::shard::write::checkpoint::state::Checkpointer;
 
@@ -25,14 +27,24 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a partition is skipped after its backfill fails.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Whether backfill should run now.
+enum Urgency {
+    Paused,
+    /// Backfill runs when the disk scheduler allows it.
+    Optional,
+    /// Backfill must free space, so its writes do not wait for the disk scheduler.
+    Urgent {
+        concurrency: usize,
+    },
+}
+
 impl<D: Disk> Backfiller<D> {
-    /// Periodically updates the disk bandwidth estimate and recomputes the backlog's size, until the shard closes.
+    /// Periodically recomputes the backlog's size, until the shard closes.
     pub(in crate::shard) async fn run_accounting(&self) {
         let mut refresh_at = Instant(0);
         while !self.health.is_closing() {
             let ticked = self.env.signals.ticked.wait();
             let now = self.clock.now().mono;
-            self.buffer.update_bandwidth(now);
             if now >= refresh_at && !self.backlog.is_empty() {
                 refresh_at = now.after(REFRESH_INTERVAL);
                 self.backlog.refresh();
@@ -46,17 +58,26 @@ impl<D: Disk> Backfiller<D> {
     /// or when space must be freed.
     pub(in crate::shard) async fn run_backfill(&self, checkpointer: &Checkpointer<D>) {
         while !self.health.is_draining() && !self.health.is_closing() && !self.env.settings().read_only {
-            let concurrency = self.concurrency();
+            let concurrency = match self.urgency() {
+                Urgency::Paused => 0,
+                Urgency::Urgent { concurrency } => concurrency,
+                Urgency::Optional => {
+                    let step = Load::reading(STEP_BYTES) + Load::writing(STEP_BYTES) + Load::flushes(1);
+                    if !self.env.disk.try_start(IoClass::Backfill, step).await {
+                        continue;
+                    }
+                    1
+                }
+            };
             if concurrency == 0 || self.backfill_oldest(concurrency, checkpointer).await != Ok(true) {
                 self.env.signals.ticked.wait().await;
             }
         }
     }
 
-    /// The number of partitions to backfill now.
-    fn concurrency(&self) -> usize {
+    fn urgency(&self) -> Urgency {
         if self.backlog.is_empty() || buggify(Site::HoldBackfill) {
-            return 0;
+            return Urgency::Paused;
         }
         if self.backlog.is_space_tight() || self.backlog.wastes_space() {
             self.backlog.refresh();
@@ -64,11 +85,11 @@ impl<D: Disk> Backfiller<D> {
         if self.backlog.is_space_tight() {
             // Backfill needs more space, so pause it until a checkpoint has released the journal files that are
             // already copied.
-            usize::from(!self.backlog.needs_checkpoint())
+            if self.backlog.needs_checkpoint() { Urgency::Paused } else { Urgency::Urgent { concurrency: 1 } }
         } else if self.backlog.wastes_space() {
-            URGENT_CONCURRENCY
+            Urgency::Urgent { concurrency: URGENT_CONCURRENCY }
         } else {
-            usize::from(self.backlog.has_spare_bandwidth(STEP_BYTES, self.clock.now().mono))
+            Urgency::Optional
         }
     }
 

@@ -3,10 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
-use std::time::Duration;
 
 use base::io::{BLOCK, Disk, DiskError, IO_BYTES_MAX};
-use base::{Instant, Signal, Site, buggify};
+use base::{Signal, Site, buggify};
 
 use super::map::{JournalMap, MappedBatch};
 use crate::partition::hosted::Partition;
@@ -22,10 +21,6 @@ use crate::shard::write::journal::state::Journal;
 /// Segment writes are deferred only if their batches average at least this size, because reading each batch from the
 /// journal costs a separate disk read.
 const AVERAGE_BATCH_BYTES_MIN: usize = BLOCK;
-
-/// If a journal frame has been in flight for this long, the disk is assumed to have no spare bandwidth. The bandwidth
-/// estimate would miss such a stall, because it counts only completed frames.
-const STALLED_FRAME_AGE: Duration = Duration::from_millis(200);
 
 /// The number of checkpoint files of a core.
 pub(super) const CHECKPOINT_SLOTS: u8 = 2;
@@ -154,11 +149,6 @@ impl<D: Disk> Backlog<D> {
     /// each of those files, and the journal then needs new ones.
     pub(in crate::shard) fn is_space_tight(&self) -> bool {
         self.space.is_low_on_space() || !self.space.has_space_for(self.ring_bytes())
-    }
-
-    /// Whether an optional write of `bytes` would leave the journal enough bandwidth.
-    pub(in crate::shard) fn has_spare_bandwidth(&self, bytes: u64, now: Instant) -> bool {
-        self.journal.oldest_frame_age() < STALLED_FRAME_AGE && self.buffer.has_spare_bandwidth(bytes, now)
     }
 
     /// Whether the retained journal files are more than 1.25 times the size of the backlog. Backfill must then run

@@ -45,7 +45,7 @@ impl<D: Disk> WriteBuffer<D> {
             {
                 let mut state = self.state.borrow_mut();
                 let mut table = self.table.borrow_mut();
-                if state.evict(&mut table, bytes, &self.env.disk) {
+                if state.evict(&mut table, bytes, &*self.env.disk) {
                     continue;
                 }
             }

@@ -5,12 +5,10 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `WriteBuffer` type, its state and its invariants |
-//! | `bandwidth` | Estimates how much disk bandwidth the journal leaves for segment writes |
 //! | `memory` | Allocates I/O buffers, evicting written batches from memory when the pool runs low |
 //! | `schedule` | Chooses the partition that a segment worker writes next |
 //! | `write_guard` | Holds a partition's write lock, and gives the partition back to the segment workers afterwards |
 
-pub(in crate::shard) mod bandwidth;
 pub(in crate::shard) mod memory;
 pub(in crate::shard) mod schedule;
 pub(in crate::shard) mod state;

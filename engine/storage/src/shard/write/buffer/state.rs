@@ -4,10 +4,8 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use base::Instant;
 use base::io::Disk;
 
-use super::bandwidth::BandwidthEstimate;
 use crate::partition::tail::TailFrames;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
@@ -29,7 +27,6 @@ pub(super) struct BufferState {
     /// Partitions that a checkpoint is waiting for. They must be written up to and including frame `force_below`.
     pub(super) forced: VecDeque<u32>,
     pub(super) force_below: u64,
-    pub(super) bandwidth: BandwidthEstimate,
 }
 
 impl<D: Disk> WriteBuffer<D> {
@@ -73,36 +70,14 @@ impl<D: Disk> WriteBuffer<D> {
         state.tails.discard_unwritten(unwritten_bytes);
     }
 
-    /// Records the commit of a flushed journal frame of `bytes`.
-    pub(in crate::shard) fn record_commit(
-        &self,
-        sealed: Instant,
-        written: Instant,
-        durable: Instant,
-        bytes: u64,
-    ) {
-        self.state.borrow_mut().bandwidth.record_commit(sealed, written, durable, bytes);
-    }
-
     /// Records a write of `bytes` to a segment.
     pub(in crate::shard) fn record_copy(&self, bytes: u64) {
-        self.state.borrow_mut().bandwidth.record_copy(bytes);
         self.env.stats().segment_bytes += bytes;
-    }
-
-    /// Updates the estimate if a window has ended. Call it on every tick.
-    pub(in crate::shard) fn update_bandwidth(&self, now: Instant) {
-        self.state.borrow_mut().bandwidth.advance(now, self.env.stats().appends_waited);
     }
 
     /// Whether writing all new records a second time would slow the journal down.
     pub(in crate::shard) fn is_disk_saturated(&self) -> bool {
-        self.state.borrow().bandwidth.is_saturated()
-    }
-
-    /// Whether an optional write of `bytes` would leave the journal enough bandwidth.
-    pub(in crate::shard) fn has_spare_bandwidth(&self, bytes: u64, now: Instant) -> bool {
-        self.state.borrow().bandwidth.allows(bytes, now)
+        self.env.disk.is_saturated()
     }
 
     /// Asserts the invariants that hold at every await point.
@@ -120,7 +95,6 @@ impl BufferState {
             write_due: VecDeque::new(),
             forced: VecDeque::new(),
             force_below: 0,
-            bandwidth: BandwidthEstimate::new(),
         }
     }
 }

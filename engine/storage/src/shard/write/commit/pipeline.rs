@@ -4,6 +4,7 @@
 //! only writes that completed before it was issued, so each frame needs its own. Frames are acknowledged strictly in
 //! sequence order: the acknowledged frames form a durable prefix, and the flush mark never passes an unacknowledged
 //! frame. New appends fill the next frame in the meantime, so under load frames grow and more appends share each flush.
+//! On a disk with limits, the scheduler also keeps the next frame open until its commit fits the budget.
 //!
 //! Relaxed frames are written one at a time, because a write to the page cache leaves nothing to overlap.
 //!
@@ -91,7 +92,11 @@ impl<D: Disk> Committer<D> {
             return drop(write_chunks_cached(&self.env.disk, &file, location.position, &chunks).await);
         }
         let persisted = match lane {
-            Lane::Durable => self.persist_durable(&flight, &file, location.position).await,
+            Lane::Durable => {
+                let buffers = flight.chunks.iter().chain(flight.extents.iter().flat_map(|e| &e.chunks));
+                let persist = pin!(self.persist_durable(&flight, &file, location.position));
+                self.env.disk.watch_commit(buffers, persist).await
+            }
             Lane::Relaxed => self.persist_relaxed(&flight, &file, location, frame.needs_flush).await,
         };
         match persisted {

@@ -10,6 +10,8 @@ use super::progress::LaneProgress;
 use crate::journal::{JournalFile, JournalRing, Lane, PerLane, file_name, file_number};
 use crate::shard::context::env::ShardEnv;
 use crate::shard::disk::space::state::SpaceMonitor;
+use crate::shard::scheduler::budget::IoClass;
+use crate::shard::scheduler::load::Load;
 use crate::shard::write::buffer::state::WriteBuffer;
 
 /// The journal files of both lanes, with their open handles.
@@ -124,7 +126,8 @@ impl<D: Disk> JournalFiles<D> {
     /// Allocates a new journal file and makes it durable.
     ///
     /// A file of the durable lane is filled with zeros, so that commits do not have to convert unwritten file system
-    /// extents. Zero-filling is skipped while the disk is saturated or there is a backlog.
+    /// extents. Zero-filling is skipped while the disk is saturated or there is a backlog. On a disk with limits it
+    /// is slow, so it also stops as soon as a commit waits for the file.
     async fn fill_journal(&self, lane: Lane, handle: &D::File, dir: &FileName, bytes: u64) -> DiskResult<()> {
         self.env.disk.allocate(handle, bytes).await?;
         let should_fill =
@@ -133,7 +136,12 @@ impl<D: Disk> JournalFiles<D> {
             let mut zeros = self.buffer.acquire_io_buffer(IO_BYTES_MAX).await;
             zeros[..IO_BYTES_MAX].fill(0);
             let chunk = self.env.disk.seal(zeros, IO_BYTES_MAX);
+            let (class, load) = (IoClass::SegmentWrite, Load::writing(IO_BYTES_MAX as u64));
             for at in (0..bytes).step_by(IO_BYTES_MAX).take_while(|_| should_fill()) {
+                if self.is_lane_starved(lane) && self.env.disk.is_paced(class, load) {
+                    break;
+                }
+                self.env.disk.pace(class, load).await;
                 self.env.disk.write(handle, at, chunk.clone()).await?;
             }
         }

@@ -94,7 +94,7 @@ impl<D: Disk> JournalInventory<D> {
     /// Writes the inventory file and makes it durable, unless the data directory is lost.
     pub(in crate::shard) async fn save(&self) {
         if !self.health.has_lost_directory() {
-            self.writer.save(&self.env.disk).await;
+            self.writer.save(&*self.env.disk).await;
         }
     }
 }

@@ -64,7 +64,12 @@ impl<D: Disk> Journal<D> {
     /// Waits for work, seals the open frame and assigns it a position, switching journal files if the active one is
     /// full. Returns `None` at shutdown.
     async fn place_frame(&self, lane: Lane) -> DiskResult<Option<PlacedFrame<D>>> {
+        let mut must_pace = lane == Lane::Durable;
         while self.until_work(lane).await? {
+            // Appends keep joining the open frame during this wait. The lane may also fail, so check it again.
+            if std::mem::take(&mut must_pace) && self.env.disk.pace_commit().await {
+                continue;
+            }
             let (wait, now) = (self.env.signals.files.wait(), self.env.disk.now());
             if let Some(placed) = self.try_seal(lane, now) {
                 self.env.signals.capacity_freed.notify();

@@ -14,6 +14,8 @@ use crate::log::names::SegmentFile;
 use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
 use crate::partition::segment_file::{FileKey, SegmentHandle};
 use crate::shard::disk::transfer::write_chunks;
+use crate::shard::scheduler::budget::IoClass;
+use crate::shard::scheduler::load::Load;
 use crate::shard::write::buffer::write_guard::WriteGuard;
 
 /// The usual number of partitions written concurrently. Segment writes compete with the journal for the device: 8
@@ -170,6 +172,8 @@ impl<D: Disk> SegmentWriter<D> {
         {
             return self.complete_segment_write(slot, gathered, None).await;
         }
+        let blocks = gathered.total_bytes() / BLOCK * BLOCK;
+        self.env.disk.pace(IoClass::SegmentWrite, Load::writing(blocks as u64)).await;
         self.write_blocks(file, at, gathered).await?;
         self.buffer.record_copy(gathered.bytes as u64);
         self.complete_segment_write(slot, gathered, Some(file)).await

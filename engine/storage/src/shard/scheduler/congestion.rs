@@ -1,0 +1,131 @@
+//! Detects that a shard's appends queue for disk bandwidth.
+//!
+//! Idle time says little, because group commit keeps even a fast disk busy with small frames. Appends that queue for
+//! quick flushes do not count either. Deferring copies would slow those commits down, because the journal would have
+//! to write to new files instead of overwriting its old ones.
+
+use std::time::Duration;
+
+use base::Instant;
+
+/// The length of one measurement window. It spans several of the 100 ms slices in which a cgroup grants its budget.
+pub(super) const WINDOW: Duration = Duration::from_millis(500);
+
+/// A journal frame grows this large only if appends queue while earlier frames are written.
+const QUEUED_FRAME_BYTES: u64 = 128 * 1024;
+
+/// Even a hard disk commits faster than this, unless it is throttled or busy.
+const SLOW_FRAME_TIME: Duration = Duration::from_millis(20);
+
+/// A window is congested only if large or slow frames were in flight for more than 1/N of its length.
+const QUEUED_DIVISOR: u32 = 4;
+
+/// Slow frames are ignored as outliers, unless together they take more than 1/N of the window.
+const SLOW_DIVISOR: u32 = 10;
+
+/// The timestamps and size of a flushed journal frame.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Commit {
+    pub(super) sealed: Instant,
+    pub(super) written: Instant,
+    pub(super) durable: Instant,
+    pub(super) bytes: u64,
+    /// Whether the core was seen waiting for this frame. Otherwise a long commit time may mean that the core had no CPU.
+    pub(super) waited_for_disk: bool,
+}
+
+impl Commit {
+    pub(super) fn time(&self) -> Duration {
+        self.durable.since(self.sealed)
+    }
+
+    pub(super) fn is_write_bound(&self) -> bool {
+        self.written.since(self.sealed) > self.durable.since(self.written)
+    }
+}
+
+/// The commits of one shard in one window.
+#[derive(Default)]
+pub(super) struct CommitWindow {
+    pub(super) start: Instant,
+    /// The time for which the scheduler held commits back.
+    pub(super) paced: Duration,
+    frames: u64,
+    /// The frames that were large or slow.
+    queued_frames: u64,
+    /// The large or slow frames whose write took longer than their flush.
+    write_bound_frames: u64,
+    queued: Duration,
+    /// The part of `queued` that is due to slow frames.
+    slow: Duration,
+    /// The time up to which `queued` has been counted, so that overlapping frames are not counted twice.
+    counted_to: Instant,
+}
+
+impl CommitWindow {
+    pub(super) fn starting_at(start: Instant) -> CommitWindow {
+        CommitWindow { start, ..CommitWindow::default() }
+    }
+
+    pub(super) fn record(&mut self, commit: &Commit) {
+        self.frames += 1;
+        let is_slow = commit.waited_for_disk && commit.time() >= SLOW_FRAME_TIME;
+        if commit.bytes >= QUEUED_FRAME_BYTES || is_slow {
+            let time = commit.durable.since(commit.sealed.max(self.counted_to));
+            self.queued += time;
+            if is_slow {
+                self.slow += time;
+            }
+            self.queued_frames += 1;
+            self.write_bound_frames += u64::from(commit.is_write_bound());
+            self.counted_to = commit.durable;
+        }
+    }
+
+    /// Whether the disk made appends queue. Most frames must show it, because a noisy disk also has a few slow frames,
+    /// each followed by a large one. A queue that the scheduler itself caused says nothing about the disk.
+    pub(super) fn is_congested(&self, now: Instant, had_backpressure: bool) -> bool {
+        let length = now.since(self.start);
+        let is_queued = self.queued_frames * 2 > self.frames && self.queued > length / QUEUED_DIVISOR;
+        let lacks_bandwidth =
+            self.slow > length / SLOW_DIVISOR || self.write_bound_frames * 2 > self.queued_frames;
+        self.paced <= length / QUEUED_DIVISOR && (had_backpressure || is_queued && lacks_bandwidth)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether a window of back-to-back commits is congested. `write_us` maps a frame's number to its write
+    /// time.
+    fn is_congested(bytes: u64, write_us: impl Fn(u64) -> u64) -> bool {
+        let (mut window, mut now, mut frame) = (CommitWindow::default(), Instant(0), 0);
+        while now.since(Instant(0)) < WINDOW {
+            let written = now.after(Duration::from_micros(write_us(frame)));
+            let durable = written.after(Duration::from_micros(700));
+            window.record(&Commit { sealed: now, written, durable, bytes, waited_for_disk: true });
+            (now, frame) = (durable, frame + 1);
+        }
+        window.is_congested(now, false)
+    }
+
+    #[test]
+    fn disk_is_not_congested_if_appends_only_wait_for_flushes() {
+        assert!(!is_congested(256 << 10, |_| 300));
+        assert!(!is_congested(256 << 10, |frame| if frame % 5 == 0 { 9_000 } else { 300 }));
+        assert!(!is_congested(256 << 10, |frame| if frame == 7 { 30_000 } else { 300 }));
+    }
+
+    #[test]
+    fn disk_is_not_congested_if_a_few_small_frames_stall() {
+        assert!(!is_congested(16 << 10, |frame| if frame % 50 == 0 { 40_000 } else { 300 }));
+    }
+
+    #[test]
+    fn disk_is_congested_if_journal_writes_are_slow_or_throttled() {
+        assert!(is_congested(256 << 10, |_| 2_000));
+        assert!(is_congested(256 << 10, |frame| if frame % 80 == 0 { 20_000 } else { 300 }));
+        assert!(is_congested(16 << 10, |_| 25_000));
+    }
+}

@@ -1,0 +1,127 @@
+//! The quantities that a disk can limit.
+
+use std::ops::{Add, Index};
+use std::time::Duration;
+
+use base::io::IO_BYTES_MAX;
+
+/// The operations that a flush is charged. Besides flushing the device's cache, ext4 usually writes the file's metadata:
+/// a cgroup counts 2.7 to 3 operations for each write with its flush.
+const FLUSH_OPS: u64 = 2;
+
+/// A quantity that a disk can limit. A cgroup limits each direction separately, and a cloud volume limits their sum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::shard) enum Resource {
+    ReadOps,
+    ReadBytes,
+    /// Writes and flushes.
+    WriteOps,
+    WriteBytes,
+    TotalOps,
+    TotalBytes,
+}
+
+impl Resource {
+    pub(super) const COUNT: usize = 6;
+    pub(super) const ALL: [Resource; Resource::COUNT] =
+        [Self::ReadOps, Self::ReadBytes, Self::WriteOps, Self::WriteBytes, Self::TotalOps, Self::TotalBytes];
+
+    pub(super) fn is_bytes(self) -> bool {
+        matches!(self, Self::ReadBytes | Self::WriteBytes | Self::TotalBytes)
+    }
+}
+
+/// An amount of each [`Resource`], or an amount per second.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(in crate::shard) struct Load(pub(super) [u64; Resource::COUNT]);
+
+impl Load {
+    pub(super) fn reads(ops: u64, bytes: u64) -> Load {
+        Load([ops, bytes, 0, 0, ops, bytes])
+    }
+
+    pub(super) fn writes(ops: u64, bytes: u64) -> Load {
+        Load([0, 0, ops, bytes, ops, bytes])
+    }
+
+    pub(in crate::shard) fn flushes(count: usize) -> Load {
+        Load::writes(count as u64 * FLUSH_OPS, 0)
+    }
+
+    /// Reading `bytes` in pieces of the maximum size.
+    pub(in crate::shard) fn reading(bytes: u64) -> Load {
+        Load::reads(bytes.div_ceil(IO_BYTES_MAX as u64), bytes)
+    }
+
+    /// Writing `bytes` in pieces of the maximum size.
+    pub(in crate::shard) fn writing(bytes: u64) -> Load {
+        Load::writes(bytes.div_ceil(IO_BYTES_MAX as u64), bytes)
+    }
+
+    /// The load that was added to this running total since it was `earlier`.
+    pub(super) fn since(self, earlier: Load) -> Load {
+        Load(std::array::from_fn(|i| self.0[i].saturating_sub(earlier.0[i])))
+    }
+
+    /// The rate of this load if it takes `time`.
+    pub(super) fn per_second(self, time: Duration) -> Load {
+        Load(self.0.map(|amount| (u128::from(amount) * 1_000_000_000 / time.as_nanos().max(1)) as u64))
+    }
+
+    /// The resources that this load uses, with their amounts.
+    pub(super) fn used(self) -> impl Iterator<Item = (Resource, u64)> {
+        Resource::ALL.into_iter().zip(self.0).filter(|(_, amount)| *amount > 0)
+    }
+}
+
+impl Index<Resource> for Load {
+    type Output = u64;
+
+    fn index(&self, resource: Resource) -> &u64 {
+        &self.0[resource as usize]
+    }
+}
+
+impl Add for Load {
+    type Output = Load;
+
+    fn add(self, other: Load) -> Load {
+        Load(std::array::from_fn(|i| self.0[i] + other.0[i]))
+    }
+}
+
+/// A limit on operations and on bytes. 0 means no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RateLimit {
+    /// Operations per second. A flush counts as two writes.
+    pub ops: u64,
+    /// Bytes per second.
+    pub bytes: u64,
+}
+
+/// The limits of a disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct DiskLimits {
+    /// The limit on reads.
+    pub read: RateLimit,
+    /// The limit on writes and flushes.
+    pub write: RateLimit,
+    /// The limit on reads, writes and flushes together.
+    pub total: RateLimit,
+}
+
+impl DiskLimits {
+    pub(super) fn from_fn(limit: impl Fn(Resource) -> u64) -> DiskLimits {
+        let rate = |ops, bytes| RateLimit { ops: limit(ops), bytes: limit(bytes) };
+        DiskLimits {
+            read: rate(Resource::ReadOps, Resource::ReadBytes),
+            write: rate(Resource::WriteOps, Resource::WriteBytes),
+            total: rate(Resource::TotalOps, Resource::TotalBytes),
+        }
+    }
+
+    pub(super) fn rates(self) -> Load {
+        let DiskLimits { read, write, total } = self;
+        Load([read.ops, read.bytes, write.ops, write.bytes, total.ops, total.bytes])
+    }
+}

@@ -1,0 +1,323 @@
+//! A shard's disk, which counts and paces its I/O.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::future::poll_fn;
+use std::ops::Deref;
+use std::pin::{Pin, pin};
+use std::task::Poll;
+use std::time::Duration;
+
+use base::Instant;
+use base::io::{Disk, DiskResult, FileName};
+
+use super::budget::{Budget, IoClass};
+use super::congestion::{Commit, CommitWindow, WINDOW};
+use super::load::Load;
+use super::shared::DiskScheduler;
+use super::throttling::STALL_MIN;
+
+/// Background work sleeps for at most this long at a time, so that it notices a shutdown or a reason to hurry.
+const BACKGROUND_SLEEP_MAX: Duration = Duration::from_millis(50);
+
+/// A commit counts as stalled only if it takes this many times as long as the median commit.
+const STALL_FACTOR: u32 = 4;
+
+/// For this long after a slow commit, each commit runs with a timer. A disk without stalls needs no timers.
+const WATCH_TIME: Duration = Duration::from_secs(2);
+
+/// A timer that fires later than this shows that the core had no CPU.
+const TIMER_LATE: Duration = Duration::from_millis(3);
+
+/// The flushes that a file system sync is charged at most, since it combines those of its files.
+const SYNC_FLUSHES_MAX: usize = 32;
+
+/// Dereferences to the disk. The methods that transfer or flush data are shadowed by versions that count them against
+/// the budget. Reads also wait for their turn here. Writers call [`Self::pace`] or [`Self::try_start`] before each piece
+/// of work, because the writes and the flush of one piece must not be held apart.
+pub(in crate::shard) struct ScheduledDisk<D: Disk> {
+    disk: D,
+    /// Unset during recovery, which is not paced.
+    scheduler: OnceCell<DiskScheduler>,
+    is_pacing: Cell<bool>,
+    /// The total time that each class has waited.
+    waited: [Cell<Duration>; IoClass::COUNT],
+    commits: RefCell<CommitStats>,
+}
+
+/// What this shard has observed about its commits.
+#[derive(Default)]
+struct CommitStats {
+    window: CommitWindow,
+    /// The bytes of the frames in `window`.
+    journaled: u64,
+    /// The shard's count of appends that met backpressure, at the start of `window`.
+    appends_waited: u64,
+    /// The load of the last commit, which predicts that of the next.
+    last_load: Load,
+    /// An approximation of the median commit time.
+    median: Duration,
+    watch_until: Instant,
+    /// When the core was last seen running while a commit was overdue.
+    seen_waiting: Instant,
+}
+
+/// Holds a waiting request's place in its class's queue, also if the request is cancelled.
+struct Reservation<'a>(&'a Budget, IoClass, Load);
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.0.release(self.1, self.2);
+    }
+}
+
+impl<D: Disk> Deref for ScheduledDisk<D> {
+    type Target = D;
+
+    fn deref(&self) -> &D {
+        &self.disk
+    }
+}
+
+impl<D: Disk> ScheduledDisk<D> {
+    pub(in crate::shard) fn new(disk: D) -> Self {
+        ScheduledDisk {
+            disk,
+            scheduler: OnceCell::new(),
+            is_pacing: Cell::new(true),
+            waited: Default::default(),
+            commits: RefCell::default(),
+        }
+    }
+
+    /// Puts the shard's I/O under the disk's scheduler.
+    pub(in crate::shard) fn join(&self, scheduler: &DiskScheduler) {
+        assert!(self.scheduler.set(scheduler.clone()).is_ok(), "a shard joins only one scheduler");
+        self.commits.borrow_mut().window = CommitWindow::starting_at(self.disk.now());
+    }
+
+    /// Lets all further I/O start at once, so that a shutdown takes no longer than the disk needs.
+    pub(in crate::shard) fn stop_pacing(&self) {
+        self.is_pacing.set(false);
+    }
+
+    /// Whether writing all new records a second time would slow the journal down.
+    pub(in crate::shard) fn is_saturated(&self) -> bool {
+        self.scheduler.get().is_some_and(DiskScheduler::is_saturated)
+    }
+
+    /// Whether `load` is subject to a limit, and so may have to wait.
+    pub(in crate::shard) fn is_paced(&self, class: IoClass, load: Load) -> bool {
+        self.budget_for(class, load).is_some()
+    }
+
+    /// The total time that `class` has waited for the budget.
+    pub(in crate::shard) fn waited(&self, class: IoClass) -> Duration {
+        self.waited[class as usize].get()
+    }
+
+    fn budget_for(&self, class: IoClass, load: Load) -> Option<&Budget> {
+        let budget = self.scheduler.get()?.budget();
+        (self.is_pacing.get() && budget.is_limited(class, load)).then_some(budget)
+    }
+
+    /// Waits until `load` fits the budget, and returns the length of the wait. Requests of one class start in arrival
+    /// order, across all shards.
+    pub(in crate::shard) async fn pace(&self, class: IoClass, load: Load) -> Duration {
+        let Some(budget) = self.budget_for(class, load) else { return Duration::ZERO };
+        let now = self.disk.now();
+        let delay = budget.delay(class, load, now).min(class.wait_max());
+        budget.admit(class, load, now, delay);
+        if !delay.is_zero() {
+            budget.reserve(class, load, now);
+            let _reservation = Reservation(budget, class, load);
+            self.sleep_for(class, delay).await;
+        }
+        delay
+    }
+
+    /// Returns true at once if a step of background work may start. Otherwise sleeps briefly and returns false, and the
+    /// caller must check again whether the step is still wanted.
+    pub(in crate::shard) async fn try_start(&self, class: IoClass, load: Load) -> bool {
+        let Some(budget) = self.budget_for(class, load) else { return true };
+        let now = self.disk.now();
+        let delay = budget.delay(class, load, now);
+        if delay.is_zero() {
+            budget.admit(class, load, now, delay);
+        } else {
+            self.sleep_for(class, delay.min(BACKGROUND_SLEEP_MAX)).await;
+        }
+        delay.is_zero()
+    }
+
+    async fn sleep_for(&self, class: IoClass, delay: Duration) {
+        self.waited[class as usize].set(self.waited(class) + delay);
+        self.disk.sleep(delay).await;
+    }
+
+    /// Waits until the next durable frame may be sealed. Returns false if it did not have to wait.
+    pub(in crate::shard) async fn pace_commit(&self) -> bool {
+        let load = self.commits.borrow().last_load;
+        let delay = self.pace(IoClass::Commit, load).await;
+        self.commits.borrow_mut().window.paced += delay;
+        !delay.is_zero()
+    }
+
+    /// Runs the I/O of a commit that writes `buffers` and flushes them, and notes whether the disk keeps it waiting.
+    pub(in crate::shard) async fn watch_commit<'a, T>(
+        &self,
+        buffers: impl Iterator<Item = &'a D::Chunk>,
+        mut commit: Pin<&mut impl Future<Output = T>>,
+    ) -> T {
+        let load = buffers.fold(Load::flushes(1), |load, chunk| load + Load::writes(1, chunk.len() as u64));
+        let (mut began, watch_until) = (self.disk.now(), self.commits.borrow().watch_until);
+        self.commits.borrow_mut().last_load = load;
+        while began < watch_until {
+            let mut timer = pin!(self.disk.sleep(STALL_MIN));
+            let finished = poll_fn(|cx| match commit.as_mut().poll(cx) {
+                Poll::Ready(result) => Poll::Ready(Some(result)),
+                Poll::Pending => timer.as_mut().poll(cx).map(|()| None),
+            });
+            if let Some(result) = finished.await {
+                return result;
+            }
+            let now = self.disk.now();
+            if now.since(began) < STALL_MIN + TIMER_LATE {
+                self.commits.borrow_mut().seen_waiting = now;
+                break;
+            }
+            began = now;
+        }
+        commit.await
+    }
+
+    /// Records the commit of a flushed journal frame of `bytes`.
+    pub(in crate::shard) fn record_commit(
+        &self,
+        sealed: Instant,
+        written: Instant,
+        durable: Instant,
+        bytes: u64,
+    ) {
+        let Some(scheduler) = self.scheduler.get() else { return };
+        let stats = &mut *self.commits.borrow_mut();
+        let commit = Commit { sealed, written, durable, bytes, waited_for_disk: stats.seen_waiting > sealed };
+        stats.window.record(&commit);
+        stats.journaled += bytes;
+        let time = commit.time();
+        if time >= STALL_MIN {
+            stats.watch_until = durable.after(WATCH_TIME);
+        }
+        if commit.waited_for_disk && time >= stats.median * STALL_FACTOR {
+            scheduler.report_stall(sealed, if commit.is_write_bound() { written } else { durable });
+        }
+        let step = stats.median / 16 + Duration::from_micros(10);
+        stats.median = time.clamp(stats.median.saturating_sub(step), stats.median + step);
+    }
+
+    /// Reports the shard's commits to the scheduler if a window has ended. Call it on every tick.
+    pub(in crate::shard) fn report_commits(&self, appends_waited: u64) {
+        let (stats, now) = (&mut *self.commits.borrow_mut(), self.disk.now());
+        let Some(scheduler) = self.scheduler.get().filter(|_| now.since(stats.window.start) >= WINDOW) else {
+            return;
+        };
+        let had_backpressure = std::mem::replace(&mut stats.appends_waited, appends_waited) < appends_waited;
+        let window = std::mem::replace(&mut stats.window, CommitWindow::starting_at(now));
+        let journaled = std::mem::take(&mut stats.journaled);
+        scheduler.report_window(now, journaled, window.is_congested(now, had_backpressure));
+    }
+
+    fn record(&self, load: Load) {
+        if let Some(scheduler) = self.scheduler.get() {
+            scheduler.budget().record(load, || self.disk.now());
+        }
+    }
+
+    async fn start_reads(&self, ops: usize, bytes: usize) {
+        let load = Load::reads(ops as u64, bytes as u64);
+        self.pace(IoClass::Read, load).await;
+        self.record(load);
+    }
+}
+
+/// The counted versions of the methods of [`Disk`].
+impl<D: Disk> ScheduledDisk<D> {
+    pub(in crate::shard) async fn read(&self, file: &D::File, at: u64, len: usize) -> DiskResult<D::Chunk> {
+        self.start_reads(1, len).await;
+        self.disk.read(file, at, len).await
+    }
+
+    pub(in crate::shard) async fn read_into(
+        &self,
+        file: &D::File,
+        at: u64,
+        len: usize,
+        buffer: D::Buf,
+    ) -> DiskResult<D::Chunk> {
+        self.start_reads(1, len).await;
+        self.disk.read_into(file, at, len, buffer).await
+    }
+
+    pub(in crate::shard) async fn read_outside_pool(
+        &self,
+        file: &D::File,
+        parts: &[(u64, usize)],
+    ) -> Vec<DiskResult<D::Chunk>> {
+        self.start_reads(parts.len(), parts.iter().map(|(_, len)| len).sum()).await;
+        self.disk.read_outside_pool(file, parts).await
+    }
+
+    // The commit path holds many of the following futures, so they are returned without a wrapper.
+
+    pub(in crate::shard) fn write(
+        &self,
+        file: &D::File,
+        at: u64,
+        chunk: D::Chunk,
+    ) -> impl Future<Output = DiskResult<()>> {
+        self.record(Load::writes(1, chunk.len() as u64));
+        self.disk.write(file, at, chunk)
+    }
+
+    pub(in crate::shard) fn flush(&self, file: &D::File) -> impl Future<Output = DiskResult<()>> {
+        self.record(Load::flushes(1));
+        self.disk.flush(file)
+    }
+
+    pub(in crate::shard) fn flush_with(
+        &self,
+        file: &D::File,
+        others: &[D::File],
+    ) -> impl Future<Output = DiskResult<()>> {
+        self.record(Load::flushes(1));
+        self.disk.flush_with(file, others)
+    }
+
+    pub(in crate::shard) fn flush_each(&self, files: &[D::File]) -> impl Future<Output = DiskResult<()>> {
+        self.record(Load::flushes(files.len()));
+        self.disk.flush_each(files)
+    }
+
+    pub(in crate::shard) fn flush_all(&self, files: &[D::File]) -> impl Future<Output = DiskResult<()>> {
+        self.record(Load::flushes(files.len().min(SYNC_FLUSHES_MAX)));
+        self.disk.flush_all(files)
+    }
+
+    pub(in crate::shard) fn sync_all(&self, files: &[D::File]) -> impl Future<Output = DiskResult<()>> {
+        self.record(Load::flushes(files.len().clamp(1, SYNC_FLUSHES_MAX)));
+        self.disk.sync_all(files)
+    }
+
+    pub(in crate::shard) fn sync_dir(&self, dir: &FileName) -> impl Future<Output = DiskResult<()>> {
+        self.record(Load::flushes(1));
+        self.disk.sync_dir(dir)
+    }
+
+    pub(in crate::shard) fn replace(
+        &self,
+        name: &FileName,
+        bytes: Vec<u8>,
+    ) -> impl Future<Output = DiskResult<()>> {
+        self.record(Load::writing(bytes.len() as u64) + Load::flushes(2));
+        self.disk.replace(name, bytes)
+    }
+}

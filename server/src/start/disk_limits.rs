@@ -1,0 +1,73 @@
+//! Gives each disk one scheduler, and tells it the limits from the settings and from the process's cgroups.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use engine::node::LogDir;
+use storage::shard::{DiskLimits, DiskScheduler, RateLimit};
+
+use crate::cgroup;
+
+/// How often the cgroup's limits are read again. A limit can be applied, or the process moved, after startup.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Makes log directories on the same disk share a scheduler. `scheduler` is that of the directory `data`.
+pub(super) fn share_schedulers(data: &Path, scheduler: &DiskScheduler, others: &mut [LogDir]) {
+    let mut known = vec![(disk_of(data), scheduler.clone())];
+    for dir in others.iter_mut().filter(|dir| dir.cores > 0) {
+        let disk = disk_of(Path::new(&dir.path));
+        match known.iter().find(|(other, _)| disk.is_some() && *other == disk) {
+            Some((_, shared)) => dir.scheduler = shared.clone(),
+            None => known.push((disk, dir.scheduler.clone())),
+        }
+    }
+}
+
+/// Returns `MAJOR:MINOR` of the block device that holds `path`. For a partition it returns the whole disk, because
+/// cgroups limit only those.
+fn disk_of(path: &Path) -> Option<String> {
+    let device = fs::metadata(path).ok()?.dev();
+    let number = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+    let entry = Path::new("/sys/dev/block").join(&number);
+    let whole = entry.join("partition").exists().then(|| fs::read_to_string(entry.join("../dev")).ok());
+    Some(whole.flatten().map_or(number, |text| text.trim().to_owned()))
+}
+
+/// Keeps the stated limits of one log directory's scheduler up to date.
+pub(super) struct DiskLimitWatch {
+    dir: LogDir,
+    disk: Option<String>,
+    limits: DiskLimits,
+    refreshed: Instant,
+}
+
+impl DiskLimitWatch {
+    /// Applies the `configured` limit and the cgroup's current limits.
+    pub(super) fn begin(dir: &LogDir, configured: RateLimit) -> DiskLimitWatch {
+        let (disk, limits) = (disk_of(Path::new(&dir.path)), DiskLimits::default());
+        let mut watch = DiskLimitWatch { dir: dir.clone(), disk, limits, refreshed: Instant::now() };
+        watch.refresh(configured);
+        watch
+    }
+
+    pub(super) fn refresh_if_due(&mut self) {
+        if self.refreshed.elapsed() >= REFRESH_INTERVAL {
+            self.refresh(self.limits.total);
+        }
+    }
+
+    fn refresh(&mut self, total: RateLimit) {
+        self.refreshed = Instant::now();
+        let limits = DiskLimits { total, ..self.disk.as_deref().map(cgroup::io_limits).unwrap_or_default() };
+        if std::mem::replace(&mut self.limits, limits) != limits {
+            tracing::info!(
+                data = self.dir.path,
+                ?limits,
+                "pacing disk I/O to these limits, where 0 is no limit"
+            );
+            self.dir.scheduler.set_limits(limits);
+        }
+    }
+}
