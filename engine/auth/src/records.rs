@@ -295,6 +295,12 @@ impl Records {
         }
     }
 
+    /// Returns the size of the decrypted plaintext that [`Records::open`] has not returned yet.
+    #[must_use]
+    pub fn kept_bytes(&self) -> usize {
+        self.kept.0.len() - self.kept.1
+    }
+
     fn give_kept(&mut self, into: &mut [u8]) -> usize {
         let (kept, had) = &mut self.kept;
         let bytes = into.len().min(kept.len() - *had);

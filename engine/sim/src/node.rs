@@ -1,5 +1,5 @@
 //! [`SimNode`] runs the same broker as `ringlog serve` in a [`World`], with its cores, cross-core messages and Kafka
-//! clients. It omits `server::net`, so there are no sockets and no partial reads or writes.
+//! clients. It omits `server::net`, so only connections over a [`ClientLink`] have partial reads and writes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -14,9 +14,9 @@ use base::{CoreId, Signal};
 use cluster::controller::BootstrapUsers;
 use engine::node::{
     BootError, Booted, Client, ClientSecurity, CloseReason, ClusterArgs, Core, CoreArgs, CoreError,
-    CoreSizes, DirectoryStatus, FrameOutcome, LastWrite, LogDir, LogDirFailure, MigratingConnection, Outbox,
-    OutboxSocket, PeerSetup, ReadMemoryPressure, RecordBytes, RequestHandler, Service, Setup, StartupError,
-    boot_broker, open_core, start_cores,
+    CoreSizes, DirectoryStatus, FrameOutcome, Inbox, InboxSocket, LastWrite, LogDir, LogDirFailure,
+    MigratingConnection, Outbox, OutboxSocket, PeerSetup, ReadMemoryPressure, RecordBytes, RequestHandler,
+    Service, Setup, StartupError, boot_broker, open_core, start_cores,
 };
 use metadata::config::{BrokerSettings, Layer, Listener, Origin};
 use sim_machine::disk::SimDisk;
@@ -26,6 +26,8 @@ use sim_machine::world::World;
 use storage::shard::{DiskScheduler, SpaceTurns};
 use uuid::Uuid;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
+
+use crate::client_link::{ClientLink, LinkSocket};
 
 /// The maximum delay of a cross-core message in microseconds.
 const MAIL_US_MAX: u64 = 50;
@@ -251,10 +253,26 @@ impl SimNode {
     /// Opens a client connection to the given core.
     #[must_use]
     pub fn connect(&self, core: usize) -> Connection {
+        self.open(core, None)
+    }
+
+    /// Opens a client connection to the given core over a link of limited bandwidth.
+    #[must_use]
+    pub fn connect_over(&self, link: &Rc<ClientLink>, core: usize) -> Connection {
+        let connection = self.open(core, Some(LinkSocket::new(link, &self.world)));
+        self.world.spawn(connection.line.clone().transfer());
+        connection
+    }
+
+    fn open(&self, core: usize, socket: Option<LinkSocket>) -> Connection {
         let number = self.lines.last.get() + 1;
         self.lines.last.set(number);
-        let line =
-            Rc::new(ClientChannel { number, lines: Rc::downgrade(&self.lines), ..ClientChannel::default() });
+        let line = Rc::new(ClientChannel {
+            number,
+            socket,
+            lines: Rc::downgrade(&self.lines),
+            ..ClientChannel::default()
+        });
         if self.lines.is_draining.get() {
             line.close(CloseReason::Stopping);
             return Connection { line, correlation: 0 };
@@ -314,6 +332,10 @@ struct ClientChannel {
     responses: RefCell<Vec<u8>>,
     response_added: Signal,
     closed: Cell<Option<CloseReason>>,
+    /// Set if the connection runs over a [`ClientLink`].
+    socket: Option<LinkSocket>,
+    /// The response queue on the core that currently serves the connection.
+    out: RefCell<Weak<Outgoing>>,
 }
 
 impl ClientChannel {
@@ -330,10 +352,30 @@ impl ClientChannel {
         }
     }
 
+    /// Moves data over the connection's link, and applies the broker's timeouts, until the connection closes.
+    async fn transfer(self: Rc<Self>) {
+        let Some(socket) = &self.socket else { return };
+        while let Some(bytes) = socket.transfer().await {
+            self.responses.borrow_mut().extend(bytes);
+            self.response_added.notify();
+            let Some(out) = self.out.borrow().upgrade() else { continue };
+            out.flush();
+            if let Some(timeout) = socket.check(out.is_sending().then(|| out.contention())) {
+                out.close(timeout.reason());
+            }
+        }
+        // The client may have closed the connection while a response was blocked.
+        let out = self.out.borrow().upgrade();
+        if let Some(out) = out {
+            out.close(CloseReason::Client);
+        }
+    }
+
     fn close(&self, reason: CloseReason) {
         if self.closed.get().is_none() {
             self.closed.set(Some(reason));
         }
+        self.responses.borrow_mut().extend(self.socket.iter().flat_map(LinkSocket::close));
         if let Some(lines) = self.lines.upgrade() {
             lines.open.borrow_mut().remove(&self.number);
         }
@@ -346,6 +388,7 @@ impl ClientChannel {
 struct CoreSocket {
     out: Weak<Outgoing>,
     line: Rc<ClientChannel>,
+    world: World,
 }
 
 impl OutboxSocket for CoreSocket {
@@ -353,11 +396,16 @@ impl OutboxSocket for CoreSocket {
         let Some(out) = self.out.upgrade().filter(|_| self.line.closed.get().is_none()) else { return };
         let mut responses = self.line.responses.borrow_mut();
         let mut taken = |parts: &[std::io::IoSlice<'_>]| {
-            parts.iter().for_each(|part| responses.extend_from_slice(part));
+            match &self.line.socket {
+                Some(socket) => parts.iter().for_each(|part| socket.send(part)),
+                None => parts.iter().for_each(|part| responses.extend_from_slice(part)),
+            }
             parts.iter().map(|part| part.len()).sum::<usize>()
         };
-        while let Some(bytes) = out.gather(usize::MAX, &mut taken) {
-            out.advance(bytes, |_| {});
+        while let capacity @ 1.. = self.line.socket.as_ref().map_or(usize::MAX, LinkSocket::send_capacity)
+            && let Some(bytes) = out.gather(capacity, &mut taken)
+        {
+            out.advance(bytes, self.world.now().mono, |_| {});
         }
         drop(responses);
         self.line.response_added.notify();
@@ -370,6 +418,10 @@ impl OutboxSocket for CoreSocket {
             out.abandon();
         }
     }
+
+    fn round_trip_time(&self) -> Option<Duration> {
+        self.line.socket.as_ref()?.round_trip_time()
+    }
 }
 
 /// Serves a connection on one core until it closes or migrates.
@@ -377,10 +429,22 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Clie
     let handler = RequestHandler::new(core.clone());
     let mut session = handler.open(client.clone());
     let out = Rc::new(Outgoing::new(core.buffers.clone()));
-    let link = Rc::new(CoreSocket { out: Rc::downgrade(&out), line: line.clone() });
+    let link = Rc::new(CoreSocket {
+        out: Rc::downgrade(&out),
+        line: line.clone(),
+        world: core.runtime.world().clone(),
+    });
     let weak: Weak<CoreSocket> = Rc::downgrade(&link);
     out.attach(weak);
+    line.out.replace(Rc::downgrade(&out));
+    let mut inbox = Inbox::new(core.buffers.clone(), Vec::new());
     while let Some(frame) = line.request().await {
+        if let Some(socket) = &line.socket {
+            if !socket.receive(&frame, &mut inbox).await {
+                break;
+            }
+            assert!(inbox.bytes() == frame, "the request changed in the receive buffer");
+        }
         out.set_arrived(core.monotonic());
         out.until_space().await;
         match handler.handle(&mut session, &frame, &out).await {
@@ -405,6 +469,8 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Clie
                 line.close(reason);
             }
         }
+        inbox.consume(inbox.bytes().len());
+        inbox.park();
     }
     if line.closed.get().is_none() {
         out.until_empty().await;

@@ -15,6 +15,7 @@ use storage::shard::Shard;
 use super::catalog::Catalog;
 use super::connection::buffers::Buffers;
 use super::connection::client::MigratingConnection;
+use super::connection::copy_budget::CopyBudget;
 use super::connection::leases::LeaseBudget;
 use super::connection::piece::RecordBytes;
 use super::context::CoreContext;
@@ -100,7 +101,7 @@ pub struct Core<R: Runtime> {
     /// The budget for log memory that unsent responses reference.
     pub leases: Rc<LeaseBudget>,
     /// The budget for records copied into unsent responses.
-    pub copy_budget: Rc<LeaseBudget>,
+    pub copy_budget: Rc<CopyBudget>,
     /// Incremental fetch sessions that were opened on this core.
     pub fetch_sessions: RefCell<SessionCache>,
     /// Validates produced batches.
@@ -140,7 +141,7 @@ impl<R: Runtime> Core<R> {
         let (sizes, tight) = (&setup.sizes, &setup.tight_cores);
         apply(catalog.broker());
         let leases = LeaseBudget::new(disk.pool_size() / READERS_SHARE, tight.clone());
-        let copy_budget = LeaseBudget::new(sizes.copy_bytes, tight.clone());
+        let copy_budget = CopyBudget::new(sizes.copy_bytes);
         let large_requests = Rc::default();
 
         let context = CoreContext::new(runtime.clone(), id, node.clone(), shard.clone(), catalog);

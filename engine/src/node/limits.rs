@@ -8,6 +8,10 @@ pub const IN_FLIGHT_REQUESTS_MAX: usize = 256;
 /// The most unsent response bytes per connection. Above the limit, the broker stops reading from the connection.
 pub const REPLY_BYTES_MAX: usize = 1024 * 1024;
 
+/// How long a fetch waits for response memory before it returns no records. It is well below the clients' request
+/// timeouts, and lets the connection's other requests proceed.
+pub const FETCH_MEMORY_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// The size in bytes above which each core handles requests one at a time, because decoding and responding can take a
 /// multiple of the request's size in memory. Requests that carry records or wait for other requests are exempt.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 1024 * 1024;

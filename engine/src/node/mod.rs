@@ -120,12 +120,19 @@ mod view;
 pub use bootstrap::membership::MembershipError;
 pub use catalog::{Catalog, OFFSETS_TOPIC, TopicEntry};
 pub use clients::ClientSecurity;
-pub use connection::buffers::{Buffers, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, ReceiveWaiter};
+pub use connection::buffers::{Buffers, RECEIVE_BYTES_MIN};
 pub use connection::client::{AuthenticatedClient, Client, FrameOutcome, MigratingConnection, Service};
+pub use connection::copy_budget::{CopyBudget, CopyGrant};
+pub use connection::inbox::{Inbox, InboxSocket};
 pub use connection::leases::{LeaseBudget, LeaseGuard, ReadMemoryPressure, ResponseLeases};
+pub use connection::memory_share::{Contention, ContentionProbe};
 pub use connection::outbox::{Outbox, OutboxSocket, ResponseSlot};
 pub use connection::piece::RecordBytes;
 pub use connection::reply::Reply;
+pub use connection::timeouts::{
+    ConnectionStatus, ConnectionTimeout, ConnectionWait, ConnectionWatchdog, TIMEOUT_CHECK_INTERVAL,
+    TimeoutSettings, TransferProgress,
+};
 pub use context::CoreContext;
 pub use core::Core;
 pub use directory_status::DirectoryStatus;

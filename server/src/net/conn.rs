@@ -3,17 +3,21 @@
 //! Responses that are ready are batched into one `sendmsg`. A writer task is spawned only when the socket would block
 //! or the connection must yield to other tasks. It exits once the queued responses have been sent.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io::ErrorKind;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use base::{Instant, Signal};
 use runtime::executor::spawn;
 
 use super::Net;
-use super::socket::{AnySocket, RingSocket, Socket};
-use crate::runtime::{Client, CloseReason, Outbox, OutboxSocket, begin_work, clock, fair, is_writing};
+use super::socket::{AnySocket, Socket};
+use crate::runtime::{
+    Client, CloseReason, ConnectionStatus, ConnectionWait, ConnectionWatchdog, ContentionProbe, Outbox,
+    OutboxSocket, TransferProgress, begin_work, clock, fair, is_writing,
+};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ConnectionPhase {
@@ -54,32 +58,30 @@ pub(super) struct Conn {
     phase: Cell<ConnectionPhase>,
     closed: Signal,
     blocked: Cell<bool>,
-    /// The stream position that the client has acknowledged, and when that position was first observed. Set only
-    /// while zero-copy sends pin buffers.
-    acknowledged: Cell<Option<(u64, Instant)>>,
     pub(super) marks: ConnectionActivity,
+    pub(super) watchdog: RefCell<ConnectionWatchdog>,
+}
+
+/// What a connection's reader is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ReaderState {
+    /// Processing a request, or waiting for receive memory.
+    Busy,
+    BetweenRequests,
+    WithinRequest,
+    /// Waiting until zero-copy sends are acknowledged, in order to close or migrate the connection.
+    Releasing,
 }
 
 /// The activity of a connection, which the timeout check uses.
 pub(super) struct ConnectionActivity {
     /// When data was last received, or sent after a stall.
     pub(super) active_at: Cell<Instant>,
-    /// When the current incomplete frame began. For the first frame, this is when the connection was opened.
-    pub(super) frame_since: Cell<Option<Instant>>,
-    /// The expected size of the incomplete frame in bytes, or 0 if it is unknown.
-    pub(super) frame_bytes: Cell<usize>,
-    /// The bytes received so far of the incomplete frame.
-    pub(super) frame_received: Cell<usize>,
-    /// When the connection was opened. `None` once its handshake and authentication are complete.
-    pub(super) unauthenticated_since: Cell<Option<Instant>>,
-    /// Whether a complete frame has ever been received.
-    pub(super) greeted: Cell<bool>,
-    /// Whether the connection is waiting for receive memory that other connections hold.
-    pub(super) starved: Cell<bool>,
-    /// When the socket's send buffer became full, if it still is.
-    pub(super) blocked_since: Cell<Option<Instant>>,
-    /// Whether a request is being processed.
-    pub(super) busy: Cell<bool>,
+    /// When the connection was opened. `None` once it has authenticated and begun a request.
+    pub(super) new_since: Cell<Option<Instant>>,
+    pub(super) reader: Cell<ReaderState>,
+    /// The memory reserved for the incomplete request, as of the last time that the reader waited for data.
+    pub(super) reservation: RefCell<Option<ContentionProbe>>,
 }
 
 impl Conn {
@@ -94,18 +96,13 @@ impl Conn {
             phase: Cell::new(ConnectionPhase::Open),
             closed: Signal::new(),
             blocked: Cell::new(false),
-            acknowledged: Cell::new(None),
             marks: ConnectionActivity {
                 active_at: Cell::new(now),
-                frame_since: Cell::new(Some(now)),
-                starved: Cell::new(false),
-                frame_bytes: Cell::new(0),
-                frame_received: Cell::new(0),
-                unauthenticated_since: Cell::new(Some(now)),
-                greeted: Cell::new(false),
-                blocked_since: Cell::new(None),
-                busy: Cell::new(false),
+                new_since: Cell::new(Some(now)),
+                reader: Cell::new(ReaderState::Busy),
+                reservation: RefCell::new(None),
             },
+            watchdog: RefCell::default(),
         });
         let weak = Rc::downgrade(&conn);
         conn.out.attach(weak);
@@ -116,26 +113,36 @@ impl Conn {
         self.phase.get() == ConnectionPhase::Closed
     }
 
-    /// Returns whether the connection has no request in progress and no data to send.
-    pub(super) fn is_quiet(&self) -> bool {
-        !self.marks.busy.get() && self.out.is_empty() && self.acknowledged.get().is_none()
-    }
-
-    /// Checks how much zero-copy data the client has acknowledged, and returns the time at which that amount last
-    /// changed.
-    pub(super) fn sample_pinned_progress(&self, now: Instant) -> Option<Instant> {
-        let position = self.socket.plaintext().and_then(RingSocket::acknowledged_while_pinned);
-        if position != self.acknowledged.get().map(|(position, _)| position) {
-            self.acknowledged.set(position.map(|position| (position, now)));
-        }
-        self.acknowledged.get().map(|(_, since)| since)
+    /// Returns the connection's state for the timeout check. Progress is read from the kernel, because a socket
+    /// accepts more data only after much of its buffer has drained.
+    pub(super) fn status(&self, is_memory_short: bool) -> ConnectionStatus {
+        let (marks, tcp) = (&self.marks, self.socket.tcp());
+        let pinned_position = tcp.is_pinned().then(|| tcp.acknowledged_bytes());
+        let is_blocked = self.blocked.get() && !self.is_closed();
+        let wait = match marks.reader.get() {
+            state if is_blocked || state == ReaderState::Releasing => {
+                ConnectionWait::Response(TransferProgress {
+                    position: tcp.acknowledged_bytes(),
+                    contention: self.out.contention(),
+                })
+            }
+            ReaderState::WithinRequest => ConnectionWait::Request(TransferProgress {
+                position: tcp.arrived_bytes(),
+                contention: marks.reservation.borrow().as_ref().and_then(ContentionProbe::contention),
+            }),
+            ReaderState::BetweenRequests if self.out.is_empty() => {
+                ConnectionWait::NextRequest(marks.active_at.get())
+            }
+            _ => ConnectionWait::Broker,
+        };
+        ConnectionStatus { new_since: marks.new_since.get(), wait, pinned_position, is_memory_short }
     }
 
     /// Waits until the client has acknowledged all zero-copy sends, or [`Conn::close_now`] is called.
     pub(super) async fn until_released(&self) {
-        if let Some(socket) = self.socket.plaintext() {
-            socket.until_released().await;
-        }
+        let before = self.marks.reader.replace(ReaderState::Releasing);
+        self.socket.tcp().until_released().await;
+        self.marks.reader.set(before);
     }
 
     pub(super) async fn until_closed(&self) {
@@ -158,9 +165,7 @@ impl Conn {
 
     /// Closes the connection and frees its responses without waiting for the client.
     pub(super) fn close_now(&self, reason: CloseReason) {
-        if let Some(socket) = self.socket.plaintext() {
-            socket.reset_if_pinned();
-        }
+        self.socket.tcp().reset_if_pinned();
         self.close_gracefully(reason);
     }
 
@@ -212,7 +217,6 @@ impl Conn {
                 }
                 Some(Err(e)) if e.kind() == ErrorKind::WouldBlock => {
                     self.blocked.set(true);
-                    self.marks.blocked_since.set(Some(clock::monotonic()));
                     return Ok(SendOutcome::Blocked);
                 }
                 Some(Err(e)) if e.kind() == ErrorKind::Interrupted => {}
@@ -228,13 +232,14 @@ impl Conn {
     }
 
     fn try_send_zero_copy(&self, bytes_max: usize) -> Option<usize> {
-        self.socket.plaintext()?.try_send_zero_copy(self.out.queued_bytes(), || self.out.share(bytes_max))
+        let socket = self.socket.plaintext().filter(|_| self.out.allows_zero_copy())?;
+        socket.try_send_zero_copy(self.out.queued_bytes(), || self.out.share(bytes_max))
     }
 
     fn note_sent(&self, n: usize) {
         self.net.counters.bytes_out.add(n as u64);
         let now = clock::monotonic();
-        self.out.advance(n, |timed| self.net.clocks.record_sent(timed, now));
+        self.out.advance(n, now, |timed| self.net.clocks.record_sent(timed, now));
     }
 
     /// The writer task, which runs while the connection is blocked.
@@ -248,7 +253,6 @@ impl Conn {
             let sent = match written {
                 Ok(n) => {
                     self.marks.active_at.set(clock::monotonic());
-                    self.marks.blocked_since.set(None);
                     self.note_sent(n);
                     self.blocked.set(false);
                     n
@@ -291,5 +295,9 @@ impl OutboxSocket for Conn {
 
     fn close(&self, reason: CloseReason) {
         self.close_now(reason);
+    }
+
+    fn round_trip_time(&self) -> Option<Duration> {
+        self.socket.tcp().round_trip_time()
     }
 }

@@ -6,17 +6,18 @@
 //! | `socket` | Socket operations: accept, receive, send and close |
 //! | `listener` | Accepts connections, enforces connection limits and sheds load when file descriptors run out |
 //! | `reader` | Splits a connection's input into frames and dispatches them in order |
-//! | `inbox` | Buffers the bytes that are received but not yet consumed |
+//! | `receiver` | Reads from the socket into the connection's buffer |
 //! | `conn` | A connection's state, and vectored sends of its responses |
-//! | `timeouts` | Closes connections that are idle, slow or stalled |
+//! | `timeouts` | Closes connections that are idle or stalled |
 //!
 //! A connection holds a receive buffer only while it has bytes of an unfinished request. Every queue is bounded. When
-//! one is full, the connection stops reading, and TCP applies backpressure to the client.
+//! one is full, the connection stops reading, and TCP applies backpressure to the client. The engine decides which
+//! connection waits for memory and which has timed out.
 
 mod conn;
-mod inbox;
 mod listener;
 mod reader;
+mod receiver;
 pub mod socket;
 mod timeouts;
 
@@ -31,21 +32,17 @@ pub use listener::{ConnectionLimiter, ConnectionLimits, ListenerTls};
 use runtime::executor::sleep;
 use slab::Slab;
 
-use crate::runtime::{Buffers, CloseReason, Counters, LeaseBudget, StageClocks, clock};
+use crate::runtime::{
+    Buffers, CloseReason, CopyBudget, Counters, LeaseBudget, StageClocks, TimeoutSettings, clock,
+};
 
 /// The request size limit and timeouts of a core's network layer.
 #[derive(Clone, Debug)]
 pub struct NetSettings {
     /// The maximum request size in bytes (`socket.request.max.bytes`).
     pub request_bytes_max: usize,
-    /// How long a connection may be idle before it is closed (`connections.max.idle.ms`).
-    pub idle: Option<Duration>,
-    /// The time within which a new connection must send its first complete frame.
-    pub first_frame: Duration,
-    /// How long a partially received frame may stall.
-    pub frame: Duration,
-    /// How long a send may stall before the connection is closed.
-    pub send_stall: Duration,
+    /// The timeouts.
+    pub timeouts: TimeoutSettings,
 }
 
 /// A core's network layer, which owns its client connections.
@@ -53,6 +50,7 @@ pub struct Net {
     settings: NetSettings,
     buffers: Rc<Buffers>,
     leases: Rc<LeaseBudget>,
+    copies: Rc<CopyBudget>,
     counters: Rc<Counters>,
     clocks: Rc<StageClocks>,
     conns: RefCell<Slab<Rc<Conn>>>,
@@ -68,6 +66,7 @@ impl Net {
         settings: NetSettings,
         buffers: Rc<Buffers>,
         leases: Rc<LeaseBudget>,
+        copies: Rc<CopyBudget>,
         counters: Rc<Counters>,
         clocks: Rc<StageClocks>,
         admission: Arc<ConnectionLimiter>,
@@ -76,6 +75,7 @@ impl Net {
             settings,
             buffers,
             leases,
+            copies,
             counters,
             clocks,
             conns: RefCell::new(Slab::new()),

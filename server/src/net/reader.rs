@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use base::CoreId;
 
-use super::conn::Conn;
-use super::inbox::Inbox;
+use super::conn::{Conn, ReaderState};
 use super::listener::ListenerTls;
+use super::receiver::Receiver;
 use super::socket::Socket;
 use crate::runtime::{
     Client, CloseReason, CoreRuntime, FrameOutcome, Moving, OutboxSocket, RECEIVE_BYTES_MIN, Service,
@@ -62,8 +62,7 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
         }
         Err(reason) => reason,
     };
-    conn.marks.busy.set(false);
-    conn.marks.frame_since.set(None);
+    conn.marks.reader.set(ReaderState::BetweenRequests);
     conn.end(if conn.net.is_draining() { CloseReason::Stopping } else { reason });
     conn.clone().flush();
     conn.until_closed().await;
@@ -105,7 +104,6 @@ async fn greet(
         None => None,
         Some(certificate) => Some(encryption.who(&certificate, client.peer.ip()).ok_or(CloseReason::Login)?),
     };
-    conn.marks.frame_since.set(Some(clock::monotonic()));
     Ok(Client { identity: known, ..client })
 }
 
@@ -118,13 +116,15 @@ async fn read_frames<S: Service<CoreRuntime>>(
     service: &S,
 ) -> Result<Option<(CoreId, Moving)>, CloseReason> {
     let mut session = service.open(client);
-    let mut inbox = Inbox::new(&conn.net, received);
-    inbox.unpack(conn).await;
+    let mut receiver = Receiver::new(conn, received);
     conn.out.set_arrived(clock::monotonic());
     let marks = &conn.marks;
     loop {
         let is_stranger = service.is_unauthenticated(&session);
-        marks.unauthenticated_since.set(marks.unauthenticated_since.get().filter(|_| is_stranger));
+        let inbox = &mut receiver.inbox;
+        if !is_stranger && !inbox.bytes().is_empty() {
+            marks.new_since.set(None);
+        }
         let need = match next_frame(
             inbox.bytes(),
             conn,
@@ -132,9 +132,8 @@ async fn read_frames<S: Service<CoreRuntime>>(
         )? {
             Frame::Whole(len) => {
                 let work = begin_work();
-                marks.busy.set(true);
-                marks.greeted.set(true);
-                marks.frame_since.set(None);
+                marks.reader.set(ReaderState::Busy);
+                inbox.pack_if_short();
                 if !conn.out.has_space() {
                     conn.clone().flush();
                     conn.out.until_space().await;
@@ -142,7 +141,6 @@ async fn read_frames<S: Service<CoreRuntime>>(
                 if conn.is_closed() || conn.net.is_draining() {
                     return Ok(None);
                 }
-                inbox.pack_if_tight();
                 let frame = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + len];
                 // Pin the future in place, because every move would copy 2 KiB per request.
                 let handled =
@@ -182,55 +180,37 @@ async fn read_frames<S: Service<CoreRuntime>>(
                 let refusal =
                     service.oversized_response(start, len, &conn.out).ok_or(CloseReason::BadFrame)?;
                 conn.net.counters.frames_bad.add(1);
-                if !discard(conn, &mut inbox, LENGTH_BYTES + len).await? {
+                if !discard(conn, &mut receiver, LENGTH_BYTES + len).await? {
                     return Ok(None);
                 }
                 conn.out.reply(refusal);
-                marks.frame_since.set(None);
                 continue;
             }
             Frame::Needs(bytes) => bytes,
         };
         conn.clone().flush();
-        marks.busy.set(false);
-        let now = clock::monotonic();
-        marks.active_at.set(now);
-        if !inbox.bytes().is_empty() && marks.frame_since.get().is_none() {
-            marks.frame_since.set(Some(now));
-        }
-        marks.frame_bytes.set(if inbox.bytes().is_empty() { 0 } else { need });
-        marks.frame_received.set(inbox.bytes().len());
-        let n = inbox.fill(conn, need).await?;
-        if n == 0 {
+        let is_partial = !inbox.bytes().is_empty();
+        marks.reader.set(if is_partial { ReaderState::WithinRequest } else { ReaderState::BetweenRequests });
+        if !receiver.fill(conn, need).await? {
             return Ok(None);
-        }
-        conn.net.counters.bytes_in.add(n as u64);
-        let now = clock::monotonic();
-        conn.out.set_arrived(now);
-        if marks.frame_since.get().is_none() {
-            marks.frame_since.set(Some(now));
         }
     }
 }
 
 /// Reads and discards the remaining `left` bytes of a rejected request, because some clients cannot handle a response
 /// while they are still sending the request. Returns false if the input ends first.
-async fn discard(conn: &Rc<Conn>, inbox: &mut Inbox, mut left: usize) -> Result<bool, CloseReason> {
+async fn discard(conn: &Rc<Conn>, receiver: &mut Receiver, mut left: usize) -> Result<bool, CloseReason> {
+    conn.marks.reader.set(ReaderState::WithinRequest);
     loop {
-        let here = inbox.bytes().len().min(left);
-        inbox.consume(here);
+        let here = receiver.inbox.bytes().len().min(left);
+        receiver.inbox.consume(here);
         left -= here;
         if left == 0 {
             return Ok(true);
         }
-        conn.marks.active_at.set(clock::monotonic());
-        // Discarded bytes use no memory, so exempt them from the timeouts for large frames.
-        conn.marks.frame_bytes.set(LENGTH_BYTES);
-        let n = inbox.fill(conn, LENGTH_BYTES).await?;
-        if n == 0 {
+        if !receiver.fill(conn, LENGTH_BYTES).await? {
             return Ok(false);
         }
-        conn.net.counters.bytes_in.add(n as u64);
     }
 }
 

@@ -157,6 +157,10 @@ impl Link for PeerLink {
         self.peer.to_string()
     }
 
+    fn arrived_bytes(&self) -> u64 {
+        self.socket.tcp().arrived_bytes()
+    }
+
     async fn send(&self, frame: &[&[u8]]) -> Result<(), LinkError> {
         let length = encode_length(frame.iter().map(|part| part.len()).sum());
         self.send_all(&length, frame, |_| None).await

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::Instant;
 
-use super::clock;
+use super::{ConnectionTimeout, clock};
 
 const EVERY: Duration = Duration::from_secs(10);
 
@@ -57,9 +57,9 @@ pub(crate) fn refused(peer: SocketAddr, limit: &dyn std::fmt::Display) {
 }
 
 /// Logs that a connection was closed because a request or response stalled.
-pub(crate) fn too_slow(peer: SocketAddr, received: usize, expected: usize, why: &'static str) {
+pub(crate) fn timed_out(peer: SocketAddr, timeout: ConnectionTimeout) {
     static LAST: AtomicU64 = AtomicU64::new(0);
     if may(&LAST) {
-        tracing::warn!(%peer, received, expected, "closed a connection: {why}");
+        tracing::warn!(%peer, "closed a connection: {timeout}");
     }
 }

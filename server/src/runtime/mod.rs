@@ -14,9 +14,10 @@ mod moving;
 
 pub use base::io::Pieces;
 pub use engine::node::{
-    AuthenticatedClient, Client, ClientSecurity, CloseReason, Counters, DirectoryStatus, FrameOutcome,
-    Histograms, LastWrite, LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL,
-    ReadMemoryPressure, ReceiveWaiter, Service, Stage, StageClocks,
+    AuthenticatedClient, Client, ClientSecurity, CloseReason, ConnectionStatus, ConnectionTimeout,
+    ConnectionWait, ConnectionWatchdog, ContentionProbe, CopyBudget, Counters, DirectoryStatus, FrameOutcome,
+    Histograms, InboxSocket, LastWrite, LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, ReadMemoryPressure,
+    Service, Stage, StageClocks, TIMEOUT_CHECK_INTERVAL, TimeoutSettings, TransferProgress,
 };
 pub use executor::CoreRuntime;
 pub use metadata::security::ClientIdentity;
@@ -31,6 +32,9 @@ pub type Buffers = engine::node::Buffers<Piece>;
 
 /// A connection that is migrating to another core.
 pub type Moving = engine::node::MigratingConnection<CoreRuntime>;
+
+/// A connection's receive buffer.
+pub type Inbox = engine::node::Inbox<Piece>;
 
 /// A connection's response queue.
 pub type Outbox = engine::node::Outbox<Piece>;

@@ -27,7 +27,7 @@ use crate::admin::{AdminState, start_core_tasks};
 use crate::config::Config;
 use crate::net::{ConnectionLimiter, ConnectionLimits, Net, NetSettings};
 use crate::peer::PeerNetwork;
-use crate::runtime::{Core, CoreRuntime, Handler, clock};
+use crate::runtime::{Core, CoreRuntime, Handler, TimeoutSettings, clock};
 
 /// How long a stopping core waits for disk operations in flight.
 const DISK_WAIT: Duration = Duration::from_secs(2);
@@ -246,6 +246,7 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
         net_settings(&shared),
         core.buffers.clone(),
         core.leases.clone(),
+        core.copy_budget.clone(),
         core.counters.clone(),
         core.clocks.clone(),
         shared.admission.clone(),
@@ -336,9 +337,11 @@ fn net_settings(shared: &BrokerContext) -> NetSettings {
     let config = &shared.config;
     NetSettings {
         request_bytes_max: shared.request_bytes_max,
-        idle: config.broker.connections_idle_ms_max.map(Duration::from_millis),
-        first_frame: config.first_frame,
-        frame: config.frame,
-        send_stall: config.send_stall,
+        timeouts: TimeoutSettings {
+            idle: config.broker.connections_idle_ms_max.map(Duration::from_millis),
+            first_frame: config.first_frame,
+            frame: config.frame,
+            send_stall: config.send_stall,
+        },
     }
 }

@@ -94,6 +94,12 @@ impl TlsSession {
         }
     }
 
+    /// Returns the bytes that were read from the socket but not yet returned by [`TlsSession::receive`].
+    #[must_use]
+    pub fn buffered_bytes(&self) -> usize {
+        self.raw.len() + if let TlsStage::Agreed(records) = &self.stage { records.kept_bytes() } else { 0 }
+    }
+
     /// Creates the session for an accepted connection.
     ///
     /// # Errors

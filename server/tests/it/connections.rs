@@ -36,8 +36,7 @@ fn frame_timeout_limits_stalls_rather_than_total_request_time() {
 
 #[test]
 fn slow_large_requests_complete_while_others_wait_for_receive_memory() {
-    // Only one request fits in memory at a time, and each takes longer than the timeout that applies under memory
-    // pressure.
+    // Each request is almost as large as the receive budget, and arrives at less than 400 kB/s.
     let broker = Broker::start(&["net.receive_bytes=1048576", "socket.request.max.bytes=1000000"]);
     broker.client().create_topic("t", 6, &[]);
     let large = batch(&[&vec![7; 900_000]]);

@@ -169,7 +169,6 @@ fn large_requests_on_slow_links_queue_for_memory_and_complete() {
             let (mut client, large) = (broker.client(), &large);
             scope.spawn(move || {
                 let frame = client.produce_frame(9, "t", partition, -1, large);
-                // Sending takes longer than the 2 s stall timeout that applies while other requests wait for memory.
                 for piece in frame.chunks(200_000) {
                     client.send_bytes(piece);
                     std::thread::sleep(Duration::from_millis(160));

@@ -1,8 +1,9 @@
-//! Tests consumers that send fetches but stop reading the responses.
+//! Tests consumers that send fetches but read the responses slowly or not at all.
 
-use std::time::Instant;
+use std::io::Read;
+use std::time::Duration;
 
-use crate::harness::{Broker, Client, PATIENCE, Want, batch, values};
+use crate::harness::{Broker, Client, Want, batch, until, values};
 use wire::{ErrorCode, Message, Reader, metadata};
 
 /// The number of stalled consumers. Each leaves more data unread than its socket buffers hold.
@@ -44,8 +45,7 @@ fn stalled_consumers_do_not_pin_memory_borrowed_from_another_core() {
             "admin.listen=127.0.0.1:0",
             // With this pool size, the unread responses use more than half of the response budget.
             "memory.pool_bytes=8388608",
-            // Make the normal stall timeout longer than the test.
-            "net.send_stall_ms=600000",
+            "net.send_stall_ms=2000",
         ],
     );
     let mut client = Client::connect(broker.bound()[1]);
@@ -61,11 +61,24 @@ fn stalled_consumers_do_not_pin_memory_borrowed_from_another_core() {
             reader.send_fetch("t", 0, 0, Want::default());
         }
     }
-    let began = Instant::now();
-    while closed_slow_readers(&broker) == 0 {
-        assert!(began.elapsed() < PATIENCE, "nobody was closed\n{}", broker.metrics());
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
     let (error, _, records) = connect(owner).fetch("t", 0, 0, Want::default());
     assert_eq!((error, values(&records)), (ErrorCode::None, vec![(0, value)]));
+    until("all stalled consumers are disconnected", || closed_slow_readers(&broker) == DEAF as u64);
+    until("their memory is released", || broker.counted("lease_bytes") == 0);
+}
+
+#[test]
+fn consumer_that_reads_steadily_is_not_disconnected_while_its_socket_stays_full() {
+    let (broker, mut client) =
+        Broker::with_topic(&["net.send_stall_ms=2000", "admin.listen=127.0.0.1:0"], "t", 1);
+    assert_eq!(client.produce("t", 0, -1, &batch(&[&vec![7; VALUE_BYTES]])).0, ErrorCode::None);
+    for _ in 0..ASKED {
+        client.send_fetch("t", 0, 0, Want::default());
+    }
+    // The socket accepts more data only after a third of its buffer has drained, which takes longer than the timeout.
+    for _ in 0..70 {
+        client.stream.read_exact(&mut [0; 10_000]).unwrap();
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert_eq!(closed_slow_readers(&broker), 0);
 }

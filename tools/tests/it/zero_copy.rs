@@ -68,12 +68,20 @@ fn a_zero_copy_response_stays_intact_after_a_half_close_and_buffer_pool_reuse() 
 }
 
 #[test]
+fn an_unread_response_that_fits_the_socket_survives_the_stall_timeout() {
+    let (_broker, _client, mut reader) = with_stalled_reader("net.send_stall_ms=100");
+    // The broker checks its connections twice a second.
+    std::thread::sleep(std::time::Duration::from_millis(1500));
+    let response = reader.try_receive(ApiKey::Fetch, 12).unwrap();
+    assert!(values(fetched(response).2) == [(0, value(0))]);
+}
+
+#[test]
 fn a_stalled_reader_is_reset_and_its_memory_is_released() {
     let (broker, _client, mut reader) = with_stalled_reader("net.send_stall_ms=1000");
     let admin = broker.admin().unwrap();
-    let is_pinned = can_check_io_uring("pinned responses");
-    // Without zero-copy, a send stalls only when the socket buffer is full, so send enough fetches to fill it.
-    let fetches = if is_pinned { 1 } else { 100 };
+    // A send stalls only when the socket buffer is full, so send enough fetches to fill it.
+    let fetches = 100;
     (1..fetches).for_each(|_| {
         reader.send_fetch("t", 0, 0, Want::default());
     });

@@ -77,6 +77,10 @@ pub trait Link: 'static {
     /// [`LinkError::Ended`] after the last frame. [`LinkError::TooLong`] if the next frame exceeds `bytes_max`, and
     /// on every later call.
     async fn receive(&self, bytes_max: usize) -> Result<Vec<u8>, LinkError>;
+
+    /// Returns a count of the bytes that have arrived, including those of an incomplete frame. Only its changes are
+    /// meaningful.
+    fn arrived_bytes(&self) -> u64;
 }
 
 /// The address at which a broker accepts inter-broker connections.

@@ -1,7 +1,6 @@
 //! Flow control for one inter-broker connection. The accepting broker advertises a window, and both sides enforce it.
 //!
-//! Messages are split into parts, so that a message can be larger than the window and a dead connection is detected
-//! even during a long transfer.
+//! Messages are split into parts, so that a message can be larger than the window.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,8 +20,8 @@ pub const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum message size in bytes. It lets a quorum voter send a full metadata snapshot in one message.
 pub const MESSAGE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX + 1024 * 1024;
 
-/// The maximum size of one part of a message, in bytes. Parts must be small because the connection appears idle while
-/// one is in transit. At 2 Mbit/s, a part of this size takes one second.
+/// The maximum size of one part of a message, in bytes. The receiver allocates a whole part as soon as its length
+/// has arrived.
 pub const PART_BYTES_MAX: usize = 256 * 1024;
 
 /// The maximum number of queued messages, regardless of their size. The same limit applies separately to

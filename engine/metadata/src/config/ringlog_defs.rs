@@ -177,7 +177,8 @@ pub(super) const DEFS: &[Def] = &[
         "net.send_stall_ms",
         WAIT,
         Some("30000"),
-        "How long a client may leave responses unread before its connection is closed.",
+        "How long a client may read nothing while a response waits for space in its socket. A slow but \
+         steady reader does not time out.",
     )
     .fixed(),
     Def::new(

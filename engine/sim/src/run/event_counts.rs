@@ -202,6 +202,8 @@ story! {
     streams_transactions,
     /// Telemetry pushes whose metrics a broker exported.
     telemetry_pushes,
+    /// Requests that a broker received over a slow link.
+    slow_requests,
 }
 
 /// The events of deferred segment writes and of the relaxed journal, which every simulation mode with partitions must
@@ -241,7 +243,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// The events that occur only in `--cluster` runs.
-const BY_CLUSTER: [&str; 20] = [
+const BY_CLUSTER: [&str; 21] = [
     "failovers",
     "joined",
     "isolated",
@@ -262,6 +264,7 @@ const BY_CLUSTER: [&str; 20] = [
     "commits_fenced",
     "streams_transactions",
     "telemetry_pushes",
+    "slow_requests",
 ];
 
 /// The other events that `--cluster` runs must produce.
@@ -279,8 +282,8 @@ const TOO_BY_CLUSTER: [&str; 11] = [
     "damages",
 ];
 
-/// The events that occur only in runs with a share group, a streams group, group operations or telemetry.
-const BY_OPTIONAL_CLIENTS: [&str; 10] = [
+/// The events that occur only in runs with a share group, a streams group, group operations, telemetry or slow links.
+const BY_OPTIONAL_CLIENTS: [&str; 11] = [
     "share_acks",
     "redeliveries",
     "dead_letters",
@@ -291,6 +294,7 @@ const BY_OPTIONAL_CLIENTS: [&str; 10] = [
     "commits_fenced",
     "streams_transactions",
     "telemetry_pushes",
+    "slow_requests",
 ];
 
 /// The events that occur only in runs with transactions.

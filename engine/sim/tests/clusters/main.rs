@@ -35,6 +35,7 @@ mod share_admin;
 mod share_client;
 mod share_fetch;
 mod short_logs;
+mod slow_links;
 mod stale_coordinator;
 mod streams_groups;
 mod transactions;

@@ -14,5 +14,6 @@ mod quorum;
 mod seeds;
 mod silent_faults;
 mod simulated_disk;
+mod slow_clients;
 mod transactions;
 mod universe;

@@ -1,23 +1,35 @@
-//! The socket-independent part of a client connection: response ordering and memory limits.
+//! The socket-independent part of a client connection: buffering, response ordering, memory limits and timeouts.
 //!
 //! | File | Responsibility |
 //! |---|---|
 //! | `client` | client identity, and the trait that processes request frames |
+//! | `inbox` | the bytes that are received but not yet consumed |
 //! | `outbox` | the queue that sends a connection's responses in request order |
 //! | `reply` | one encoded response frame |
 //! | `shared_reply` | responses that zero-copy sends keep alive |
 //! | `part` | one contiguous byte range of a response |
 //! | `piece` | record bytes in a response, usually sent without copying |
-//! | `buffers` | buffer pools and their memory budget |
-//! | `leases` | budgets for the record bytes that unsent responses hold |
+//! | `buffers` | buffer pools, and the limit on encoded responses |
+//! | `receive_budget` | which request gets receive memory next |
+//! | `copy_budget` | which fetch gets memory for copied records next |
+//! | `memory_share` | one part of a budget, and its queue |
+//! | `transfer_rate` | tells fast clients from slow ones |
+//! | `leases` | the budget for the log buffers that unsent responses hold |
+//! | `timeouts` | when a stalled or idle connection is closed |
 //! | `slots` | the number of connections on each core |
 
 pub(crate) mod buffers;
 pub(crate) mod client;
+pub(crate) mod copy_budget;
+pub(crate) mod inbox;
 pub(crate) mod leases;
+pub(crate) mod memory_share;
 pub(crate) mod outbox;
 pub(crate) mod part;
 pub(crate) mod piece;
+mod receive_budget;
 pub(crate) mod reply;
 mod shared_reply;
 pub(crate) mod slots;
+pub(crate) mod timeouts;
+mod transfer_rate;

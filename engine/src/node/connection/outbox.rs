@@ -9,14 +9,18 @@ use std::io::IoSlice;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::task::Poll;
+use std::time::Duration;
 
 use base::io::Pieces;
 use base::{Instant, Signal};
 use smallvec::SmallVec;
 
 use super::buffers::Buffers;
+use super::copy_budget::UNCHARGED_BYTES;
+use super::memory_share::Contention;
 use super::reply::Reply;
 use super::shared_reply::{QueuedReply, ReplySlice, SharedReplies};
+use super::transfer_rate::TransferRate;
 use crate::node::limits::{IN_FLIGHT_REQUESTS_MAX, REPLY_BYTES_MAX};
 use crate::node::measure::counters::CloseReason;
 use crate::node::measure::stages::ResponseTiming;
@@ -34,6 +38,10 @@ pub trait OutboxSocket {
     fn flush(self: Rc<Self>);
     /// Closes the socket immediately and discards unsent responses.
     fn close(&self, reason: CloseReason);
+    /// Returns the current round-trip time to the client, if it is known.
+    fn round_trip_time(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// A connection's responses that are waiting for an earlier response or for the socket.
@@ -44,6 +52,11 @@ pub struct Outbox<P> {
     closed: Cell<bool>,
     socket: OnceCell<Weak<dyn OutboxSocket>>,
     arrived: Cell<Instant>,
+    send_rate: Cell<TransferRate>,
+    /// The connection's place in the queues of the copy budget, kept after a fetch has given up waiting.
+    pub(super) queue_ticket: Cell<Option<u64>>,
+    /// The size of the batch for which the previous fetch got no memory.
+    pub(crate) awaited_batch: Cell<Option<usize>>,
 }
 
 struct ResponseQueue<P> {
@@ -55,6 +68,8 @@ struct ResponseQueue<P> {
     part: usize,
     offset: usize,
     bytes: usize,
+    /// When the socket accepted the first byte of the first queued response.
+    sending_since: Option<Instant>,
 }
 
 impl<P> Default for ResponseQueue<P> {
@@ -65,6 +80,7 @@ impl<P> Default for ResponseQueue<P> {
             part: Default::default(),
             offset: Default::default(),
             bytes: Default::default(),
+            sending_since: Default::default(),
         }
     }
 }
@@ -102,6 +118,9 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             closed: Cell::new(false),
             socket: OnceCell::new(),
             arrived: Cell::default(),
+            send_rate: Cell::default(),
+            queue_ticket: Cell::default(),
+            awaited_batch: Cell::default(),
         }
     }
 
@@ -228,6 +247,58 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         }
     }
 
+    /// Returns whether a response is ready but the socket has not accepted all of it.
+    #[must_use]
+    pub fn is_sending(&self) -> bool {
+        self.queue.borrow().slots.front().is_some_and(Option::is_some)
+    }
+
+    /// Waits until the socket has accepted all responses that are ready, or the connection closes.
+    pub(super) async fn until_sent(&self) {
+        while self.is_sending() {
+            self.space.wait().await;
+        }
+    }
+
+    pub(super) fn round_trip_time(&self) -> Option<Duration> {
+        self.socket.get()?.upgrade()?.round_trip_time()
+    }
+
+    pub(super) fn send_rate(&self) -> TransferRate {
+        self.send_rate.get()
+    }
+
+    /// Stops waiting for a batch if it cannot be among the `available` bytes that the next fetch starts with.
+    pub(crate) fn forget_batch_above(&self, available: u64) {
+        self.awaited_batch.set(self.awaited_batch.get().filter(|bytes| *bytes as u64 <= available));
+    }
+
+    /// Returns whether the client is known to receive its responses slowly.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.send_rate.get().is_slow()
+    }
+
+    /// Returns `None` unless other connections are waiting for memory that this connection should release quickly.
+    #[must_use]
+    pub fn contention(&self) -> Option<Contention> {
+        let queue = self.queue.borrow();
+        let replies = || queue.slots.iter().flatten();
+        let encoded: usize = replies().map(|reply| reply.encoded_bytes()).sum();
+        if encoded > UNCHARGED_BYTES && self.buffers.has_response_backlog() {
+            return Some(Contention(0));
+        }
+        replies().find_map(|reply| reply.copies()?.contention())
+    }
+
+    /// Returns whether the responses that are ready may be sent without copying. A zero-copy send holds their memory
+    /// until the client acknowledges them, which is too long for the memory that is set aside for fast clients.
+    #[must_use]
+    pub fn allows_zero_copy(&self) -> bool {
+        let queue = self.queue.borrow();
+        let mut ready = queue.slots.iter().map_while(Option::as_ref);
+        !ready.any(|reply| reply.copies().is_some_and(|grant| grant.is_short_term))
+    }
+
     /// Calls `send` with the bytes that are ready: at most 256 slices and `bytes_max` bytes, which must be at least 1.
     /// Returns `None` if nothing is ready.
     pub fn gather<T>(&self, bytes_max: usize, send: impl FnOnce(&[IoSlice<'_>]) -> T) -> Option<T> {
@@ -263,10 +334,11 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     ///
     /// # Panics
     /// If `sent` exceeds the bytes that were ready.
-    pub fn advance(&self, mut sent: usize, mut on_sent: impl FnMut(&ResponseTiming)) {
+    pub fn advance(&self, mut sent: usize, now: Instant, mut on_sent: impl FnMut(&ResponseTiming)) {
         let mut queue = self.queue.borrow_mut();
         let mut unsent = 0;
         while sent > 0 {
+            let since = *queue.sending_since.get_or_insert(now);
             let reply = queue.slots.front().and_then(Option::as_ref).expect("only complete replies are sent");
             let left = reply.part(queue.part).len() - queue.offset;
             let parts = reply.parts();
@@ -282,6 +354,10 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
                 queue.first += 1;
                 queue.part = 0;
                 queue.bytes -= reply.bytes();
+                queue.sending_since = None;
+                let mut rate = self.send_rate.get();
+                rate.record(reply.bytes(), now.since(since));
+                self.send_rate.set(rate);
                 unsent += reply.encoded_bytes();
                 reply.stages().iter().for_each(&mut on_sent);
                 if let Some(reply) = reply.into_owned() {
@@ -319,11 +395,11 @@ mod tests {
         assert_eq!(sendable(&outbox), b"");
         outbox.complete(slots[0], reply(b"one"));
         assert_eq!(sendable(&outbox), b"onetwo");
-        outbox.advance(4, |_| {});
+        outbox.advance(4, Instant(0), |_| {});
         assert_eq!(sendable(&outbox), b"wo");
         outbox.complete(slots[2], reply(b"three"));
         assert_eq!(sendable(&outbox), b"wothree");
-        outbox.advance(7, |_| {});
+        outbox.advance(7, Instant(0), |_| {});
         assert!(outbox.is_empty());
     }
 
@@ -335,7 +411,7 @@ mod tests {
         let mut sends = Vec::new();
         while let Some(sent) = outbox.gather(4, |iov| iov.iter().flat_map(|s| s.to_vec()).collect::<Vec<_>>())
         {
-            outbox.advance(sent.len(), |_| {});
+            outbox.advance(sent.len(), Instant(0), |_| {});
             sends.push(String::from_utf8(sent).expect("valid UTF-8"));
         }
         assert_eq!(sends, ["onea", " lon", "g on", "e"]);
@@ -353,7 +429,7 @@ mod tests {
         assert!(!quick.has_space(), "four times the budget blocks every connection");
         other.abandon();
         assert!(quick.has_space() && slow.has_space());
-        slow.advance(600, |_| {});
+        slow.advance(600, Instant(0), |_| {});
         assert!(!buffers.has_response_backlog());
     }
 
@@ -368,9 +444,9 @@ mod tests {
         let outbox = Outbox::new(Rc::new(Buffers::<Vec<u8>>::new(1 << 20)));
         outbox.reply(reply(&vec![0; REPLY_BYTES_MAX]));
         assert!(!outbox.has_space());
-        outbox.advance(1, |_| {});
+        outbox.advance(1, Instant(0), |_| {});
         assert!(!outbox.has_space(), "bytes count until the whole response is sent");
-        outbox.advance(REPLY_BYTES_MAX - 1, |_| {});
+        outbox.advance(REPLY_BYTES_MAX - 1, Instant(0), |_| {});
         assert!(outbox.has_space());
     }
 }

@@ -5,6 +5,7 @@ use base::Instant;
 use wire::{Segment, Writer};
 
 use super::buffers::Buffers;
+use super::copy_budget::CopyGrant;
 use super::leases::ResponseLeases;
 use super::part::ReplyPart;
 use crate::node::measure::stages::ResponseTiming;
@@ -99,6 +100,11 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
     #[must_use]
     pub fn encoded_bytes(&self) -> usize {
         self.writer.head().len()
+    }
+
+    /// Returns the memory reserved for the response's copied records.
+    pub(super) fn copies(&self) -> Option<&CopyGrant> {
+        self.leases.as_ref()?.copies.as_ref()
     }
 
     /// Returns the number of contiguous parts in the frame.

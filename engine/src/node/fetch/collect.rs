@@ -42,6 +42,9 @@ pub(crate) struct FetchReadOptions {
     /// Whether this is the fetch's only read before it sends or copies the records. If so, the fetch can keep the
     /// disk read buffers without risking a deadlock.
     pub(crate) is_only_read: bool,
+    /// Whether the consumer is slow. Its records are then copied, because even a short slice keeps a whole buffer from
+    /// producers and other consumers.
+    pub(crate) is_slow: bool,
 }
 
 /// The result of reading one partition, on the core that hosts it.
@@ -74,7 +77,7 @@ impl<R: Runtime> FetchPlanner<R> {
         options: FetchReadOptions,
         lease: &mut LeaseGuard,
     ) -> Vec<Result<CollectedPartition<R>, FetchError>> {
-        let mut allowed = self.leases.allowance();
+        let mut allowed = if options.is_slow { 0 } else { self.leases.allowance() };
         let mut results = Vec::with_capacity(requests.len());
         for (index, request) in requests.iter().enumerate() {
             results.push(
@@ -84,8 +87,8 @@ impl<R: Runtime> FetchPlanner<R> {
         }
         let cold: Vec<usize> = (0..requests.len()).filter(|&index| results[index].is_none()).collect();
         if let ([index], true) = (&cold[..], options.is_only_read) {
-            let pinned_max = self.leases.allowance_from_disk();
-            let read = self.collect_from_disk(&requests[*index], options.at_least_one, pinned_max).await;
+            let read =
+                self.collect_from_disk(&requests[*index], options.at_least_one, !options.is_slow).await;
             if let Ok(CollectedPartition { records: CollectedRecords::Pinned(slices), .. }) = &read {
                 lease.grow(pinned_bytes(slices));
             }
@@ -94,7 +97,7 @@ impl<R: Runtime> FetchPlanner<R> {
             let (next, results) = (Cell::new(0), RefCell::new(&mut results));
             let worker = async || {
                 while let Some(&index) = cold.get(next.replace(next.get() + 1)) {
-                    let read = self.collect_from_disk(&requests[index], false, 0).await;
+                    let read = self.collect_from_disk(&requests[index], false, false).await;
                     results.borrow_mut()[index] = Some(read);
                 }
             };
@@ -144,7 +147,7 @@ impl<R: Runtime> FetchPlanner<R> {
             Ok((MemoryRead::NotInMemory(_), _)) => return None,
             Ok((MemoryRead::Served { bounds, bytes, .. }, aborted)) => (bounds, bytes, aborted),
         };
-        // Never copy a batch that exceeds the partition's size limit, because no memory was reserved for such a copy.
+        // A batch that exceeds the partition's size limit is copied later, once memory is reserved for it.
         let keep = bytes > request.bytes_max
             || (bytes <= *allowed && bytes >= slices.len() * SLICE_BYTES_MIN)
             || slices.len() <= 1 && bytes <= *allowed;
@@ -159,13 +162,13 @@ impl<R: Runtime> FetchPlanner<R> {
     }
 
     /// Reads a partition whose first records are on disk, up to its size limit or the end of the readable log. The
-    /// records stay in the read buffers in two cases: a single read returned them all and its buffers total at most
-    /// `pinned_max` bytes, or the first batch exceeds the size limit. Otherwise the records are copied.
+    /// records stay in the read buffers in two cases: `may_pin` is set, a single read returned them all and the budget
+    /// allows it, or the first batch exceeds the size limit. Otherwise the records are copied.
     async fn collect_from_disk(
         &self,
         request: &PartitionReadRequest,
         at_least_one: bool,
-        pinned_max: usize,
+        may_pin: bool,
     ) -> Result<CollectedPartition<R>, FetchError> {
         let (mut next, mut remaining, mut step) = (request.from, request.bytes_max, STEP_BYTES);
         let mut copies = Vec::new();
@@ -203,6 +206,8 @@ impl<R: Runtime> FetchPlanner<R> {
             let last = (fetched.full && covers)
                 || fetched.bytes == 0
                 || next >= fetched.bounds.end_for(request.isolation);
+            // Check the budget only now, because concurrent reads would all have seen the same allowance.
+            let pinned_max = if may_pin { self.leases.allowance_from_disk() } else { 0 };
             let keep =
                 (last && pinned_bytes(&fetched.slices) <= pinned_max) || fetched.bytes > request.bytes_max;
             if keep && copies.is_empty() {

@@ -16,9 +16,11 @@ use super::plan::{ByteBudget, FetchScratch, FetchSessionMode, plan_round};
 use super::state::FetchPlanner;
 use super::target::FetchTarget;
 use super::types::PartitionReadResult;
+use crate::node::connection::copy_budget::CopyDemand;
 use crate::node::connection::leases::{LeaseGuard, ResponseLeases};
+use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
-use crate::node::limits::WATCHED_PARTITIONS_MAX;
+use crate::node::limits::{FETCH_MEMORY_WAIT_MAX, WATCHED_PARTITIONS_MAX};
 use crate::node::purgatory::fetch::DelayedFetch;
 
 /// The upper limit on a request's `max_wait_ms`.
@@ -58,9 +60,10 @@ impl<R: Runtime> FetchPlanner<R> {
         request: &Request<'_>,
         mode: FetchSessionMode,
         scratch: &mut FetchScratch<R>,
+        out: &Outbox<RecordBytes<R>>,
     ) -> Option<LeaseGuard> {
         let targets = &mut scratch.targets;
-        if targets.iter().any(|t| t.core != self.context.id || t.error.is_some()) {
+        if out.is_slow() || targets.iter().any(|t| t.core != self.context.id || t.error.is_some()) {
             return None;
         }
         self.peek_local(targets);
@@ -71,10 +74,11 @@ impl<R: Runtime> FetchPlanner<R> {
         }
         let response_limit = self.bytes_max(request);
         let estimate = response_limit.min(usize::try_from(available).unwrap_or(usize::MAX));
-        if estimate > FAST_PATH_BYTES_MAX.min(self.leases.allowance()) {
+        let allowance = self.leases.allowance();
+        if estimate > FAST_PATH_BYTES_MAX.min(allowance) {
             return None;
         }
-        let mut lease = self.leases.charge(estimate);
+        let previous_first = scratch.previous_first;
         // Divide the response size limit among the partitions, not the estimated size. Otherwise an oversized first
         // batch would use up the bytes of the other partitions.
         let budget = ByteBudget::new(response_limit, scratch.choose_first(mode).unwrap_or(0));
@@ -84,8 +88,15 @@ impl<R: Runtime> FetchPlanner<R> {
             let read = self.read_hot(target.read_request(limit), std::mem::take(&mut is_first), pieces);
             target.apply_read(read.map(|read| read.expect("records were in memory when peeked")))
         });
-        lease.resize(targets.iter().map(|t| t.bytes).sum());
-        Some(lease)
+        let bytes = targets.iter().map(|t| t.bytes).sum();
+        // An oversized first batch can exceed the estimate.
+        if bytes > allowance {
+            scratch.discard_records();
+            scratch.previous_first = previous_first;
+            return None;
+        }
+        out.awaited_batch.set(None);
+        Some(self.leases.charge(bytes))
     }
 
     /// Waits until enough data is available or `max_wait_ms` has elapsed. Returns whether the fetch had to wait.
@@ -128,37 +139,80 @@ impl<R: Runtime> FetchPlanner<R> {
         true
     }
 
-    /// Reads the available records. Returns the response's charges against the memory budgets, and whether any read
-    /// went to this core's disk.
+    /// Reads the available records, or none if no memory becomes available in time. Returns the response's charges
+    /// against the memory budgets, and whether any read went to this core's disk.
     pub(in crate::node) async fn read(
         self: &Rc<Self>,
         request: &Request<'_>,
         mode: FetchSessionMode,
         scratch: &mut FetchScratch<R>,
+        out: &Outbox<RecordBytes<R>>,
     ) -> (ResponseLeases, bool) {
-        let first_index = scratch.choose_first(mode);
+        let (mut log, mut any_cold) = (self.leases.charge(0), false);
+        let Some(first_index) = scratch.choose_first(mode) else {
+            return (ResponseLeases { log, copies: None }, false);
+        };
+        let available = usize::try_from(bytes_available(&scratch.targets)).unwrap_or(usize::MAX);
+        let requested = self.bytes_max(request).min(available);
+        out.forget_batch_above(scratch.targets[first_index].available);
+        let deadline = self.context.monotonic().after(FETCH_MEMORY_WAIT_MAX);
+        while let Some(mut grant) = self.reserve_copies(out, requested, deadline).await {
+            // Memory that was reserved for one batch is not shared with other partitions.
+            let bytes = if out.awaited_batch.take().is_some() { 0 } else { grant.memory.bytes() };
+            let is_oversized;
+            (is_oversized, any_cold) =
+                self.read_rounds(scratch, (bytes, first_index), out.is_slow(), &mut log).await;
+            let total = scratch.pieces.iter().map(|piece| piece.bytes().len()).sum();
+            if total > grant.memory.bytes() {
+                drop(grant);
+                let Some(larger) = self.copy_budget.try_reserve(CopyDemand::Batch(total), out) else {
+                    // The size of a batch is known only once it has been read. Waiting with it would hold buffers
+                    // that other reads need, so read it again once there is memory for it.
+                    out.awaited_batch.set(Some(scratch.targets[first_index].bytes));
+                    scratch.discard_records();
+                    log.resize(0);
+                    continue;
+                };
+                grant = larger;
+            }
+            // An oversized batch would otherwise hold buffers that other reads need until the client has received it.
+            if is_oversized {
+                self.copy_and_unpin(&mut scratch.pieces, &mut log).await;
+            }
+            let copied = scratch.pieces.iter().filter(|piece| matches!(piece, RecordBytes::Copied(_)));
+            grant.memory.resize(copied.map(|piece| piece.bytes().len()).sum());
+            return (ResponseLeases { log, copies: Some(grant) }, any_cold);
+        }
+        (ResponseLeases { log, copies: None }, any_cold)
+    }
+
+    /// Reads up to `bytes` of records, but at least one batch of the partition at `first_index`. Returns whether that
+    /// batch exceeded its limit, and whether any read went to this core's disk.
+    async fn read_rounds(
+        self: &Rc<Self>,
+        scratch: &mut FetchScratch<R>,
+        (bytes, first_index): (usize, usize),
+        is_slow: bool,
+        log: &mut LeaseGuard,
+    ) -> (bool, bool) {
         let FetchScratch { targets, pieces, .. } = scratch;
-        let mut log = self.leases.charge(0);
-        let Some(first_index) = first_index else { return (ResponseLeases { log, copies: None }, false) };
-        let requested =
-            self.bytes_max(request).min(usize::try_from(bytes_available(targets)).unwrap_or(usize::MAX));
-        let mut reservation = self.reserve_copies(requested).await;
         let is_cold = |target: &FetchTarget| {
             target.core == self.context.id && !self.shard.reader().is_in_memory(target.key, target.from)
         };
         let mut any_cold = false;
-        let mut budget = ByteBudget::new(reservation.bytes(), first_index);
+        let mut budget = ByteBudget::new(bytes, first_index);
         let mut round = plan_round(targets, budget);
-        let first_limit = round.first().map_or(0, |(_, limit)| *limit);
+        let mut first_limit = round.first().map_or(0, |(_, limit)| *limit);
         let mut whole = true;
         loop {
             any_cold |= round.iter().any(|&(index, _)| is_cold(&targets[index]));
             let alone = round.len() == 1;
-            let options = FetchReadOptions { at_least_one: std::mem::take(&mut whole), is_only_read: alone };
-            for (index, result) in self.read_round(targets, &round, options, &mut log).await {
+            let options =
+                FetchReadOptions { at_least_one: std::mem::take(&mut whole), is_only_read: alone, is_slow };
+            for (index, result) in self.read_round(targets, &round, options, log).await {
                 budget.spend(targets[index].apply_read_into(pieces, result));
             }
-            if budget.remaining() < reservation.bytes() / EXTRA_ROUND_DIVISOR {
+            if budget.remaining() < bytes / EXTRA_ROUND_DIVISOR {
                 break;
             }
             round = plan_round(targets, budget);
@@ -166,29 +220,19 @@ impl<R: Runtime> FetchPlanner<R> {
                 break;
             }
             if alone {
-                self.copy_and_unpin(pieces, &mut log).await;
+                self.copy_and_unpin(pieces, log).await;
             }
         }
         // In a read of several partitions, the first partition returns nothing if its first batch exceeds the size
         // limit. Read that partition again on its own, because it must return at least one batch.
         if targets[first_index].bytes == 0 && targets[first_index].is_readable() {
-            let options = FetchReadOptions { at_least_one: true, is_only_read: true };
-            for (index, result) in self.read_round(targets, &[(first_index, 0)], options, &mut log).await {
+            let options = FetchReadOptions { at_least_one: true, is_only_read: true, is_slow };
+            first_limit = 0;
+            for (index, result) in self.read_round(targets, &[(first_index, 0)], options, log).await {
                 targets[index].apply_read_into(pieces, result);
             }
         }
-        // Copy an oversized batch if the budget allows. Otherwise it would hold buffers that other reads need until
-        // this client has received it.
-        if targets[first_index].bytes > first_limit
-            && let kept = pieces.iter().map(|piece| piece.bytes().len()).sum()
-            && self.copy_budget.try_reserve(kept).is_some_and(|more| more.bytes() == kept)
-        {
-            self.copy_and_unpin(pieces, &mut log).await;
-        }
-        let copied =
-            |piece: &RecordBytes<R>| if let RecordBytes::Copied(bytes) = piece { bytes.len() } else { 0 };
-        reservation.resize(pieces.iter().map(copied).sum());
-        (ResponseLeases { log, copies: Some(reservation) }, any_cold)
+        (targets[first_index].bytes > first_limit, any_cold)
     }
 
     /// Reads one round of partitions concurrently on their cores. Only the first entry of `round` may exceed its limit.

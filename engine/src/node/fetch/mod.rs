@@ -8,13 +8,15 @@
 //! | `collect` | which batches are sent from the log's buffers and which are copied |
 //! | `target` | the state of one partition during a fetch |
 //! | `plan` | the read order and the byte budget |
-//! | `execute` | waiting for data, reserving memory and reading in rounds |
+//! | `execute` | waiting for data and reading in rounds |
+//! | `reserve` | reserving memory for a response, with a deadline |
 //! | `selective` | keeping, copying and lending the batches that a share fetch has acquired |
 
 pub(crate) mod collect;
 mod execute;
 pub(crate) mod plan;
 pub(crate) mod read;
+mod reserve;
 pub(crate) mod selective;
 pub(crate) mod state;
 pub(crate) mod target;

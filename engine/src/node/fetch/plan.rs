@@ -29,7 +29,7 @@ pub(crate) struct FetchScratch<R: Runtime> {
     /// The record bytes of all targets.
     pub(crate) pieces: Vec<RecordBytes<R>>,
     /// The partition that the previous full fetch read first.
-    previous_first: Option<PartitionKey>,
+    pub(super) previous_first: Option<PartitionKey>,
 }
 
 impl<R: Runtime> Default for FetchScratch<R> {
@@ -49,6 +49,15 @@ impl<R: Runtime> FetchScratch<R> {
         self.pieces.clear();
         self.targets.shrink_to(FETCH_REUSED_PARTITIONS_MAX);
         self.pieces.shrink_to(FETCH_REUSED_PARTITIONS_MAX);
+    }
+
+    /// Drops the records that were read, so that the partitions can be read again.
+    pub(super) fn discard_records(&mut self) {
+        self.pieces.clear();
+        for target in &mut self.targets {
+            (target.is_planned, target.pieces, target.bytes) = (false, 0..0, 0);
+            target.aborted.clear();
+        }
     }
 
     /// Returns the index of the partition to read first, or `None` if no partition has data. The others follow in

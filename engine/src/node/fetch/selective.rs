@@ -16,9 +16,9 @@ use crate::node::mailbox::message::CoreMessage;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum BatchSource {
     Memory,
-    /// A disk read that more reads may follow. The response must not keep its buffers, because holding them while
-    /// waiting for more buffers could deadlock.
-    Disk,
+    /// Buffers that the response must not keep. Either more disk reads may follow, and holding buffers while waiting
+    /// for more could deadlock, or the consumer is slow.
+    Transient,
     /// The last disk read of a fetch.
     FinalDiskRead,
 }
@@ -44,17 +44,6 @@ impl<R: Runtime> FetchPlanner<R> {
         SelectedRecords { pieces: Vec::new(), lease: self.leases.charge(0) }
     }
 
-    /// Reserves memory for copying up to `bytes` into a response, waiting for it if necessary.
-    pub(in crate::node) async fn reserve_copies(&self, bytes: usize) -> LeaseGuard {
-        match self.copy_budget.try_reserve(bytes) {
-            Some(reservation) => reservation,
-            None => {
-                self.context.counters.fetch_lease_waits.add(1);
-                self.copy_budget.reserve(bytes).await
-            }
-        }
-    }
-
     /// Adds batches to a response. They stay in their buffers if the budget allows, and are copied otherwise.
     pub(in crate::node) async fn select(
         &self,
@@ -65,13 +54,11 @@ impl<R: Runtime> FetchPlanner<R> {
         let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
         let (pinned, allowed) = match source {
             BatchSource::Memory => (bytes, self.leases.allowance().saturating_sub(selected.lease.bytes())),
-            BatchSource::Disk => (bytes, 0),
+            BatchSource::Transient => (bytes, 0),
             BatchSource::FinalDiskRead => (pinned_bytes(&slices), self.leases.allowance_from_disk()),
         };
         let is_fragmented = slices.len() > 1 && bytes < slices.len() * SLICE_BYTES_MIN;
-        // Never copy a batch that exceeds the largest response size, because no memory is reserved for such a copy.
-        let is_oversized = source != BatchSource::Disk && bytes > self.copy_budget.response_bytes_max();
-        if is_oversized || pinned <= allowed && !is_fragmented {
+        if pinned <= allowed && !is_fragmented {
             selected.lease.grow(pinned);
             selected.pieces.extend(slices.into_iter().map(RecordBytes::Local));
         } else {

@@ -10,6 +10,7 @@ use storage::log::CorruptRange;
 use storage::shard::Shard;
 
 use super::types::OpenLoan;
+use crate::node::connection::copy_budget::CopyBudget;
 use crate::node::connection::leases::LeaseBudget;
 use crate::node::context::CoreContext;
 use crate::node::purgatory::state::Purgatory;
@@ -24,7 +25,7 @@ pub(in crate::node) struct FetchPlanner<R: Runtime> {
     pub(super) replicas: Rc<ReplicaManager<R>>,
     pub(super) repair: Rc<ReplicaRepair<R>>,
     pub(super) leases: Rc<LeaseBudget>,
-    pub(super) copy_budget: Rc<LeaseBudget>,
+    pub(super) copy_budget: Rc<CopyBudget>,
     /// Fetched records whose buffers are lent to other cores.
     pub(super) loans: RefCell<Slab<OpenLoan<R>>>,
 }
@@ -37,7 +38,7 @@ impl<R: Runtime> FetchPlanner<R> {
         replicas: &Rc<ReplicaManager<R>>,
         repair: &Rc<ReplicaRepair<R>>,
         leases: &Rc<LeaseBudget>,
-        copy_budget: &Rc<LeaseBudget>,
+        copy_budget: &Rc<CopyBudget>,
     ) -> Rc<Self> {
         context.register(FetchPlanner {
             context: context.clone(),

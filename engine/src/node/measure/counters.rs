@@ -12,7 +12,7 @@ pub enum CloseReason {
     Socket,
     /// No traffic for `connections.max.idle.ms`.
     Idle,
-    /// A request frame was not received completely in time.
+    /// A request stalled before it was received completely.
     SlowFrame,
     /// The client stopped reading its responses.
     SlowReader,

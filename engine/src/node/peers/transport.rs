@@ -19,9 +19,13 @@ use super::queues::{Incoming, Outgoing, PeerRpc};
 /// How often the connecting broker sends a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A connection is closed after this long without a frame. Kafka detects a dead broker after 9 s of missed heartbeats,
+/// A connection is closed after this long without any data. Kafka detects a dead broker after 9 s of missed heartbeats,
 /// which leaves partitions without a leader for too long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Once a heartbeat is overdue, the accepting broker checks at a short interval whether a frame is arriving slowly.
+const PARTIAL_FRAME_AFTER: Duration = Duration::from_millis(600);
+const PARTIAL_FRAME_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The size limit for an acknowledgement frame.
 const ACK_BYTES_MAX: usize = 64;
@@ -137,12 +141,29 @@ impl<R: Runtime> PeerRpc<R> {
             }
         };
         let watchdog = async {
+            // The byte count at the previous check, and the time of the last frame before it.
+            let mut checked = None;
             loop {
-                // Sleep until the exact deadline, because any delay here adds to the failover time.
-                match IDLE_TIMEOUT.saturating_sub(self.context.monotonic().since(last_received.get())) {
-                    Duration::ZERO => return Err(DisconnectReason::TimedOut),
-                    remaining => self.context.runtime.sleep(remaining).await,
+                let (now, last) = (self.context.monotonic(), last_received.get());
+                let silence = now.since(last);
+                if silence < PARTIAL_FRAME_AFTER {
+                    self.context.runtime.sleep(PARTIAL_FRAME_AFTER - silence).await;
+                    continue;
                 }
+                let arrived = link.arrived_bytes();
+                if checked.is_some_and(|(bytes, then)| then == last && bytes != arrived) {
+                    // A large frame is arriving over a slow link. The sender's heartbeats are queued behind it, so
+                    // respond as if one had arrived.
+                    last_received.set(now);
+                    probed.set(true);
+                    incoming.changed.notify();
+                } else if silence >= IDLE_TIMEOUT {
+                    return Err(DisconnectReason::TimedOut);
+                }
+                checked = Some((arrived, last_received.get()));
+                // Do not sleep past the deadline, because any delay here adds to the failover time.
+                let remaining = IDLE_TIMEOUT - now.since(last_received.get());
+                self.context.runtime.sleep(remaining.min(PARTIAL_FRAME_CHECK_INTERVAL)).await;
             }
         };
         disconnect_reason(race(watchdog, race(ack_loop, receive_loop)).await)

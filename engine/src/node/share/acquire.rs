@@ -30,11 +30,17 @@ pub(crate) struct AcquireBudget {
     pub(crate) batch_size: usize,
     /// The response has no records yet, so its first batch may exceed `bytes`.
     pub(crate) is_first: bool,
+    /// Whether the consumer is slow, so that its response must not pin log buffers.
+    pub(crate) is_slow: bool,
+    /// The memory reserved for the response, which even its first batch must not exceed.
+    pub(crate) reserved: usize,
+    /// The size of a first batch that was not acquired because it exceeds `reserved`.
+    pub(crate) refused_batch: Option<usize>,
 }
 
 impl AcquireBudget {
     pub(super) fn is_spent(&self) -> bool {
-        self.records == 0 || self.bytes == 0 && !self.is_first
+        self.records == 0 || self.refused_batch.is_some() || self.bytes == 0 && !self.is_first
     }
 }
 
@@ -82,7 +88,7 @@ impl<R: Runtime> ShareLeader<R> {
             else {
                 continue;
             };
-            let locked = self.read_and_lock(&partition, session, *budget).await;
+            let locked = self.read_and_lock(&partition, session, budget).await;
             self.publish_changes(&partition);
             match locked {
                 Ok(None) => {}
@@ -114,7 +120,9 @@ impl<R: Runtime> ShareLeader<R> {
         budget.records = if is_last_attempt { 0 } else { budget.records.saturating_sub(records as usize) };
         budget.bytes = budget.bytes.saturating_sub(bytes);
         budget.is_first = false;
-        let source = if !is_from_disk {
+        let source = if budget.is_slow {
+            BatchSource::Transient
+        } else if !is_from_disk {
             BatchSource::Memory
         } else if is_last || budget.is_spent() || budget.records <= records as usize {
             // End the fetch here. Reading further partitions would require copying these records out of the buffer
@@ -122,7 +130,7 @@ impl<R: Runtime> ShareLeader<R> {
             budget.records = 0;
             BatchSource::FinalDiskRead
         } else {
-            BatchSource::Disk
+            BatchSource::Transient
         };
         let before = selected.pieces.len();
         self.planner.select(slices, source, selected).await;
@@ -134,7 +142,7 @@ impl<R: Runtime> ShareLeader<R> {
         &self,
         partition: &LoadedPartition,
         session: &ShareSession,
-        budget: AcquireBudget,
+        budget: &mut AcquireBudget,
     ) -> Result<Option<LockedBatches<Chunk<R>>>, FetchError> {
         let _reading = partition.reading.lock().await;
         let config = &partition.config();
@@ -166,6 +174,10 @@ impl<R: Runtime> ShareLeader<R> {
                 // The read made no progress. If the response has no records yet, return an error, because the fetch
                 // would otherwise repeat this read until its deadline.
                 return if budget.is_first { Err(FetchError::HighWatermarkUnknown) } else { Ok(None) };
+            }
+            if fetched.bytes > budget.reserved {
+                budget.refused_batch = Some(fetched.bytes);
+                break;
             }
             let work = self.context.begin_work();
             let request = AcquireRequest {

@@ -15,9 +15,11 @@ use super::acquire::{AcquireBudget, PartitionResults};
 use super::poll::Availability;
 use super::state::ShareLeader;
 use super::waiters::Waiter;
-use crate::node::connection::leases::LeaseGuard;
+use crate::node::connection::copy_budget::CopyGrant;
+use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::fetch::selective::SelectedRecords;
+use crate::node::limits::FETCH_MEMORY_WAIT_MAX;
 use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::purgatory::delayed::FetchId;
 use crate::node::share_sessions::{SessionPartition, ShareSession};
@@ -40,7 +42,7 @@ pub(crate) struct FetchedRecords<R: Runtime> {
     pub(crate) partitions: PartitionResults,
     pub(crate) selected: SelectedRecords<R>,
     /// The memory reserved for the records that were copied into the response. Dropping it releases the reservation.
-    pub(crate) copies: Option<LeaseGuard>,
+    pub(crate) copies: Option<CopyGrant>,
 }
 
 /// The partitions of a fetch that one core leads.
@@ -99,6 +101,7 @@ impl<R: Runtime> ShareLeader<R> {
         self: &Rc<Self>,
         session: &Arc<ShareSession>,
         fetch: ShareFetch,
+        out: &Outbox<RecordBytes<R>>,
     ) -> FetchedRecords<R> {
         let mut fetched =
             FetchedRecords { partitions: Vec::new(), selected: self.planner.empty_selection(), copies: None };
@@ -125,7 +128,10 @@ impl<R: Runtime> ShareLeader<R> {
                 for targets in &mut cores {
                     targets.needs_poll = ready.iter().any(|(core, _)| *core == targets.core);
                 }
-                self.acquire_on_cores(session, ready, budget, &mut fetched).await;
+                out.forget_batch_above(available);
+                if !self.reserve_and_acquire(session, &ready, budget, out, &mut fetched).await {
+                    break;
+                }
             } else if !is_final {
                 let changed = delayed.changed_cores(remaining).await;
                 cores.iter_mut().for_each(|targets| targets.needs_poll = changed.contains(&targets.core));
@@ -159,20 +165,49 @@ impl<R: Runtime> ShareLeader<R> {
         }
     }
 
+    /// Reserves memory and acquires records. Returns false if no memory became available in time.
+    async fn reserve_and_acquire(
+        self: &Rc<Self>,
+        session: &Arc<ShareSession>,
+        ready: &[(CoreId, Vec<PartitionKey>)],
+        budget: AcquireBudget,
+        out: &Outbox<RecordBytes<R>>,
+        fetched: &mut FetchedRecords<R>,
+    ) -> bool {
+        let deadline = self.context.monotonic().after(FETCH_MEMORY_WAIT_MAX);
+        // The previous attempt acquired nothing.
+        fetched.copies = None;
+        while let Some(mut grant) = self.planner.reserve_copies(out, budget.bytes, deadline).await {
+            let reserved = grant.memory.bytes();
+            let budget = AcquireBudget { bytes: budget.bytes.min(reserved), reserved, ..budget };
+            let refused_batch = self.acquire_on_cores(session, ready, budget, fetched).await.refused_batch;
+            out.awaited_batch.set(refused_batch);
+            if refused_batch.is_none() {
+                let copied =
+                    fetched.selected.pieces.iter().filter(|piece| matches!(piece, RecordBytes::Copied(_)));
+                grant.memory.resize(copied.map(|piece| piece.bytes().len()).sum());
+                fetched.copies = Some(grant);
+                return true;
+            }
+            // The partitions before the refused batch have only reported errors, and will report them again.
+            fetched.partitions.clear();
+        }
+        false
+    }
+
+    /// Acquires records on each core in turn, and returns what is left of the budget.
     async fn acquire_on_cores(
         self: &Rc<Self>,
         session: &Arc<ShareSession>,
-        ready: Vec<(CoreId, Vec<PartitionKey>)>,
+        ready: &[(CoreId, Vec<PartitionKey>)],
         mut budget: AcquireBudget,
         fetched: &mut FetchedRecords<R>,
-    ) {
-        let reservation = self.planner.reserve_copies(budget.bytes).await;
-        budget.bytes = reservation.bytes();
-        for (core, keys) in ready {
+    ) -> AcquireBudget {
+        for &(core, ref keys) in ready {
             let results = if core == self.context.id {
-                self.acquire(session, &keys, &mut budget, &mut fetched.selected).await
+                self.acquire(session, keys, &mut budget, &mut fetched.selected).await
             } else {
-                let session = session.clone();
+                let (session, keys) = (session.clone(), keys.clone());
                 let acquire = move |leader: Rc<Self>| async move {
                     let (mut budget, mut selected) = (budget, leader.planner.empty_selection());
                     let results = leader.acquire(&session, &keys, &mut budget, &mut selected).await;
@@ -188,8 +223,7 @@ impl<R: Runtime> ShareLeader<R> {
                 break;
             }
         }
-        let copied = fetched.selected.pieces.iter().filter(|piece| matches!(piece, RecordBytes::Copied(_)));
-        fetched.copies = Some(reservation.settle(copied.map(|piece| piece.bytes().len()).sum()));
+        budget
     }
 
     /// Unregisters a fetch from all cores, and adds the errors that they reported to its results.

@@ -29,10 +29,6 @@ impl WaitQueue {
         self.queue.borrow().front().copied() == turn.map(|turn| turn.0)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.queue.borrow().is_empty()
-    }
-
     pub(crate) fn leave(&self, turn: QueuePosition) {
         let mut queue = self.queue.borrow_mut();
         let at = queue.binary_search(&turn.0).expect("a waiter leaves the queue only once");

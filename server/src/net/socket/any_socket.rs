@@ -46,6 +46,19 @@ impl AnySocket {
         }
     }
 
+    /// Returns the TCP connection, which carries ciphertext if the socket uses TLS.
+    pub fn tcp(&self) -> &RingSocket {
+        match self {
+            AnySocket::Plain(socket) => socket,
+            AnySocket::Tls(socket) => socket.tcp(),
+        }
+    }
+
+    /// Returns the bytes that have arrived but have not been read. With TLS, they include the records' overhead.
+    pub fn unread_bytes(&self) -> usize {
+        either!(self, socket => socket.unread_bytes())
+    }
+
     /// Completes the TLS handshake, if any, and returns the peer's certificate.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use runtime::executor::{IoCounter, Readiness, RingKind, ZeroCopySender, ring_kind};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, SocketFlags};
@@ -32,6 +33,8 @@ pub struct RingSocket {
     zero_copy: ZeroCopySender,
     /// The number of bytes that have been written to the socket on this core.
     sent: Cell<u64>,
+    /// The number of bytes that have been read from the socket on this core.
+    received: Cell<u64>,
 }
 
 #[derive(Debug)]
@@ -101,7 +104,12 @@ impl Listener for RingListener {
 
 impl RingSocket {
     fn new(stream: Stream) -> RingSocket {
-        RingSocket { stream, zero_copy: ZeroCopySender::on_this_core(), sent: Cell::new(0) }
+        RingSocket {
+            stream,
+            zero_copy: ZeroCopySender::on_this_core(),
+            sent: Cell::new(0),
+            received: Cell::new(0),
+        }
     }
 
     /// Tries a zero-copy send; see [`ZeroCopySender::try_send`]. Dropping the socket before
@@ -126,18 +134,40 @@ impl RingSocket {
         self.zero_copy.reset_if_pinned(self.fd());
     }
 
-    /// Returns the stream position that the peer has acknowledged, or `None` if zero-copy sends pin no buffers.
-    /// Zero-copy completion notifications cannot distinguish a slow reader from a stalled one, because a single
-    /// notification can cover megabytes.
-    pub fn acknowledged_while_pinned(&self) -> Option<u64> {
-        self.zero_copy.is_pinned().then(|| {
-            let mut unacknowledged: libc::c_int = 0;
-            // SAFETY: TIOCOUTQ writes one `c_int`. It cannot fail on a socket that is not listening.
-            unsafe { libc::ioctl(self.fd().as_raw_fd(), libc::TIOCOUTQ, &raw mut unacknowledged) };
-            // The subtraction can wrap, because the send queue may include bytes that another core sent before the
-            // connection migrated.
-            self.sent.get().wrapping_sub(unacknowledged as u64)
-        })
+    /// Returns whether zero-copy sends pin buffers until the peer acknowledges them.
+    pub fn is_pinned(&self) -> bool {
+        self.zero_copy.is_pinned()
+    }
+
+    /// Returns a count of the bytes that the peer has acknowledged. Only its changes are meaningful.
+    pub fn acknowledged_bytes(&self) -> u64 {
+        let mut unacknowledged: libc::c_int = 0;
+        // SAFETY: TIOCOUTQ writes one `c_int`. It cannot fail on a socket that is not listening.
+        unsafe { libc::ioctl(self.fd().as_raw_fd(), libc::TIOCOUTQ, &raw mut unacknowledged) };
+        // The subtraction can wrap, because the send queue may include bytes that another core sent before the
+        // connection migrated.
+        self.sent.get().wrapping_sub(unacknowledged as u64)
+    }
+
+    /// Returns a count of the bytes that have arrived, whether read or not. Only its changes are meaningful.
+    pub fn arrived_bytes(&self) -> u64 {
+        self.received.get() + self.unread_bytes() as u64
+    }
+
+    /// Returns the kernel's smoothed round-trip time.
+    pub fn round_trip_time(&self) -> Option<Duration> {
+        // SAFETY: a `tcp_info` consists of integers.
+        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+        let (fd, mut len) = (self.fd().as_raw_fd(), size_of::<libc::tcp_info>() as libc::socklen_t);
+        // SAFETY: the kernel writes at most `len` bytes to `info`.
+        let result = unsafe {
+            libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, (&raw mut info).cast(), &raw mut len)
+        };
+        (result == 0).then(|| Duration::from_micros(info.tcpi_rtt.into()))
+    }
+
+    pub(super) fn unread_bytes(&self) -> usize {
+        rustix::io::ioctl_fionread(self.fd()).map_or(0, |bytes| bytes as usize)
     }
 
     /// Appends up to `bytes_max` received bytes to `into`, which must have that much spare capacity. Unlike
@@ -161,8 +191,13 @@ impl RingSocket {
             // SAFETY: `recv` has initialized the first `bytes` bytes of the spare capacity.
             unsafe { into.set_len(into.len() + bytes) };
             drained.set(bytes < bytes_max);
-            Ok(bytes)
+            Ok(self.count_received(bytes))
         }))
+    }
+
+    fn count_received(&self, bytes: usize) -> usize {
+        self.received.update(|received| received + bytes as u64);
+        bytes
     }
 
     fn count_copied(&self, bytes: usize) -> usize {
@@ -233,7 +268,7 @@ impl Socket for RingSocket {
         if let Stream::Own { drained, .. } = &self.stream {
             drained.set(bytes < into.len());
         }
-        Ok(bytes)
+        Ok(self.count_received(bytes))
     }
 
     fn poll_receive(&self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
@@ -245,7 +280,9 @@ impl Socket for RingSocket {
                 }
                 poll_call(fd, receives, cx, || self.receive(into))
             }
-            Stream::Glommio(stream) => stream.poll_receive(cx, into),
+            Stream::Glommio(stream) => {
+                stream.poll_receive(cx, into).map_ok(|bytes| self.count_received(bytes))
+            }
         }
     }
 

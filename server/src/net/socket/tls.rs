@@ -57,6 +57,15 @@ impl TlsSocket {
         }
     }
 
+    pub(super) fn tcp(&self) -> &RingSocket {
+        &self.under
+    }
+
+    pub(super) fn unread_bytes(&self) -> usize {
+        self.under.unread_bytes()
+            + self.session.borrow().as_ref().map_or(0, |session| session.buffered_bytes())
+    }
+
     /// Returns whether the handshake is still incomplete.
     #[must_use]
     pub fn is_new(&self) -> bool {

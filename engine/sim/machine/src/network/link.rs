@@ -96,6 +96,10 @@ impl Link for SimLink {
         Net::address(self.net.state().peer(self.connection, self.side)).to_string()
     }
 
+    fn arrived_bytes(&self) -> u64 {
+        self.net.state().arrived_bytes(self.connection, self.side)
+    }
+
     async fn send(&self, frame: &[&[u8]]) -> Result<(), LinkError> {
         let mut frame = frame.concat();
         let mut torn = PartialSendGuard { link: self, waits: false };

@@ -78,6 +78,11 @@ impl Net {
         self.state().close_port(machine, closed);
     }
 
+    /// Puts a machine behind a slow link, which all its connections share, until [`Net::heal`].
+    pub fn limit_bandwidth(&self, machine: usize, bytes_per_second: u64) {
+        self.state().bandwidths.insert(machine, bytes_per_second);
+    }
+
     /// Stops injecting faults and resumes stalled connections. Connections that broke silently stay broken.
     pub fn heal(&self) {
         self.state().heal();

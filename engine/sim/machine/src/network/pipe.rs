@@ -9,7 +9,8 @@ const HELD_BYTES: usize = 256 * 1024;
 
 /// An item in flight on a connection.
 pub(super) enum PipeItem {
-    Frame(Vec<u8>),
+    /// A frame, and the time at which its first byte arrives.
+    Frame(Vec<u8>, u64),
     End,
 }
 
@@ -29,6 +30,8 @@ pub(super) struct SimPipe {
     /// The in-flight items with their arrival times.
     under_way: VecDeque<(u64, PipeItem)>,
     arrived: VecDeque<Vec<u8>>,
+    /// The total size of the frames that have ever arrived.
+    arrived_bytes: u64,
     held: usize,
     /// Whether the end of the stream has reached the receiver.
     has_ended: bool,
@@ -48,6 +51,7 @@ impl SimPipe {
             to,
             under_way: VecDeque::new(),
             arrived: VecDeque::new(),
+            arrived_bytes: 0,
             held: 0,
             has_ended: false,
             is_closed: false,
@@ -71,7 +75,7 @@ impl SimPipe {
 
     /// Returns whether any frames are in flight.
     pub(super) fn is_busy(&self) -> bool {
-        self.under_way.iter().any(|(_, parcel)| matches!(parcel, PipeItem::Frame(_)))
+        self.under_way.iter().any(|(_, parcel)| matches!(parcel, PipeItem::Frame(..)))
     }
 
     /// Returns the arrival time of the last in-flight item.
@@ -87,9 +91,26 @@ impl SimPipe {
         }
     }
 
-    pub(super) fn send(&mut self, due: u64, frame: Vec<u8>) {
+    /// Sends a frame whose bytes arrive evenly between `first` and `due`.
+    pub(super) fn send(&mut self, (first, due): (u64, u64), frame: Vec<u8>) {
         self.held += frame.len();
-        self.under_way.push_back((due, PipeItem::Frame(frame)));
+        self.under_way.push_back((due, PipeItem::Frame(frame, first)));
+    }
+
+    /// Returns the bytes that have arrived. A partly arrived frame counts only while the pipe is not blocked.
+    pub(super) fn arrived_bytes(&self, now: u64, is_blocked: bool) -> u64 {
+        let partial = match self.under_way.front() {
+            Some((due, PipeItem::Frame(frame, first))) if (*first..*due).contains(&now) => {
+                frame.len() as u64 * (now - first) / (due - first)
+            }
+            _ => 0,
+        };
+        self.arrived_bytes + if is_blocked || self.stalled_until > now { 0 } else { partial }
+    }
+
+    /// Makes all in-flight items due by `now`.
+    pub(super) fn hurry(&mut self, now: u64) {
+        self.under_way.iter_mut().for_each(|(due, _)| *due = now.min(*due));
     }
 
     /// Closes the sending side. The end of the stream arrives at `due`.
@@ -118,7 +139,7 @@ impl SimPipe {
     /// Drops all in-flight items except the first `kept`. Returns the number of lost frames.
     pub(super) fn lose(&mut self, kept: usize) -> u64 {
         let lost = self.under_way.drain(kept.min(self.under_way.len())..);
-        let frames = lost.filter(|(_, parcel)| matches!(parcel, PipeItem::Frame(_))).count();
+        let frames = lost.filter(|(_, parcel)| matches!(parcel, PipeItem::Frame(..))).count();
         frames as u64
     }
 
@@ -131,11 +152,14 @@ impl SimPipe {
         let mut unheard = false;
         while self.stalled_until <= now && self.under_way.front().is_some_and(|(due, _)| *due <= now) {
             match self.under_way.pop_front() {
-                Some((_, PipeItem::Frame(frame))) if self.is_unheard => {
+                Some((_, PipeItem::Frame(frame, _))) if self.is_unheard => {
                     self.held -= frame.len();
                     unheard = true;
                 }
-                Some((_, PipeItem::Frame(frame))) => self.arrived.push_back(frame),
+                Some((_, PipeItem::Frame(frame, _))) => {
+                    self.arrived_bytes += frame.len() as u64;
+                    self.arrived.push_back(frame);
+                }
                 _ => self.has_ended = true,
             }
             self.wake();

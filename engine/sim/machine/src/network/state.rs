@@ -59,6 +59,8 @@ pub(super) struct State {
     blocked: BTreeSet<(usize, usize)>,
     /// Machines whose inter-broker port drops everything sent to it.
     closed_ports: BTreeSet<usize>,
+    /// The bandwidth of each machine that has a slow link, in bytes per second and direction.
+    pub(super) bandwidths: BTreeMap<usize, u64>,
     events: BinaryHeap<Reverse<(u64, u64, Event)>>,
     last: u64,
     connections: BTreeMap<u64, PipePair>,
@@ -75,6 +77,7 @@ impl State {
             broken: NetFaultCounts::default(),
             blocked: BTreeSet::new(),
             closed_ports: BTreeSet::new(),
+            bandwidths: BTreeMap::new(),
             events: BinaryHeap::new(),
             last: 0,
             connections: BTreeMap::new(),
@@ -158,6 +161,9 @@ impl State {
         self.faults = NetFaults::default();
         self.blocked.clear();
         self.closed_ports.clear();
+        if !std::mem::take(&mut self.bandwidths).is_empty() {
+            self.connections.values_mut().flatten().for_each(|way| way.hurry(self.now));
+        }
         for way in self.connections.values_mut().flatten().filter(|way| way.stalled_until < FOR_EVER) {
             way.stalled_until = 0;
         }
@@ -274,6 +280,28 @@ impl State {
         self.connections[&connection][side].to
     }
 
+    pub(super) fn arrived_bytes(&self, connection: u64, side: usize) -> u64 {
+        let way = &self.connections[&connection][1 - side];
+        let is_blocked =
+            self.is_blocked(way.from, way.to) || side == 1 && self.closed_ports.contains(&way.to);
+        way.arrived_bytes(self.now, is_blocked)
+    }
+
+    /// Returns how long the slow links at both ends take for a frame, in nanoseconds. A link's bandwidth is divided
+    /// among the connections that have frames in flight when this one is sent.
+    fn transfer_time(&self, (connection, side): (u64, usize), bytes: usize) -> u64 {
+        let this = &self.connections[&connection][side];
+        let time = |end: fn(&SimPipe) -> usize| {
+            let rate = self.bandwidths.get(&end(this))?;
+            let all = self.connections.values().flatten();
+            let shares = |way: &&SimPipe| {
+                end(way) == end(this) && way.last_due() > self.now && !std::ptr::eq(*way, this)
+            };
+            Some(bytes as u64 * (1 + all.filter(shares).count() as u64) * 1_000 * MS / rate)
+        };
+        time(|way| way.from).max(time(|way| way.to)).unwrap_or(0)
+    }
+
     /// Sends the contents of `frame` once the pipe has capacity, leaving `frame` empty.
     pub(super) fn poll_send(
         &mut self,
@@ -281,6 +309,7 @@ impl State {
         frame: &mut Vec<u8>,
         cx: &Context<'_>,
     ) -> Poll<Result<(), LinkError>> {
+        let transfer_time = self.transfer_time((connection, side), frame.len());
         let way = &mut self.connections.get_mut(&connection).expect("one end is open")[side];
         match way.takes(frame.len()) {
             SendOutcome::Never => return Poll::Ready(Err(LinkError::Ended)),
@@ -293,8 +322,9 @@ impl State {
         let is_slow = self.random.chance(self.faults.slow_ppm);
         self.broken.slow += u64::from(is_slow);
         let takes = self.random.within(if is_slow { SLOW } else { LATENCY });
-        let due = way.last_due().max(self.now + takes);
-        way.send(due, std::mem::take(frame));
+        let first = way.last_due().max(self.now + takes);
+        let due = first + transfer_time;
+        way.send((first, due), std::mem::take(frame));
         if self.random.chance(self.faults.stalled_ppm) && way.stalled_until < self.now {
             self.broken.stalled += 1;
             way.stalled_until = self.now + self.random.within(STALL);

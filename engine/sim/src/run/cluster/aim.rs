@@ -43,6 +43,7 @@ fn features_for(event: &str) -> Option<&'static [Feature]> {
         "tasks_revoked" | "commits_fenced" | "streams_transactions" => &[StreamsGroups, Transactions],
         "partitions_added" | "offsets_reset" | "members_expired" => &[GroupOperations],
         "telemetry_pushes" => &[Telemetry],
+        "slow_requests" => &[SlowLinks],
         _ => return None,
     })
 }

@@ -1,6 +1,7 @@
 //! The running brokers and the clients' access to them. Clients run on their own machine, which has no faults.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,8 @@ use storage::shard::{ReplicaOffsets, Shard};
 use wire::Message;
 
 use super::ledger::Partition;
+use super::slow_links::FAST;
+use crate::client_link::ClientLink;
 use crate::node::{Connection, SimNode};
 use crate::run::event_counts::EventCounts;
 
@@ -48,6 +51,8 @@ pub(super) struct Brokers {
     pub(super) requests_in_flight: Cell<usize>,
     /// Notified when EndTxn has succeeded. The coordinator is writing the markers at that moment.
     pub(super) transaction_ended: Signal,
+    /// The link that the producers and consumers share while it is slow.
+    pub(super) client_link: Rc<ClientLink>,
     is_traced: bool,
 }
 
@@ -69,6 +74,7 @@ impl Brokers {
             is_healed: Cell::new(false),
             requests_in_flight: Cell::new(0),
             transaction_ended: Signal::new(),
+            client_link: ClientLink::new(FAST),
             is_traced,
         }
     }
@@ -122,7 +128,9 @@ impl Brokers {
 
     /// Returns the first failure.
     pub(super) fn failure(&self) -> Option<String> {
-        self.failure.borrow().clone()
+        let timeout = self.client_link.timeouts.borrow().first().copied();
+        let disconnect = timeout.map(|timeout| format!("a slow client was disconnected: {timeout}"));
+        self.failure.borrow().clone().or(disconnect)
     }
 
     /// Returns a broker's metadata image, or `None` if it is not serving.
@@ -220,6 +228,16 @@ impl Brokers {
         let nodes = self.nodes.borrow();
         let node = nodes[broker].as_ref()?;
         Some(node.connect(random.index(node.cores.len())))
+    }
+
+    /// Like [`Brokers::connect`], but uses the clients' link while that is slow.
+    pub(super) fn connect_remotely(&self, broker: usize, random: &mut Random) -> Option<Connection> {
+        if self.client_link.bytes_per_second.get() == FAST {
+            return self.connect(broker, random);
+        }
+        let nodes = self.nodes.borrow();
+        let node = nodes[broker].as_ref()?;
+        Some(node.connect_over(&self.client_link, random.index(node.cores.len())))
     }
 
     /// Sends a request and returns the response body, or `None` on a timeout or disconnect.

@@ -64,7 +64,7 @@ async fn read(
     // such an election has discarded.
     let is_anywhere = !partition.may_lose && random.index(ANYWHERE) == 0;
     let broker = if is_anywhere { random.index(brokers.count) } else { leader };
-    let Some(mut connection) = brokers.connect(broker, random) else { return Ok(()) };
+    let Some(mut connection) = brokers.connect_remotely(broker, random) else { return Ok(()) };
     let asked = [fetch::Partition {
         partition: partition.index,
         current_leader_epoch: epoch,

@@ -76,6 +76,8 @@ pub enum Feature {
     GroupOperations,
     /// Disks limit their operations per second, and brokers either know the limit or have to learn it
     IopsLimits,
+    /// Clients share a slow link, so do the connections of one broker, and network buffers are scarce
+    SlowLinks,
 }
 
 impl Feature {
@@ -134,7 +136,7 @@ impl FeatureOverrides {
             let is_drawn = match feature {
                 // These features use their own random generators, so that they do not change the runs of seeds that
                 // leave them disabled.
-                Feature::LogDirs | Feature::Telemetry | Feature::IopsLimits => {
+                Feature::LogDirs | Feature::Telemetry | Feature::IopsLimits | Feature::SlowLinks => {
                     feature.random(seed).index(4) == 0
                 }
                 Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {

@@ -137,6 +137,7 @@ impl<'a> Machines<'a> {
         let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let mut setup = setup(cores, &settings);
         setup.settings.backlog_bytes_max = plan.backlog.draw_limit(self.universe.machine(broker));
+        plan.slow_links.iter().for_each(|links| links.shrink_buffers(&mut setup.sizes));
         for &number in &machine.disks {
             let disk = self.universe.machine(broker).log_dir(number);
             disk.faults(|faults| faults.write_cap = plan.backlog.write_cap);

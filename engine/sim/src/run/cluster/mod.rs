@@ -15,6 +15,7 @@
 //! | `queue` | a share group |
 //! | `streams`, `streams_commit` | a streams group and its offset commits |
 //! | `group_operations` | added partitions, offset resets and member expiry, in a group of any type |
+//! | `slow_links` | limited bandwidth for clients and between brokers |
 //! | `telemetry` | a client metrics subscription and its client |
 //! | `transactor`, `keyed_writer` | the keyed topic's transactional and non-transactional producers |
 //! | `auditor` | the keyed topic's consumer |
@@ -58,6 +59,7 @@ mod queue;
 mod read_back;
 mod reassigner;
 mod run;
+mod slow_links;
 mod streams;
 mod streams_commit;
 mod telemetry;

@@ -12,6 +12,7 @@ use super::brokers::BROKERS;
 use super::features::{Feature, FeatureOverrides};
 use super::group_operations::{HEARTBEAT_MS, SESSION_MS};
 use super::members::MEMBERS;
+use super::slow_links::SlowLinksPlan;
 use super::transactor;
 use crate::run::Op;
 use crate::run::backlog::BacklogPlan;
@@ -187,6 +188,7 @@ pub struct Plan {
     pub(super) uptime: Duration,
     pub(super) backlog: BacklogPlan,
     pub(super) faults: NetFaults,
+    pub(super) slow_links: Option<SlowLinksPlan>,
     /// The number of initial brokers.
     pub(super) first: usize,
     /// The number of initial voters: 1, 3 or 5. The other initial brokers join immediately.
@@ -250,6 +252,7 @@ impl Plan {
             cores_max: random.within(1..4),
             uptime: if has(Feature::Overflow) { before_wrap } else { Duration::ZERO },
             faults: if has(Feature::FlakyNetwork) { FLAKY_NETWORK } else { NetFaults::default() },
+            slow_links: has(Feature::SlowLinks).then(|| SlowLinksPlan::draw(seed, first)),
             first,
             founders: if random.coin() { 1 } else { (first - 1) / 2 * 2 + 1 },
             absent: (has_quorum && random.coin()).then(|| random.index(brokers)),

@@ -184,7 +184,8 @@ impl Producer {
         let leader = brokers.leader(&self.partition.topic, self.partition.index, random);
         let leader = leader.filter(|(_, epoch)| *epoch >= self.epoch.get());
         self.epoch.set(leader.map_or(self.epoch.get(), |(_, epoch)| epoch));
-        let connection = leader.and_then(|(leader, _)| Some((leader, brokers.connect(leader, random)?)));
+        let connection =
+            leader.and_then(|(leader, _)| Some((leader, brokers.connect_remotely(leader, random)?)));
         let Some((leader, mut connection)) = connection else { return Ok(Vec::new()) };
         let mut asked = Vec::new();
         for batch in batches {

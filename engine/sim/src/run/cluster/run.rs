@@ -21,6 +21,7 @@ use super::machines::Machines;
 use super::plan::{Act, DiskReplacement, LastReplicaLoss, Plan, Shutdown, Tampering};
 use super::read_back::check_last_copies;
 use super::reassigner::{diverge, maintain_leader, reassign, rotate_leader};
+use super::slow_links::FAST;
 use super::workload::Workload;
 use crate::run::Outcome;
 use crate::run::act_selection::ActSelection;
@@ -60,6 +61,7 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
     (0..count).for_each(|broker| brokers.count_journal(broker, false));
     let mut story = *brokers.story.borrow();
     story.adopted += brokers.adopted();
+    story.slow_requests += brokers.client_link.requests.get();
     let hash = universe.trace_hash() ^ story.acknowledged.rotate_left(20) ^ story.read.rotate_left(40);
     Outcome { failure: brokers.failure().or(result.err()), story, hash }
 }
@@ -115,7 +117,7 @@ impl Run<'_> {
 
     fn inject(&mut self, keep: Option<&ActSelection>) -> CheckResult {
         let plan = self.plan;
-        self.universe.net().faults(|faults| *faults = plan.faults.clone());
+        self.start_network_faults();
         for (number, op) in plan.ops.iter().enumerate() {
             self.pass(op.after)?;
             if plan.joins_at == Some(number) {
@@ -395,7 +397,7 @@ impl Run<'_> {
                 }
                 self.start_all_within(down_ms);
                 self.until_metadata_is_replicated()?;
-                self.universe.net().faults(|faults| *faults = plan.faults.clone());
+                self.start_network_faults();
             }
         }
         Ok(())
@@ -431,7 +433,13 @@ impl Run<'_> {
         }
     }
 
+    fn start_network_faults(&self) {
+        self.universe.net().faults(|faults| *faults = self.plan.faults.clone());
+        self.plan.slow_links.iter().for_each(|links| links.start(self.universe.net(), &self.brokers));
+    }
+
     fn heal(&mut self) {
+        self.brokers.client_link.bytes_per_second.set(FAST);
         self.machines.heal();
         self.universe.net().heal();
         self.start_all_within(0);

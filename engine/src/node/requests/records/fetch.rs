@@ -4,7 +4,7 @@
 //! other partitions follow in request order.
 //!
 //! A response is as large as the client's limits and the memory budget allow, because each one costs a distant client
-//! a round trip. Memory for the whole response is reserved in one step, in FIFO order, before the first read, so a
+//! a round trip. Memory for the whole response is reserved in one step before the first read, so a
 //! fetch never waits for memory that it holds itself. All partitions that fit are then read concurrently across
 //! cores.
 
@@ -85,7 +85,7 @@ pub(crate) fn serve_now<'a, R: Runtime>(
         return Ok(FastPathOutcome::MigrateTo(owner));
     }
     count();
-    match core.fetch.read_now(&request, mode, &mut scratch) {
+    match core.fetch.read_now(&request, mode, &mut scratch, call.out) {
         Some(log) => {
             let leases = ResponseLeases { log, copies: None };
             fetch_response::respond(call, &request, mode, scratch, leases, (Stage::FetchReadHot, started));
@@ -107,7 +107,7 @@ pub(crate) async fn serve<R: Runtime>(
     if waited {
         core.clocks.record(Stage::FetchWait, started, ready);
     }
-    let (leases, cold) = core.fetch.read(&request, mode, &mut scratch).await;
+    let (leases, cold) = core.fetch.read(&request, mode, &mut scratch, call.out).await;
     let stage = if cold { Stage::FetchReadCold } else { Stage::FetchReadHot };
     fetch_response::respond(&mut call, &request, mode, scratch, leases, (stage, ready));
     Ok(())

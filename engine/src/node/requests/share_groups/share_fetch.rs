@@ -125,9 +125,10 @@ async fn start<R: Runtime>(call: &mut ApiCall<'_, R>, request: &Request<'_>) -> 
     if partitions.values().any(|partition| partition.error_code == ErrorCode::NotLeaderOrFollower) {
         fetch.wait = Duration::ZERO;
     }
+    let out = call.out.clone();
     share.spawn(call, async move |share: &mut ShareRequest<R>| {
         let (acknowledged, fetched) =
-            join(share.acknowledge(acks), share.core.share.fetch(&share.session, fetch)).await;
+            join(share.acknowledge(acks), share.core.share.fetch(&share.session, fetch, &out)).await;
         reply(share, with_acknowledgements(partitions, acknowledged), fetched)
     });
     Ok(())
@@ -153,6 +154,9 @@ fn fetch_limits<R: Runtime>(call: &ApiCall<'_, R>, request: &Request<'_>) -> Sha
             record_limit,
             batch_size,
             is_first: true,
+            is_slow: call.out.is_slow(),
+            reserved: 0,
+            refused_batch: None,
         },
     }
 }

@@ -85,7 +85,9 @@ impl ShareConsumer {
             if self.wanted_partitions().is_empty() {
                 continue;
             }
-            let Some(connection) = self.brokers.connect(self.broker, &mut self.random) else { continue };
+            let Some(connection) = self.brokers.connect_remotely(self.broker, &mut self.random) else {
+                continue;
+            };
             if let Err(error) = self.run_session(&connection).await {
                 return self.brokers.fail(format!("{error}\n{}", self.name()));
             }
