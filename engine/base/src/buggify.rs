@@ -65,10 +65,10 @@ sites! {
     Tended,
     /// Compaction yields after each batch.
     CleanerPauses,
-    /// All cached pages are evicted.
+    /// All cached pages in the buffer pool are evicted.
     DropPages,
-    /// The disk is treated as slow, so repeated reads go through the OS page cache.
-    SlowDisk,
+    /// Written bytes do not enter the record cache, as if its memory were not ready.
+    SkipCache,
     /// A read starts with the smallest possible size.
     ReadLittle,
     /// A read seeks without hints: it uses neither the file position of an earlier read nor the offset index.

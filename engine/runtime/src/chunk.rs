@@ -17,7 +17,7 @@ impl Boxed for Buf {
     }
 }
 
-/// A writable pool buffer with a single owner. Its capacity is a power of two and at least one block.
+/// A writable buffer with a single owner. Its capacity is a whole number of blocks, and a power of two in the pool.
 #[derive(Debug)]
 pub struct Buf {
     // Field order matters: the memory must be freed before the credit, which is its reservation in the pool, is

@@ -146,6 +146,16 @@ impl File {
                 let (read, buf) = unsafe { self.run(ring, op, buf) }.await?;
                 Ok(Chunk::sealed(buf, read))
             }
+            // glommio reads only into its own buffers, which are too few to stay in the cache.
+            DirectFile::Glommio(file) if buf.memory.is_cache_memory() => {
+                let file = file.clone();
+                by_glommio(async move {
+                    let read = file.read_at_aligned(at, len).await?;
+                    buf[..read.len()].copy_from_slice(&read);
+                    Ok(Chunk::sealed(buf, read.len()))
+                })
+                .await
+            }
             DirectFile::Glommio(file) => {
                 let file = file.clone();
                 // glommio allocates its own read buffer, so free `buf` and use its pool reservation (credit) for

@@ -3,7 +3,7 @@
 //!
 //! A buffer stays allocated while the kernel uses it, even if the operation times out or is cancelled.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::future::Future;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -11,17 +11,18 @@ use std::path::{Path, PathBuf};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use base::Instant;
 use base::io::{
-    BLOCK, Credit, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
+    BLOCK, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
     IO_BYTES_MAX, Open,
 };
 use futures_channel::oneshot;
 
 use crate::blocking_fs::{self, SmallFileRead};
+use crate::cache_budget::CacheBudget;
+use crate::cache_memory::CacheMemory;
 use crate::chunk::{Buf, Chunk};
 use crate::direct_io::{self, DirectFile};
 use crate::disk_settings::DiskSettings;
@@ -30,10 +31,11 @@ use crate::faults::{FaultPoints, SkippedSync};
 use crate::file::{File, OpenFile, disk_error};
 use crate::memory::Memory;
 use crate::pool::{Pool, PoolStats};
+use crate::read_buffer::memory;
 use crate::ring::{self, Sleep, spawn};
 use crate::watchdog::within;
 use crate::write_back::WriteBack;
-use crate::{fairness, in_place, page_cache};
+use crate::{fairness, in_place};
 
 /// The number of files from which `flush_all` syncs the whole file system instead of each file. A sync also writes
 /// unrelated dirty data on the same file system, so it does not pay off for a few files.
@@ -52,10 +54,6 @@ pub const SYNCFS_ABOVE: usize = 32;
 /// The number of files that `flush_all` flushes concurrently. io_uring has few flush threads, and a journal flush,
 /// which producers wait for, must not queue behind a checkpoint's flushes.
 const FLUSHES_AT_ONCE: usize = 4;
-
-/// How long a read waits for a free buffer in the pool's memory region before it uses a heap buffer, which still
-/// counts against the pool's size.
-const MISS_WAIT: Duration = Duration::from_millis(5);
 
 /// How often a write that a test has stalled checks whether it may continue.
 const STALL_CHECK: Duration = Duration::from_millis(1);
@@ -76,6 +74,7 @@ struct Inner {
     lock: FileName,
     root_fd: Arc<OwnedFd>,
     pool: Rc<Pool>,
+    cache: OnceCell<CacheMemory>,
     settings: DiskSettings,
     faults: Rc<FaultPoints>,
     next_temporary: Cell<u64>,
@@ -120,12 +119,18 @@ impl RingDisk {
             lock: FileName::new("lock"),
             root_fd: Arc::new(root_fd),
             pool: Pool::here(),
+            cache: OnceCell::new(),
             settings,
             faults,
             next_temporary: Cell::new(0),
             write_back: WriteBack::default(),
         };
         Ok(RingDisk { inner: Rc::new(inner) })
+    }
+
+    /// Gives this disk's shard its share of `budget` as cache memory. Only the first call has an effect.
+    pub fn use_cache(&self, budget: Arc<CacheBudget>) {
+        self.inner.cache.get_or_init(|| CacheMemory::new(budget));
     }
 
     /// Returns the statistics of this executor's buffer pool.
@@ -257,29 +262,9 @@ pub fn ops_in_flight() -> usize {
     ring::in_flight()
 }
 
-/// Waits until the future `change` completes, but no longer than `limit`.
-async fn briefly(limit: Duration, change: impl Future<Output = ()>) {
-    let (mut change, mut timer) = (pin!(change), pin!(Sleep::new(limit)));
-    std::future::poll_fn(|cx| match change.as_mut().poll(cx) {
-        Poll::Ready(()) => Poll::Ready(()),
-        Poll::Pending => timer.as_mut().poll(cx),
-    })
-    .await;
-}
-
 fn check_transfer(at: u64, len: usize) {
     assert!(at.is_multiple_of(BLOCK as u64) && len.is_multiple_of(BLOCK), "transfer of {len} bytes at {at}");
     assert!(len > 0 && len <= IO_BYTES_MAX, "transfer of {len} bytes");
-}
-
-/// Allocates a read buffer. If the pool's region has no free block of that size, waits briefly for one before using
-/// the heap.
-async fn memory(pool: &Pool, credit: Credit) -> Buf {
-    if let Some(memory) = pool.take(&credit) {
-        return Buf { memory, _credit: credit };
-    }
-    briefly(MISS_WAIT, pool.credits.until_freed()).await;
-    Buf { memory: pool.allocate(&credit), _credit: credit }
 }
 
 impl Disk for RingDisk {
@@ -317,6 +302,27 @@ impl Disk for RingDisk {
 
     fn pool_size(&self) -> usize {
         self.inner.pool.credits.size()
+    }
+
+    fn cache_limit(&self) -> usize {
+        self.inner.cache.get().map_or(0, CacheMemory::limit)
+    }
+
+    fn cache_used(&self) -> usize {
+        self.inner.cache.get().map_or(0, CacheMemory::used)
+    }
+
+    fn take_cache_buffer(&self, len: usize) -> Option<Buf> {
+        let memory = self.inner.cache.get()?.take(len)?;
+        Some(Buf { _credit: self.inner.pool.credits.take_outside_pool(memory.len()), memory })
+    }
+
+    fn is_cache_memory(chunk: &Chunk) -> bool {
+        chunk.memory().is_cache_memory()
+    }
+
+    fn resize_cache(&self, expected: usize) {
+        self.inner.cache.get().inspect(|cache| cache.resize(expected));
     }
 
     fn files_max(&self) -> usize {
@@ -420,18 +426,6 @@ impl Disk for RingDisk {
     async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
         assert!(len <= buf.len(), "read of {len} bytes exceeds its buffer");
         self.run(DiskOp::Read, file, pin!(file.read_at(at, len, buf))).await
-    }
-
-    async fn read_cached(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
-        check_transfer(at, len);
-        let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
-        let buf = memory(&self.inner.pool, credit).await;
-        match self.in_time(DiskOp::Read, &file.inner.name, page_cache::read(file, at, len, buf)).await? {
-            Ok(chunk) => Ok(chunk),
-            // Retry with a direct read, because the page cache read may have failed only for lack of a file
-            // descriptor. If the disk is at fault, the direct read reports the error.
-            Err(buf) => self.read_into(file, at, len, buf).await,
-        }
     }
 
     async fn read_outside_pool(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {

@@ -16,7 +16,7 @@ use std::sync::{Mutex, PoisonError};
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
 /// The huge page size on x86-64, and on ARM64 with 4 KiB base pages.
-const LARGE_PAGE: usize = 2 * 1024 * 1024;
+pub(crate) const LARGE_PAGE: usize = 2 * 1024 * 1024;
 
 /// Serializes changes to `PR_SET_THP_DISABLE`, which applies to the whole process.
 static ALLOWED: Mutex<()> = Mutex::new(());

@@ -13,12 +13,14 @@
 //! | `memory` | each executor's registered buffer region |
 //! | `glommio_region` | the buffer region when a core uses glommio's rings |
 //! | `pool` | credit-based buffer allocation |
+//! | `read_buffer` | allocates the pool buffer for a read |
 //! | `cache_budget` | the memory that the record caches may use |
+//! | `cache_memory` | the memory of one shard's record cache |
+//! | `cache_supplier` | the thread that takes cache memory from the system and returns it |
 //! | `chunk` | writable buffers and their immutable, shared form |
 //! | `pooled_rc` | reusable reference-counted allocations |
 //! | `file` | an open file |
 //! | `direct_io` | reads, writes and flushes on every backend |
-//! | `page_cache` | buffered reads that use idle CPU time |
 //! | `write_back` | detects when the kernel throttles buffered writes |
 //! | `in_place` | finds the part of a file whose overwrites become durable with any flush of the device |
 //! | `disk` | [`RingDisk`]: implements `base::io::Disk` |
@@ -53,6 +55,8 @@ pub mod offload;
 
 mod blocking_fs;
 mod cache_budget;
+mod cache_memory;
+mod cache_supplier;
 mod chunk;
 mod dir_watch;
 mod direct_io;
@@ -64,10 +68,10 @@ mod file;
 mod glommio_region;
 mod in_place;
 mod memory;
-mod page_cache;
 mod past_errors;
 mod pool;
 mod pooled_rc;
+mod read_buffer;
 mod read_only;
 mod ring;
 mod rlimit;

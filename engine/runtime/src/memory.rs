@@ -3,7 +3,7 @@
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::cell::{Cell, RefCell};
 use std::fmt;
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range};
 use std::ptr::NonNull;
 use std::rc::Rc;
 
@@ -11,6 +11,7 @@ use base::io::BLOCK;
 use buddy_alloc::buddy_alloc::{BuddyAlloc, BuddyAllocParam};
 use glommio::io::{DmaBuffer, ReadResult};
 
+use crate::cache_memory::Frame;
 use crate::glommio_region::GlommioRegion;
 use crate::huge_pages;
 
@@ -103,6 +104,10 @@ pub(crate) struct Memory {
 enum BufferOrigin {
     Region(Rc<Region>),
     Heap,
+    /// A part of a frame of cache memory.
+    Cache {
+        _frame: Rc<Frame>,
+    },
     /// A buffer allocated by glommio. glommio's writes accept only such buffers.
     Glommio(Rc<DmaBuffer>),
     /// The result of a glommio read, which always uses glommio's own buffer. The buffer is made immutable as soon as
@@ -120,6 +125,17 @@ impl Memory {
         let at = unsafe { alloc_zeroed(layout) };
         let at = NonNull::new(at).unwrap_or_else(|| handle_alloc_error(layout));
         Memory { at, bytes, home: BufferOrigin::Heap }
+    }
+
+    /// Wraps the bytes at `place` in a frame of cache memory, which no other buffer may use.
+    pub(crate) fn from_cache(frame: Rc<Frame>, place: Range<usize>) -> Memory {
+        // SAFETY: `FramePacker` returns only places inside the frame.
+        let at = unsafe { frame.start().add(place.start) };
+        Memory { at, bytes: place.len(), home: BufferOrigin::Cache { _frame: frame } }
+    }
+
+    pub(crate) fn is_cache_memory(&self) -> bool {
+        matches!(self.home, BufferOrigin::Cache { .. })
     }
 
     /// Allocates a buffer of `bytes` from glommio's region. Returns `None` if the region has no space.
@@ -186,7 +202,7 @@ impl Drop for Memory {
             BufferOrigin::Region(region) => region.blocks.borrow_mut().free(self.at.as_ptr()),
             // SAFETY: allocated with this layout.
             BufferOrigin::Heap => unsafe { dealloc(self.at.as_ptr(), Memory::layout(self.bytes)) },
-            BufferOrigin::Glommio(_) | BufferOrigin::Read { .. } => {}
+            BufferOrigin::Cache { .. } | BufferOrigin::Glommio(_) | BufferOrigin::Read { .. } => {}
         }
     }
 }

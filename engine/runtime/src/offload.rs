@@ -5,13 +5,11 @@
 //! | Executor | Work that finishes immediately | Normal |
 //! | glommio's blocking threads | Calls that block in the kernel, such as renames and flushes | Normal |
 //! | Compute workers (this module) | Milliseconds of CPU work, such as compression | Lower by [`NICENESS`] |
-//! | Page cache workers (this module) | Reads that fill the page cache | Only on an idle CPU |
 //!
 //! Because the workers have a lower priority, an executor that wakes up gets its CPU immediately, even if the machine
 //! has no spare cores.
 
 use std::future::{Future, poll_fn};
-use std::io;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
@@ -23,9 +21,6 @@ const NICENESS: i32 = 10;
 /// The number of compute workers per CPU. With more than one, short jobs can still run while every CPU has a long
 /// job.
 const THREADS_PER_CPU: usize = 2;
-
-/// Page cache workers per CPU. This many concurrent reads keep a slow disk busy.
-const READERS_PER_CPU: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -41,16 +36,7 @@ struct Slot<T> {
 /// An executor must not shut down while it awaits the result, because its waker would be called after the shutdown.
 pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> {
     static JOBS: OnceLock<Sender<Job>> = OnceLock::new();
-    give(JOBS.get_or_init(|| start_threads("aside", THREADS_PER_CPU, be_nice)), work)
-}
-
-/// Like [`run`], but at idle priority, for work that must never delay other threads. The job gets almost no time on a
-/// busy CPU, and may block on disk I/O.
-pub(crate) fn when_idle<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> impl Future<Output = T> {
-    static JOBS: OnceLock<Sender<Job>> = OnceLock::new();
-    give(JOBS.get_or_init(|| start_threads("page-cache", READERS_PER_CPU, be_idle)), work)
+    give(JOBS.get_or_init(start_threads), work)
 }
 
 fn give<T: Send + 'static>(
@@ -85,44 +71,26 @@ fn give<T: Send + 'static>(
     })
 }
 
-fn be_nice() -> io::Result<()> {
-    rustix::process::nice(NICENESS)?;
-    Ok(())
-}
-
-/// Switches this thread to `SCHED_IDLE`. Raising the nice value is not enough: a niced thread may finish its time
-/// slice, a millisecond or more, before a woken executor gets the CPU.
-fn be_idle() -> io::Result<()> {
-    // SAFETY: `sched_param` contains only integers, and zero is the only valid priority for `SCHED_IDLE`.
-    let priority: libc::sched_param = unsafe { std::mem::zeroed() };
-    // SAFETY: the call only reads `priority`, and affects only this thread.
-    match unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const priority) } {
-        0 => Ok(()),
-        _ => be_nice(),
-    }
-}
-
-/// Starts `per_cpu` workers for each CPU and returns their job queue. Each worker first calls `stand_back` to lower
-/// its priority.
-fn start_threads(name: &str, per_cpu: usize, stand_back: fn() -> io::Result<()>) -> Sender<Job> {
+/// Starts the workers and returns their job queue.
+fn start_threads() -> Sender<Job> {
     let (sender, receiver) = mpsc::channel();
     let receiver = Arc::new(Mutex::new(receiver));
     // The caller is a pinned executor thread, and new threads inherit its affinity. Use the process's CPU set
     // instead.
     let cpus = rustix::thread::sched_getaffinity(Some(rustix::process::getpid())).ok();
     let count = cpus.map_or(1, |cpus| cpus.count() as usize);
-    for _ in 0..count * per_cpu {
+    for _ in 0..count * THREADS_PER_CPU {
         let receiver = receiver.clone();
         let serve = move || {
             if let Some(cpus) = &cpus {
                 let _ = rustix::thread::sched_setaffinity(None, cpus);
             }
-            if let Err(error) = stand_back() {
+            if let Err(error) = rustix::process::nice(NICENESS) {
                 tracing::debug!(%error, "failed to lower a worker thread's priority; it may delay request processing");
             }
             serve(&receiver);
         };
-        let started = std::thread::Builder::new().name(name.to_owned()).spawn(serve);
+        let started = std::thread::Builder::new().name("aside".to_owned()).spawn(serve);
         if let Err(error) = started {
             tracing::warn!(%error, "failed to start a background worker thread; check the process's thread and memory limits");
             break;

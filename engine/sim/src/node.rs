@@ -77,7 +77,6 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
         direct: None,
         cores,
         read_only: false,
-        caches_reads: true,
         tick: Duration::from_millis(50),
         sizes: CoreSizes {
             journal_bytes: 4 << 20,

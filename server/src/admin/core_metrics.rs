@@ -42,6 +42,18 @@ const SHARD: &[ShardMetric] = &[
     ("log_bytes_read_cold", "counter", "Bytes read for fetches from segment files instead of memory.", |r| {
         r.shard.bytes_read_cold
     }),
+    ("cache_hit_bytes", "counter", "Bytes that reads found in the record cache.", |r| {
+        r.shard.cache_bytes_hit
+    }),
+    (
+        "cache_miss_bytes",
+        "counter",
+        "Bytes read from disk because the record cache lacked them, including read-ahead.",
+        |r| r.shard.cache_bytes_missed,
+    ),
+    ("cache_evicted_bytes", "counter", "Bytes evicted from the record cache for lack of memory.", |r| {
+        r.shard.cache_bytes_evicted
+    }),
     (
         "commits",
         "counter",

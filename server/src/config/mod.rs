@@ -88,8 +88,6 @@ pub struct Config {
     pub tick: Duration,
     /// `disk.max_iops` and `disk.max_bytes_per_second`.
     pub disk_limit: RateLimit,
-    /// Whether reads may use the page cache (`memory.page_cache_reads`).
-    pub caches_reads: bool,
     /// The total buffer pool size (`memory.pool_bytes`). 0 selects a default based on the core count.
     pub pool_bytes: usize,
     /// The total receive buffer size (`net.receive_bytes`). 0 selects a default based on the core count.
@@ -245,7 +243,6 @@ impl Config {
                 ops: number("disk.max_iops"),
                 bytes: number("disk.max_bytes_per_second"),
             },
-            caches_reads: text("memory.page_cache_reads").eq_ignore_ascii_case("true"),
             pool_bytes: at_least("memory.pool_bytes", 4 * MIB),
             receive_bytes: at_least("net.receive_bytes", MIB),
             first_frame: ms("net.first_frame_ms"),

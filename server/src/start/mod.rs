@@ -229,7 +229,6 @@ fn try_start(
         direct,
         cores: cores as u16,
         read_only: config.read_only,
-        caches_reads: config.caches_reads,
         tick: config.tick,
         sizes: CoreSizes {
             journal_bytes: config.journal_bytes,

@@ -168,7 +168,8 @@ async fn open_disk(shared: &BrokerContext, dir: &LogDir) -> Result<RingDisk, Sta
         outside_pool_bytes_max: shared.setup.sizes.requests_bytes_max,
         ..DiskSettings::default()
     };
-    RingDisk::open(&dir.path, settings).await.map_err(|e| {
+    let budget = std::sync::Arc::new(runtime::CacheBudget::new(1 << 30, 1));
+    RingDisk::open(&dir.path, settings).await.inspect(|disk| disk.use_cache(budget)).map_err(|e| {
         if dir.id == METADATA_DIRECTORY {
             StartError::failed(format!("cannot open the data directory {}: {e}", dir.path))
         } else {

@@ -8,6 +8,7 @@
 //! Sequential tasks, such as the commit loop, segment writing and recovery, are `async` and use [`Disk`]. State
 //! machines are synchronous and never use it.
 
+mod cache_frames;
 mod credit;
 mod network;
 mod path_loss;
@@ -18,6 +19,7 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
+pub use cache_frames::FramePacker;
 pub use credit::{Credit, Credits};
 pub use network::{Address, Link, LinkError, Network, Pieces};
 pub use path_loss::{FileId, PathLoss, PathState, loss};
@@ -256,6 +258,34 @@ pub trait Disk: Clone + 'static {
     /// Returns the pool's size in bytes.
     fn pool_size(&self) -> usize;
 
+    /// Returns how many bytes of *cache memory* this disk's shard may use. That memory is separate from the pool, and
+    /// its limit can change at any time.
+    fn cache_limit(&self) -> usize {
+        0
+    }
+
+    /// Returns the cache memory that buffers keep in use, a multiple of [`IO_BYTES_MAX`]. Small buffers share memory
+    /// with those taken just before and after them.
+    fn cache_used(&self) -> usize {
+        0
+    }
+
+    /// Takes a buffer of cache memory, which can be used like a pool buffer. `len` must be a multiple of [`BLOCK`] and
+    /// at most [`IO_BYTES_MAX`]. A buffer of the maximum size has exactly `len` bytes, and a smaller one may have fewer
+    /// blocks than requested. Returns `None` at the limit, or if no memory is ready yet.
+    fn take_cache_buffer(&self, _len: usize) -> Option<Self::Buf> {
+        None
+    }
+
+    /// Returns whether a chunk is in cache memory.
+    fn is_cache_memory(_chunk: &Self::Chunk) -> bool {
+        false
+    }
+
+    /// Starts to prepare cache memory for `expected` more bytes, and to return unused memory to the system. Call it
+    /// regularly.
+    fn resize_cache(&self, _expected: usize) {}
+
     /// Returns how many segment files this disk's shard may keep open, not counting files in use. This is the shard's
     /// share of the process's file descriptor limit.
     fn files_max(&self) -> usize;
@@ -310,8 +340,8 @@ pub trait Disk: Clone + 'static {
     /// Reads `len` bytes at a block-aligned position, or fewer at the end of the file. Waits for memory rather than
     /// using the part of the pool that is reserved for writing segments ([`WRITER_SHARE`]).
     async fn read(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk>;
-    /// Like [`Disk::read`], but reads into a buffer of at least `len` bytes that the caller has leased. A disk that
-    /// implements [`Disk::try_lease`] must override this method so that it never waits for memory.
+    /// Like [`Disk::read`], but reads into a buffer of at least `len` bytes that the caller has leased or taken
+    /// from cache memory. A disk that offers such buffers must override this method so that it never waits for memory.
     async fn read_into(
         &self,
         file: &Self::File,
@@ -320,11 +350,6 @@ pub trait Disk: Clone + 'static {
         buf: Self::Buf,
     ) -> DiskResult<Self::Chunk> {
         drop(buf);
-        self.read(file, at, len).await
-    }
-    /// Like `read`, but through the OS page cache. The result may be cached, so it does not show what the disk
-    /// currently holds. The read may have to wait for an idle CPU.
-    async fn read_cached(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk> {
         self.read(file, at, len).await
     }
     /// Reads each `(position, length)` in `parts` into memory outside the pool, for a batch that exceeds the pool's
@@ -434,6 +459,12 @@ impl<C: Deref<Target = [u8]>> Slice<C> {
     pub fn new(chunk: C, start: usize, len: usize) -> Slice<C> {
         assert!(start + len <= chunk.len(), "slice {start}+{len} of a chunk of {}", chunk.len());
         Slice { chunk, start: start as u32, len: len as u32 }
+    }
+
+    /// Returns the underlying chunk.
+    #[must_use]
+    pub fn chunk(&self) -> &C {
+        &self.chunk
     }
 
     /// Returns the start address of the underlying chunk. Slices that pin the same pool buffer return the same

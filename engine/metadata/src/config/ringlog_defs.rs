@@ -127,9 +127,7 @@ pub(super) const DEFS: &[Def] = &[
         "memory.page_cache_reads",
         Kind::Bool,
         Some("true"),
-        "Whether to use the page cache when several consumers read the same records from a slow disk and \
-         the machine has free memory. The first read always uses direct I/O; the second fills the cache \
-         for later reads.",
+        "Ignored: the broker keeps records in its own cache and does not read through the page cache.",
     )
     .fixed(),
     Def::new(

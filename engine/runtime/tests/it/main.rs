@@ -5,7 +5,6 @@
 mod common;
 mod contract;
 mod flushes;
-mod page_cache;
 mod pool;
 mod stress;
 mod time_slices;

@@ -38,10 +38,10 @@ pub struct Faults {
     pub stall_ppm: u32,
     /// The probability that a segment or index write is lost or misdirected within its file, in parts per million.
     pub stray_ppm: u32,
-    /// Whether reads through the page cache return a corrupt byte.
+    /// The limit of each core's cache memory, in bytes.
+    pub cache_bytes: usize,
+    /// Whether reads into cache memory return a corrupt byte.
     pub cache_rots: bool,
-    /// The extra latency of reads through the page cache, as on a machine without an idle CPU.
-    pub cache_late: Duration,
     /// The extra latency of each flush.
     pub flushes_late: Duration,
     /// The extra latency of every read.

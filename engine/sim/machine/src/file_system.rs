@@ -24,8 +24,6 @@ pub struct Counters {
     pub bytes_read: u64,
     /// Bytes read from segment (`.log`) files.
     pub segment_bytes_read: u64,
-    /// Bytes read through the page cache.
-    pub bytes_read_cached: u64,
     /// Bytes requested by reads into buffers that the reader had reserved from the pool in advance.
     pub bytes_read_leased: u64,
     /// The number of writes.

@@ -1,24 +1,72 @@
 //! The mutable and immutable I/O buffers of a simulated core. Each holds a reservation (credit) in the buffer pool.
 
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::ops::{Deref, DerefMut, Range};
 use std::rc::Rc;
 
-use base::io::{BLOCK, Credit, IO_BYTES_MAX, Slice};
+use base::io::{BLOCK, Credit, Credits, FramePacker, IO_BYTES_MAX, Slice};
 
 use crate::inode::Memory;
 
 /// A mutable buffer with a single owner.
 pub struct Buf {
     bytes: Vec<u8>,
-    pub(crate) credit: Credit,
+    pub(crate) charge: Charge,
+}
+
+/// The memory that a buffer counts against.
+pub(crate) struct Charge {
+    _credit: Credit,
+    frame: Option<Rc<Frame>>,
+}
+
+impl From<Credit> for Charge {
+    fn from(credit: Credit) -> Charge {
+        Charge { _credit: credit, frame: None }
+    }
+}
+
+/// A frame of cache memory that is in use. It holds the counter of used bytes.
+struct Frame(Rc<Cell<usize>>);
+
+impl Drop for Frame {
+    fn drop(&mut self) {
+        self.0.update(|used| used - IO_BYTES_MAX);
+    }
+}
+
+/// The cache memory of a simulated core. It is always ready.
+#[derive(Default)]
+pub(crate) struct CacheMemory {
+    used: Rc<Cell<usize>>,
+    packer: RefCell<FramePacker<Frame>>,
+}
+
+impl CacheMemory {
+    pub(crate) fn used(&self) -> usize {
+        self.used.get()
+    }
+
+    pub(crate) fn take(&self, len: usize, limit: usize, pool: &Rc<Credits>) -> Option<Buf> {
+        let new_frame = || {
+            (self.used() + IO_BYTES_MAX <= limit).then(|| {
+                self.used.update(|used| used + IO_BYTES_MAX);
+                Frame(Rc::clone(&self.used))
+            })
+        };
+        let (frame, place) = self.packer.borrow_mut().take(len, new_frame)?;
+        let mut buf = Buf::new(pool.take_outside_pool(place.len()), 0x5A);
+        buf.charge.frame = Some(frame);
+        Some(buf)
+    }
 }
 
 impl Buf {
     /// Creates a buffer filled with `noise`, to mimic the stale contents of recycled memory.
     pub(crate) fn new(credit: Credit, noise: u8) -> Buf {
         // Avoid `vec![noise; n]`, which an unoptimized build fills byte by byte.
-        Buf { bytes: [noise].repeat(credit.bytes()), credit }
+        Buf { bytes: [noise].repeat(credit.bytes()), charge: credit.into() }
     }
 }
 
@@ -46,7 +94,7 @@ pub(crate) fn check_transfer(at: u64, len: usize) {
 pub struct Chunk {
     bytes: Memory,
     range: Range<usize>,
-    _credit: Rc<Credit>,
+    charge: Rc<Charge>,
 }
 
 impl Deref for Chunk {
@@ -64,16 +112,20 @@ impl fmt::Debug for Chunk {
 }
 
 impl Chunk {
-    /// Creates a chunk from data that was read from a file. `credit` is the chunk's reservation in the buffer pool.
-    pub(crate) fn read(credit: Credit, (bytes, range): (Memory, Range<usize>)) -> Chunk {
-        Chunk { bytes, range, _credit: Rc::new(credit) }
+    /// Creates a chunk from data that was read from a file.
+    pub(crate) fn read(charge: impl Into<Charge>, (bytes, range): (Memory, Range<usize>)) -> Chunk {
+        Chunk { bytes, range, charge: Rc::new(charge.into()) }
     }
 
     pub(crate) fn seal(buf: Buf, len: usize) -> Chunk {
-        let Buf { mut bytes, credit } = buf;
+        let Buf { mut bytes, charge } = buf;
         assert!(len <= bytes.len(), "{len} bytes of a buffer of {}", bytes.len());
         bytes.truncate(len);
-        Chunk { bytes: Rc::new(bytes), range: 0..len, _credit: Rc::new(credit) }
+        Chunk { bytes: Rc::new(bytes), range: 0..len, charge: Rc::new(charge) }
+    }
+
+    pub(crate) fn is_cache_memory(&self) -> bool {
+        self.charge.frame.is_some()
     }
 
     /// Returns a copy with one bit flipped in the middle.

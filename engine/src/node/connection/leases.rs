@@ -5,6 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use storage::shard::CachePin;
+
 use super::copy_budget::CopyGrant;
 
 /// Counts the read-memory budgets of all cores that are nearly exhausted.
@@ -90,7 +92,7 @@ impl LeaseBudget {
     #[must_use]
     pub fn charge(self: &Rc<Self>, bytes: usize) -> LeaseGuard {
         self.set_held(self.held.get() + bytes);
-        LeaseGuard { budget: self.clone(), bytes }
+        LeaseGuard { budget: self.clone(), bytes, cache_pins: Vec::new() }
     }
 }
 
@@ -99,6 +101,8 @@ impl LeaseBudget {
 pub struct LeaseGuard {
     budget: Rc<LeaseBudget>,
     bytes: usize,
+    /// The charges for records that stay in the record cache, which has its own limit.
+    pub(crate) cache_pins: Vec<CachePin>,
 }
 
 impl LeaseGuard {
@@ -117,6 +121,7 @@ impl LeaseGuard {
     pub fn merge(&mut self, mut other: LeaseGuard) {
         let bytes = std::mem::take(&mut other.bytes);
         self.bytes += bytes;
+        self.cache_pins.append(&mut other.cache_pins);
     }
 
     /// Adjusts the charge to the bytes actually used.

@@ -3,6 +3,7 @@
 //! | source of the batches | the response holds |
 //! |---|---|
 //! | memory | slices of the log's buffers within the lease budget, otherwise copies |
+//! | the record cache | slices of the cache's memory within the cache's limit for responses, otherwise as for the disk |
 //! | disk, one partition | the read buffers, up to [`STEP_BYTES`], otherwise copies |
 //! | disk, several partitions | copies |
 //!
@@ -16,7 +17,7 @@ use base::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
 use futures_util::future::join_all;
 use smallvec::SmallVec;
 use storage::log::index::AbortedTxn;
-use storage::shard::{FetchError, Isolation, LogBounds, MemoryRead};
+use storage::shard::{CachePin, FetchError, Isolation, LogBounds, MemoryRead};
 
 use super::state::FetchPlanner;
 use super::types::PartitionReadRequest;
@@ -86,18 +87,15 @@ impl<R: Runtime> FetchPlanner<R> {
             );
         }
         let cold: Vec<usize> = (0..requests.len()).filter(|&index| results[index].is_none()).collect();
+        let lease = RefCell::new(lease);
         if let ([index], true) = (&cold[..], options.is_only_read) {
-            let read =
-                self.collect_from_disk(&requests[*index], options.at_least_one, !options.is_slow).await;
-            if let Ok(CollectedPartition { records: CollectedRecords::Pinned(slices), .. }) = &read {
-                lease.grow(pinned_bytes(slices));
-            }
-            results[*index] = Some(read);
+            results[*index] = Some(self.collect_from_disk(&requests[*index], options, &lease).await);
         } else {
+            let options = FetchReadOptions { at_least_one: false, is_only_read: false, ..options };
             let (next, results) = (Cell::new(0), RefCell::new(&mut results));
             let worker = async || {
                 while let Some(&index) = cold.get(next.replace(next.get() + 1)) {
-                    let read = self.collect_from_disk(&requests[index], false, false).await;
+                    let read = self.collect_from_disk(&requests[index], options, &lease).await;
                     results.borrow_mut()[index] = Some(read);
                 }
             };
@@ -161,22 +159,25 @@ impl<R: Runtime> FetchPlanner<R> {
         Some(Ok(CollectedPartition { bounds, records, aborted }))
     }
 
-    /// Reads a partition whose first records are on disk, up to its size limit or the end of the readable log. The
-    /// records stay in the read buffers in two cases: `may_pin` is set, a single read returned them all and the budget
-    /// allows it, or the first batch exceeds the size limit. Otherwise the records are copied.
+    /// Reads a partition whose first records are in a segment, up to its size limit or the end of the readable log.
+    /// The records stay in their buffers, which are charged to `lease`, if the first batch exceeds the size limit. For
+    /// a consumer that is not slow, they also stay there if the budgets allow it and they are all in the record cache
+    /// or come from the fetch's only read. Otherwise the records are copied.
     async fn collect_from_disk(
         &self,
         request: &PartitionReadRequest,
-        at_least_one: bool,
-        may_pin: bool,
+        options: FetchReadOptions,
+        lease: &RefCell<&mut LeaseGuard>,
     ) -> Result<CollectedPartition<R>, FetchError> {
         let (mut next, mut remaining, mut step) = (request.from, request.bytes_max, STEP_BYTES);
         let mut copies = Vec::new();
+        let (mut cached, mut pins) = (SmallVec::new(), SmallVec::<[CachePin; 1]>::new());
         let mut bounds = None;
         let mut aborted = Vec::new();
         loop {
             step = step.min(remaining);
-            let needs_batch = at_least_one && copies.is_empty();
+            let is_first = copies.is_empty() && cached.is_empty();
+            let needs_batch = options.at_least_one && is_first;
             let read = match request.isolation {
                 Isolation::ReadUncommitted => self.shard.read(request.key, next, step, needs_batch).await,
                 Isolation::ReadCommitted => {
@@ -186,7 +187,7 @@ impl<R: Runtime> FetchPlanner<R> {
             let fetched = match read {
                 Ok(fetched) => fetched,
                 // Return the records read so far. The next fetch starts at the failing offset and gets the error.
-                Err(_) if !copies.is_empty() => break,
+                Err(_) if !is_first => break,
                 Err(error) => return Err(self.consumer_error(request, error)),
             };
             // The log may grow between reads. Use the latest bounds, so that they cover all returned records.
@@ -199,31 +200,44 @@ impl<R: Runtime> FetchPlanner<R> {
             let from = std::mem::replace(&mut next, fetched.next);
             // Skip aborted transactions that began before this read, because the previous read has already listed
             // them.
-            aborted
-                .extend(fetched.aborted.into_iter().filter(|more| copies.is_empty() || more.first >= from));
+            aborted.extend(fetched.aborted.into_iter().filter(|more| is_first || more.first >= from));
             remaining = remaining.saturating_sub(fetched.bytes);
             // A read also stops at the end of a segment, so a short read is not necessarily the last.
             let last = (fetched.full && covers)
                 || fetched.bytes == 0
                 || next >= fetched.bounds.end_for(request.isolation);
             // Check the budget only now, because concurrent reads would all have seen the same allowance.
-            let pinned_max = if may_pin { self.leases.allowance_from_disk() } else { 0 };
+            let pinned_max =
+                if options.is_only_read && !options.is_slow { self.leases.allowance_from_disk() } else { 0 };
             let keep =
                 (last && pinned_bytes(&fetched.slices) <= pinned_max) || fetched.bytes > request.bytes_max;
-            if keep && copies.is_empty() {
-                return Ok(CollectedPartition {
-                    bounds,
-                    records: CollectedRecords::Pinned(fetched.slices),
-                    aborted,
-                });
+            let may_pin = !options.is_slow
+                && copies.is_empty()
+                && fetched.bytes >= fetched.slices.len() * SLICE_BYTES_MIN;
+            if may_pin && let Some(pin) = self.shard.cache().pin(&fetched.slices) {
+                pins.push(pin);
+                cached.extend(fetched.slices);
+            } else if keep && is_first {
+                lease.borrow_mut().grow(pinned_bytes(&fetched.slices));
+                let records = CollectedRecords::Pinned(fetched.slices);
+                return Ok(CollectedPartition { bounds, records, aborted });
+            } else {
+                cached.extend(fetched.slices);
+                copies.push(self.copy_slices(&std::mem::take(&mut cached)).await);
+                pins.clear();
             }
-            copies.push(self.copy_slices(&fetched.slices).await);
             if last {
                 break;
             }
         }
         let bounds = bounds.expect("at least one read succeeded");
-        Ok(CollectedPartition { bounds, records: CollectedRecords::Copied(copies), aborted })
+        lease.borrow_mut().cache_pins.extend(pins);
+        let records = if copies.is_empty() {
+            CollectedRecords::Pinned(cached)
+        } else {
+            CollectedRecords::Copied(copies)
+        };
+        Ok(CollectedPartition { bounds, records, aborted })
     }
 
     pub(super) async fn copy_slices(&self, slices: &[Slice<Chunk<R>>]) -> Vec<u8> {

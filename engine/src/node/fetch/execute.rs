@@ -171,6 +171,7 @@ impl<R: Runtime> FetchPlanner<R> {
                     out.awaited_batch.set(Some(scratch.targets[first_index].bytes));
                     scratch.discard_records();
                     log.resize(0);
+                    log.cache_pins.clear();
                     continue;
                 };
                 grant = larger;
@@ -275,6 +276,7 @@ impl<R: Runtime> FetchPlanner<R> {
             self.context.end_work(work).await;
         }
         log.resize(0);
+        log.cache_pins.clear();
     }
 
     /// Returns the other cores that own partitions of this fetch, sorted and deduplicated.

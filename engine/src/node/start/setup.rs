@@ -36,8 +36,6 @@ pub struct Setup {
     pub cores: u16,
     /// Whether the broker rejects all writes (`server.read_only`).
     pub read_only: bool,
-    /// See `memory.page_cache_reads`.
-    pub caches_reads: bool,
     /// The interval of each core's timer tick.
     pub tick: Duration,
     /// The memory and journal limits of each core.
@@ -128,7 +126,6 @@ impl Setup {
             retention_check_interval_ms: self.settings.retention_check_interval_ms,
             scrub_bytes_per_second: scrub.bytes_per_second,
             read_only: self.read_only,
-            caches_reads: self.caches_reads,
             scrub_interval_ms: scrub.interval_ms,
             space: space_limits(&self.settings, dir.cores),
             space_turns: dir.space_turns.clone(),

@@ -1,7 +1,6 @@
 //! Tracks sequential reads of a partition's segments.
 //!
-//! A cursor lets the next fetch resume without an index lookup. Cursors also size the read-ahead, and detect data that
-//! is read more than once and is therefore worth caching.
+//! A cursor lets the next fetch resume without an index lookup. Cursors also size the read-ahead.
 
 use std::time::Duration;
 
@@ -9,10 +8,6 @@ use base::{Instant, Offset};
 
 /// Maximum number of cursors per partition.
 const CURSORS_MAX: usize = 8;
-
-/// How long a partition remembers its disk reads. After this long without one, reading the same offsets again no
-/// longer counts as a repeated read that is worth caching.
-const READ_HISTORY_TTL: Duration = Duration::from_secs(600);
 
 /// The read-ahead is sized to hold the data that the consumer fetches in this time, because a busy disk can take this
 /// long for one read.
@@ -53,10 +48,6 @@ impl ReadCursor {
 pub(crate) struct ReadCursors {
     /// Ordered from oldest to newest.
     recent: Vec<ReadCursor>,
-    /// The highest offset that a recent read reached.
-    furthest: Offset,
-    /// Set when data from the OS page cache failed validation. Reads of this partition then bypass that cache.
-    pub(crate) bypass_os_cache: bool,
 }
 
 impl ReadCursors {
@@ -65,17 +56,9 @@ impl ReadCursors {
     }
 
     pub(crate) fn record(&mut self, cursor: ReadCursor) {
-        if !self.is_repeated_read(cursor.offset, cursor.at) {
-            self.furthest = cursor.offset;
-        }
         if self.recent.len() == CURSORS_MAX {
             self.recent.remove(0);
         }
         self.recent.push(cursor);
-    }
-
-    /// Whether a recent read has already passed `offset`.
-    pub(crate) fn is_repeated_read(&self, offset: Offset, now: Instant) -> bool {
-        offset < self.furthest && self.recent.last().is_some_and(|last| now.since(last.at) < READ_HISTORY_TTL)
     }
 }

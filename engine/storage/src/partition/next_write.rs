@@ -50,6 +50,8 @@ pub(crate) struct GatheredWrite<C> {
     pub(crate) open: Vec<u8>,
     /// Scratch space in which the next partial last block is assembled.
     pub(crate) next_open: Vec<u8>,
+    /// Copies of the new whole blocks in cache memory, with their ascending segment positions. There may be gaps.
+    pub(crate) cached: Vec<(u64, C)>,
 }
 
 /// The next action for the worker that writes a partition's segment.
@@ -88,6 +90,7 @@ impl<C> GatheredWrite<C> {
             sources: Vec::new(),
             open: Vec::new(),
             next_open: Vec::new(),
+            cached: Vec::new(),
         }
     }
 }
@@ -99,17 +102,14 @@ impl<C: Deref<Target = [u8]>> GatheredWrite<C> {
     }
 
     /// Fills `out` from `open` followed by `slices`, skipping the first `skip` bytes.
-    pub(crate) fn copy_to(&self, mut skip: usize, mut out: &mut [u8]) {
-        for part in std::iter::once(&self.open[..]).chain(self.slices.iter().map(|slice| &slice[..])) {
-            let rest = &part[skip.min(part.len())..];
-            skip -= part.len() - rest.len();
-            let bytes = rest.len().min(out.len());
-            out[..bytes].copy_from_slice(&rest[..bytes]);
-            out = &mut out[bytes..];
-            if out.is_empty() {
-                return;
-            }
-        }
+    pub(crate) fn copy_to(&self, skip: usize, out: &mut [u8]) {
+        copy_parts(&self.open, self.slices.iter(), skip, out);
+    }
+
+    /// Returns the chunk of `cached` that holds exactly the `bytes` bytes at segment position `at`.
+    pub(crate) fn cached_chunk(&self, at: u64, bytes: usize) -> Option<&C> {
+        let index = self.cached.binary_search_by_key(&at, |(position, _)| *position).ok()?;
+        Some(&self.cached[index].1).filter(|chunk| chunk.len() == bytes)
     }
 
     /// Replaces `open` with the bytes after the last full block.
@@ -119,6 +119,25 @@ impl<C: Deref<Target = [u8]>> GatheredWrite<C> {
         self.copy_to(total - next.len(), &mut next);
         self.last.iter().for_each(|slice| next.extend_from_slice(slice));
         self.next_open = std::mem::replace(&mut self.open, next);
+    }
+}
+
+/// Fills `out` from `open` followed by `slices`, skipping the first `skip` bytes.
+fn copy_parts<'a, C: Deref<Target = [u8]> + 'a>(
+    open: &'a [u8],
+    slices: impl Iterator<Item = &'a Slice<C>>,
+    mut skip: usize,
+    mut out: &mut [u8],
+) {
+    for part in std::iter::once(open).chain(slices.map(|slice| &slice[..])) {
+        let rest = &part[skip.min(part.len())..];
+        skip -= part.len() - rest.len();
+        let bytes = rest.len().min(out.len());
+        out[..bytes].copy_from_slice(&rest[..bytes]);
+        out = &mut out[bytes..];
+        if out.is_empty() {
+            return;
+        }
     }
 }
 
@@ -187,6 +206,20 @@ impl<D: Disk> Partition<D> {
             return SegmentWriteStep::SyncDirectory(FileName::partition_dir(self.key));
         }
         SegmentWriteStep::Write { file, at: self.segment.aligned }
+    }
+
+    /// Fills `out` from the partial last block followed by the unwritten batches, skipping the first `skip` bytes.
+    /// Unlike [`GatheredWrite::copy_to`], this includes extents.
+    pub(crate) fn copy_unwritten(&self, skip: usize, out: &mut [u8]) {
+        let slices = self.tail.unwritten().flat_map(|batch| {
+            assert!(
+                batch.layout != TailBatchLayout::HeadAndTail,
+                "{}: a replayed extent is not in memory",
+                self.key
+            );
+            &batch.slices
+        });
+        copy_parts(&self.segment.open, slices, skip, out);
     }
 
     /// Whether the next deferred blocks can extend the last deferred range: the range ends where the partial last

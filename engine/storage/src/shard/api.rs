@@ -4,6 +4,7 @@ use base::io::{Disk, DiskResult};
 use base::{LeaderEpoch, Now, Offset, PartitionKey};
 use metadata::config::TopicSettings;
 
+use super::cache::state::RecordCache;
 use super::components::Shard;
 use super::context::clock::state::ShardClock;
 use super::context::health::state::Health;
@@ -36,6 +37,12 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn clock(&self) -> &ShardClock<D> {
         &self.inner.clock
+    }
+
+    /// Returns the shard's [`RecordCache`].
+    #[must_use]
+    pub fn cache(&self) -> &RecordCache<D> {
+        &self.inner.cache
     }
 
     /// Returns the shard's [`Health`].

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use base::Now;
 use base::io::Disk;
 
+use super::cache::state::RecordCache;
 use super::context::clock::state::ShardClock;
 use super::context::env::ShardEnv;
 use super::context::health::state::Health;
@@ -53,6 +54,7 @@ impl<D: Disk> Clone for Shard<D> {
 /// The components of a shard, in dependency order.
 pub(super) struct Components<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
+    pub(super) cache: Rc<RecordCache<D>>,
     pub(super) clock: Rc<ShardClock<D>>,
     pub(super) health: Rc<Health<D>>,
     pub(super) table: Rc<PartitionTable<D>>,
@@ -88,6 +90,7 @@ impl<D: Disk> Shard<D> {
     /// A component can only receive components that were built before it, which rules out call cycles.
     pub(super) fn assemble(disk: D, core: CoreState, now: Now) -> Shard<D> {
         let env = ShardEnv::new(disk, core.core);
+        let cache = RecordCache::new(&env);
         let clock = ShardClock::new(&env, now);
         let health = Health::new(&env);
         let table = PartitionTable::new(&env);
@@ -97,11 +100,13 @@ impl<D: Disk> Shard<D> {
         let backlog = Backlog::new(&env, &health, &table, &space, &buffer, &journal);
         let recycler = FileRecycler::new(&env, &clock, &health, &table, &space, &journal);
         let files = SegmentFiles::new(&env, &table, &buffer, &journal);
-        let segment_reader = SegmentReader::new(&env, &clock, &health, &table, &buffer, &backlog, &files);
+        let segment_reader =
+            SegmentReader::new(&env, &cache, &clock, &health, &table, &buffer, &backlog, &files);
         let verifier = SegmentVerifier::new(&env, &clock, &table, &segment_reader);
         let reader = LogReader::new(&env, &clock, &health, &table, &files, &segment_reader, &verifier);
         let writer = SegmentWriter::new(
             &env,
+            &cache,
             &clock,
             &health,
             &table,
@@ -228,6 +233,7 @@ impl<D: Disk> Shard<D> {
         Shard {
             inner: Rc::new(Components {
                 env,
+                cache,
                 clock,
                 health,
                 table,

@@ -33,7 +33,6 @@ impl<D: Disk> Shard<D> {
         self.inner.journal.check();
         self.inner.recycler.check();
         self.inner.files.check();
-        self.inner.segment_reader.check();
         self.inner.committer.check();
         self.inner.appender.check();
         self.inner.checkpointer.check();

@@ -32,6 +32,7 @@
 //! |---|---|
 //! | `scheduler` | Shares the disk's operations and bandwidth between the kinds of I/O |
 //! | `context` | The state that all components of a shard share |
+//! | `cache` | The record cache |
 //! | `disk` | Disk space and the files of segments |
 //! | `write` | The write path: from an append through the journal to segments and checkpoints |
 //! | `read` | The read path: fetches, offset lookups and checksum verification |
@@ -47,6 +48,7 @@
 //! | `tasks` | Starts a shard's background tasks |
 
 mod api;
+mod cache;
 mod close;
 mod components;
 mod context;
@@ -62,6 +64,8 @@ mod stats;
 mod tasks;
 mod write;
 
+pub use cache::pins::CachePin;
+pub use cache::state::RecordCache;
 pub use components::Shard;
 pub use context::clock::state::ShardClock;
 pub use context::counters::{LogStats, ShardStats};

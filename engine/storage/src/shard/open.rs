@@ -81,6 +81,7 @@ impl<D: Disk> Shard<D> {
         self.inner.recycler.expire_reuse_candidates(now.mono);
         self.inner.writer.retry_offline();
         self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);
+        self.inner.cache.tick(now.mono, self.inner.buffer.unwritten_bytes());
         self.inner.appender.expire_large_batch(now);
         self.check_components();
         self.inner.env.signals.writer_wakeup.notify();

@@ -112,21 +112,12 @@ pub(super) async fn a_chunk_that_was_read_can_be_written<D: Disk>(disk: &D) {
 }
 
 pub(super) async fn page_cache_and_direct_io_are_coherent<D: Disk>(disk: &D) {
-    let file = create(disk, "a").await;
     let firsts = |bytes: &[u8]| bytes.chunks(BLOCK).map(|block| block[0]).collect::<Vec<u8>>();
-    let cached = async || firsts(&disk.read_cached(&file, 0, 8 * BLOCK).await.unwrap());
-    disk.write(&file, 0, blocks(disk, 1, 4)).await.unwrap();
-    assert_eq!(cached().await, [1, 2, 3, 4]);
-    disk.write(&file, 3 * BLOCK as u64, blocks(disk, 7, 2)).await.unwrap();
-    assert_eq!(cached().await, [1, 2, 3, 7, 8]);
-
-    // Use a separate file, because direct and buffered writes never share one. Both direct and buffered reads must
-    // see the data of either kind of write.
     let buffered = create(disk, "b").await;
     disk.write_cached(&buffered, 0, blocks(disk, 20, 3)).await.unwrap();
     assert_eq!(firsts(&bytes(disk, &buffered, 0, 8 * BLOCK).await), [20, 21, 22]);
     disk.write_cached(&buffered, BLOCK as u64, blocks(disk, 30, 1)).await.unwrap();
-    assert_eq!(firsts(&disk.read_cached(&buffered, 0, 8 * BLOCK).await.unwrap()), [20, 30, 22]);
+    assert_eq!(firsts(&bytes(disk, &buffered, 0, 8 * BLOCK).await), [20, 30, 22]);
     disk.flush_each(std::slice::from_ref(&buffered)).await.unwrap();
     assert_eq!(firsts(&bytes(disk, &buffered, 0, 8 * BLOCK).await), [20, 30, 22]);
 }

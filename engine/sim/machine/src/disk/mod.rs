@@ -18,8 +18,7 @@ use std::time::Duration;
 
 use base::Instant;
 use base::io::{
-    BLOCK, Credit, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
-    Open,
+    BLOCK, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName, Open,
 };
 
 use crate::bandwidth::Direction;
@@ -28,8 +27,8 @@ use crate::faults::{IoOutcome, SilentFault};
 pub use crate::file::File;
 use crate::file_system::NameError;
 use crate::inode::{Inode, WriteMode};
-use crate::memory::check_transfer;
 pub use crate::memory::{Buf, Chunk};
+use crate::memory::{CacheMemory, Charge, check_transfer};
 use crate::world::World;
 
 /// The time after which a stalled operation returns a timeout error, as in `runtime`.
@@ -53,6 +52,7 @@ struct Inner {
     world: World,
     life: u64,
     pool: Rc<Credits>,
+    cache: CacheMemory,
 }
 
 /// The default limit on open segment files per shard.
@@ -61,13 +61,14 @@ const FILES_MAX: usize = 512;
 impl SimDisk {
     pub(crate) fn new(world: World, pool_bytes: usize) -> SimDisk {
         let life = world.inner.life.get();
-        SimDisk { inner: Rc::new(Inner { world, life, pool: Credits::new(pool_bytes) }) }
+        let (pool, cache) = (Credits::new(pool_bytes), CacheMemory::default());
+        SimDisk { inner: Rc::new(Inner { world, life, pool, cache }) }
     }
 
-    async fn read_blocks(&self, credit: Credit, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
+    async fn read_blocks(&self, charge: Charge, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         let fate = self.begin_read(file, blocks(at, len));
         if fate == IoOutcome::Stalls {
-            std::mem::forget(credit);
+            std::mem::forget(charge);
             self.world().sleep(DEADLINE).await;
             return Err(SimDisk::error(DiskOp::Read, &file.name, DiskFault::Timeout, 0));
         }
@@ -77,7 +78,7 @@ impl SimDisk {
         if fate == IoOutcome::Eio || !file.inode.borrow().is_readable(range.clone()) {
             return Err(SimDisk::error(DiskOp::Read, &file.name, DiskFault::Io, EIO));
         }
-        let chunk = Chunk::read(credit, file.inode.borrow().read(range));
+        let chunk = Chunk::read(charge, file.inode.borrow().read(range));
         let of_segment = if file.name.as_str().ends_with(".log") { chunk.len() as u64 } else { 0 };
         self.storage(|s| {
             s.counters.bytes_read += chunk.len() as u64;
@@ -160,6 +161,22 @@ impl Disk for SimDisk {
         self.inner.pool.size()
     }
 
+    fn cache_limit(&self) -> usize {
+        self.world().volume.faults.borrow().cache_bytes
+    }
+
+    fn cache_used(&self) -> usize {
+        self.inner.cache.used()
+    }
+
+    fn take_cache_buffer(&self, len: usize) -> Option<Buf> {
+        self.inner.cache.take(len, self.cache_limit(), &self.inner.pool)
+    }
+
+    fn is_cache_memory(chunk: &Chunk) -> bool {
+        chunk.is_cache_memory()
+    }
+
     fn files_max(&self) -> usize {
         self.world().volume.faults.borrow().files_max.unwrap_or(FILES_MAX)
     }
@@ -219,21 +236,15 @@ impl Disk for SimDisk {
     async fn read(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         check_transfer(at, len);
         let credit = self.inner.pool.lease(Credits::cost(len)).await;
-        self.read_blocks(credit, file, at, len).await
+        self.read_blocks(credit.into(), file, at, len).await
     }
 
     async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
-        self.storage(|s| s.counters.bytes_read_leased += len as u64);
-        self.read_blocks(buf.credit, file, at, len).await
-    }
-
-    async fn read_cached(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
-        let chunk = self.read(file, at, len).await?;
-        let late = self.world().volume.faults.borrow().cache_late;
-        if !late.is_zero() {
-            self.world().sleep(late).await;
+        let chunk = self.read_blocks(buf.charge, file, at, len).await?;
+        if !chunk.is_cache_memory() {
+            self.storage(|s| s.counters.bytes_read_leased += len as u64);
+            return Ok(chunk);
         }
-        self.storage(|s| s.counters.bytes_read_cached += chunk.len() as u64);
         Ok(if self.world().volume.faults.borrow().cache_rots { chunk.rotten() } else { chunk })
     }
 
@@ -241,7 +252,7 @@ impl Disk for SimDisk {
         let (costs, pool) = (parts.iter().map(|(_, len)| Credits::cost(*len)).collect(), &self.inner.pool);
         let mut chunks = Vec::new();
         for (credit, &(at, len)) in pool.lease_outside_pool(costs, pool.size()).await.into_iter().zip(parts) {
-            chunks.push(self.read_blocks(credit, file, at, len).await);
+            chunks.push(self.read_blocks(credit.into(), file, at, len).await);
         }
         chunks
     }

@@ -32,6 +32,12 @@ pub struct ShardStats {
     pub bytes_out: u64,
     /// The part of `bytes_out` that was read from segments instead of memory.
     pub bytes_read_cold: u64,
+    /// Bytes that reads found in the record cache's own memory.
+    pub cache_bytes_hit: u64,
+    /// Bytes that were read from disk because the record cache lacked them, including read-ahead.
+    pub cache_bytes_missed: u64,
+    /// Bytes that the record cache evicted for lack of memory.
+    pub cache_bytes_evicted: u64,
     /// Group commits.
     pub commits: u64,
     /// Journal frames submitted while an earlier frame was still in flight.

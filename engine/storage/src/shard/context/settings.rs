@@ -24,8 +24,6 @@ pub struct ShardSettings {
     /// The most bytes that may stay in journal files instead of being copied to segments. With `None` there is no limit,
     /// and a clean shutdown leaves the backlog in place.
     pub backlog_bytes_max: Option<u64>,
-    /// Whether data read repeatedly from a slow disk is kept in the page cache (`memory.page_cache_reads`).
-    pub caches_reads: bool,
     /// While a journal frame is in flight, the next frame starts its write only once it holds this many bytes.
     pub frame_bytes_early: usize,
     /// The threshold for writing a batch of a durable topic directly to its segment. It applies to the part of the
@@ -88,7 +86,6 @@ impl Default for ShardSettings {
             journal_bytes_first: 8 * 1024 * 1024,
             journal_files: 4,
             backlog_bytes_max: Some(2 << 30),
-            caches_reads: true,
             frame_bytes_early: 256 * 1024,
             extent_bytes_min: EXTENT_BYTES_MIN,
             extent_bytes_min_reused: EXTENT_BYTES_MIN_REUSED,

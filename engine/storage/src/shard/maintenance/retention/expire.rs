@@ -127,7 +127,7 @@ impl<D: Disk> Retention<D> {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let (dropped, first) = partition.drop_segments_below(below);
-            self.segment_reader.invalidate_read_caches(key);
+            self.segment_reader.invalidate_segments(key, Offset::ZERO..first);
             self.env.stats().segments_dropped += dropped.len() as u64;
             let deferred = partition.deferred().as_slice().iter().map(|range| range.segment);
             (dropped, deferred.take_while(|base| *base < first).collect::<Vec<_>>())

@@ -9,7 +9,7 @@ use base::{Offset, Site, buggify};
 use smallvec::SmallVec;
 
 use super::state::LogReader;
-use crate::log::integrity::{self, Expectation, IntegrityStop, VerifiedPrefix};
+use crate::log::integrity::{self, Checksums, Expectation, IntegrityStop, VerifiedPrefix};
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::segment_reader::source::SegmentSource;
 
@@ -27,6 +27,7 @@ impl<D: Disk> LogReader<D> {
         source: &SegmentSource<D>,
         (start, next): (u64, Offset),
         bytes: usize,
+        checksums: Checksums,
     ) -> Result<VerifiedPrefix, FetchError> {
         let mut step = if buggify(Site::ReadLittle) { HEADER_BYTES } else { STEP_BYTES };
         let mut checked = VerifiedPrefix { bytes: 0, next, stop: IntegrityStop::End };
@@ -36,10 +37,10 @@ impl<D: Disk> LogReader<D> {
             let (next, gaps, epochs) = (checked.next, partition.may_have_gaps(), partition.epochs());
             let expectation = Expectation { next, below: source.end_offset, gaps, epochs };
             let (at, left) = (start + checked.bytes as u64, bytes - checked.bytes);
-            let more = integrity::check(
+            let more = integrity::check_with(
+                checksums,
                 &skip_bytes(slices, checked.bytes),
-                at,
-                source.end,
+                (at, source.end),
                 step.min(left),
                 expectation,
             );

@@ -1,18 +1,15 @@
-//! Reads batches for a fetch: from memory without copying, or from a segment with aligned direct I/O.
+//! Reads batches for a fetch: from the newest batches in memory, or from a segment through the record cache.
 
-use std::cell::Ref;
-
-use base::io::{Disk, DiskError, DiskFault, DiskOp, FileName, READERS_SHARE, Slice};
+use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName, READERS_SHARE, Slice};
 use base::record::HEADER_BYTES;
 use base::{Offset, PartitionKey, Site, buggify};
 use smallvec::SmallVec;
 
 use super::state::LogReader;
 use crate::log::index::AbortedTxn;
-use crate::log::integrity;
+use crate::log::integrity::{self, Checksums};
 use crate::log::scan::{self, Budget, CorruptBatch, ExpectedBatch, HeaderScanner, Located};
 use crate::partition::cursors::ReadCursor;
-use crate::partition::hosted::Partition;
 use crate::partition::revision::SwapState;
 use crate::shard::read::fetched::{FetchError, FetchedBatches, Isolation, LogBounds, MemoryRead, ReaderKind};
 use crate::shard::read::segment_reader::range::ReadRange;
@@ -192,7 +189,6 @@ impl<D: Disk> LogReader<D> {
             match read? {
                 SegmentRead::Batches { slices, bytes, next, full } => {
                     self.env.stats().bytes_out += bytes as u64;
-                    self.env.stats().bytes_read_cold += bytes as u64;
                     return Ok(FetchedBatches { bounds, next, slices, bytes, full, aborted: Vec::new() });
                 }
                 SegmentRead::ContinueAt(base) => next = next.max(base),
@@ -245,10 +241,7 @@ impl<D: Disk> LogReader<D> {
     ) -> Result<SegmentRead<D::Chunk>, FetchError> {
         let mut hints = SeekHints::initial();
         for _ in 0..CORRUPTIONS_PER_READ_MAX {
-            let is_cached = self.should_use_os_cache(key, from);
-            match self.read_intact(key, from, budget, (hints, is_cached)).await {
-                // Only a direct read can prove corruption, so retry without the OS page cache.
-                Err(error) if error.may_be_corruption() && is_cached => self.disable_os_cache(key),
+            match self.read_intact(key, from, budget, hints).await {
                 Err(error) if error.may_be_corruption() => {
                     if !self
                         .verifier
@@ -257,7 +250,7 @@ impl<D: Disk> LogReader<D> {
                     {
                         // The data on disk is valid, so the failure may come from a corrupt cached page. Drop the
                         // cached pages.
-                        self.segment_reader.invalidate_pages(key);
+                        self.segment_reader.invalidate_corrupt(key);
                         // If the index was unreadable or its entry corrupt, the scan began at the segment's start and
                         // may have hit unrelated corruption. Retry once from a verified entry.
                         if std::mem::replace(&mut hints, SeekHints::VerifiedIndex) == SeekHints::VerifiedIndex
@@ -269,27 +262,7 @@ impl<D: Disk> LogReader<D> {
                 read => return read,
             }
         }
-        self.read_intact(key, from, budget, (hints, false)).await
-    }
-
-    /// Whether a read should go through the OS page cache. Filling that cache costs three times the CPU time of a
-    /// direct read and displaces other data. So the first read is always direct, and on a slow disk the second reader
-    /// fills the cache for later readers.
-    fn should_use_os_cache(&self, key: PartitionKey, from: Offset) -> bool {
-        let now = self.env.disk.now();
-        let is_worthwhile = |partition: Ref<'_, Partition<D>>| {
-            !partition.cursors().bypass_os_cache && partition.cursors().is_repeated_read(from, now)
-        };
-        let is_faster = || self.segment_reader.favours_os_cache(now) || buggify(Site::SlowDisk);
-        self.env.settings().caches_reads && self.table.hosted(key).is_ok_and(is_worthwhile) && is_faster()
-    }
-
-    fn disable_os_cache(&self, key: PartitionKey) {
-        let mut table = self.table.borrow_mut();
-        self.segment_reader.invalidate_pages(key);
-        if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
-            partition.cursors_mut().bypass_os_cache = true;
-        }
+        self.read_intact(key, from, budget, hints).await
     }
 
     /// Reads valid batches, stopping at the first corrupt batch or quarantined range.
@@ -298,7 +271,7 @@ impl<D: Disk> LogReader<D> {
         key: PartitionKey,
         from: Offset,
         budget: Budget,
-        (hints, is_cached): (SeekHints, bool),
+        hints: SeekHints,
     ) -> Result<SegmentRead<D::Chunk>, FetchError> {
         let readable = self.verifier.readable_span(key, from)?;
         let budget = Budget { below: readable.clamp_end(budget.below), ..budget };
@@ -309,7 +282,6 @@ impl<D: Disk> LogReader<D> {
             Some(cursor) => self.segment_reader.open_source(key, cursor.segment).await?,
             None => self.segment_reader.open_source_containing(key, from).await?,
         };
-        source.uses_os_cache = is_cached;
         // The index is only a hint. If it is wrong, the scan restarts from this position.
         let earliest = readable.scan_start(source.base);
         readable.limit(&mut source);
@@ -321,7 +293,7 @@ impl<D: Disk> LogReader<D> {
                 if position > earliest.0 { (position, ExpectedBatch::From(first)) } else { earliest }
             }
             None => {
-                let entry = self.segment_reader.search_offset_index(&source, from).await?;
+                let entry = self.segment_reader.search_cached_offset_index(&source, from).await?;
                 let indexed =
                     entry.map(|e| (u64::from(e.position), ExpectedBatch::To(e.offset(source.base))));
                 // A valid entry points inside the readable part of the segment.
@@ -357,8 +329,8 @@ impl<D: Disk> LogReader<D> {
                 let end = self.table.hosted(key)?.written().end_of(source.base);
                 return Ok(SegmentRead::ContinueAt(readable.end_in_segment(source.base).unwrap_or(end)));
             }
-            let ReadRange { slices, read_error } =
-                self.segment_reader.read_prefix(&source, start, want).await?;
+            let (ReadRange { slices, read_error }, is_as_written) =
+                self.segment_reader.read_for_fetch(&source, start, want).await?;
             let walk = HeaderScanner::new(&slices, start, source.end, source.base);
             let mut run = scan::whole_batches(walk, budget)?;
             if run.bytes == 0
@@ -378,7 +350,14 @@ impl<D: Disk> LogReader<D> {
                 return Err(CorruptBatch { position: start }.into());
             }
             if run.bytes > 0 {
-                let checked = self.verify_read_batches(&slices, &source, (start, first), run.bytes).await?;
+                // Only the CRC can show that a position from the index is the start of a batch.
+                // Truncation reads a segment's last partial block back from disk, so that block is always verified.
+                let is_trusted = is_as_written
+                    && (cursor.is_some() || start == 0)
+                    && (start + run.bytes as u64).next_multiple_of(BLOCK as u64) <= source.end;
+                let checksums = if is_trusted { Checksums::Trust } else { Checksums::Verify };
+                let checked =
+                    self.verify_read_batches(&slices, &source, (start, first), run.bytes, checksums).await?;
                 if checked.bytes == 0 && hint.0 > earliest.0 {
                     (hint, known) = (earliest, None);
                     continue;
@@ -406,6 +385,7 @@ impl<D: Disk> LogReader<D> {
             }
             let next = run.next_offset.unwrap_or(from);
             let (bytes, full) = (run.bytes, run.full);
+            self.env.stats().bytes_read_cold += if is_as_written { 0 } else { bytes as u64 };
             return Ok(SegmentRead::Batches { slices: first_bytes(slices, bytes), bytes, next, full });
         }
     }

@@ -1,12 +1,13 @@
 //! Opens segments, reads their pages through the shard's cache, reads ahead and searches indexes.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use base::io::{BLOCK, Disk, DiskError, DiskFault, IO_BYTES_MAX, Open, WRITER_SHARE};
 use base::{Offset, PartitionKey, Site, buggify};
 use futures_util::future::join_all;
 
-use super::page_cache::{PageId, pages_max};
+use super::page_reads::SegmentPage;
 use super::range::PAGED_READ_BYTES_MIN;
 use super::read_budget::READ_HEADROOM_SHARE;
 use super::source::SegmentSource;
@@ -14,6 +15,8 @@ use super::state::SegmentReader;
 use crate::log::index::{Entry, IndexSearch, Lookup, OffsetEntry, SearchStep, TimeEntry};
 use crate::log::names::SegmentFile;
 use crate::partition::segment_file::{FileKey, SegmentHandle};
+use crate::shard::cache::key::PAGE_BYTES;
+use crate::shard::cache::pages::PageLookup;
 use crate::shard::read::fetched::FetchError;
 
 /// The maximum number of pages queued for read-ahead.
@@ -27,24 +30,39 @@ const READ_AHEAD_FILES_SHARE: usize = 8;
 const READ_AHEAD_WORKERS: usize = 8;
 
 impl<D: Disk> SegmentReader<D> {
-    /// Drops the partition's cached pages and the cached handles of its flushed segment files.
+    /// Drops the partition's cached bytes and the cached handles of its flushed segment files.
     pub(in crate::shard) fn invalidate_read_caches(&self, key: PartitionKey) {
-        let mut state = self.state.borrow_mut();
-        state.pages.invalidate(key);
+        self.cache.invalidate_partition(key);
+        self.forget_files(key);
+    }
+
+    /// Like [`SegmentReader::invalidate_read_caches`], but drops only the bytes of the segments that begin in `bases`.
+    pub(in crate::shard) fn invalidate_segments(&self, key: PartitionKey, bases: Range<Offset>) {
+        self.cache.invalidate_segments(key, bases);
+        self.forget_files(key);
+    }
+
+    fn forget_files(&self, key: PartitionKey) {
+        self.state.borrow_mut().pages.cancel_read_ahead(key);
         self.files.forget_flushed(key);
+    }
+
+    /// Drops the cached bytes that a failed read of the partition may have used.
+    pub(in crate::shard) fn invalidate_corrupt(&self, key: PartitionKey) {
+        self.cache.invalidate_corrupt(key);
+        self.state.borrow_mut().pages.cancel_read_ahead(key);
     }
 
     /// Frees pool memory for a read by evicting cached batches, then cached pages. Otherwise the read could wait for
     /// memory indefinitely, because a buffer that only a cache holds is freed only by eviction.
     pub(in crate::shard) fn free_memory_for_read(&self, disk: &D) {
-        let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
         let goal = disk.pool_size() / READ_HEADROOM_SHARE + disk.pool_size() / WRITER_SHARE;
         if disk.pool_free() < goal {
             self.buffer.evict(&mut table, goal - disk.pool_free(), disk);
         }
         let all = buggify(Site::DropPages);
-        while (all || disk.pool_free() < goal) && state.pages.evict_one() {}
+        while (all || disk.pool_free() < goal) && self.cache.evict_pool_page() {}
     }
 
     /// Opens the segment that contains `offset`.
@@ -79,6 +97,7 @@ impl<D: Disk> SegmentReader<D> {
             let open = if active { partition.segment().open.clone() } else { Vec::new() };
             (u64::from(segment.bytes), partition.written().end_of(base), open, partition.revision())
         };
+        let first_page = self.cache.first_segment_page(key, base);
         let on_disk = end - open.len() as u64;
         let file = match on_disk {
             0 => None,
@@ -94,7 +113,7 @@ impl<D: Disk> SegmentReader<D> {
             on_disk,
             open_block: open,
             file,
-            uses_os_cache: false,
+            first_page,
         })
     }
 
@@ -124,50 +143,23 @@ impl<D: Disk> SegmentReader<D> {
         Ok(if same { self.files.cache_file(file, opened) } else { Rc::new(opened) })
     }
 
-    /// Returns a page from the cache, from a read already in flight, or from disk. If `is_cached` is set, the disk read
-    /// goes through the OS page cache.
-    pub(super) async fn load_page(
-        &self,
-        id: PageId,
-        file: &D::File,
-        is_cached: bool,
-    ) -> Result<D::Chunk, DiskError> {
-        loop {
-            let wait = self.loaded.wait();
-            {
-                let mut state = self.state.borrow_mut();
-                if let Some(chunk) = state.pages.find(id) {
-                    return Ok(chunk);
-                }
-                if !state.pages.loading.contains(&id) {
-                    state.pages.loading.push(id);
-                    break;
-                }
-            }
-            wait.await;
-        }
-        let loading = PageLoadGuard { reader: self, id };
-        self.free_memory_for_read(&self.env.disk);
-        let (at, began) = (id.number * IO_BYTES_MAX as u64, self.env.disk.now());
-        let is_deferred = self.backlog.overlaps(id.key, id.base, at, IO_BYTES_MAX);
-        let chunk = match is_cached && !is_deferred {
-            true => self.env.disk.read_cached(file, at, IO_BYTES_MAX).await?,
-            false => self.backlog.read((id.key, id.base), file, at, IO_BYTES_MAX).await?,
+    /// Returns a page from the cache, from a read already in flight, or from disk.
+    pub(super) async fn load_page(&self, page: SegmentPage, file: &D::File) -> Result<D::Chunk, DiskError> {
+        let load = match self.cache.find_or_claim(page.id).await {
+            PageLookup::Found(chunk) => return Ok(chunk),
+            PageLookup::Claimed(load) => load,
         };
-        let mut state = self.state.borrow_mut();
-        let table = self.table.borrow();
-        match is_cached {
-            _ if is_deferred => {}
-            true => state.latency.record_cached(began, self.env.disk.now()),
-            false => state.latency.record_direct(began, self.env.disk.now()),
+        self.free_memory_for_read(&self.env.disk);
+        let at = page.id.position();
+        if !self.backlog.overlaps(page.key, page.base, at, IO_BYTES_MAX) {
+            return load.read(file).await;
         }
-        if chunk.len() == IO_BYTES_MAX && table.by_key(id.key).is_some_and(|p| p.revision() == id.revision) {
-            state.pages.insert(id, chunk.clone(), self.env.disk.pool_size());
-        }
-        drop(state);
-        drop(table);
-        drop(loading);
-        Ok(chunk)
+        Ok(load.finish(self.backlog.read((page.key, page.base), file, at, IO_BYTES_MAX).await?))
+    }
+
+    /// Whether the page is cached, being read or queued for read-ahead.
+    pub(super) fn is_cached_or_pending(&self, page: SegmentPage) -> bool {
+        self.cache.has_page(page.id) || self.state.borrow().pages.is_queued(page)
     }
 
     /// Queues read-ahead for a sequential reader that has just read `bytes` up to `position`. The read-ahead covers
@@ -179,27 +171,28 @@ impl<D: Disk> SegmentReader<D> {
         bytes: usize,
         responses: u64,
     ) {
+        let first = position / PAGE_BYTES;
+        self.cache.mark_consumed(source.first_page, (position - bytes as u64) / PAGE_BYTES..first);
         let Some(file) = source.file.as_ref().filter(|_| bytes >= PAGED_READ_BYTES_MIN) else { return };
-        let unit = IO_BYTES_MAX as u64;
-        let first = position / unit;
         let until = if responses == 0 { 0 } else { position + bytes as u64 * responses };
-        let end = until.div_ceil(unit).min(source.on_disk / unit);
-        let ahead_max = READ_AHEAD_PAGES_MAX.min(self.env.disk.files_max() / READ_AHEAD_FILES_SHARE);
+        let end = until.div_ceil(PAGE_BYTES).min(source.on_disk / PAGE_BYTES);
+        let capacity = (self.cache.page_capacity() / IO_BYTES_MAX).saturating_sub(self.cache.awaited_pages());
+        let queued_max =
+            READ_AHEAD_PAGES_MAX.min(self.env.disk.files_max() / READ_AHEAD_FILES_SHARE).min(capacity);
         let now = self.clock.now().mono;
-        let mut state = self.state.borrow_mut();
-        state.pages.mark_consumed(source.key, source.base, position);
-        let cached_max = pages_max(self.env.disk.pool_size());
-        let mut capacity = cached_max.saturating_sub(state.pages.unconsumed_pages());
-        for number in first..end {
-            let id = source.page(number);
-            let known = state.pages.is_cached_or_pending(id) || state.pages.failed_recently(id, now);
-            if !known && capacity > 0 && state.pages.read_ahead.len() < ahead_max {
-                state.pages.read_ahead.push_back((id, Rc::clone(file), source.uses_os_cache));
-                capacity -= 1;
+        for page in (first..end).map(|number| source.page(number)) {
+            let unread = page.id.position().max(position)..page.id.position() + PAGE_BYTES;
+            if self.is_cached_or_pending(page)
+                || self.cache.segment_bytes(page.key, page.base, unread).is_some()
+            {
+                continue;
+            }
+            let pages = &mut self.state.borrow_mut().pages;
+            if pages.read_ahead.len() < queued_max && !pages.failed_recently(page, now) {
+                pages.read_ahead.push_back((page, Rc::clone(file)));
+                self.env.signals.read_ahead_wakeup.notify();
             }
         }
-        drop(state);
-        self.env.signals.read_ahead_wakeup.notify();
     }
 
     /// Serves the read-ahead queue until the shard closes.
@@ -214,15 +207,15 @@ impl<D: Disk> SegmentReader<D> {
                 return;
             }
             let next = self.state.borrow_mut().pages.read_ahead.pop_front();
-            let Some((id, file, is_cached)) = next else {
+            let Some((page, file)) = next else {
                 wait.await;
                 continue;
             };
             // The error is reported later, when a fetch needs these bytes.
-            if let Err(error) = self.load_page(id, &file, is_cached).await
+            if let Err(error) = self.load_page(page, &file).await
                 && self.record_read_error(&error)
             {
-                self.state.borrow_mut().pages.record_failure(id, self.clock.now().mono);
+                self.state.borrow_mut().pages.record_failure(page, self.clock.now().mono);
             }
         }
     }
@@ -234,6 +227,25 @@ impl<D: Disk> SegmentReader<D> {
         source: &SegmentSource<D>,
         target: Offset,
     ) -> Result<Option<OffsetEntry>, FetchError> {
+        self.find_offset_entry(source, target, false).await
+    }
+
+    /// Like [`SegmentReader::search_offset_index`], but avoids disk reads where it can.
+    pub(in crate::shard) async fn search_cached_offset_index(
+        &self,
+        source: &SegmentSource<D>,
+        target: Offset,
+    ) -> Result<Option<OffsetEntry>, FetchError> {
+        // A sequential reader enters each segment at its start, which needs no index.
+        if target == source.base { Ok(None) } else { self.find_offset_entry(source, target, true).await }
+    }
+
+    async fn find_offset_entry(
+        &self,
+        source: &SegmentSource<D>,
+        target: Offset,
+        uses_cache: bool,
+    ) -> Result<Option<OffsetEntry>, FetchError> {
         if target < source.base {
             return Ok(None);
         }
@@ -243,7 +255,7 @@ impl<D: Disk> SegmentReader<D> {
             (partition.segment().index.base() == source.base)
                 .then(|| partition.segment().index.lookup_offset(target))
         };
-        self.finish_index_lookup(source, SegmentFile::Index, lookup, relative).await
+        self.finish_index_lookup(source, (SegmentFile::Index, uses_cache), lookup, relative).await
     }
 
     /// Returns the last time index entry below the timestamp `target`. All records up to the entry's offset are older
@@ -259,7 +271,7 @@ impl<D: Disk> SegmentReader<D> {
             (partition.segment().index.base() == source.base)
                 .then(|| partition.segment().index.lookup_time(before))
         };
-        self.finish_index_lookup(source, SegmentFile::TimeIndex, lookup, before).await
+        self.finish_index_lookup(source, (SegmentFile::TimeIndex, false), lookup, before).await
     }
 
     /// Completes an index lookup from memory (for the active segment) or from the index file. A missing or unreadable
@@ -267,7 +279,7 @@ impl<D: Disk> SegmentReader<D> {
     async fn finish_index_lookup<E: Entry>(
         &self,
         source: &SegmentSource<D>,
-        kind: SegmentFile,
+        (kind, uses_cache): (SegmentFile, bool),
         lookup: Option<Lookup<E>>,
         target: E::Key,
     ) -> Result<Option<E>, FetchError> {
@@ -287,27 +299,21 @@ impl<D: Disk> SegmentReader<D> {
         }
         let mut search = search.expect("the search was initialized above");
         loop {
-            match search.step() {
+            let (at, len) = match search.step() {
                 SearchStep::Done(entry) => return Ok(entry),
-                SearchStep::Read { at, len } => match self.env.disk.read(&file, at, len).await {
-                    Ok(chunk) => search.feed(&chunk),
-                    Err(error) if error.fault == DiskFault::Timeout => return Err(error.into()),
-                    Err(_) => return Ok(None),
-                },
+                SearchStep::Read { at, len } => (at, len),
+            };
+            if uses_cache
+                && let Some(bytes) = self.cache.offset_index_bytes(source.key, source.base, (at, len))
+            {
+                search.feed(&bytes);
+                continue;
+            }
+            match self.env.disk.read(&file, at, len).await {
+                Ok(chunk) => search.feed(&chunk),
+                Err(error) if error.fault == DiskFault::Timeout => return Err(error.into()),
+                Err(_) => return Ok(None),
             }
         }
-    }
-}
-
-/// Marks a page read as in flight. Dropping it wakes the waiters, whether the read succeeded, failed or was cancelled.
-struct PageLoadGuard<'a, D: Disk> {
-    reader: &'a SegmentReader<D>,
-    id: PageId,
-}
-
-impl<D: Disk> Drop for PageLoadGuard<'_, D> {
-    fn drop(&mut self) {
-        self.reader.state.borrow_mut().pages.loading.retain(|id| *id != self.id);
-        self.reader.loaded.notify();
     }
 }

@@ -4,11 +4,15 @@
 //! is therefore bisected to find the first bad block, and the data before that block is returned. For a while
 //! afterwards, reads in that page request only the blocks they need, which keeps the data after the bad block readable.
 
+use std::ops::Range;
+
 use base::io::{BLOCK, Disk, DiskError, DiskResult, IO_BYTES_MAX, READERS_SHARE, Slice};
 use futures_util::future::join_all;
+use smallvec::SmallVec;
 
 use super::source::{SegmentSource, short_file_error};
 use super::state::SegmentReader;
+use crate::shard::cache::segments::CachedBytes;
 use crate::shard::read::fetched::FetchError;
 
 /// Reads smaller than this fetch only the blocks they need instead of whole pages.
@@ -37,6 +41,8 @@ pub(crate) struct ReadRange<C> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadUnit {
     /// Only the blocks that contain the range, always from disk.
+    Disk,
+    /// Only the blocks that contain the range, unless it is cached.
     Blocks,
     /// Whole pages, which readers share through the cache.
     Pages,
@@ -53,8 +59,10 @@ impl ReadUnit {
 struct ReadPart {
     at: u64,
     len: usize,
-    /// Whether the read may use the shard's page cache.
+    /// Whether the read may load a whole page into the cache.
     paged: bool,
+    /// Whether the read may be served from the cache.
+    uses_cache: bool,
 }
 
 impl<D: Disk> SegmentReader<D> {
@@ -83,18 +91,43 @@ impl<D: Disk> SegmentReader<D> {
         position: u64,
         want: usize,
     ) -> Result<ReadRange<D::Chunk>, FetchError> {
-        self.read_in_units(ReadUnit::of(want), source, position, want).await
+        Ok(self.read_for_fetch(source, position, want).await?.0)
     }
 
-    /// Like [`SegmentReader::read_prefix`], but bypasses all caches. A cached page does not show what is on disk now,
-    /// and may itself have come from the OS page cache.
+    /// Like [`SegmentReader::read_prefix`], and also returns whether all bytes have stayed in memory since they were
+    /// written.
+    pub(in crate::shard) async fn read_for_fetch(
+        &self,
+        source: &SegmentSource<D>,
+        position: u64,
+        want: usize,
+    ) -> Result<(ReadRange<D::Chunk>, bool), FetchError> {
+        let end = source.end.min(position + want as u64);
+        let positions = position..end.min(source.on_disk);
+        // One lookup avoids splitting the slices at page boundaries, and needs no read memory.
+        let cached = (!positions.is_empty()).then(|| self.find_cached(source, positions)).flatten();
+        let Some(cached) = cached else {
+            return Ok((self.read_in_units(ReadUnit::of(want), source, position, want).await?, false));
+        };
+        let mut range = ReadRange { slices: cached.slices.into_vec(), read_error: None };
+        range.push_open(source, position, end);
+        Ok((range, cached.is_as_written))
+    }
+
+    fn find_cached(&self, source: &SegmentSource<D>, positions: Range<u64>) -> Option<CachedBytes<D::Chunk>> {
+        let cached = self.cache.segment_bytes(source.key, source.base, positions.clone())?;
+        self.env.stats().cache_bytes_hit += positions.end - positions.start;
+        Some(cached)
+    }
+
+    /// Like [`SegmentReader::read_prefix`], but bypasses the cache, which does not show what is on disk now.
     pub(in crate::shard) async fn read_prefix_uncached(
         &self,
         source: &SegmentSource<D>,
         position: u64,
         want: usize,
     ) -> Result<ReadRange<D::Chunk>, FetchError> {
-        self.read_in_units(ReadUnit::Blocks, source, position, want).await
+        self.read_in_units(ReadUnit::Disk, source, position, want).await
     }
 
     async fn read_in_units(
@@ -108,7 +141,13 @@ impl<D: Disk> SegmentReader<D> {
         let disk_end = end.min(source.on_disk);
         let mut range = ReadRange { slices: Vec::new(), read_error: None };
         if position < disk_end {
-            let parts = self.plan_read_parts(source, position, disk_end, unit);
+            let needed = |part: &ReadPart| position.max(part.at)..disk_end.min(part.at + part.len as u64);
+            let planned = self.plan_read_parts(source, position, disk_end, unit);
+            let find =
+                |part: &ReadPart| part.uses_cache.then(|| self.find_cached(source, needed(part))).flatten();
+            let cached: SmallVec<[_; 5]> = planned.iter().map(find).collect();
+            let missing = planned.iter().zip(&cached).filter(|(_, cached)| cached.is_none());
+            let parts: SmallVec<[ReadPart; 5]> = missing.map(|(part, _)| *part).collect();
             let chunks = if self.is_oversized_read(&parts) {
                 self.read_parts_unpooled(source, &parts).await?
             } else {
@@ -119,9 +158,14 @@ impl<D: Disk> SegmentReader<D> {
                 };
                 join_all(parts.iter().map(|&part| self.read_part(source, part))).await
             };
-            for (part, chunk) in parts.into_iter().zip(chunks) {
-                let (start, stop) = (position.max(part.at), disk_end.min(part.at + part.len as u64));
-                match chunk {
+            let mut chunks = chunks.into_iter();
+            for (part, cached) in planned.into_iter().zip(cached) {
+                if let Some(cached) = cached {
+                    range.slices.extend(cached.slices);
+                    continue;
+                }
+                let Range { start, end: stop } = needed(&part);
+                match chunks.next().expect("each part that is not cached was read") {
                     Ok(chunk) => range.push(source, chunk, part.at, start, stop),
                     Err(error) if self.record_read_error(&error) => {
                         self.state
@@ -158,7 +202,7 @@ impl<D: Disk> SegmentReader<D> {
         }
         let disk_end = end.min(source.on_disk);
         let mut range = ReadRange { slices: Vec::new(), read_error: None };
-        let parts = self.plan_read_parts(source, position, disk_end, ReadUnit::Blocks);
+        let parts = self.plan_read_parts(source, position, disk_end, ReadUnit::Disk);
         let mut large = match self.is_oversized_read(&parts) {
             true => self.read_parts_unpooled(source, &parts).await?,
             false => Vec::new(),
@@ -209,11 +253,11 @@ impl<D: Disk> SegmentReader<D> {
     ) -> Vec<ReadPart> {
         let blocks_end = end.next_multiple_of(BLOCK_BYTES);
         let mut parts = Vec::new();
-        if unit == ReadUnit::Blocks {
+        if unit != ReadUnit::Pages {
             let mut at = position / BLOCK_BYTES * BLOCK_BYTES;
             while at < end {
                 let len = (blocks_end - at).min(IO_BYTES_MAX as u64) as usize;
-                parts.push(ReadPart { at, len, paged: false });
+                parts.push(ReadPart { at, len, paged: false, uses_cache: unit == ReadUnit::Blocks });
                 at += len as u64;
             }
             return parts;
@@ -225,11 +269,10 @@ impl<D: Disk> SegmentReader<D> {
             let id = source.page_at(page);
             let failed = state.pages.failed_recently(id, self.clock.now().mono);
             // Take the whole page if it is in memory, so that its first few blocks are not read from disk again.
-            let is_in_memory = page + size <= source.on_disk
-                && (source.uses_os_cache || state.pages.is_cached_or_pending(id));
+            let is_in_memory = page + size <= source.on_disk && self.is_cached_or_pending(id);
             let stop = if is_in_memory && !failed { page + size } else { blocks_end.min(page + size) };
             let at = if failed { page.max(position / BLOCK_BYTES * BLOCK_BYTES) } else { page };
-            parts.push(ReadPart { at, len: (stop - at) as usize, paged: !failed });
+            parts.push(ReadPart { at, len: (stop - at) as usize, paged: !failed, uses_cache: true });
             page += size;
         }
         parts
@@ -242,8 +285,9 @@ impl<D: Disk> SegmentReader<D> {
             && part.at + IO_BYTES_MAX as u64 <= source.on_disk
             && part.len >= PAGED_READ_BYTES_MIN;
         if page && part.paged {
-            return self.load_page(source.page_at(part.at), source.file()?, source.uses_os_cache).await;
+            return self.load_page(source.page_at(part.at), source.file()?).await;
         }
+        self.env.stats().cache_bytes_missed += if part.uses_cache { part.len as u64 } else { 0 };
         self.read_blocks(source, part.at, part.len).await
     }
 

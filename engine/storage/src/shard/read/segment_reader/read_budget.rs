@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`RESPONSE_SHARE`] | responses that are sent directly from read buffers |
 //! | one page | small block reads and read-ahead, which hold nothing while they wait |
-//! | [`CACHE_SHARE`] | the page cache; a single read larger than the remainder may borrow from it |
+//! | [`POOL_PAGES_SHARE`] | cached pages that have no cache memory; a single read larger than the remainder may borrow from it |
 //! | the remainder | page reads, oldest first |
 //!
 //! A reservation includes the cached pages that the read uses, because the read keeps them in memory even if the cache
@@ -17,8 +17,7 @@ use std::collections::VecDeque;
 
 use base::io::{IO_BYTES_MAX, READERS_SHARE};
 
-/// The page cache may hold 1/N of the pool.
-pub(crate) const CACHE_SHARE: usize = 4;
+use crate::shard::cache::state::POOL_PAGES_SHARE;
 
 /// Appends leave 1/N of the buffer pool free for reads, in addition to the segment writer's share. Caches do the same
 /// where possible. The segment writer depends on this reserve too, because it reads a segment back after a failed
@@ -37,7 +36,7 @@ pub(crate) struct ReadMemoryBudget {
 }
 
 impl ReadMemoryBudget {
-    /// The unreserved bytes, which the page cache may use.
+    /// The unreserved bytes, which cached pages may use.
     pub(crate) fn available(&self, pool_bytes: usize) -> usize {
         (pool_bytes / READERS_SHARE)
             .saturating_sub(pool_bytes / RESPONSE_SHARE + IO_BYTES_MAX + self.reserved)
@@ -52,7 +51,7 @@ impl ReadMemoryBudget {
     /// Reserves `bytes` if `waiter` is first in the queue, and either the bytes fit the budget or no other read holds a
     /// reservation.
     pub(super) fn try_reserve(&mut self, waiter: u64, bytes: usize, pool_bytes: usize) -> bool {
-        let fits = self.reserved == 0 || bytes + pool_bytes / CACHE_SHARE <= self.available(pool_bytes);
+        let fits = self.reserved == 0 || bytes + pool_bytes / POOL_PAGES_SHARE <= self.available(pool_bytes);
         let granted = fits && self.waiting.front() == Some(&waiter);
         if granted {
             self.waiting.pop_front();

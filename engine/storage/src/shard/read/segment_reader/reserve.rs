@@ -16,6 +16,7 @@ impl<D: Disk> Drop for ReadReservation<'_, D> {
         let budget = &mut self.reader.state.borrow_mut().pages.budget;
         budget.reserved -= self.bytes;
         budget.waiting.retain(|waiter| *waiter != self.waiter);
+        self.reader.cache.limit_pool_pages(budget.available(self.reader.env.disk.pool_size()));
         self.reader.loaded.notify();
     }
 }
@@ -30,7 +31,7 @@ impl<D: Disk> SegmentReader<D> {
             let wait = self.loaded.wait();
             if self.state.borrow_mut().pages.budget.try_reserve(waiter, bytes, pool) {
                 reserved.bytes = bytes;
-                self.state.borrow_mut().pages.shrink(pool);
+                self.cache.limit_pool_pages(self.state.borrow().pages.budget.available(pool));
                 // Wake the next waiting read, because there may be enough memory for it too.
                 self.loaded.notify();
                 return reserved;

@@ -3,9 +3,10 @@
 use base::io::{Disk, DiskError, DiskOp, FileName, IO_BYTES_MAX};
 use base::{Offset, PartitionKey};
 
-use super::page_cache::PageId;
+use super::page_reads::SegmentPage;
 use crate::log::names::SegmentFile;
 use crate::partition::segment_file::SegmentHandle;
+use crate::shard::cache::key::PageId;
 
 /// A segment opened for reading. Its length is fixed when it is opened.
 pub(crate) struct SegmentSource<D: Disk> {
@@ -22,8 +23,8 @@ pub(crate) struct SegmentSource<D: Disk> {
     pub(crate) open_block: Option<D::Chunk>,
     /// The segment's `.log` file, or `None` if none of the segment is on disk yet.
     pub(super) file: Option<SegmentHandle<D>>,
-    /// Whether pages are read through the OS page cache.
-    pub(crate) uses_os_cache: bool,
+    /// The segment's first page in the record cache.
+    pub(super) first_page: PageId,
 }
 
 impl<D: Disk> SegmentSource<D> {
@@ -45,12 +46,13 @@ impl<D: Disk> SegmentSource<D> {
     }
 
     /// Returns the page that contains a file position.
-    pub(crate) fn page_at(&self, position: u64) -> PageId {
+    pub(crate) fn page_at(&self, position: u64) -> SegmentPage {
         self.page(position / IO_BYTES_MAX as u64)
     }
 
-    pub(super) fn page(&self, number: u64) -> PageId {
-        PageId { key: self.key, revision: self.revision, base: self.base, number }
+    pub(super) fn page(&self, number: u64) -> SegmentPage {
+        let id = self.first_page.with_number(number);
+        SegmentPage { key: self.key, revision: self.revision, base: self.base, id }
     }
 }
 

@@ -3,12 +3,14 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `SegmentWriter` type, its state and its invariants |
+//! | `cache` | Copies the blocks of a segment write to the record cache |
 //! | `defer` | Leaves gathered batches in the journal instead of writing them to their segment |
 //! | `failed_flush` | Recovers the active segment after a failed flush |
 //! | `preallocate` | Grows a segment file ahead of its writes |
 //! | `shutdown` | Seals the active segments and writes the partition metadata files at a clean shutdown |
 //! | `write` | The segment writer: copies acknowledged batches from memory to their segment files |
 
+pub(in crate::shard) mod cache;
 pub(in crate::shard) mod defer;
 pub(in crate::shard) mod failed_flush;
 pub(in crate::shard) mod preallocate;

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use base::io::{Disk, DiskError};
 
 use crate::partition::hosted::Partition;
+use crate::shard::cache::state::RecordCache;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
@@ -21,6 +22,7 @@ use crate::shard::write::buffer::state::WriteBuffer;
 /// Copies acknowledged batches to their segments, rolls segments and handles their I/O errors.
 pub(crate) struct SegmentWriter<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
+    pub(super) cache: Rc<RecordCache<D>>,
     pub(super) clock: Rc<ShardClock<D>>,
     pub(super) health: Rc<Health<D>>,
     pub(super) table: Rc<PartitionTable<D>>,
@@ -49,6 +51,7 @@ impl<D: Disk> SegmentWriter<D> {
     #[expect(clippy::too_many_arguments, reason = "each dependency is passed explicitly")]
     pub(in crate::shard) fn new(
         env: &Rc<ShardEnv<D>>,
+        cache: &Rc<RecordCache<D>>,
         clock: &Rc<ShardClock<D>>,
         health: &Rc<Health<D>>,
         table: &Rc<PartitionTable<D>>,
@@ -62,6 +65,7 @@ impl<D: Disk> SegmentWriter<D> {
     ) -> Rc<Self> {
         Rc::new(SegmentWriter {
             env: Rc::clone(env),
+            cache: Rc::clone(cache),
             clock: Rc::clone(clock),
             health: Rc::clone(health),
             table: Rc::clone(table),

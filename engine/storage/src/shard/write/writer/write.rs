@@ -13,6 +13,7 @@ use super::state::SegmentWriter;
 use crate::log::names::SegmentFile;
 use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
 use crate::partition::segment_file::{FileKey, SegmentHandle};
+use crate::shard::cache::key::EntryKind;
 use crate::shard::disk::transfer::write_chunks;
 use crate::shard::scheduler::budget::IoClass;
 use crate::shard::scheduler::load::Load;
@@ -82,6 +83,7 @@ impl<D: Disk> SegmentWriter<D> {
     async fn write_slot(&self, guard: WriteGuard<'_, D>, gathered: &mut GatheredWrite<D::Chunk>) {
         let slot = guard.slot();
         let written = self.write_partition(slot, gathered).await;
+        gathered.cached.clear();
         if let Err(error) = &written {
             self.space.record_if_out_of_space(error);
             self.segment_failed(slot, error, SegmentFailure::Write);
@@ -163,6 +165,7 @@ impl<D: Disk> SegmentWriter<D> {
         at: u64,
         gathered: &mut GatheredWrite<D::Chunk>,
     ) -> DiskResult<()> {
+        self.copy_to_cache(slot, at, gathered).await;
         let deferral = self.plan_deferral(slot, gathered);
         if deferral.is_none() || self.uses_extents(slot) {
             self.preallocate_segment(slot, file, gathered.bytes).await?;
@@ -247,21 +250,27 @@ impl<D: Disk> SegmentWriter<D> {
             gathered.extent_bytes == 0 || blocks == total,
             "the data before an extent must be block-aligned"
         );
-        let mut copied = 0;
+        let (start, mut copied) = (at, 0);
         while blocks > 0 {
             let mut chunks: SmallVec<[D::Chunk; BUFFERS_IN_FLIGHT]> = SmallVec::new();
             while blocks > 0 && chunks.len() < BUFFERS_IN_FLIGHT {
                 let bytes = blocks.min(IO_BYTES_MAX);
-                // A worker waits for memory only while it holds no buffers. Otherwise workers could deadlock.
-                let taken = if chunks.is_empty() {
-                    Some(self.buffer.acquire_io_buffer(bytes).await)
-                } else {
-                    self.env.disk.take(bytes)
+                let chunk = match gathered.cached_chunk(start + copied as u64, bytes) {
+                    Some(chunk) => chunk.clone(),
+                    None => {
+                        // A worker waits for memory only while it holds no buffers. Otherwise workers could deadlock.
+                        let taken = if chunks.is_empty() {
+                            Some(self.buffer.acquire_io_buffer(bytes).await)
+                        } else {
+                            self.env.disk.take(bytes)
+                        };
+                        let Some(mut buffer) = taken else { break };
+                        gathered.copy_to(copied, &mut buffer[..bytes]);
+                        self.env.disk.seal(buffer, bytes)
+                    }
                 };
-                let Some(mut buffer) = taken else { break };
-                gathered.copy_to(copied, &mut buffer[..bytes]);
+                chunks.push(chunk);
                 copied += bytes;
-                chunks.push(self.env.disk.seal(buffer, bytes));
                 blocks -= bytes;
             }
             at = write_chunks(&self.env.disk, file, at, &chunks).await?;
@@ -285,6 +294,8 @@ impl<D: Disk> SegmentWriter<D> {
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let bytes = partition.apply_write(gathered, self.clock.now());
             self.buffer.mark_written(bytes);
+            let records = (partition.key(), partition.segment().index.base(), EntryKind::Records);
+            gathered.cached.drain(..).for_each(|(at, chunk)| self.cache.insert_written(records, at, chunk));
             if let Some(file) = file {
                 self.files.mark_unflushed(partition.file_key(SegmentFile::Log), file);
             }
@@ -296,6 +307,9 @@ impl<D: Disk> SegmentWriter<D> {
             self.write_index(key, at, &bytes).await?;
             if let Some(partition) = self.table.borrow_mut().partition(slot) {
                 partition.index_written(key, at + bytes.len() as u64);
+                if key.kind == SegmentFile::Index {
+                    self.cache.store((key.partition, key.base, EntryKind::OffsetIndex), at, &bytes);
+                }
             }
         }
         Ok(())
@@ -396,6 +410,9 @@ impl<D: Disk> SegmentWriter<D> {
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             partition.on_segment_trimmed(size);
             partition.on_segment_flushed();
+            if !self.health.is_closing() {
+                self.cache.store((log.partition, log.base, EntryKind::Records), at, &open);
+            }
             partition.index_remainders()
         };
         for (key, at, bytes) in ends {

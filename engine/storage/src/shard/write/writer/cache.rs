@@ -1,0 +1,32 @@
+//! Copies the blocks of a segment write to the record cache, whether they are written, deferred or part of an extent.
+
+use base::io::{BLOCK, Disk, IO_BYTES_MAX};
+
+use super::state::SegmentWriter;
+use crate::partition::next_write::GatheredWrite;
+
+/// Bytes copied between yields. Only a very large batch needs more than one step.
+const STEP_BYTES: u64 = 8 * IO_BYTES_MAX as u64;
+
+impl<D: Disk> SegmentWriter<D> {
+    /// Fills `gathered.cached` with the whole blocks that `gathered` adds to the segment from position `at` on.
+    pub(super) async fn copy_to_cache(&self, slot: u32, at: u64, gathered: &mut GatheredWrite<D::Chunk>) {
+        // Replay would fill the cache with old records and delay the start. It also lacks the bytes of extents.
+        if !self.cache.has_memory() || self.env.is_recovering() {
+            return;
+        }
+        let end = at + ((gathered.open.len() + gathered.bytes) / BLOCK * BLOCK) as u64;
+        for start in (at..end).step_by(STEP_BYTES as usize) {
+            if start > at {
+                self.env.disk.yield_to_writes().await;
+            }
+            let mut table = self.table.borrow_mut();
+            let Some(partition) = table.partition(slot) else { return };
+            self.cache.copy_in(
+                start..end.min(start + STEP_BYTES),
+                |position, out| partition.copy_unwritten((position - at) as usize, out),
+                |position, chunk| gathered.cached.push((position, chunk)),
+            );
+        }
+    }
+}
