@@ -392,7 +392,8 @@ def main():
     else:
         data = os.path.join(sys.argv[2], "hostile")
         shutil.rmtree(data, ignore_errors=True)
-        broker = Broker(sys.argv[1], data)
+        # The limits on resident memory do not include the record cache, which keeps records for as long as memory is free.
+        broker = Broker(sys.argv[1], data, settings=["memory.cache_bytes=0"])
         broker.start()
         address = broker.address
     canary = Canary(address)

@@ -40,6 +40,8 @@ pub struct Faults {
     pub stray_ppm: u32,
     /// The limit of each core's cache memory, in bytes.
     pub cache_bytes: usize,
+    /// The values to which `cache_bytes` occasionally changes.
+    pub cache_limits: &'static [usize],
     /// Whether reads into cache memory return a corrupt byte.
     pub cache_rots: bool,
     /// The extra latency of each flush.

@@ -76,6 +76,7 @@ impl Machine {
     fn new(scene: &MachineSetup) -> Machine {
         let world = World::new(scene.world_seed);
         world.drift(scene.drift_ppm);
+        super::cache::enable_by_seed(&world, scene.world_seed);
         world.faults(|f| (f.lie, f.write_cap) = (scene.lie, scene.backlog.write_cap));
         Machine {
             world,

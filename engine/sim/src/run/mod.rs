@@ -14,6 +14,7 @@
 //! | [`transactions`] | simulation of transactional producers and `read_committed` consumers |
 //! | `backlog` | backlog limits and forced deferral |
 //! | `io_limits` | IOPS limits, stated or not |
+//! | `cache` | the limits of the record cache |
 //! | `stored_journal` | finds frames and deferred ranges on a stopped machine's disk |
 //! | `durability` | changes of `flush.messages`, and the records that a power loss may take |
 //! | `fault_atlas` | injected disk corruption and the data loss that it may cause |
@@ -35,6 +36,7 @@
 pub mod act_selection;
 mod backlog;
 pub mod broker;
+mod cache;
 pub mod cluster;
 mod compaction_model;
 mod durability;

@@ -7,6 +7,7 @@ use sim_machine::{Net, Universe, World, contract};
 fn on_simulated_disk(scenario: &'static str) {
     for seed in 0..20 {
         let world = World::new(seed);
+        world.faults(|faults| faults.cache_bytes = contract::CACHE_BYTES);
         let disk = world.disk(POOL_BYTES);
         world.run_until(contract::run(scenario, disk));
     }

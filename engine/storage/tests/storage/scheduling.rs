@@ -44,8 +44,7 @@ impl Rig {
         world.disable_invariant_checks();
         world.faults(|faults| faults.is_quiet = true);
         let scheduler = DiskScheduler::default();
-        let settings =
-            ShardSettings { scheduler: scheduler.clone(), caches_reads: false, ..journals(4 << 20) };
+        let settings = ShardSettings { scheduler: scheduler.clone(), ..journals(4 << 20) };
         let topic = TopicSettings { segment_bytes: 32 << 20, retention_ms: None, ..TopicSettings::default() };
         let (shard, _) = script::open(world, 16 << 20, &hosted(PARTITIONS + 1, &topic), settings).await;
         world.run_clock(&shard, SECOND / 20);

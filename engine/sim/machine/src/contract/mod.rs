@@ -4,6 +4,7 @@
 //! scenarios on the simulated disk, and `engine/runtime/tests/it/contract.rs` on a real disk. [`links`] holds the
 //! equivalent tests for `base::io::Network`.
 
+mod cache;
 mod files;
 pub mod links;
 mod memory;
@@ -13,6 +14,9 @@ use base::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
 
 /// The buffer pool size that the scenarios require, in bytes.
 pub const POOL_BYTES: usize = 8 * IO_BYTES_MAX;
+
+/// The limit of cache memory that the scenarios require, in bytes.
+pub const CACHE_BYTES: usize = 11 * IO_BYTES_MAX;
 
 /// Calls a macro with the list of all scenarios.
 #[macro_export]
@@ -45,18 +49,22 @@ macro_rules! for_each_scenario {
             a_read_waits_for_memory,
             reads_use_at_most_half_of_the_pool,
             cancelled_read_releases_its_buffer,
+            cache_memory_is_limited_and_separate_from_the_pool,
+            small_cache_buffers_share_memory_without_overlapping,
+            cache_memory_can_be_written_and_read_into,
         }
     };
 }
 
 macro_rules! dispatch {
     ($($name:ident,)*) => {
-        /// Runs the scenario called `name`. The disk must be empty and have a pool of [`POOL_BYTES`].
+        /// Runs the scenario called `name`. The disk must be empty and have a pool of [`POOL_BYTES`] and a
+        /// cache limit of [`CACHE_BYTES`].
         ///
         /// # Panics
         /// If the disk violates the contract, or the scenario does not exist.
         pub async fn run<D: Disk>(name: &str, disk: D) {
-            use {files::*, memory::*, namespace::*};
+            use {cache::*, files::*, memory::*, namespace::*};
             match name {
                 $(stringify!($name) => $name(&disk).await,)*
                 other => panic!("no scenario {other}"),

@@ -55,6 +55,9 @@ struct Inner {
     cache: CacheMemory,
 }
 
+/// The probability that the cache limit changes on a tick, in parts per million.
+const CACHE_RESIZE_PPM: u32 = 10_000;
+
 /// The default limit on open segment files per shard.
 const FILES_MAX: usize = 512;
 
@@ -175,6 +178,14 @@ impl Disk for SimDisk {
 
     fn is_cache_memory(chunk: &Chunk) -> bool {
         chunk.is_cache_memory()
+    }
+
+    fn resize_cache(&self, _expected: usize) {
+        let limits = self.world().volume.faults.borrow().cache_limits;
+        if !limits.is_empty() && self.world().random(|r| r.chance(CACHE_RESIZE_PPM)) {
+            let limit = limits[self.world().random(|r| r.index(limits.len()))];
+            self.world().volume.faults.borrow_mut().cache_bytes = limit;
+        }
     }
 
     fn files_max(&self) -> usize {

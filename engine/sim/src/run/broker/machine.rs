@@ -114,6 +114,7 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
 impl Machine {
     fn new(scene: BrokerSetup) -> Machine {
         let world = World::new(scene.world_seed);
+        crate::run::cache::enable_by_seed(&world, scene.world_seed);
         world.faults(|f| f.write_cap = scene.backlog.write_cap);
         Machine {
             world,

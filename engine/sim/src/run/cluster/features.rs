@@ -78,6 +78,8 @@ pub enum Feature {
     IopsLimits,
     /// Clients share a slow link, so do the connections of one broker, and network buffers are scarce
     SlowLinks,
+    /// Shards have a record cache whose limit changes, and often read from it
+    RecordCache,
 }
 
 impl Feature {
@@ -136,9 +138,11 @@ impl FeatureOverrides {
             let is_drawn = match feature {
                 // These features use their own random generators, so that they do not change the runs of seeds that
                 // leave them disabled.
-                Feature::LogDirs | Feature::Telemetry | Feature::IopsLimits | Feature::SlowLinks => {
-                    feature.random(seed).index(4) == 0
-                }
+                Feature::LogDirs
+                | Feature::Telemetry
+                | Feature::IopsLimits
+                | Feature::SlowLinks
+                | Feature::RecordCache => feature.random(seed).index(4) == 0,
                 Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {
                     feature.random(seed).coin()
                 }

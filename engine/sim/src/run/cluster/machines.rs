@@ -141,6 +141,9 @@ impl<'a> Machines<'a> {
         for &number in &machine.disks {
             let disk = self.universe.machine(broker).log_dir(number);
             disk.faults(|faults| faults.write_cap = plan.backlog.write_cap);
+            if plan.has(Feature::RecordCache) {
+                crate::run::cache::enable(&disk);
+            }
             if machine.missing_disk == Some(number) {
                 disk.fail_disk();
             }

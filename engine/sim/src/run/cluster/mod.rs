@@ -90,7 +90,10 @@ impl SimulationPlan for plan::Plan {
 
     fn site_rates(&self) -> SiteRates {
         let overflow = if self.has(features::Feature::Overflow) { ALWAYS } else { 0 };
-        [&self.backlog.site_rates[..], &[(Site::HighProducerEpoch, overflow)]].concat()
+        // Without these sites, reads would find most batches before they reach the cache.
+        let cache = [Site::WriteAtOnce, Site::EvictTails].map(|site| (site, ALWAYS / 4));
+        let cache = if self.has(features::Feature::RecordCache) { &cache[..] } else { &[] };
+        [&self.backlog.site_rates[..], cache, &[(Site::HighProducerEpoch, overflow)]].concat()
     }
 
     fn aim_at(&mut self, event: &str) {

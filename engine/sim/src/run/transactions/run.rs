@@ -94,6 +94,7 @@ impl Run {
             Partition { hosted, model: Rc::default() }
         };
         let world = World::new(plan.world_seed);
+        crate::run::cache::enable_by_seed(&world, plan.world_seed);
         world.faults(|f| f.write_cap = plan.backlog.write_cap);
         Run {
             world,

@@ -1,5 +1,6 @@
 //! Operations on partitions whose records are still in journal files, with a power loss at each step.
 
+mod cached;
 mod fixture;
 mod recovery;
 

@@ -1,0 +1,50 @@
+//! Tests that cache memory is taken from the system on demand, and returned to it.
+
+use std::sync::Arc;
+
+use base::io::{Disk, IO_BYTES_MAX};
+use runtime::executor::ExecutorSettings;
+use runtime::{CacheBudget, DiskSettings, RingDisk};
+
+use crate::common::{on, real_dir};
+
+const LIMIT: usize = 80 << 20;
+
+/// Counts the frames whose first page is resident.
+fn resident(frames: &[*const u8]) -> usize {
+    let is_resident = |frame: &&*const u8| {
+        let mut state = 0;
+        // SAFETY: the call only writes the state of one page to `state`.
+        assert_eq!(unsafe { libc::mincore(frame.cast_mut().cast(), 1, &raw mut state) }, 0);
+        state & 1 == 1
+    };
+    frames.iter().filter(is_resident).count()
+}
+
+#[test]
+fn cache_memory_is_resident_before_its_use_and_released_when_the_limit_falls() {
+    on(ExecutorSettings::default(), real_dir().path(), |dir| async move {
+        let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
+        let budget = Arc::new(CacheBudget::new(LIMIT, 1));
+        disk.use_cache(Arc::clone(&budget));
+        disk.resize_cache(0);
+        assert_eq!(budget.used(), 0, "an idle cache takes no memory");
+        let mut held = Vec::new();
+        while held.len() < LIMIT / IO_BYTES_MAX {
+            held.extend(disk.take_cache_buffer(IO_BYTES_MAX));
+            disk.pause().await;
+        }
+        let frames: Vec<*const u8> = held.iter().map(|buf| buf.as_ptr()).collect();
+        assert_eq!((resident(&frames), budget.used()), (frames.len(), LIMIT));
+
+        held.truncate(3);
+        held.iter_mut().for_each(|buf| buf.fill(7));
+        budget.set_limit(0);
+        disk.resize_cache(0);
+        while budget.used() > 3 * IO_BYTES_MAX {
+            disk.pause().await;
+        }
+        assert_eq!(resident(&frames), 3);
+        assert!(held.iter().all(|buf| buf.iter().all(|byte| *byte == 7)), "buffers in use are kept");
+    });
+}

@@ -1,0 +1,206 @@
+//! Tests that recent records are read from the record cache, and that the cache keeps to its memory.
+//! `backlog_operations/cached.rs` tests invalidation.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use base::io::{BLOCK, Disk, IO_BYTES_MAX};
+use base::{Offset, Site, decide};
+use metadata::config::TopicSettings;
+use sim_machine::script::{append, batch, batches, fill, hosted, journals, key, produce};
+use sim_machine::{PageCorruption, SimDisk, World, recover};
+use storage::shard::{ScrubLimits, Shard, ShardSettings};
+
+const MIB: usize = 1 << 20;
+const POOL: usize = 4 * MIB;
+const BATCH: usize = 100_000;
+
+fn topic() -> TopicSettings {
+    TopicSettings { segment_bytes: 3 << 20, retention_ms: None, ..TopicSettings::default() }
+}
+
+/// A shard with a record cache.
+struct Rig {
+    world: World,
+    disk: SimDisk,
+    shard: Shard<SimDisk>,
+}
+
+impl Rig {
+    async fn start(world: World, cache_bytes: usize, partitions: i32, topic: &TopicSettings) -> Rig {
+        world.faults(|f| f.cache_bytes = cache_bytes);
+        let disk = world.disk(POOL);
+        let mut recovered =
+            recover(&disk, &hosted(partitions, topic), 1, world.now()).await.expect("recovery");
+        let settings = ShardSettings { backlog_bytes_max: Some(1 << 30), ..journals(4 << 20) };
+        let shard = recovered.cores.remove(0).open(settings, world.now()).await.expect("open");
+        world.run_shard(&shard);
+        world.run_clock(&shard, Duration::from_millis(50));
+        Rig { world, disk, shard }
+    }
+
+    /// Writes one batch for each of `offsets`, and waits until all are in their segment.
+    async fn write(&self, partition: i32, offsets: Range<i64>, bytes: usize) {
+        for offset in offsets {
+            produce(&self.world, &self.shard, key(partition), &batch(offset as u8, bytes)).await;
+        }
+        assert_eq!(self.shard.checkpointer().checkpoint_both().await, Ok(true));
+    }
+
+    /// Reads and checks `offsets` in fetches of `max_bytes`. Returns the bytes that were read from any file meanwhile.
+    async fn read(&self, partition: i32, offsets: Range<i64>, max_bytes: usize) -> u64 {
+        let (before, mut next) = (self.world.counters().bytes_read, Offset(offsets.start));
+        while next.0 < offsets.end {
+            let fetched = self.shard.read(key(partition), next, max_bytes, true).await.expect("readable");
+            for (offset, bytes) in batches(&fetched) {
+                assert_eq!((offset, fill(&bytes)), (next, next.0 as u8));
+                next = next.plus(1);
+            }
+        }
+        self.world.counters().bytes_read - before
+    }
+}
+
+#[test]
+fn recent_records_are_read_without_the_disk_on_every_write_path() {
+    let relaxed = TopicSettings { flush_messages: u64::MAX, ..topic() };
+    for (path, topic, bytes) in [
+        ("copy", topic(), 20_000),
+        ("deferred", topic(), 20_000),
+        ("extent", topic(), 300_000),
+        ("relaxed", relaxed, 20_000),
+    ] {
+        World::new(1).run(async move |w| {
+            let defers = path == "deferred";
+            decide(Some(Box::new(move |site| {
+                defers && matches!(site, Site::DeferCopy | Site::HoldBackfill)
+            })));
+            let (rig, end) = (Rig::start(w, 16 * MIB, 1, &topic).await, (10 * MIB / bytes) as i64);
+            rig.write(0, 0..end, bytes).await;
+            let stats = rig.shard.stats();
+            assert_eq!((stats.backlog_bytes > 0, stats.extents > 0), (defers, path == "extent"), "{path}");
+            assert_eq!([rig.read(0, 0..end, MIB).await, rig.read(0, 0..end, 50_000).await], [0, 0], "{path}");
+            assert!(rig.shard.stats().cache_bytes_hit > 12 * MIB as u64, "{path}");
+        });
+    }
+}
+
+#[test]
+fn seek_to_a_recent_offset_reads_at_most_the_last_index_block() {
+    World::new(1).run(async |w| {
+        let topic = TopicSettings { index_interval_bytes: 1, ..topic() };
+        let rig = Rig::start(w, 16 * MIB, 1, &topic).await;
+        for offset in 0..6000 {
+            append(&rig.world, &rig.shard, key(0), &batch(offset as u8, 1_000)).await;
+        }
+        rig.write(0, 6000..6001, 1_000).await;
+        // The first segment has five whole index blocks and a partial one.
+        for offset in [7, 600, 1500, 2200] {
+            assert_eq!(rig.read(0, offset..offset + 1, 1).await, 0, "offset {offset}");
+        }
+        assert!((1..=BLOCK as u64).contains(&rig.read(0, 2900..2901, 1).await));
+    });
+}
+
+#[test]
+fn scan_of_old_records_does_not_evict_recent_ones() {
+    World::new(1).run(async |w| {
+        let rig = Rig::start(w, 8 * MIB, 2, &topic()).await;
+        rig.write(0, 0..200, BATCH).await;
+        rig.write(1, 0..60, BATCH).await;
+        assert!(rig.read(0, 0..200, MIB / 4).await > 16 * MIB as u64, "the scan is twice the cache");
+        assert_eq!(rig.read(1, 0..60, MIB).await, 0);
+    });
+}
+
+#[test]
+fn old_records_use_free_cache_memory_until_new_records_need_it() {
+    World::new(1).run(async |w| {
+        let rig = Rig::start(w, 0, 2, &TopicSettings { segment_bytes: 1 << 30, ..topic() }).await;
+        rig.write(0, 0..120, BATCH).await;
+        rig.world.faults(|f| f.cache_bytes = 12 * MIB);
+        assert!(rig.read(0, 0..60, MIB / 2).await > 5 * MIB as u64);
+        assert_eq!(rig.read(0, 0..50, MIB / 2).await / MIB as u64, 0);
+        rig.write(1, 0..100, BATCH).await;
+        assert_eq!(rig.read(1, 0..100, MIB).await, 0);
+    });
+}
+
+#[test]
+fn small_writes_to_many_partitions_share_cache_memory() {
+    World::new(1).run(async |w| {
+        let rig = Rig::start(w, 64 * MIB, 200, &topic()).await;
+        assert_eq!(rig.disk.cache_used(), 0);
+        for partition in 0..200 {
+            append(&rig.world, &rig.shard, key(partition), &batch(0, 2 * BLOCK)).await;
+        }
+        rig.write(0, 1..2, 1).await;
+        assert_eq!(rig.disk.cache_used(), (200 * 2 * BLOCK).next_multiple_of(IO_BYTES_MAX));
+    });
+}
+
+#[test]
+fn cache_follows_a_falling_limit_and_keeps_the_newest_records() {
+    World::new(1).run(async |w| {
+        let rig = Rig::start(w, 32 * MIB, 1, &topic()).await;
+        rig.write(0, 0..150, BATCH).await;
+        assert!(rig.disk.cache_used() > 14 * MIB);
+        for (limit, is_cached) in [(8 * MIB, true), (0, false)] {
+            rig.world.faults(|f| f.cache_bytes = limit);
+            rig.world.sleep(Duration::from_millis(200)).await;
+            assert!(rig.disk.cache_used() <= limit);
+            assert_eq!(rig.read(0, 80..150, MIB).await == 0, is_cached, "limit {limit}");
+        }
+    });
+}
+
+#[test]
+fn responses_hold_a_bounded_share_of_the_cache_and_none_of_the_pool() {
+    World::new(1).run(async |w| {
+        let rig = Rig::start(w, 16 * MIB, 1, &topic()).await;
+        rig.write(0, 0..100, BATCH).await;
+        let (free, mut held) = (rig.disk.pool_free(), Vec::new());
+        for offset in 0..20 {
+            let fetched = rig.shard.read(key(0), Offset(offset), 1, true).await.expect("readable");
+            held.extend(rig.shard.cache().pin(&fetched.slices).map(|pin| (pin, fetched)));
+        }
+        let slices: usize = held.iter().map(|(_, fetched)| fetched.slices.len()).sum();
+        assert!((6..=8).contains(&slices), "{slices} frames of 64");
+        assert!(rig.disk.pool_free() >= free);
+        rig.write(0, 100..300, BATCH).await;
+        assert!(rig.disk.cache_used() <= 16 * MIB);
+        assert_eq!(rig.read(0, 180..300, MIB).await, 0);
+        assert_eq!(fill(&batches(&held[0].1)[0].1), 0, "evicted records stay valid");
+    });
+}
+
+#[test]
+fn scrubber_finds_corruption_on_disk_that_the_cache_hides_from_consumers() {
+    World::new(1).run(async |w| {
+        let rig = Rig::start(w, 16 * MIB, 1, &topic()).await;
+        rig.write(0, 0..80, BATCH).await;
+        let segment = rig.world.files(|name| name.ends_with(".log")).remove(0).0;
+        assert!(rig.world.harm(&segment, 100, PageCorruption::Bit));
+        assert_eq!(rig.read(0, 0..80, MIB).await, 0);
+        rig.shard
+            .scrubber()
+            .set_scrub_limits(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
+        rig.world.sleep(Duration::from_secs(2)).await;
+        assert_eq!(rig.shard.scrubber().scrub_report().corrupt_ranges, 1);
+    });
+}
+
+#[test]
+fn corrupt_cached_page_is_read_again_and_not_quarantined() {
+    World::new(1).run(async |w| {
+        let rig = Rig::start(w, 0, 1, &topic()).await;
+        rig.write(0, 0..80, BATCH).await;
+        rig.world.faults(|f| (f.cache_bytes, f.cache_rots) = (16 * MIB, true));
+        // This read stops before the corrupt byte in the middle of the page, and leaves the page in the cache.
+        rig.shard.read(key(0), Offset(0), 2 * BATCH, true).await.expect("readable");
+        rig.world.sleep(Duration::from_millis(200)).await;
+        rig.world.faults(|f| f.cache_rots = false);
+        rig.read(0, 0..80, MIB).await;
+        assert_eq!(rig.shard.known_corruptions().len(), 0);
+    });
+}
