@@ -153,7 +153,7 @@ impl Arenas {
         if self.vacant.len() < count {
             self.map_arena();
         }
-        // Prefer a whole huge page. Frames that were released individually are used when the limit allows no more.
+        // Prefer a whole huge page. Frames that were released individually get small pages.
         let whole = (count == FRAMES_PER_ORDER).then(|| self.vacant_huge_page()).flatten();
         let frames: Vec<usize> = self.vacant.range(whole.unwrap_or(0)..).take(count).copied().collect();
         if let Some(start) = whole.and_then(|start| NonNull::new(with_exposed_provenance_mut(start))) {

@@ -1,5 +1,7 @@
 //! Tests that cache memory is taken from the system on demand, and returned to it.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use base::io::{Disk, IO_BYTES_MAX};
@@ -12,11 +14,11 @@ const LIMIT: usize = 80 << 20;
 
 /// Counts the frames whose first page is resident.
 fn resident(frames: &[*const u8]) -> usize {
+    let (map, page_bytes) = (File::open("/proc/self/pagemap").unwrap(), rustix::param::page_size());
     let is_resident = |frame: &&*const u8| {
-        let mut state = 0;
-        // SAFETY: the call only writes the state of one page to `state`.
-        assert_eq!(unsafe { libc::mincore(frame.cast_mut().cast(), 1, &raw mut state) }, 0);
-        state & 1 == 1
+        let mut entry = [0; 8];
+        map.read_exact_at(&mut entry, (frame.addr() / page_bytes * 8) as u64).unwrap();
+        u64::from_ne_bytes(entry) >> 63 == 1
     };
     frames.iter().filter(is_resident).count()
 }

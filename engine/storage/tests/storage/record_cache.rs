@@ -28,11 +28,20 @@ struct Rig {
 
 impl Rig {
     async fn start(world: World, cache_bytes: usize, partitions: i32, topic: &TopicSettings) -> Rig {
+        Rig::with_backlog(world, (cache_bytes, 0), partitions, topic).await
+    }
+
+    async fn with_backlog(
+        world: World,
+        (cache_bytes, backlog_bytes): (usize, u64),
+        partitions: i32,
+        topic: &TopicSettings,
+    ) -> Rig {
         world.faults(|f| f.cache_bytes = cache_bytes);
         let disk = world.disk(POOL);
         let mut recovered =
             recover(&disk, &hosted(partitions, topic), 1, world.now()).await.expect("recovery");
-        let settings = ShardSettings { backlog_bytes_max: Some(1 << 30), ..journals(4 << 20) };
+        let settings = ShardSettings { backlog_bytes_max: Some(backlog_bytes), ..journals(4 << 20) };
         let shard = recovered.cores.remove(0).open(settings, world.now()).await.expect("open");
         world.run_shard(&shard);
         world.run_clock(&shard, Duration::from_millis(50));
@@ -75,7 +84,8 @@ fn recent_records_are_read_without_the_disk_on_every_write_path() {
             decide(Some(Box::new(move |site| {
                 defers && matches!(site, Site::DeferCopy | Site::HoldBackfill)
             })));
-            let (rig, end) = (Rig::start(w, 16 * MIB, 1, &topic).await, (10 * MIB / bytes) as i64);
+            let rig = Rig::with_backlog(w, (16 * MIB, u64::from(defers) << 30), 1, &topic).await;
+            let end = (10 * MIB / bytes) as i64;
             rig.write(0, 0..end, bytes).await;
             let stats = rig.shard.stats();
             assert_eq!((stats.backlog_bytes > 0, stats.extents > 0), (defers, path == "extent"), "{path}");
@@ -86,7 +96,7 @@ fn recent_records_are_read_without_the_disk_on_every_write_path() {
 }
 
 #[test]
-fn seek_to_a_recent_offset_reads_at_most_the_last_index_block() {
+fn seek_to_a_recent_offset_reads_no_index_from_disk() {
     World::new(1).run(async |w| {
         let topic = TopicSettings { index_interval_bytes: 1, ..topic() };
         let rig = Rig::start(w, 16 * MIB, 1, &topic).await;
@@ -95,10 +105,9 @@ fn seek_to_a_recent_offset_reads_at_most_the_last_index_block() {
         }
         rig.write(0, 6000..6001, 1_000).await;
         // The first segment has five whole index blocks and a partial one.
-        for offset in [7, 600, 1500, 2200] {
+        for offset in [7, 600, 1500, 2200, 2900, 3500] {
             assert_eq!(rig.read(0, offset..offset + 1, 1).await, 0, "offset {offset}");
         }
-        assert!((1..=BLOCK as u64).contains(&rig.read(0, 2900..2901, 1).await));
     });
 }
 

@@ -47,17 +47,6 @@ impl<D: Disk> RecordCache<D> {
         self.state.borrow_mut().entries.insert(owner, key, chunk, Queue::Written, false);
     }
 
-    /// Copies and inserts `bytes`, which are at position `at` of a segment's file.
-    pub(in crate::shard) fn store(&self, file: (PartitionKey, Offset, EntryKind), at: u64, bytes: &[u8]) {
-        if self.has_memory() && !self.env.is_recovering() {
-            self.copy_in(
-                at..at + bytes.len() as u64,
-                |from, out| out.copy_from_slice(&bytes[(from - at) as usize..][..out.len()]),
-                |position, chunk| self.insert_written(file, position, chunk),
-            );
-        }
-    }
-
     /// Returns the bytes at `positions` of a segment, if all of them are in cache memory.
     pub(in crate::shard) fn segment_bytes(
         &self,
@@ -80,7 +69,8 @@ impl<D: Disk> RecordCache<D> {
         Some(found)
     }
 
-    /// Returns the `len` bytes at `position` of a segment's offset index, if they are cached.
+    /// Returns up to `len` cached bytes at `position` of a segment's offset index. Missing entries only make a search
+    /// return an earlier position.
     pub(in crate::shard) fn offset_index_bytes(
         &self,
         key: PartitionKey,
@@ -90,6 +80,6 @@ impl<D: Disk> RecordCache<D> {
         let state = self.state.borrow();
         let wanted = EntryKey { base, kind: EntryKind::OffsetIndex, position };
         let (entry, index) = state.entries.containing(CacheOwner::Partition(key), wanted)?;
-        (index + len <= entry.chunk.len()).then(|| Slice::new(entry.chunk.clone(), index, len))
+        Some(Slice::new(entry.chunk.clone(), index, len.min(entry.chunk.len() - index)))
     }
 }

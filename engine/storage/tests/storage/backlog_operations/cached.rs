@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::{LeaderEpoch, Offset};
 use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
-use sim_machine::script::key;
+use sim_machine::script::{batches, fill, key};
 use sim_machine::{PageCorruption, SimDisk, World};
 use storage::partition::Role;
 use storage::shard::{AppendPurpose, Shard};
@@ -98,7 +98,9 @@ fn segment_copied_from_the_leader_replaces_truncated_records() {
             let copied = shard.copier().copy_closed(place, Offset(END), AppendPurpose::Produce, &batch).await;
             copied.expect("copied");
         }
-        assert_replaced_from(shard, 24).await;
+        let copied =
+            shard.replica_log().read_for_replica(key(0), Offset(24), 1 << 20).await.expect("readable");
+        assert_eq!(batches(&copied).iter().map(|(_, batch)| fill(batch)).collect::<Vec<_>>(), [9; 6]);
     });
 }
 

@@ -3,16 +3,42 @@
 use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 
 use super::state::SegmentWriter;
+use crate::log::names::SegmentFile;
 use crate::partition::next_write::GatheredWrite;
+use crate::partition::segment_file::FileKey;
+use crate::shard::cache::key::EntryKind;
 
 /// Bytes copied between yields. Only a very large batch needs more than one step.
 const STEP_BYTES: u64 = 8 * IO_BYTES_MAX as u64;
 
 impl<D: Disk> SegmentWriter<D> {
+    /// Replay would fill the cache with old records and delay the start. It also lacks the bytes of extents.
+    fn caches_writes(&self) -> bool {
+        self.cache.has_memory() && !self.env.is_recovering() && !self.health.is_closing()
+    }
+
+    /// Caches the `bytes` that were written at position `at` of an offset index, or of a segment's last block.
+    pub(super) fn cache_file_bytes(&self, file: FileKey, at: u64, bytes: &[u8]) {
+        let kind = match file.kind {
+            SegmentFile::Log => EntryKind::Records,
+            SegmentFile::Index => EntryKind::OffsetIndex,
+            _ => return,
+        };
+        // The partition may have been removed during the write.
+        if self.caches_writes() && self.table.hosted(file.partition).is_ok() {
+            self.cache.copy_in(
+                at..at + bytes.len() as u64,
+                |from, out| out.copy_from_slice(&bytes[(from - at) as usize..][..out.len()]),
+                |position, chunk| {
+                    self.cache.insert_written((file.partition, file.base, kind), position, chunk)
+                },
+            );
+        }
+    }
+
     /// Fills `gathered.cached` with the whole blocks that `gathered` adds to the segment from position `at` on.
     pub(super) async fn copy_to_cache(&self, slot: u32, at: u64, gathered: &mut GatheredWrite<D::Chunk>) {
-        // Replay would fill the cache with old records and delay the start. It also lacks the bytes of extents.
-        if !self.cache.has_memory() || self.env.is_recovering() {
+        if !self.caches_writes() {
             return;
         }
         let end = at + ((gathered.open.len() + gathered.bytes) / BLOCK * BLOCK) as u64;

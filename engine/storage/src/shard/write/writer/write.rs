@@ -307,9 +307,6 @@ impl<D: Disk> SegmentWriter<D> {
             self.write_index(key, at, &bytes).await?;
             if let Some(partition) = self.table.borrow_mut().partition(slot) {
                 partition.index_written(key, at + bytes.len() as u64);
-                if key.kind == SegmentFile::Index {
-                    self.cache.store((key.partition, key.base, EntryKind::OffsetIndex), at, &bytes);
-                }
             }
         }
         Ok(())
@@ -324,6 +321,7 @@ impl<D: Disk> SegmentWriter<D> {
         }
         self.buffer.write_padded(&file, at, bytes).await?;
         self.files.mark_unflushed(key, &file);
+        self.cache_file_bytes(key, at, bytes);
         Ok(file)
     }
 
@@ -410,11 +408,9 @@ impl<D: Disk> SegmentWriter<D> {
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             partition.on_segment_trimmed(size);
             partition.on_segment_flushed();
-            if !self.health.is_closing() {
-                self.cache.store((log.partition, log.base, EntryKind::Records), at, &open);
-            }
             partition.index_remainders()
         };
+        self.cache_file_bytes(log, at, &open);
         for (key, at, bytes) in ends {
             let file = self.write_index(key, at, &bytes).await?;
             disk.truncate(&file, at + bytes.len() as u64).await?;
