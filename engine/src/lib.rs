@@ -12,5 +12,6 @@
 //! seeded fault injection.
 
 pub mod fetch;
+pub mod memory;
 pub mod node;
 pub mod telemetry;

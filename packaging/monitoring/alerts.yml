@@ -104,6 +104,18 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}"
           description: "Run ringlog group describe {{ $labels.group }} to see the lagging partitions and their consumers."
+      - alert: RinglogMemoryShareFull
+        expr: increase(ringlog_memory_refusals_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Broker {{ $labels.instance }} refuses new {{ $labels.share }} for lack of memory"
+          description: "Delete unused groups, reuse producers and transactional IDs, or raise the broker's memory limit."
+      - alert: RinglogProducersEvictedEarly
+        expr: sum without (core) (increase(ringlog_producers_evicted_early_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Broker {{ $labels.instance }} evicts the state of recently active producers"
+          description: "Their retries can be stored twice. Reuse producers, or raise the broker's memory limit."
       - alert: RinglogGroupLagIncomplete
         expr: ringlog_group_live_offsets_left_out > 0
         for: 10m

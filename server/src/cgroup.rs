@@ -1,4 +1,4 @@
-//! Reads the limits and CPU throttling of this process's control groups.
+//! Reads the limits, memory use and CPU throttling of this process's control groups.
 //!
 //! Every cgroup from the process's own up to the root of the visible hierarchy applies, so a limit is the lowest of them.
 //!
@@ -13,6 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use engine::memory::MemorySample;
 use serde::Serialize;
 use storage::shard::DiskLimits;
 
@@ -24,6 +25,10 @@ static MOUNTS: LazyLock<String> = LazyLock::new(|| {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     mounts.split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect()
 });
+
+fn memberships() -> String {
+    fs::read_to_string("/proc/self/cgroup").unwrap_or_default()
+}
 
 /// The current limits and the cumulative throttling counters.
 #[derive(Clone, Copy, Default, PartialEq, Debug, Serialize)]
@@ -41,8 +46,7 @@ pub(crate) struct CgroupStats {
 impl CgroupStats {
     /// Reads the current values. Limits and membership can change while the broker runs.
     pub(crate) fn read() -> CgroupStats {
-        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        CgroupStats::parse(&MOUNTS, &groups, |path| fs::read_to_string(path).ok())
+        CgroupStats::parse(&MOUNTS, &memberships(), |path| fs::read_to_string(path).ok())
     }
 
     fn parse(mounts: &str, groups: &str, read: impl Fn(PathBuf) -> Option<String>) -> CgroupStats {
@@ -79,8 +83,7 @@ impl CgroupStats {
 
 /// Reads the current I/O limits for the disk whose device number is `disk`, given as `MAJOR:MINOR`.
 pub(crate) fn io_limits(disk: &str) -> DiskLimits {
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    parse_io_limits(&MOUNTS, &groups, disk, |path| fs::read_to_string(path).ok())
+    parse_io_limits(&MOUNTS, &memberships(), disk, |path| fs::read_to_string(path).ok())
 }
 
 fn parse_io_limits(
@@ -109,6 +112,40 @@ fn parse_io_limits(
         }
     }
     limits
+}
+
+/// Returns the limit and the available memory of each enclosing cgroup that has a memory limit.
+pub(crate) fn memory_samples() -> Vec<MemorySample> {
+    let sample = |dir: PathBuf| memory_sample(|name| fs::read_to_string(dir.join(name)).ok());
+    directories(&MOUNTS, &memberships(), "memory").into_iter().filter_map(sample).collect()
+}
+
+/// Reads one cgroup's files. `memory.high` counts as a limit, because the kernel throttles a cgroup above it.
+fn memory_sample(read: impl Fn(&str) -> Option<String>) -> Option<MemorySample> {
+    let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
+    let limits = ["memory.max", "memory.high", "memory.limit_in_bytes"].into_iter().filter_map(number);
+    let total = limits.min().filter(|bytes| *bytes < UNLIMITED_BYTES_MIN)?;
+    // In v1, only the `total_` counters include the descendants.
+    let (usage, cached, unwritten): (_, &[&str], _) = match number("memory.current") {
+        Some(usage) => {
+            (usage, &["inactive_file", "active_file", "slab_reclaimable"], ["file_dirty", "file_writeback"])
+        }
+        None => (
+            number("memory.usage_in_bytes")?,
+            &["total_inactive_file", "total_active_file"],
+            ["total_dirty", "total_writeback"],
+        ),
+    };
+    let stat = read("memory.stat").unwrap_or_default();
+    let sum = |names: &[&str]| -> u64 {
+        let counters = stat.lines().filter_map(|line| line.split_once(' '));
+        counters
+            .filter(|(name, _)| names.contains(name))
+            .filter_map(|(_, value)| value.parse::<u64>().ok())
+            .sum()
+    };
+    let reclaimable = sum(cached).saturating_sub(sum(&unwritten));
+    Some(MemorySample { total, available: total.saturating_sub(usage.saturating_sub(reclaimable)) })
 }
 
 /// Parses `QUOTA PERIOD`. The quota of an unlimited cgroup is `max` or -1.
@@ -226,6 +263,34 @@ mod tests {
             assert_eq!(parse_io_limits(mounts, groups, "8:1", read), expected);
             assert_eq!(parse_io_limits(mounts, groups, "8:0", read), DiskLimits::default());
         }
+    }
+
+    #[test]
+    fn clean_page_cache_counts_as_available_memory() {
+        let sample = |files: &[(&str, &str)]| {
+            memory_sample(|name| {
+                files.iter().find(|(file, _)| *file == name).map(|(_, text)| format!("{text}\n"))
+            })
+        };
+        let expected = Some(MemorySample { total: 1000, available: 350 });
+        let v1 = [
+            ("memory.usage_in_bytes", "900"),
+            (
+                "memory.stat",
+                "inactive_file 7\ntotal_inactive_file 200\ntotal_active_file 100\ntotal_dirty 50",
+            ),
+            ("memory.limit_in_bytes", "1000"),
+        ];
+        assert_eq!(sample(&v1), expected);
+        assert_eq!(sample(&[v1[0], v1[1], ("memory.limit_in_bytes", "9223372036854771712")]), None);
+        let v2 = [
+            ("memory.current", "900"),
+            ("memory.stat", "file 800\ninactive_file 200\nactive_file 100\nfile_writeback 50"),
+            ("memory.max", "max"),
+            ("memory.high", "1000"),
+        ];
+        assert_eq!(sample(&v2), expected);
+        assert_eq!(sample(&v2[..3]), None);
     }
 
     #[test]

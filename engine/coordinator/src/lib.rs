@@ -3,10 +3,12 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
+//! | [`budget`] | the memory that all coordinators of a broker may use |
 //! | [`group`] | classic, consumer, share and streams groups, and committed offsets |
 //! | [`share`] | the record locks and delivery counts of share partitions |
 //! | [`txn`] | the transaction coordinator |
 
+pub mod budget;
 pub mod group;
 pub mod share;
 pub mod txn;

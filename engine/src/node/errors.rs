@@ -50,6 +50,7 @@ fn from_producer_error(error: &ProducerError) -> ErrorCode {
         ProducerError::Old { .. } => ErrorCode::DuplicateSequenceNumber,
         ProducerError::InvalidEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         ProducerError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
+        ProducerError::TooManyProducers { .. } => ErrorCode::KafkaStorageError,
         ProducerError::TooManyOpen { .. } => ErrorCode::PolicyViolation,
         ProducerError::NotInTransaction { .. } | ProducerError::Unverified { .. } => {
             ErrorCode::InvalidTxnState

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use base::{CoreId, NodeId, PartitionKey};
+use coordinator::budget::StateBudget;
 use metadata::config::{BrokerSettings, Listener};
 use metadata::{Image, MoveIntent, Partition, ProgressFile, ReplicaKey, StartHistory};
 use storage::shard::StartCounter;
@@ -18,7 +19,7 @@ use crate::node::share_sessions::ShareSessions;
 use crate::telemetry::ClientTelemetry;
 
 /// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,
-/// `is_diverged`, `telemetry`, `latest_move`, `share_sessions` and `directory_status` change at run time.
+/// `is_diverged`, `telemetry`, `latest_move`, `share_sessions`, `directory_status` and the budgets change at run time.
 #[derive(Debug)]
 pub struct Node {
     /// The cluster's id.
@@ -71,6 +72,10 @@ pub struct Node {
     pub incomplete_at_start: OnceLock<BTreeSet<PartitionKey>>,
     /// The open share sessions.
     pub share_sessions: ShareSessions,
+    /// The memory budget of all group coordinators.
+    pub group_budget: Arc<StateBudget>,
+    /// The memory budget of all transaction coordinators.
+    pub transaction_budget: Arc<StateBudget>,
 }
 
 impl Node {

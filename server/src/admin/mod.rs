@@ -28,6 +28,7 @@ mod host;
 mod http;
 mod listener;
 mod log_dirs;
+mod memory;
 mod pages;
 mod process;
 mod publisher;
@@ -41,6 +42,7 @@ mod topics;
 
 pub use host::HostPage;
 pub use listener::AdminListener;
+pub use memory::MemoryMetrics;
 pub use publisher::start_core_tasks;
 pub use routes::Routes;
 pub use state::AdminState;

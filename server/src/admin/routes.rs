@@ -6,6 +6,7 @@ use engine::node::StartupStatus;
 
 use super::host::HostPage;
 use super::http::{HttpRequest, HttpResponse, NOT_FOUND, OK, UNAVAILABLE};
+use super::memory::MemoryMetrics;
 use super::state::AdminState;
 use super::{
     client_metrics, clock, core_metrics, corruption, group_metrics, health, histograms, log_dirs, pages,
@@ -17,6 +18,8 @@ use crate::runtime::clock::now;
 pub struct Routes {
     /// The figures that the cores publish.
     pub state: Arc<AdminState>,
+    /// The source of the memory metrics.
+    pub memory: MemoryMetrics,
     /// The source of `/host`.
     pub host: HostPage,
     /// The reason why the broker is still waiting for its cluster during startup.
@@ -54,7 +57,7 @@ impl Routes {
             "/histograms" => (OK, histograms::render(&state.refresh().0)?),
             "/host" => (OK, self.host.render(state.cluster_id(), state.log_dirs())),
             "/stages" => (OK, stages::render(self.host.node_id, state)),
-            "/metrics" => (OK, metrics(state)),
+            "/metrics" => (OK, metrics(state, &self.memory)),
             "/damage" => (OK, state.read().iter().map(|core| &*core.damage).collect()),
             "/scrub" => (OK, corruption::scrub_lines(&state.read())),
             "/health" => {
@@ -79,12 +82,13 @@ impl Routes {
     }
 }
 
-fn metrics(state: &AdminState) -> String {
+fn metrics(state: &AdminState, memory: &MemoryMetrics) -> String {
     let (reports, scrapes) = state.refresh();
     let mut page = core_metrics::render(&reports);
     group_metrics::render(&mut page, scrapes.iter().map(|scrape| &scrape.lag), now().wall.0);
     topics::render(&mut page, &topics::joined(scrapes.iter().flat_map(|scrape| &scrape.logs)));
     log_dirs::render(&mut page, state.log_dirs(), &reports);
+    memory.render(&mut page, &reports);
     process::render_io_backend(&mut page, reports.iter().find_map(|report| report.io_backend));
     process::render(&mut page);
     client_metrics::render(&mut page, &state.client_metrics());

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use base::{ClockReport, Instant};
+use coordinator::budget::StateBudget;
 use engine::node::{LogDir, MembershipFault, PartitionCounts};
 use engine::telemetry::{ClientTelemetry, TelemetrySnapshot};
 use metadata::Position;
@@ -19,6 +20,21 @@ use crate::runtime::{CloseReason, Core, Histograms, clock};
 
 /// The maximum number of relaxed topics to list by name. Any others are only counted.
 const RELAXED_NAMED_MAX: usize = 1000;
+
+/// A snapshot of the memory budget of one kind of coordinator.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct BudgetReport {
+    /// The estimated memory in use.
+    pub used_bytes: u64,
+    /// The number of refusals since the broker started.
+    pub refusals: u64,
+}
+
+impl BudgetReport {
+    fn of(budget: &StateBudget) -> BudgetReport {
+        BudgetReport { used_bytes: budget.used() as u64, refusals: budget.refusals() }
+    }
+}
 
 /// A snapshot of one core's metrics and status.
 #[derive(Clone, Default, Debug)]
@@ -39,6 +55,12 @@ pub struct CoreReport {
     pub share_sessions: usize,
     /// Bytes of receive buffers in use.
     pub receive_bytes: usize,
+    /// Bytes of unsent responses, including the records that were copied into them.
+    pub response_bytes: usize,
+    /// The broker's memory for groups. Only core 0 reports it.
+    pub groups: BudgetReport,
+    /// The broker's memory for transactional IDs. Only core 0 reports it.
+    pub transactions: BudgetReport,
     /// Bytes of record data held by unsent responses.
     pub lease_bytes: usize,
     /// Bytes of zero-copy sends that the kernel has not released.
@@ -134,6 +156,8 @@ impl AdminState {
         if core.id.0 == 0 {
             self.cluster_id.get_or_init(|| core.cluster_name());
             report.share_sessions = core.node.share_sessions.count();
+            report.groups = BudgetReport::of(&core.node.group_budget);
+            report.transactions = BudgetReport::of(&core.node.transaction_budget);
             self.telemetry.get_or_init(|| core.node.telemetry.clone());
         }
         report.at = clock::monotonic();
@@ -146,6 +170,7 @@ impl AdminState {
         report.closed = std::array::from_fn(|i| core.counters.closed[i].get());
         report.connections = connections;
         report.receive_bytes = core.buffers.held();
+        report.response_bytes = core.buffers.unsent() + core.copy_budget.held();
         report.lease_bytes = core.leases.held() + core.copy_budget.held();
         report.zero_copy_pinned_bytes = runtime::executor::zero_copy_pinned_bytes();
         report.io_backend = Some(runtime::executor::ring_kind().name());
@@ -166,6 +191,19 @@ impl AdminState {
             report.membership_fault_at = Some(report.at);
         }
         report.clock = core.shard.clock().clock_report(clock::now());
+        let (evicted, early) = (report.shard.producers_evicted, report.shard.producers_evicted_early);
+        report.counters.extend([
+            (
+                "producers_evicted",
+                "Producers whose state was evicted from a partition before it expired, to free memory.",
+evicted,
+            ),
+            (
+                "producers_evicted_early",
+                "Evicted producers that may have written within the last two minutes. Their retries can be duplicates.",
+early,
+            ),
+        ]);
         report.scrub = core.shard.scrubber().scrub_report();
         let damaged = report.shard.corrupt_ranges + report.shard.partitions_quarantined > 0;
         if damaged || !report.damage.is_empty() {

@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use container::Environment;
+use engine::memory::MemorySettings;
 use known::{is_known, is_service_link};
 use metadata::config::{BrokerSettings, Layer, Origin, broker};
 use runtime::executor::{RingKind, ZeroCopyMode};
@@ -90,7 +91,9 @@ pub struct Config {
     pub disk_limit: RateLimit,
     /// The total buffer pool size (`memory.pool_bytes`). 0 selects a default based on the core count.
     pub pool_bytes: usize,
-    /// The total receive buffer size (`net.receive_bytes`). 0 selects a default based on the core count.
+    /// The maximum size of the record cache (`memory.cache_bytes`), or `None` for `auto`.
+    pub cache_bytes: Option<u64>,
+    /// The total receive buffer size (`net.receive_bytes`). 0 selects a default based on the memory limit.
     pub receive_bytes: usize,
     /// The time limit for a connection's first request (`net.first_frame_ms`).
     pub first_frame: Duration,
@@ -244,6 +247,7 @@ impl Config {
                 bytes: number("disk.max_bytes_per_second"),
             },
             pool_bytes: at_least("memory.pool_bytes", 4 * MIB),
+            cache_bytes: text("memory.cache_bytes").parse().ok(),
             receive_bytes: at_least("net.receive_bytes", MIB),
             first_frame: ms("net.first_frame_ms"),
             frame: ms("net.frame_ms"),
@@ -260,23 +264,16 @@ impl Config {
         })
     }
 
-    /// Returns the size of each core's buffer pool, in bytes.
+    /// Returns the settings that affect the memory plan.
     #[must_use]
-    pub fn pool_bytes_per_core(&self, cores: usize) -> usize {
-        const MIB: usize = 1024 * 1024;
-        match self.pool_bytes {
-            0 => (64 * MIB / cores).max(32 * MIB),
-            total => total / cores,
-        }
-    }
-
-    /// Returns each core's budget for receive buffers, in bytes.
-    #[must_use]
-    pub fn receive_bytes_per_core(&self, cores: usize) -> usize {
-        const MIB: usize = 1024 * 1024;
-        match self.receive_bytes {
-            0 => (16 * MIB / cores).max(8 * MIB),
-            total => total / cores,
+    pub fn memory_settings(&self) -> MemorySettings {
+        let unless_default = |bytes: usize| (bytes > 0).then_some(bytes as u64);
+        MemorySettings {
+            pool_bytes: unless_default(self.pool_bytes),
+            cache_bytes: self.cache_bytes,
+            receive_bytes: unless_default(self.receive_bytes),
+            request_bytes_max: self.broker.socket_request_bytes_max as u64,
+            dedupe_bytes: self.broker.cleaner.dedupe_bytes,
         }
     }
 }
@@ -474,9 +471,15 @@ mod tests {
     }
 
     #[test]
-    fn default_pool_is_64_mib_plus_32_mib_per_core_beyond_two() {
-        let config = Config::default();
-        let mib = |cores| config.pool_bytes_per_core(cores) * cores / (1024 * 1024);
-        assert_eq!([mib(1), mib(2), mib(4)], [64, 64, 128]);
+    fn the_cache_size_is_automatic_or_a_number_of_bytes() {
+        let load = |value: &str| {
+            let sources =
+                ConfigSources { set: vec![format!("memory.cache_bytes={value}")], ..Default::default() };
+            Config::load(&sources).map(|config| config.memory_settings().cache_bytes).ok()
+        };
+        assert_eq!(
+            ["auto", "0", "4096", "-1", "1g"].map(load),
+            [Some(None), Some(Some(0)), Some(Some(4096)), None, None]
+        );
     }
 }

@@ -11,7 +11,7 @@
 //! | `encryption` | Loads the TLS and token signing keys, and reloads them when they change |
 //! | `first_users` | SCRAM users that `ringlog cluster init` stores for the next startup |
 //! | `node_file` | `node.json` and the clean shutdown marker |
-//! | `memory` | Detects the memory limit and fits the buffer sizes to it |
+//! | `memory` | Detects the memory limit and memory pressure |
 //! | `shards` | Chooses the number of shards and their CPUs |
 //! | `io_backend` | Logs a fallback to a slower I/O backend |
 //! | `mailboxes` | The channels between cores |
@@ -61,6 +61,7 @@ pub use first_users::leave_first_users;
 use log_dirs::LockedDirs;
 pub use log_dirs::StoredDirs;
 use mailboxes::Mailboxes;
+use memory::PressureMonitor;
 use metadata::config::{BrokerSettings, Listener};
 use ports::{BoundPorts, CoreSockets};
 pub use recover::PendingRecovery;
@@ -95,6 +96,7 @@ pub struct RunningBroker {
     /// cluster, so the next startup must still see the shutdown as unclean.
     stays_unclean: bool,
     _monitors: Vec<DataDirMonitor>,
+    _pressure: PressureMonitor,
     _watch: Option<ReloadThread>,
     _locks: Option<LockedDirs>,
 }
@@ -178,22 +180,15 @@ fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningBroker, Star
 }
 
 /// Starts a broker on the directories that are online.
-fn try_start(
-    mut config: Config,
-    dirs: &mut LockedDirs,
-    stop: &AtomicBool,
-) -> Result<RunningBroker, StartError> {
+fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
     let data = dirs.online()[0].to_owned();
     let memory_limit = memory::limit().unwrap_or(u64::MAX);
     let cpus = config.cores.executors();
     let shards = shards::count(&config, cpus.len(), memory_limit, &dirs.online(), dirs.is_metadata_only)?;
     let cpus: Vec<Cpu> = cpus.into_iter().cycle().take(shards.iter().sum()).collect();
     let cores = cpus.len();
-    let sizes = memory::fit(&mut config, cores, memory_limit)?;
-    sizes.cut.iter().for_each(|cut| tracing::warn!("{cut}"));
-    if !sizes.keeps_freed {
-        runtime::heap::purge_immediately();
-    }
+    let memory = memory::plan(&config, cores, memory_limit)?;
+    let pressure = PressureMonitor::start(&memory)?;
     let descriptors = DescriptorBudget::of_process(cores)?;
     let BoundPorts { bound, advertised, direct, peers, per_core } = ports::open(&config, cores as u16)?;
     first_users::seed(&data, &config.initial_users)?;
@@ -234,10 +229,13 @@ fn try_start(
             journal_bytes: config.journal_bytes,
             journal_bytes_first: config.journal_bytes_first,
             journal_files: config.journal_files,
-            receive_bytes: config.receive_bytes_per_core(cores),
-            requests_bytes_max: sizes.requests_bytes_max,
-            copy_bytes: sizes.copy_bytes_per_core,
-            dedupe_bytes_max: sizes.dedupe_bytes_max,
+            receive_bytes: memory.per_shard(memory.receive),
+            requests_bytes_max: memory.per_shard(memory.large_requests),
+            copy_bytes: memory.per_shard(memory.copies),
+            dedupe_bytes_max: memory.compaction_max,
+            group_bytes_max: memory.groups as usize,
+            transaction_bytes_max: memory.transactions as usize,
+            producer_bytes: memory.per_shard(memory.producers),
             adopted_bytes_min: storage::shard::ADOPTED_BYTES_MIN,
         },
         clients,
@@ -253,7 +251,8 @@ fn try_start(
         peers: peers.and_then(|bound| peer_setup(&config.broker, bound, advertised.first())),
         setup: Arc::new(setup),
         config,
-        request_bytes_max: sizes.request_bytes_max,
+        memory,
+        cache: pressure.cache.clone(),
         log_dirs: log_dirs.clone(),
         admission: Arc::new(admission),
         keys,
@@ -282,6 +281,7 @@ fn try_start(
         stop,
         stays_unclean: shared.setup.read_only && shared.setup.unclean,
         _monitors: monitors,
+        _pressure: pressure,
         _watch: watch,
         _locks: None,
     })
@@ -291,6 +291,7 @@ fn try_start(
 fn open_admin(shared: &BrokerContext, address: SocketAddr) -> Result<admin::AdminListener, StartError> {
     let routes = admin::Routes {
         state: shared.board.clone(),
+        memory: admin::MemoryMetrics { plan: shared.memory.clone(), cache: shared.cache.clone() },
         host: admin::HostPage { node_id: shared.config.broker.node_id.0, probe: shared.config.host_probe },
         startup: shared.peers.as_ref().map(|peers| peers.status.clone()).unwrap_or_default(),
     };
@@ -413,7 +414,7 @@ where
     let settings = ExecutorSettings {
         name: format!("core-{id}"),
         cpu,
-        pool_bytes: shared.config.pool_bytes_per_core(usize::from(shared.setup.cores)),
+        pool_bytes: shared.memory.per_shard(shared.memory.pool),
         ring: shared.config.ring,
         busy_poll: shared.config.busy_poll,
         zero_copy: shared.config.zero_copy,

@@ -8,6 +8,7 @@ use base::io::{DiskError, DiskFault};
 use base::{CoreId, TopicId};
 use cluster::controller::BrokerRegistration;
 use cluster::quorum::QuorumMember;
+use engine::memory::MemoryPlan;
 use engine::node::{
     BootError, Booted, ClusterArgs, CoreArgs, CoreError, CoreSeed, LogDir, LogDirFailure, LogDirs, PeerSetup,
     Setup, StartupError, boot_broker, open_core, start_cores,
@@ -15,7 +16,7 @@ use engine::node::{
 use metadata::METADATA_DIRECTORY;
 use metadata::config::BrokerSettings;
 use runtime::executor::{Task, sleep, spawn};
-use runtime::{DiskSettings, RingDisk};
+use runtime::{CacheBudget, DiskSettings, RingDisk};
 use storage::shard::RecoveryError;
 
 use super::descriptors::DescriptorBudget;
@@ -36,8 +37,8 @@ const DISK_WAIT: Duration = Duration::from_secs(2);
 pub(super) struct BrokerContext {
     pub(super) setup: Arc<Setup>,
     pub(super) config: Config,
-    /// The maximum request size in bytes.
-    pub(super) request_bytes_max: usize,
+    pub(super) memory: MemoryPlan,
+    pub(super) cache: Arc<CacheBudget>,
     pub(super) log_dirs: LogDirs,
     pub(super) admission: Arc<ConnectionLimiter>,
     pub(super) keys: super::encryption::PortTlsConfigs,
@@ -168,8 +169,8 @@ async fn open_disk(shared: &BrokerContext, dir: &LogDir) -> Result<RingDisk, Sta
         outside_pool_bytes_max: shared.setup.sizes.requests_bytes_max,
         ..DiskSettings::default()
     };
-    let budget = std::sync::Arc::new(runtime::CacheBudget::new(1 << 30, 1));
-    RingDisk::open(&dir.path, settings).await.inspect(|disk| disk.use_cache(budget)).map_err(|e| {
+    let opened = RingDisk::open(&dir.path, settings).await;
+    opened.inspect(|disk| disk.use_cache(shared.cache.clone())).map_err(|e| {
         if dir.id == METADATA_DIRECTORY {
             StartError::failed(format!("cannot open the data directory {}: {e}", dir.path))
         } else {
@@ -337,7 +338,7 @@ impl RunningCore {
 fn net_settings(shared: &BrokerContext) -> NetSettings {
     let config = &shared.config;
     NetSettings {
-        request_bytes_max: shared.request_bytes_max,
+        request_bytes_max: shared.memory.request_bytes_max as usize,
         timeouts: TimeoutSettings {
             idle: config.broker.connections_idle_ms_max.map(Duration::from_millis),
             first_frame: config.first_frame,

@@ -392,8 +392,9 @@ def main():
     else:
         data = os.path.join(sys.argv[2], "hostile")
         shutil.rmtree(data, ignore_errors=True)
-        # The limits on resident memory do not include the record cache, which keeps records for as long as memory is free.
-        broker = Broker(sys.argv[1], data, settings=["memory.cache_bytes=0"])
+        # The default budgets follow the machine's memory, so select those that the limits on resident memory assume.
+        budgets = [f"memory.pool_bytes={64 * MIB}", f"net.receive_bytes={16 * MIB}", "memory.cache_bytes=0"]
+        broker = Broker(sys.argv[1], data, settings=budgets)
         broker.start()
         address = broker.address
     canary = Canary(address)

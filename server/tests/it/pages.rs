@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::harness::{self, Broker, batch};
+use wire::ErrorCode;
+
+use crate::harness::{self, Broker, batch, until};
 
 fn ask(broker: &Broker, pieces: &[&str]) -> String {
     harness::ask(broker.admin().expect("admin.listen is set"), pieces)
@@ -50,7 +52,7 @@ fn pages_show_a_standalone_broker_and_escape_names() {
     let broker = broker();
     let mut client = broker.client();
     harness::until("the group coordinator", || client.committed("<i>&", "orders").is_some());
-    assert_eq!(client.commit("<i>&", "orders", 0), wire::ErrorCode::None);
+    assert_eq!(client.commit("<i>&", "orders", 0), ErrorCode::None);
     for (path, status, content) in [
         ("/", 200, "The cluster is healthy"),
         ("/topics?q=ORD", 200, "data-label=\"Records\">2<"),
@@ -88,6 +90,25 @@ fn metrics_include_topic_partition_and_process_series() {
     for family in ["ringlog_build_info{version=", "process_resident_memory_bytes{} ", "process_open_fds{} "] {
         assert!(page.contains(family), "{family} is not in {page}");
     }
+}
+
+#[test]
+fn metrics_show_the_limit_and_use_of_each_memory_share() {
+    let broker = Broker::start(&["admin.listen=127.0.0.1:0", "memory.cache_bytes=1048576"]);
+    let mut client = broker.client();
+    assert_eq!(client.create_topic("orders", 1, &[]), ErrorCode::None);
+    until("the group coordinator", || client.committed("readers", "orders").is_some());
+    assert_eq!(client.commit("readers", "orders", 1), ErrorCode::None);
+    let page = broker.metrics();
+    let bytes = |family: &str, share: &str| -> u64 {
+        let series = format!("ringlog_memory_{family}_bytes{{share=\"{share}\"}} ");
+        page.lines().find_map(|line| line.strip_prefix(&series)?.parse().ok()).expect(&series)
+    };
+    for share in ["pool", "requests", "responses", "compaction", "groups", "transactions", "producers"] {
+        assert!(bytes("used", share) < bytes("limit", share), "{share}");
+    }
+    assert!(bytes("used", "groups") > 0);
+    assert_eq!(bytes("limit", "cache"), 1 << 20);
 }
 
 #[test]

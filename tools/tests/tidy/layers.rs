@@ -22,9 +22,12 @@ const IMPORT_TABLES: &[(&str, ImportTable)] = &[
             ("shard", &["log", "journal", "partition"]),
         ],
     ),
-    ("engine/coordinator/src", &[("share", &[]), ("txn", &[]), ("group", &["share"])]),
+    (
+        "engine/coordinator/src",
+        &[("budget", &[]), ("share", &[]), ("txn", &["budget"]), ("group", &["budget", "share"])],
+    ),
     ("engine/cluster/src", &[("controller", &[]), ("peer", &[]), ("quorum", &[]), ("replica", &["peer"])]),
-    ("engine/src", &[("fetch", &[]), ("telemetry", &[]), ("node", &["fetch", "telemetry"])]),
+    ("engine/src", &[("fetch", &[]), ("memory", &[]), ("telemetry", &[]), ("node", &["fetch", "telemetry"])]),
     (
         "server/src",
         &[

@@ -13,6 +13,7 @@ use super::managed::{Record, Step};
 use super::request::{CommitOffset, TransactionEnd};
 use super::response::{Effect, GroupResponse, OffsetResult};
 use super::timers::Timers;
+use crate::budget::BudgetCharge;
 
 /// The action to take once an append is durable.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub(super) enum AfterAppend {
         expires: Option<i64>,
         /// The producer, if this is a transactional offset commit.
         transaction: Option<ProducerId>,
+        /// The memory by which the commit will enlarge its group.
+        reserved_bytes: usize,
     },
     Ended {
         token: Token,
@@ -68,6 +71,9 @@ pub(super) struct GroupContext<'a> {
     pub(super) appends: &'a mut Appends,
     /// The memory used by all members of this coordinator's groups, in bytes.
     pub(super) member_bytes: &'a mut usize,
+    /// The memory used by all groups and their committed offsets, in bytes.
+    pub(super) stored_bytes: &'a mut usize,
+    pub(super) charge: &'a BudgetCharge,
     /// The current time on the timers' clock, which excludes broker stalls.
     pub(super) now: Instant,
     pub(super) wall: WallMs,
@@ -107,6 +113,8 @@ impl GroupContext<'_> {
 pub(super) struct Appends {
     pub(super) waiting: VecDeque<(AppendId, AfterAppend)>,
     pub(super) next: u64,
+    /// The memory by which the offset commits in `waiting` will enlarge their groups.
+    pub(super) reserved_bytes: usize,
 }
 
 impl Appends {

@@ -15,9 +15,10 @@ use wire::stored::share_group::STATE_KEY;
 use super::change::GroupChange;
 use super::classic::Group;
 use super::context::{AfterAppend, Appends, GroupContext};
-use super::limits::{GROUP_ID_BYTES_MAX, GROUPS_MAX, PROTOCOLS_MAX, RETRY, TEXT_BYTES_MAX};
+use super::limits::{GROUP_ID_BYTES_MAX, PROTOCOLS_MAX, RETRY, TEXT_BYTES_MAX};
+use super::memory::new_group_bytes;
 use super::pending_offsets::{PendingTxnOffsets, committed};
-use super::request::{GroupRequest, JoinGroupRequest, LeavingMember, OffsetCommitRequest};
+use super::request::{GroupRequest, JoinGroupRequest, LeavingMember};
 use super::response::{
     DescribedConsumerGroup, Effect, FetchedOffsets, GroupDescription, GroupError, GroupListing,
     GroupRejection, GroupResponse, LeaveResult, OffsetAndMetadata,
@@ -25,6 +26,7 @@ use super::response::{
 use super::share::ShareStateStore;
 use super::timers::{Timer, Timers};
 use super::{consumer, join, records};
+use crate::budget::BudgetCharge;
 
 /// The result of replaying a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,6 +51,9 @@ pub struct Coordinator {
     pub(super) open: PendingTxnOffsets,
     pub(super) share_states: ShareStateStore,
     pub(super) member_bytes: usize,
+    /// The memory used by groups and their committed offsets, in bytes. It is exact only once loading has finished.
+    pub(super) stored_bytes: usize,
+    pub(super) charge: BudgetCharge,
     /// The memory used by queued requests, in bytes.
     pub(super) waiting_bytes: usize,
     /// The current cluster metadata.
@@ -84,6 +89,8 @@ impl Coordinator {
             open: PendingTxnOffsets::default(),
             share_states: ShareStateStore::default(),
             member_bytes: 0,
+            stored_bytes: 0,
+            charge: BudgetCharge::unlimited(),
             waiting_bytes: 0,
             image: Image::default(),
             authorizer: None,
@@ -178,6 +185,7 @@ impl Coordinator {
         let classic = self.groups.values().flat_map(|g| g.members.values()).map(super::member::Member::bytes);
         let bytes = classic.chain(self.groups.values().map(Group::managed_bytes)).sum::<usize>();
         assert_eq!(self.member_bytes, bytes, "member memory accounting is wrong");
+        self.check_memory();
         self.share_states.assert_consistent();
         let nobody_waits = self.groups.values().all(|g| g.waiting.is_empty());
         assert_eq!(self.waiting_bytes == 0, nobody_waits, "queued request accounting is wrong");
@@ -204,16 +212,17 @@ impl Coordinator {
                 match value {
                     Some(value) => {
                         let committed = records::committed(value)?;
-                        let offsets = &mut self.group_mut(key.group, WallMs(committed.timestamp)).offsets;
-                        if !planted(Bug::LoseCommits) || !offsets.contains_key(&place) {
-                            offsets.insert(place, committed);
+                        let is_known =
+                            || self.groups.get(key.group).is_some_and(|g| g.offsets.contains_key(&place));
+                        if !planted(Bug::LoseCommits) || !is_known() {
+                            self.store_offset(key.group, place, committed);
                         }
                     }
                     None => {
                         if let Some(group) = self.groups.get_mut(key.group)
                             && !planted(Bug::ForgetCommitEnds)
                         {
-                            group.offsets.remove(&place);
+                            group.remove_offset(&place, &mut self.stored_bytes);
                         }
                     }
                 }
@@ -264,10 +273,6 @@ impl Coordinator {
         self.groups.get(name).is_some_and(|g| g.managed().is_some())
     }
 
-    pub(super) fn group_mut(&mut self, name: &str, since: WallMs) -> &mut Group {
-        self.groups.entry(name.to_owned()).or_insert_with(|| Group::new(name.to_owned(), since))
-    }
-
     /// Finishes loading, and starts a new session for every member. Returns the groups whose records were
     /// inconsistent and had to be repaired. The affected members must rejoin.
     pub fn loaded(&mut self, now: Now) -> Vec<String> {
@@ -292,6 +297,8 @@ impl Coordinator {
                 managed.start_sessions(name, desk.settings, desk.now, desk.timers);
             }
         }
+        self.stored_bytes = self.groups.values().map(Group::stored_bytes).sum();
+        self.charge.set_loaded(self.memory_bytes());
         self.check();
         damaged
     }
@@ -300,6 +307,11 @@ impl Coordinator {
 
     /// Handles a request. The response is emitted as an [`Effect`], either now or by a later call.
     pub fn ask(&mut self, now: Now, token: Token, ask: GroupRequest, out: &mut Vec<Effect>) {
+        self.route(now, token, ask, out);
+        self.update_charge();
+    }
+
+    fn route(&mut self, now: Now, token: Token, ask: GroupRequest, out: &mut Vec<Effect>) {
         if let GroupRequest::Join(join) = &ask
             && let Err(error) = self.check_join(join)
         {
@@ -375,7 +387,7 @@ impl Coordinator {
             if !ask.who.member.is_empty() {
                 return refuse(GroupError::UnknownMemberId, out);
             }
-            if self.groups.len() >= GROUPS_MAX {
+            if !self.charge.admits_new(new_group_bytes(name) + ask.bytes()) {
                 return refuse(GroupError::CoordinatorNotAvailable, out);
             }
             self.group_mut(name, now.wall);
@@ -405,27 +417,6 @@ impl Coordinator {
             }
         };
         desk.answer(token, GroupResponse::Leave(Ok(answer)));
-    }
-
-    fn commit(&mut self, now: Now, token: Token, ask: OffsetCommitRequest, out: &mut Vec<Effect>) {
-        let name = &ask.who.group;
-        let refused = match self.groups.get(name) {
-            Some(_) => None,
-            None if ask.who.generation >= 0 && ask.knows_epochs => Some(GroupError::GroupIdNotFound),
-            None if ask.who.generation >= 0 => Some(GroupError::IllegalGeneration),
-            None if name.len() > GROUP_ID_BYTES_MAX => Some(GroupError::InvalidGroupId),
-            None if self.groups.len() >= GROUPS_MAX => Some(GroupError::CoordinatorNotAvailable),
-            None => None,
-        };
-        let is_full = ask.transaction.is_some() && self.open.is_full();
-        let refused = refused.or(is_full.then_some(GroupError::CoordinatorNotAvailable));
-        if let Some(error) = refused {
-            out.push(Effect::Answer(token, GroupResponse::Commit(vec![Err(error); ask.offsets.len()])));
-            return;
-        }
-        self.group_mut(name, now.wall);
-        let (groups, mut desk) = self.groups_and_context(now, out);
-        groups.get_mut(&ask.who.group).expect("the group exists").commit(token, ask, &mut desk);
     }
 
     // Append completions and timers.
@@ -458,7 +449,17 @@ impl Coordinator {
                     group.assigned(generation, assignments, result, &mut desk);
                 }
             }
-            AfterAppend::Committed { token, group, offsets, mut results, at, expires, transaction } => {
+            AfterAppend::Committed {
+                token,
+                group,
+                offsets,
+                mut results,
+                at,
+                expires,
+                transaction,
+                reserved_bytes,
+            } => {
+                self.appends.reserved_bytes -= reserved_bytes;
                 match (result, transaction) {
                     (Ok(()), Some(producer)) => {
                         for (place, offset) in committed(offsets, at, expires) {
@@ -468,7 +469,7 @@ impl Coordinator {
                     (Ok(()), None) => {
                         for (place, offset) in committed(offsets, at, expires) {
                             self.open.pass_over(&group, &place);
-                            self.group_mut(&group, at).offsets.insert(place, offset);
+                            self.store_offset(&group, place, offset);
                         }
                     }
                     (Err(error), _) => results.iter_mut().for_each(|r| *r = r.and(Err(error))),
@@ -484,7 +485,7 @@ impl Coordinator {
                     partitions.iter().for_each(|place| self.open.pass_over(&group, place));
                 }
                 if let (Ok(()), Some(group)) = (result, self.groups.get_mut(&group)) {
-                    partitions.iter().for_each(|key| drop(group.offsets.remove(key)));
+                    partitions.iter().for_each(|key| group.remove_offset(key, &mut self.stored_bytes));
                 }
                 if let Some((token, mut results)) = answer {
                     results.iter_mut().for_each(|r| *r = r.and(result));
@@ -493,6 +494,7 @@ impl Coordinator {
             }
             AfterAppend::Gone { token, group } => self.gone(now, token, &group, result, out),
         }
+        self.update_charge();
     }
 
     /// Returns when the next timer is due, or `None` if there is no timer.
@@ -517,6 +519,7 @@ impl Coordinator {
             }
         }
         self.patterns.go_on();
+        self.update_charge();
     }
 
     fn classic_time_is_over(&mut self, now: Now, at: Instant, timer: Timer, out: &mut Vec<Effect>) {
@@ -572,6 +575,8 @@ impl Coordinator {
             timers: &mut self.timers,
             appends: &mut self.appends,
             member_bytes: &mut self.member_bytes,
+            stored_bytes: &mut self.stored_bytes,
+            charge: &self.charge,
             now: steady,
             wall: now.wall,
             out,

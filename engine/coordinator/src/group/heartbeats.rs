@@ -8,8 +8,9 @@ use base::{Instant, Now, Token};
 use super::change::GroupChange;
 use super::classic::Group;
 use super::coordinator::Coordinator;
-use super::limits::{EXPELLED_MAX, GROUPS_MAX, RETRY};
-use super::managed::{ManagedChange, ManagedGroup, Step, StepContext};
+use super::limits::{EXPELLED_MAX, RETRY};
+use super::managed::{ManagedChange, ManagedGroup, Step, StepContext, out_of_memory};
+use super::memory::new_group_bytes;
 use super::request::{ConsumerHeartbeatRequest, GroupRequest};
 use super::response::{Effect, GroupError, GroupRejection, GroupResponse};
 use super::share::ShareHeartbeatRequest;
@@ -117,9 +118,8 @@ impl Coordinator {
         if !may_create || existing.is_some_and(|g| g.managed().is_some() || !(group_type.may_replace)(g)) {
             return Err(self.not_found(name, new.group_type()));
         }
-        if existing.is_none() && self.groups.len() >= GROUPS_MAX {
-            let text = format!("The coordinator has reached its limit of {GROUPS_MAX} groups.");
-            return Err(GroupRejection::new(GroupError::CoordinatorNotAvailable, text));
+        if existing.is_none() && !self.charge.admits_new(new_group_bytes(name)) {
+            return Err(out_of_memory());
         }
         let mut step = plan(&new, &cx)?.map(group_type.wrap);
         if existing.is_some_and(|classic| classic.protocol_type.is_some()) {

@@ -21,9 +21,11 @@ use super::timers::Timer;
 impl Group {
     /// Handles JoinGroup from a new or rejoining member.
     pub(super) fn join(&mut self, token: Token, ask: &JoinGroupRequest, desk: &mut GroupContext<'_>) {
+        let bytes_before = self.base_bytes();
         if let Err(error) = self.try_join(token, ask, desk) {
             desk.answer(token, GroupResponse::Join(Err((error, ask.who.member.clone()))));
         }
+        *desk.stored_bytes = *desk.stored_bytes + self.base_bytes() - bytes_before;
     }
 
     fn try_join(
@@ -53,6 +55,9 @@ impl Group {
             || desk.timers.is_full()
         {
             return Err(GroupError::GroupMaxSizeReached);
+        }
+        if !desk.charge.admits_growth(ask.bytes()) {
+            return Err(GroupError::CoordinatorNotAvailable);
         }
         if !id.is_empty() {
             self.take_pending(id, desk);
@@ -371,6 +376,9 @@ fn may_grow(
     let grows = member.is_none_or(|m| ask.bytes() > m.bytes());
     if grows && *desk.member_bytes > MEMBER_BYTES_MAX {
         return Err(GroupError::GroupMaxSizeReached);
+    }
+    if grows && !desk.charge.admits_growth(ask.bytes()) {
+        return Err(GroupError::CoordinatorNotAvailable);
     }
     Ok(())
 }

@@ -69,9 +69,6 @@ pub(super) const EXPELLED_MAX: usize = 10_000;
 /// The maximum number of queued requests per group. Further requests get the retriable COORDINATOR_NOT_AVAILABLE.
 pub(super) const WAITING_PER_GROUP_MAX: usize = 20_000;
 
-/// The maximum number of groups per coordinator. Creating more fails with COORDINATOR_NOT_AVAILABLE.
-pub(super) const GROUPS_MAX: usize = 100_000;
-
 /// The number of timers at which a coordinator rejects new members with GROUP_MAX_SIZE_REACHED. This bounds the
 /// member IDs that are assigned but never used.
 pub(super) const TIMERS_MAX: usize = 200_000;

@@ -17,6 +17,7 @@ use super::request::OffsetCommitRequest;
 use super::response::{GroupError, GroupRejection, GroupResponse};
 use super::sessions::{Revocation, Sessions};
 use super::timers::Timers;
+use crate::budget::BudgetCharge;
 
 /// The epoch of a new group's empty assignment. As in Kafka, the first computed assignment has the next epoch.
 pub(crate) const INITIAL_EPOCH: i32 = 1;
@@ -39,6 +40,7 @@ pub(crate) struct StepContext<'a> {
     pub(crate) wall: WallMs,
     /// The coordinator has reached its memory limit for members.
     pub(crate) is_full: bool,
+    pub(crate) charge: &'a BudgetCharge,
 }
 
 impl StepContext<'_> {
@@ -48,8 +50,18 @@ impl StepContext<'_> {
             let text = "The coordinator has reached its memory limit for group members.".to_owned();
             return Err(GroupRejection::new(GroupError::GroupMaxSizeReached, text));
         }
+        if !self.charge.admits_growth(0) {
+            return Err(out_of_memory());
+        }
         Ok(())
     }
+}
+
+/// The retriable error for a request that does not fit into the broker's memory budget for groups.
+pub(crate) fn out_of_memory() -> GroupRejection {
+    let text =
+        "The broker has reached its memory limit for groups. Delete unused groups, or give it more memory.";
+    GroupRejection::new(GroupError::CoordinatorNotAvailable, text.to_owned())
 }
 
 /// The update that one request or timeout makes to a group. An update that writes no records takes effect

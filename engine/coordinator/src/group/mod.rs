@@ -18,6 +18,7 @@
 //! |---|---|
 //! | `request`, `response` | the coordinator's inputs and outputs |
 //! | `limits` | limits on the coordinator's state |
+//! | `memory` | the estimate of the coordinator's memory, which counts against the broker's budget |
 //! | `context` | the timers, appends and effects that group operations use |
 //! | `state`, `member`, `classic` | a classic group, its states and its members |
 //! | `join`, `sync`, `leave` | JoinGroup, SyncGroup, Heartbeat and LeaveGroup (KIP-345, KIP-394, KIP-814) |
@@ -57,6 +58,7 @@ mod leave;
 mod limits;
 mod managed;
 mod member;
+mod memory;
 mod migrate;
 mod offsets;
 mod pending_offsets;

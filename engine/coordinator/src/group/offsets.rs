@@ -1,18 +1,42 @@
 //! Committed offsets.
 
-use base::{Bug, Token, WallMs, planted};
+use base::{Bug, Now, Token, WallMs, planted};
 
 use super::classic::Group;
 use super::context::{AfterAppend, GroupContext};
 use super::coordinator::Coordinator;
-use super::limits::{METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
+use super::limits::{GROUP_ID_BYTES_MAX, METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
 use super::managed::Record;
+use super::memory::{new_group_bytes, offset_bytes};
 use super::request::{CommitOffset, OffsetCommitRequest};
 use super::response::{Effect, GroupError, GroupResponse, OffsetAndMetadata, OffsetResult};
 use super::state::State;
 use super::{pending_offsets, records};
 
 impl Coordinator {
+    pub(super) fn commit(&mut self, now: Now, token: Token, ask: OffsetCommitRequest, out: &mut Vec<Effect>) {
+        let name = &ask.who.group;
+        let offsets = || ask.offsets.iter().map(|offset| offset_bytes(&offset.topic, &offset.metadata));
+        let bytes = || new_group_bytes(name) + offsets().sum::<usize>();
+        let refused = match self.groups.get(name) {
+            Some(_) => None,
+            None if ask.who.generation >= 0 && ask.knows_epochs => Some(GroupError::GroupIdNotFound),
+            None if ask.who.generation >= 0 => Some(GroupError::IllegalGeneration),
+            None if name.len() > GROUP_ID_BYTES_MAX => Some(GroupError::InvalidGroupId),
+            None if !self.charge.admits_new(bytes()) => Some(GroupError::CoordinatorNotAvailable),
+            None => None,
+        };
+        let is_full = ask.transaction.is_some() && self.open.is_full();
+        let refused = refused.or(is_full.then_some(GroupError::CoordinatorNotAvailable));
+        if let Some(error) = refused {
+            out.push(Effect::Answer(token, GroupResponse::Commit(vec![Err(error); ask.offsets.len()])));
+            return;
+        }
+        self.group_mut(name, now.wall);
+        let (groups, mut desk) = self.groups_and_context(now, out);
+        groups.get_mut(&ask.who.group).expect("the group exists").commit(token, ask, &mut desk);
+    }
+
     /// Lists the committed offsets as group, topic, partition and offset.
     ///
     /// Share groups are omitted. A commit that races with the creation of a share group can leave offsets in that
@@ -42,9 +66,9 @@ impl Group {
         let expires = ask.retention_ms.map(keep);
         let mut results: Vec<OffsetResult> = Vec::with_capacity(ask.offsets.len());
         let mut records = Vec::new();
-        let mut kept = Vec::new();
+        let (mut kept, mut reserved_bytes) = (Vec::new(), 0);
         for offset in ask.offsets {
-            let result = self.admit(&offset, desk);
+            let result = self.admit(&offset, &mut reserved_bytes, desk);
             results.push(result);
             if result.is_ok() {
                 records.push(records::offset_record(&self.name, &offset, desk.wall, expires));
@@ -56,14 +80,26 @@ impl Group {
             return;
         }
         if planted(Bug::CommitTooEarly) {
-            self.committed(kept, desk.wall, expires);
+            for (key, offset) in pending_offsets::committed(kept, desk.wall, expires) {
+                self.put_offset(key, offset, desk.stored_bytes);
+            }
             desk.append(records, AfterAppend::Nothing);
             desk.answer(token, GroupResponse::Commit(results));
             return;
         }
         let (group, at) = (self.name.clone(), desk.wall);
         let transaction = ask.transaction.map(|transaction| transaction.producer);
-        let after = AfterAppend::Committed { token, group, offsets: kept, results, at, expires, transaction };
+        let after = AfterAppend::Committed {
+            token,
+            group,
+            offsets: kept,
+            results,
+            at,
+            expires,
+            transaction,
+            reserved_bytes,
+        };
+        desk.appends.reserved_bytes += reserved_bytes;
         match ask.transaction {
             None => desk.append(records, after),
             Some(transaction) => {
@@ -105,20 +141,29 @@ impl Group {
         }
     }
 
-    fn admit(&self, offset: &CommitOffset, desk: &GroupContext<'_>) -> OffsetResult {
+    /// Validates one offset of a commit, and adds the memory that it needs to the commit's `reserved_bytes`.
+    fn admit(
+        &self,
+        offset: &CommitOffset,
+        reserved_bytes: &mut usize,
+        desk: &GroupContext<'_>,
+    ) -> OffsetResult {
         if offset.metadata.len() > desk.settings.metadata_bytes_max.min(METADATA_BYTES_MAX) {
             return Err(GroupError::OffsetMetadataTooLarge);
         }
-        let is_known = self.offsets.contains_key(&(offset.topic.clone(), offset.partition));
-        if !is_known && self.offsets.len() >= OFFSETS_PER_GROUP_MAX {
+        let known = self.offsets.get(&(offset.topic.clone(), offset.partition));
+        let growth = match known {
+            Some(known) => offset.metadata.len().saturating_sub(known.metadata.len()),
+            None if self.offsets.len() >= OFFSETS_PER_GROUP_MAX => {
+                return Err(GroupError::CoordinatorNotAvailable);
+            }
+            None => offset_bytes(&offset.topic, &offset.metadata),
+        };
+        if growth > 0 && !desk.charge.admits_growth(*reserved_bytes + growth) {
             return Err(GroupError::CoordinatorNotAvailable);
         }
+        *reserved_bytes += growth;
         Ok(())
-    }
-
-    /// Applies offset commits whose records are durable.
-    pub(super) fn committed(&mut self, offsets: Vec<CommitOffset>, at: WallMs, expires: Option<i64>) {
-        self.offsets.extend(pending_offsets::committed(offsets, at, expires));
     }
 
     /// Returns the offsets whose retention has expired (KIP-211). As in Kafka, a retention time sent by the client

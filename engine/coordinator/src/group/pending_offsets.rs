@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base::{ProducerId, WallMs};
 
+use super::memory::offset_bytes;
 use super::request::CommitOffset;
 use super::response::OffsetAndMetadata;
 
@@ -24,6 +25,11 @@ pub(super) struct PendingTxnOffsets {
 }
 
 impl PendingTxnOffsets {
+    /// Returns the memory of the pending offsets. They are short-lived, so their names and metadata are not counted.
+    pub(super) fn bytes(&self) -> usize {
+        self.count * offset_bytes("", "")
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.count >= OPEN_OFFSETS_MAX
     }

@@ -101,7 +101,9 @@ impl Coordinator {
             // Report an unknown partition as a temporary failure, because its leader may learn of a new partition
             // before this broker does.
             _ if self.image.partition(key).is_none() => return Err(ShareStateError::Unavailable),
-            _ if !self.share_states.has_capacity(&name, 1) => return Err(ShareStateError::Full),
+            _ if !self.share_states.has_capacity(&name, 1, &self.charge) => {
+                return Err(ShareStateError::Full);
+            }
             _ => self.share_states.new_entry(&name, key.topic, &self.image).after(owner, operation)?,
         };
         let state = entry.state.as_ref().or_else(|| self.share_states.implied(&name, key));
@@ -156,7 +158,7 @@ impl Coordinator {
             return unavailable("A topic was created or deleted during the request.");
         }
         let added = offsets.keys().filter(|key| self.share_states.latest(name, **key).is_none()).count();
-        if !self.share_states.has_capacity(name, added) {
+        if !self.share_states.has_capacity(name, added, &self.charge) {
             return unavailable("The coordinator has reached its memory limit for share state.");
         }
         offsets.into_iter().for_each(|(key, start)| self.stage_reset(name, key, start, updates));

@@ -77,6 +77,7 @@ impl Coordinator {
             now: steady,
             wall,
             is_full: self.member_bytes > MEMBER_BYTES_MAX || self.timers.is_full(),
+            charge: &self.charge,
         }
     }
 
@@ -146,7 +147,7 @@ impl Coordinator {
             self.ask(now, token, request, out);
         }
         if self.groups.get(name).is_some_and(|g| g.is_nothing()) {
-            self.groups.remove(name);
+            self.remove_group(name);
         }
     }
 
@@ -165,7 +166,7 @@ impl Coordinator {
         if result.is_ok() {
             self.member_bytes -= group.managed_bytes();
             group.cancel_timers(&mut self.timers);
-            self.groups.remove(name);
+            self.remove_group(name);
             self.open.pass_over_all(name);
             self.share_states.remove_group(name);
         }
@@ -196,6 +197,7 @@ impl Coordinator {
 
 fn apply_step(name: &str, group: &mut Group, step: Step<GroupChange>, cx: &mut GroupContext<'_>) {
     let (bytes_before, was_classic) = (group.managed_bytes(), !group.members.is_empty());
+    let base_bytes_before = group.base_bytes();
     let has_changes = !step.changes.is_empty();
     for change in step.changes {
         match change {
@@ -205,6 +207,7 @@ fn apply_step(name: &str, group: &mut Group, step: Step<GroupChange>, cx: &mut G
         }
     }
     *cx.member_bytes = *cx.member_bytes + group.managed_bytes() - bytes_before;
+    *cx.stored_bytes = *cx.stored_bytes + group.base_bytes() - base_bytes_before;
     let Some(managed) = group.managed_mut() else { return };
     if let Some(check) = step.metadata_check {
         *managed.metadata_check_mut() = check;

@@ -13,6 +13,9 @@ use base::{Instant, Site, buggify};
 
 use super::limits::{PAUSE, TIMERS_MAX};
 
+/// The memory of a timer and of its slots in both maps, without its strings.
+const TIMER_BYTES: usize = 256;
+
 /// Identifies a timeout of a group or member.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Timer {
@@ -39,6 +42,17 @@ impl Timer {
             | Timer::Sync { group } => group,
         }
     }
+
+    /// Returns the timer's memory. The member ID counts twice, because its group stores it too.
+    fn bytes(&self) -> usize {
+        let member = match self {
+            Timer::Session { member, .. } | Timer::Pending { member, .. } | Timer::Revoke { member, .. } => {
+                member.len()
+            }
+            Timer::Join { .. } | Timer::Sync { .. } => 0,
+        };
+        TIMER_BYTES + self.group().len() + 2 * member
+    }
 }
 
 /// Pending timers, ordered by deadline on a clock that excludes broker stalls.
@@ -47,6 +61,7 @@ pub(super) struct Timers {
     list: BTreeMap<(Instant, u64), Arc<Timer>>,
     /// Each timer's key in `list`.
     places: BTreeMap<Arc<Timer>, (Instant, u64)>,
+    bytes: usize,
     next: u64,
     seen: Instant,
     lost: u64,
@@ -75,12 +90,19 @@ impl Timers {
         self.list.len() >= TIMERS_MAX
     }
 
+    /// Returns the memory of all timers.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Sets a timer, or reschedules it if it is already set.
     pub(super) fn set(&mut self, at: Instant, timer: Timer) {
         self.next += 1;
         let (timer, place) = (Arc::new(timer), (at, self.next));
         if let Some(before) = self.places.insert(timer.clone(), place) {
             self.list.remove(&before);
+        } else {
+            self.bytes += timer.bytes();
         }
         self.list.insert(place, timer);
     }
@@ -88,6 +110,7 @@ impl Timers {
     pub(super) fn cancel(&mut self, timer: &Timer) {
         if let Some(place) = self.places.remove(timer) {
             self.list.remove(&place);
+            self.bytes -= timer.bytes();
         }
     }
 
@@ -107,6 +130,7 @@ impl Timers {
         }
         let timer = entry.remove();
         self.places.remove(&timer);
+        self.bytes -= timer.bytes();
         Some((at, Arc::unwrap_or_clone(timer)))
     }
 }

@@ -1,6 +1,6 @@
 //! Completes transactions that contain offset commits.
 
-use base::{Bug, ProducerId, Token, WallMs, planted};
+use base::{Bug, ProducerId, Token, planted};
 
 use super::context::AfterAppend;
 use super::coordinator::Coordinator;
@@ -19,7 +19,7 @@ impl Coordinator {
     pub fn replay_end(&mut self, producer: ProducerId, committed: bool) {
         for (group, place, offset) in self.open.end(producer) {
             if committed || planted(Bug::CommitAbortedOffsets) {
-                self.group_mut(&group, WallMs(offset.timestamp)).offsets.insert(place, offset);
+                self.store_offset(&group, place, offset);
             }
         }
     }

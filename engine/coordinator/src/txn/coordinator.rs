@@ -1,6 +1,7 @@
 //! The transaction coordinator for one partition of `__transaction_state`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{AppendId, Bug, Instant, Now, Token, WallMs, planted};
@@ -14,12 +15,16 @@ use super::request::{
 use super::state::{Transaction, TxnState};
 use super::stored;
 use super::transitions::{self, InitRequest, Transition};
+use crate::budget::{BudgetCharge, StateBudget};
 
 /// Maximum length of a transactional id in bytes. The id must fit in a record key and in responses.
 const ID_BYTES_MAX: usize = 32_000;
 
-/// Maximum number of transactional ids per coordinator. Further ids get COORDINATOR_NOT_AVAILABLE.
-const IDS_MAX: usize = 100_000;
+/// The memory of a transactional id's slot in a half-full B-tree node, and of its empty request queue.
+const ENTRY_BYTES: usize = 768;
+
+/// The memory of one partition of a transaction, without the topic name.
+const PARTITION_BYTES: usize = 80;
 
 /// Maximum number of queued requests per transactional id. Further requests get CONCURRENT_TRANSACTIONS.
 const WAITING_PER_ID_MAX: usize = 256;
@@ -57,6 +62,14 @@ struct TxnEntry {
     retry_at: Option<Instant>,
     /// The deadline under which this id is registered in `timers`.
     timer: Option<Instant>,
+}
+
+/// Returns the memory of a transactional id in this state. The timers hold a second copy of the id.
+fn state_bytes(id: &str, state: Option<&Transaction>) -> usize {
+    let partitions = |txn: &Transaction| -> usize {
+        txn.partitions.iter().map(|(topic, _)| PARTITION_BYTES + topic.len()).sum()
+    };
+    state.map_or(0, |txn| ENTRY_BYTES + 2 * id.len() + partitions(txn))
 }
 
 #[derive(Debug)]
@@ -99,6 +112,9 @@ pub struct TxnCoordinator {
     next_append_id: u64,
     /// The earliest deadline of each id that has one.
     timers: BTreeSet<(Instant, String)>,
+    /// The memory of the durable states and of the states in `appends`. It is known once loading has finished.
+    bytes: usize,
+    charge: BudgetCharge,
 }
 
 impl TxnCoordinator {
@@ -112,7 +128,15 @@ impl TxnCoordinator {
             appends: VecDeque::new(),
             next_append_id: 0,
             timers: BTreeSet::new(),
+            bytes: 0,
+            charge: BudgetCharge::unlimited(),
         }
+    }
+
+    /// Makes the coordinator refuse transactional ids and partitions that do not fit into `budget`.
+    #[must_use]
+    pub fn with_budget(self, budget: Arc<StateBudget>) -> TxnCoordinator {
+        TxnCoordinator { charge: BudgetCharge::new(budget), ..self }
     }
 
     /// Applies changed settings or a changed `transaction.version`.
@@ -173,11 +197,29 @@ impl TxnCoordinator {
 
     /// Finishes loading. Resumes prepared commits and aborts, and gives open transactions the rest of their timeout.
     pub fn on_loaded(&mut self, now: Now, out: &mut Vec<TxnEffect>) {
+        self.bytes = self.count_bytes();
+        self.charge.set_loaded(self.bytes);
         if planted(Bug::ForgetDecidedEnds) {
             return;
         }
         for id in self.entries.keys().cloned().collect::<Vec<_>>() {
             self.on_state_changed(now, &id, out);
+        }
+    }
+
+    fn count_bytes(&self) -> usize {
+        let durable = self.entries.iter().map(|(id, entry)| state_bytes(id, entry.durable.as_ref()));
+        let pending = self.appends.iter().map(|(_, pending)| state_bytes(&pending.id, pending.next.as_ref()));
+        durable.chain(pending).sum()
+    }
+
+    /// Returns whether the budget allows a request to change an id's state from `old` to `next`. Ending a transaction
+    /// adds nothing, and is therefore always allowed.
+    fn admits(&self, id: &str, old: Option<&Transaction>, next: &Transaction) -> bool {
+        let growth = || state_bytes(id, Some(next)).saturating_sub(state_bytes(id, old));
+        match old {
+            None => self.charge.admits_new(growth()),
+            Some(old) => next.partitions.len() <= old.partitions.len() || self.charge.admits_growth(growth()),
         }
     }
 
@@ -192,11 +234,6 @@ impl TxnCoordinator {
                 if !(1..=self.settings.timeout_ms_max).contains(&timeout_ms) =>
             {
                 Some(TransactionError::InvalidTransactionTimeout)
-            }
-            TxnOperation::InitProducerId { .. }
-                if self.entries.len() >= IDS_MAX && !self.entries.contains_key(id) =>
-            {
-                Some(TransactionError::CoordinatorNotAvailable)
             }
             _ => None,
         };
@@ -244,6 +281,9 @@ impl TxnCoordinator {
                 return out.push(TxnEffect::Respond(token, Err(error)));
             }
             Ok(Transition::Wait) => return self.enqueue(QueuedRequest { token, request, deadline }, out),
+            Ok(Transition::Update(next)) if !self.admits(&id, old, &next) => {
+                return out.push(TxnEffect::Respond(token, Err(TransactionError::CoordinatorNotAvailable)));
+            }
             Ok(Transition::Update(next)) => {
                 let pending = PendingTransition::new(id, Some(next));
                 return self.append_transition(PendingTransition { respond_to: Some(token), ..pending }, out);
@@ -287,6 +327,8 @@ impl TxnCoordinator {
 
     fn append_transition(&mut self, pending: PendingTransition, out: &mut Vec<TxnEffect>) {
         self.entries.entry(pending.id.clone()).or_default().append_pending = true;
+        self.bytes += state_bytes(&pending.id, pending.next.as_ref());
+        self.charge.set(self.bytes);
         let id = AppendId(self.next_append_id);
         self.next_append_id += 1;
         out.push(TxnEffect::Append(id, vec![stored::encode_record(&pending.id, pending.next.as_ref())]));
@@ -320,9 +362,10 @@ impl TxnCoordinator {
                 Err(error) => out.push(TxnEffect::Respond(token, Err(error))),
             }
         }
-        if result.is_ok() {
-            entry.durable = new_state;
-        }
+        let dropped =
+            if result.is_ok() { std::mem::replace(&mut entry.durable, new_state) } else { new_state };
+        self.bytes -= state_bytes(&name, dropped.as_ref());
+        self.charge.set(self.bytes);
         if let Some(token) = respond_to {
             // EndTxn returns the id and epoch that apply after completion, because the producer starts its next
             // transaction with them.
@@ -469,6 +512,7 @@ impl TxnCoordinator {
     /// # Panics
     /// If an invariant is violated.
     pub fn check(&self) {
+        assert_eq!(self.bytes, self.count_bytes(), "memory accounting is wrong");
         for (id, entry) in &self.entries {
             let changes = self.appends.iter().filter(|(_, pending)| pending.id == *id).count();
             assert_eq!(changes, usize::from(entry.append_pending), "{id}: wrong number of pending appends");

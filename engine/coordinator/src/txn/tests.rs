@@ -524,3 +524,30 @@ fn a_transaction_always_ends_once_with_the_decided_outcome() {
         );
     }
 }
+
+#[test]
+fn a_full_budget_refuses_new_ids_and_partitions_but_lets_transactions_end() {
+    const REFUSED: TxnResponse = Err(TransactionError::CoordinatorNotAvailable);
+    let budget = crate::budget::StateBudget::new(16 << 10);
+    let mut harness = Harness::new();
+    harness.coordinator = TxnCoordinator::new(TransactionSettings::default(), 2).with_budget(budget.clone());
+    let producer = harness.init(None).unwrap();
+    let is_refused = |id: i64| {
+        let init = TxnOperation::InitProducerId {
+            timeout_ms: TIMEOUT_MS,
+            expected: None,
+            new_producer_id: Some(id),
+        };
+        let token = harness.submit_for(&id.to_string(), init);
+        harness.take_response(token) == REFUSED
+    };
+    assert!((1000..1100).any(is_refused));
+    let added = (0..1000).position(|partition| harness.add(producer, partition, false) == REFUSED);
+    assert!(added.is_some_and(|added| added > 10), "{added:?}");
+    assert!(budget.used() <= budget.limit());
+    harness.end(producer, true, false).unwrap();
+    harness.write_markers();
+    assert_eq!(harness.add(producer, 0, false), Ok(producer));
+    drop(harness);
+    assert_eq!(budget.used(), 0);
+}

@@ -16,6 +16,10 @@ fn refuse_no_address(value: &str) -> Option<&'static str> {
         .then_some("expected HOST:PORT (0.0.0.0 for all interfaces), or PORT for loopback")
 }
 
+fn refuse_no_size(value: &str) -> Option<&'static str> {
+    (value != "auto" && value.parse::<u64>().is_err()).then_some("expected auto or a number of bytes")
+}
+
 fn refuse_short_secret(value: &str) -> Option<&'static str> {
     // An attacker who captures a handshake can brute-force the secret offline.
     (!value.is_empty() && value.len() < 16)
@@ -124,6 +128,15 @@ pub(super) const DEFS: &[Def] = &[
         "Maximum bytes per second that the scrubber reads, across all cores. 0 disables scrubbing.",
     ),
     Def::new(
+        "memory.cache_bytes",
+        Kind::Text,
+        Some("auto"),
+        "Maximum size of the record cache across all cores, in bytes. `auto` selects almost half of the memory \
+         limit, and 0 disables the cache. The cache grows as needed, and always shrinks when memory is short.",
+    )
+    .fixed()
+    .refuse(refuse_no_size),
+    Def::new(
         "memory.page_cache_reads",
         Kind::Bool,
         Some("true"),
@@ -167,8 +180,8 @@ pub(super) const DEFS: &[Def] = &[
         Kind::Long(0, BYTES_MAX),
         Some("0"),
         "Memory for incoming requests across all cores, with an effective minimum of 1 MiB. About as \
-         much again is allowed for unsent responses. 0 selects 16 MiB for up to two cores, plus 8 MiB \
-         for each additional core. Each core may exceed its share by one request at a time.",
+         much again is allowed for unsent responses. 0 derives the size from the memory limit, up to \
+         256 MiB per core. Each core may exceed its share by one request at a time.",
     )
     .fixed(),
     Def::new(

@@ -204,6 +204,10 @@ story! {
     telemetry_pushes,
     /// Requests that a broker received over a slow link.
     slow_requests,
+    /// Group requests that did not fit into the memory budget.
+    groups_refused,
+    /// Producers that were evicted to stay within the memory budget.
+    producers_evicted,
 }
 
 /// The events of deferred segment writes and of the relaxed journal, which every simulation mode with partitions must
@@ -243,7 +247,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// The events that occur only in `--cluster` runs.
-const BY_CLUSTER: [&str; 21] = [
+const BY_CLUSTER: [&str; 23] = [
     "failovers",
     "joined",
     "isolated",
@@ -265,6 +269,8 @@ const BY_CLUSTER: [&str; 21] = [
     "streams_transactions",
     "telemetry_pushes",
     "slow_requests",
+    "groups_refused",
+    "producers_evicted",
 ];
 
 /// The other events that `--cluster` runs must produce.
@@ -282,8 +288,9 @@ const TOO_BY_CLUSTER: [&str; 11] = [
     "damages",
 ];
 
-/// The events that occur only in runs with a share group, a streams group, group operations, telemetry or slow links.
-const BY_OPTIONAL_CLIENTS: [&str; 11] = [
+/// The events that occur only in runs with a share group, a streams group, group operations, telemetry, slow links or
+/// memory limits.
+const BY_OPTIONAL_CLIENTS: [&str; 13] = [
     "share_acks",
     "redeliveries",
     "dead_letters",
@@ -295,6 +302,8 @@ const BY_OPTIONAL_CLIENTS: [&str; 11] = [
     "streams_transactions",
     "telemetry_pushes",
     "slow_requests",
+    "groups_refused",
+    "producers_evicted",
 ];
 
 /// The events that occur only in runs with transactions.

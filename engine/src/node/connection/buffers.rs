@@ -109,6 +109,12 @@ impl<P> Buffers<P> {
         self.receive.held()
     }
 
+    /// Returns the encoded bytes of the responses that have not been sent yet.
+    #[must_use]
+    pub fn unsent(&self) -> usize {
+        self.unsent.get()
+    }
+
     /// Accounts for newly encoded response bytes. Record bytes that the response references are not counted here.
     pub(crate) fn add_unsent(&self, bytes: usize) {
         self.unsent.set(self.unsent.get() + bytes);

@@ -179,7 +179,7 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
         if !planted(Bug::LoadUnsettled) && !self.shard.replica_log().until_log_committed(key).await {
             return Err("this broker lost the leadership before the log was committed".to_owned());
         }
-        let mut coordinator = M::empty(&self.context.catalog());
+        let mut coordinator = M::empty(&self.context.catalog(), M::budget(&self.context.node).clone());
         let mut log = LogLoader::new(key);
         while let Some(bytes) = self.next_batches(key, &mut log).await.map_err(|e| e.to_string())? {
             let mut rest = &bytes[..];

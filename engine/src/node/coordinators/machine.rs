@@ -1,13 +1,16 @@
 //! The interface between a coordinator's state machine and the runtime in `run` that hosts it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
+use coordinator::budget::StateBudget;
 use coordinator::group::TxnContext;
 use storage::shard::Marker;
 use wire::DecodeError;
 
 use crate::node::catalog::Catalog;
+use crate::node::process::Node;
 
 /// A record's key and value. A value of `None` is a tombstone.
 pub(crate) type CoordinatorRecord = (Vec<u8>, Option<Vec<u8>>);
@@ -65,6 +68,8 @@ pub(crate) trait CoordinatorMachine: Sized + 'static {
     const TOPIC: &'static str;
     /// The name of this kind of coordinator in log messages.
     const KIND: &'static str;
+    /// What an operator can do when the memory budget refuses requests, other than adding memory.
+    const MEMORY_ADVICE: &'static str;
     /// A request to the coordinator.
     type Request;
     /// The coordinator's response to a request.
@@ -74,8 +79,10 @@ pub(crate) trait CoordinatorMachine: Sized + 'static {
     /// Background work that the coordinator can start.
     type Task;
 
+    /// The memory budget that the broker's coordinators of this kind share.
+    fn budget(node: &Node) -> &Arc<StateBudget>;
     /// Creates a coordinator without state, ready for replay.
-    fn empty(catalog: &Catalog) -> Self;
+    fn empty(catalog: &Catalog, budget: Arc<StateBudget>) -> Self;
     /// Applies the next record of the partition. `producer` is set for a transactional record. If the record was
     /// written in a newer format, skips it and returns its format version.
     fn replay(

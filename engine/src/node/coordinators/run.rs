@@ -12,6 +12,7 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::record::{BatchBuilder, Codec};
 use base::{AppendId, Now, Verification};
+use coordinator::budget::StateBudget;
 use coordinator::group::TxnContext;
 use metadata::Partition;
 use storage::shard::Marker;
@@ -107,9 +108,28 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
             return Err(CoordinatorNotReady::NotWritable);
         }
         let submit = |coordinator: &mut M, token, out: &mut Vec<_>| {
-            coordinator.handle_request(self.context.now(), token, request, out)
+            let budget = M::budget(&self.context.node);
+            let refusals = budget.refusals();
+            coordinator.handle_request(self.context.now(), token, request, out);
+            if budget.refusals() > refusals {
+                self.log_refusal(budget);
+            }
         };
         host.request(submit, || self.reschedule_timer(&host)).await
+    }
+
+    fn log_refusal(&self, budget: &StateBudget) {
+        let limiter = &self.context.log_limiter;
+        if let Some(suppressed) = limiter.admit_reason(M::KIND.to_owned(), self.context.monotonic()) {
+            tracing::warn!(
+                used_bytes = budget.used(),
+                limit_bytes = budget.limit(),
+                suppressed,
+                "refused a request because the memory for {} state is full: {}, or give the broker more memory",
+                M::KIND,
+                M::MEMORY_ADVICE,
+            );
+        }
     }
 
     /// Wakes the timer task if this coordinator's next deadline is earlier than the task's next wakeup.

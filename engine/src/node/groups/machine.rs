@@ -1,8 +1,10 @@
 //! Adapts the group coordinator to the shared coordinator runtime.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
+use coordinator::budget::StateBudget;
 use coordinator::group::{Coordinator, Effect, GroupError, GroupRequest, GroupResponse, ReplayOutcome};
 use storage::shard::Marker;
 use wire::DecodeError;
@@ -11,6 +13,7 @@ use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
 use crate::node::coordinators::machine::{
     CoordinatorAction, CoordinatorMachine, CoordinatorWrite, CoordinatorWriteError,
 };
+use crate::node::process::Node;
 
 /// The maximum number of inconsistent groups named in one log message.
 const LOGGED_GROUPS_MAX: usize = 8;
@@ -18,13 +21,18 @@ const LOGGED_GROUPS_MAX: usize = 8;
 impl CoordinatorMachine for Coordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;
     const KIND: &'static str = "group";
+    const MEMORY_ADVICE: &'static str = "delete unused groups, lower offsets.retention.minutes";
     type Request = GroupRequest;
     type Response = GroupResponse;
     type Effect = Effect;
     type Task = std::convert::Infallible;
 
-    fn empty(catalog: &Catalog) -> Coordinator {
-        let mut coordinator = Coordinator::new(catalog.broker().groups.clone());
+    fn budget(node: &Node) -> &Arc<StateBudget> {
+        &node.group_budget
+    }
+
+    fn empty(catalog: &Catalog, budget: Arc<StateBudget>) -> Coordinator {
+        let mut coordinator = Coordinator::new(catalog.broker().groups.clone()).with_budget(budget);
         // Apply the metadata before replaying the log, because the replay needs the leader epochs and each group's
         // own session timeout.
         coordinator.update_metadata(catalog);

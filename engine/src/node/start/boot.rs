@@ -11,6 +11,7 @@ use cluster::controller::{
     start_records, upgrade_record,
 };
 use cluster::quorum::{QuorumMember, Voter};
+use coordinator::budget::StateBudget;
 use metadata::config::BrokerSettings;
 use metadata::{
     AppendError, Broker, ConfigResource, Image, METADATA_DIRECTORY, MetadataRecord, MoveIntent, OpenError,
@@ -111,6 +112,8 @@ pub(super) async fn boot<D: Disk>(
         telemetry: Arc::default(),
         incomplete_at_start: Default::default(),
         share_sessions: Default::default(),
+        group_budget: StateBudget::new(setup.sizes.group_bytes_max),
+        transaction_budget: StateBudget::new(setup.sizes.transaction_bytes_max),
         log_dirs: setup.log_dirs(),
         abandoned_moves: abandoned_moves(setup, disk, &image).await?,
     });

@@ -76,6 +76,12 @@ pub struct CoreSizes {
     pub copy_bytes: usize,
     /// The memory limit for compaction's key maps, across all cores.
     pub dedupe_bytes_max: u64,
+    /// The memory limit for groups and their offsets, across all cores.
+    pub group_bytes_max: usize,
+    /// The memory limit for transactional IDs, across all cores.
+    pub transaction_bytes_max: usize,
+    /// The memory for producer state.
+    pub producer_bytes: usize,
     /// The size from which a follower writes a closed segment from the leader directly to segment files. Smaller
     /// segments go through the follower's journal.
     pub adopted_bytes_min: u32,
@@ -122,6 +128,7 @@ impl Setup {
                 .backlog_bytes_max
                 .map(|bytes| bytes.div_ceil(u64::from(self.cores))),
             adopted_bytes_min: self.sizes.adopted_bytes_min,
+            producer_bytes: self.sizes.producer_bytes,
             producer_expiration_ms: self.settings.producer_id_expiration_ms,
             retention_check_interval_ms: self.settings.retention_check_interval_ms,
             scrub_bytes_per_second: scrub.bytes_per_second,

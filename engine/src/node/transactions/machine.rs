@@ -1,8 +1,10 @@
 //! Adapts the transaction coordinator to the shared coordinator runtime.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
+use coordinator::budget::StateBudget;
 use coordinator::txn::{
     TransactionError, TxnCoordinator, TxnEffect, TxnMarkers, TxnReplayOutcome, TxnRequest, TxnResponse,
 };
@@ -12,17 +14,24 @@ use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC};
 use crate::node::coordinators::machine::{
     CoordinatorAction, CoordinatorMachine, CoordinatorWrite, CoordinatorWriteError,
 };
+use crate::node::process::Node;
 
 impl CoordinatorMachine for TxnCoordinator {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
     const KIND: &'static str = "transaction";
+    const MEMORY_ADVICE: &'static str = "reuse transactional IDs, lower transactional.id.expiration.ms";
     type Request = TxnRequest;
     type Response = TxnResponse;
     type Effect = TxnEffect;
     type Task = TxnMarkers;
 
-    fn empty(catalog: &Catalog) -> TxnCoordinator {
+    fn budget(node: &Node) -> &Arc<StateBudget> {
+        &node.transaction_budget
+    }
+
+    fn empty(catalog: &Catalog, budget: Arc<StateBudget>) -> TxnCoordinator {
         TxnCoordinator::new(catalog.broker().transactions.clone(), catalog.image().transaction_version())
+            .with_budget(budget)
     }
 
     fn replay(

@@ -12,6 +12,7 @@ use super::hosted::Partition;
 use super::locks::MaintenanceLock;
 use super::revision::SwapState;
 use crate::log::Segment;
+use crate::log::producers::Evictable;
 
 impl<D: Disk> Partition<D> {
     /// Tries to lock the closed segments. Fails if they are already locked, or if compaction was interrupted while
@@ -30,9 +31,9 @@ impl<D: Disk> Partition<D> {
         self.producers.expire(now, idle_ms);
     }
 
-    /// Forgets the producers that have been idle longest, and returns their number.
-    pub(crate) fn evict_idle_producers(&mut self) -> usize {
-        self.producers.forget_oldest()
+    /// Evicts up to `wanted` producers of `class`, and returns their number.
+    pub(crate) fn evict_producers(&mut self, class: Evictable, wanted: usize) -> usize {
+        self.producers.evict(class, wanted)
     }
 
     /// Removes the segments that lie entirely below `log_start` from the segment list. Returns the removed segments

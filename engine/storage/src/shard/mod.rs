@@ -71,7 +71,6 @@ pub use context::clock::state::ShardClock;
 pub use context::counters::{LogStats, ShardStats};
 pub use context::health::state::Health;
 pub use context::settings::{ADOPTED_BYTES_MIN, ShardSettings};
-pub use context::table::producers::PRODUCERS_PER_CORE_MAX;
 pub use context::table::state::PartitionTable;
 pub use disk::files::state::SegmentFiles;
 pub use disk::recycler::state::FileRecycler;

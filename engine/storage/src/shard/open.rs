@@ -42,6 +42,7 @@ impl<D: Disk> Shard<D> {
         self.inner.space.reset(settings.space);
         self.inner.files.reset_file_cache(self.inner.env.disk.files_max());
         self.inner.table.borrow_mut().finish_recovery();
+        self.inner.table.borrow_mut().set_producer_bytes(settings.producer_bytes);
         self.inner.env.configure(settings);
     }
 
@@ -83,6 +84,7 @@ impl<D: Disk> Shard<D> {
         self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);
         self.inner.cache.tick(now.mono, self.inner.buffer.unwritten_bytes());
         self.inner.appender.expire_large_batch(now);
+        self.inner.table.borrow_mut().age_producers(now.mono);
         self.check_components();
         self.inner.env.signals.writer_wakeup.notify();
         self.inner.env.signals.capacity_freed.notify();

@@ -14,6 +14,7 @@ impl<D: Disk> Shard<D> {
         let mut stats = self.inner.env.stats().clone();
         self.inner.files.fill_stats(&mut stats);
         self.inner.backlog.fill_stats(&mut stats);
+        table.fill_producer_stats(&mut stats);
         stats.partitions = table.count() as u64;
         stats.journal_bytes_used = self.inner.journal.files.bytes_used();
         stats.pool_bytes = self.inner.env.disk.pool_size() as u64;

@@ -28,6 +28,7 @@ mod large_batches;
 mod late_writes;
 mod many_partitions;
 mod preallocation;
+mod producer_budget;
 mod record_cache;
 mod regressions;
 mod regressions_faulty_disk;

@@ -13,9 +13,13 @@ use wire::stored::share_group::{STATE_KEY, StateKey, key_bytes, read_key};
 
 use super::entry::ShareStateEntry;
 use super::messages::StoredShareState;
+use crate::budget::BudgetCharge;
 use crate::group::limits::SHARE_STATE_BYTES_MAX;
 use crate::group::managed::Record;
 use crate::share::ShareSnapshot;
+
+/// The factor by which half-full B-tree nodes enlarge the entries.
+const NODE_SLACK: usize = 2;
 
 /// The default state for a partition that was added after the group began to read its topic. This state is not
 /// stored, so it applies as soon as the partition exists, even if the group has no members or no coordinator.
@@ -113,8 +117,14 @@ impl ShareStateStore {
 
     /// Returns whether the memory limit allows state for `added` more partitions of a group. Existing entries can
     /// always be updated.
-    pub(crate) fn has_capacity(&self, group: &str, added: usize) -> bool {
-        added == 0 || self.bytes + added * entry_overhead(group) <= SHARE_STATE_BYTES_MAX
+    pub(crate) fn has_capacity(&self, group: &str, added: usize, charge: &BudgetCharge) -> bool {
+        let bytes = added * entry_overhead(group);
+        added == 0 || self.bytes + bytes <= SHARE_STATE_BYTES_MAX && charge.admits_growth(NODE_SLACK * bytes)
+    }
+
+    /// Returns the memory of all delivery state.
+    pub(crate) fn bytes(&self) -> usize {
+        NODE_SLACK * self.bytes
     }
 
     /// A group's partitions whose topics have been deleted.

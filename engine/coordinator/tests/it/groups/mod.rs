@@ -9,6 +9,7 @@ mod harness;
 mod inconsistent_records;
 mod large_groups;
 mod member_timers;
+mod memory_budget;
 mod migration;
 mod offset_retention;
 mod racks;

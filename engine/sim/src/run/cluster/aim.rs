@@ -44,6 +44,7 @@ fn features_for(event: &str) -> Option<&'static [Feature]> {
         "partitions_added" | "offsets_reset" | "members_expired" => &[GroupOperations],
         "telemetry_pushes" => &[Telemetry],
         "slow_requests" => &[SlowLinks],
+        "groups_refused" | "producers_evicted" => &[MemoryLimits],
         _ => return None,
     })
 }

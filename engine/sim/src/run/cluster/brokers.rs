@@ -117,6 +117,10 @@ impl Brokers {
         for core in self.nodes.borrow()[broker].iter().flat_map(|node| &node.cores) {
             self.story.borrow_mut().count_journal(&core.shard.stats(), crashes);
             self.story.borrow_mut().directory_moves += core.counters.partitions_moved.get();
+            self.story.borrow_mut().producers_evicted += core.shard.stats().producers_evicted;
+            if core.id.0 == 0 {
+                self.story.borrow_mut().groups_refused += core.node.group_budget.refusals();
+            }
         }
     }
 

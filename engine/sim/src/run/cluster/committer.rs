@@ -88,11 +88,16 @@ impl Committer {
     }
 }
 
-/// Asks the broker `teller` for the group's coordinator.
-async fn coordinator(brokers: &Brokers, teller: usize, random: &mut Random) -> Option<usize> {
+/// Asks the broker `teller` for a group's coordinator.
+pub(super) async fn coordinator(
+    brokers: &Brokers,
+    group: &str,
+    teller: usize,
+    random: &mut Random,
+) -> Option<usize> {
     const VERSION: i16 = 4;
     let mut connection = brokers.connect(teller, random)?;
-    let request = find_coordinator::Request { coordinator_keys: vec![GROUP], ..Default::default() };
+    let request = find_coordinator::Request { coordinator_keys: vec![group], ..Default::default() };
     let body = brokers.call(&mut connection, VERSION, &request).await?;
     connection.close();
     let response = find_coordinator::Response::decode(VERSION, &mut Reader::new(&body)).ok()?;
@@ -103,7 +108,7 @@ async fn coordinator(brokers: &Brokers, teller: usize, random: &mut Random) -> O
 async fn commit(brokers: &Brokers, offset: i64, random: &mut Random) -> Option<ErrorCode> {
     const VERSION: i16 = 8;
     let teller = random.index(brokers.count);
-    let mut connection = brokers.connect(coordinator(brokers, teller, random).await?, random)?;
+    let mut connection = brokers.connect(coordinator(brokers, GROUP, teller, random).await?, random)?;
     let partition = offset_commit::Partition { committed_offset: offset, ..Default::default() };
     let topic = offset_commit::Topic { name: TOPIC, partitions: vec![partition], ..Default::default() };
     let request = offset_commit::Request {
@@ -120,7 +125,7 @@ async fn commit(brokers: &Brokers, offset: i64, random: &mut Random) -> Option<E
 
 async fn committed(brokers: &Brokers, teller: usize, random: &mut Random) -> Option<i64> {
     const VERSION: i16 = 8;
-    let mut connection = brokers.connect(coordinator(brokers, teller, random).await?, random)?;
+    let mut connection = brokers.connect(coordinator(brokers, GROUP, teller, random).await?, random)?;
     let topic = offset_fetch::GroupTopic { name: TOPIC, partition_indexes: vec![0], ..Default::default() };
     let asked = offset_fetch::Group { group_id: GROUP, topics: Some(vec![topic]), ..Default::default() };
     let request = offset_fetch::Request { groups: vec![asked], ..Default::default() };

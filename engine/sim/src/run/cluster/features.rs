@@ -80,6 +80,8 @@ pub enum Feature {
     SlowLinks,
     /// Shards have a record cache whose limit changes, and often read from it
     RecordCache,
+    /// Abandoned groups and one-time producers exhaust small memory budgets
+    MemoryLimits,
 }
 
 impl Feature {
@@ -142,7 +144,8 @@ impl FeatureOverrides {
                 | Feature::Telemetry
                 | Feature::IopsLimits
                 | Feature::SlowLinks
-                | Feature::RecordCache => feature.random(seed).index(4) == 0,
+                | Feature::RecordCache
+                | Feature::MemoryLimits => feature.random(seed).index(4) == 0,
                 Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {
                     feature.random(seed).coin()
                 }

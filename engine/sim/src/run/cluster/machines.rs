@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
+use super::memory_limits;
 use super::plan::{Plan, Shutdown};
 use crate::node::{SimNode, setup, with_log_dirs};
 use crate::run::io_limits::IoLimitPlan;
@@ -138,6 +139,9 @@ impl<'a> Machines<'a> {
         let mut setup = setup(cores, &settings);
         setup.settings.backlog_bytes_max = plan.backlog.draw_limit(self.universe.machine(broker));
         plan.slow_links.iter().for_each(|links| links.shrink_buffers(&mut setup.sizes));
+        if plan.has(Feature::MemoryLimits) {
+            memory_limits::shrink_budgets(&mut setup.sizes);
+        }
         for &number in &machine.disks {
             let disk = self.universe.machine(broker).log_dir(number);
             disk.faults(|faults| faults.write_cap = plan.backlog.write_cap);

@@ -53,6 +53,7 @@ mod ledger;
 mod log_dirs;
 mod machines;
 mod members;
+mod memory_limits;
 pub mod plan;
 mod producer;
 mod queue;

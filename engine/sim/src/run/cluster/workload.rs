@@ -15,6 +15,7 @@ use super::group_operations::GroupOperations;
 use super::invariants::is_writable;
 use super::ledger::Partition;
 use super::members::{GroupMembers, MEMBERS};
+use super::memory_limits::{MemoryLoad, first_sequence};
 use super::plan::{INTERNAL_PARTITIONS, PRODUCERS, Plan};
 use super::producer::Producer;
 use super::queue::ShareGroup;
@@ -46,6 +47,7 @@ pub(super) struct Workload {
     share_group: Option<ShareGroup>,
     streams_group: Option<Rc<StreamsGroup>>,
     group_operations: Option<GroupOperations>,
+    memory_load: Option<Rc<MemoryLoad>>,
     telemetry: Option<Rc<TelemetryWorkload>>,
 }
 
@@ -74,7 +76,10 @@ impl Workload {
         }
         let mut producer = |number, target: usize| {
             let near_wrap = i32::MAX - random.within(0..RECORDS_BEFORE_WRAP_MAX) as i32;
-            let first_sequence = if plan.has(Feature::Overflow) { near_wrap } else { 0 };
+            let first_sequence = match first_sequence(plan) {
+                0 if plan.has(Feature::Overflow) => near_wrap,
+                first => first,
+            };
             Rc::new(Producer::new(number, plain[target].clone(), first_sequence))
         };
         let producers =
@@ -83,10 +88,15 @@ impl Workload {
         let keyed =
             plan.keyed.map_or(Vec::new(), |topic| partitions_of(TOPIC, topic.partitions, topic.in_sync_min));
         let transacts = plan.has(Feature::Transactions);
-        let has_groups =
-            [Feature::Groups, Feature::ShareGroups, Feature::StreamsGroups, Feature::GroupOperations]
-                .into_iter()
-                .any(|feature| plan.has(feature));
+        let has_groups = [
+            Feature::Groups,
+            Feature::ShareGroups,
+            Feature::StreamsGroups,
+            Feature::GroupOperations,
+            Feature::MemoryLimits,
+        ]
+        .into_iter()
+        .any(|feature| plan.has(feature));
         let internal = [(OFFSETS_TOPIC, transacts || has_groups), (TRANSACTIONS_TOPIC, transacts)]
             .into_iter()
             .filter(|(_, is_used)| *is_used)
@@ -99,7 +109,10 @@ impl Workload {
             ShareGroup::new(plan, [&plain[..], &keyed[..]].concat(), history)
         });
         let streams_group = plan.has(Feature::StreamsGroups).then(|| Rc::new(StreamsGroup::new(plan)));
+        let memory_load =
+            plan.has(Feature::MemoryLimits).then(|| Rc::new(MemoryLoad::new(plan, plain[0].clone())));
         Workload {
+            memory_load,
             brokers,
             plain,
             keyed,
@@ -135,6 +148,7 @@ impl Workload {
         self.share_group.iter().for_each(|group| group.start(brokers));
         self.streams_group.iter().for_each(|group| group.start(brokers));
         self.group_operations.iter().for_each(|operations| operations.start(brokers));
+        self.memory_load.iter().for_each(|load| load.start(brokers));
         self.telemetry.iter().for_each(|telemetry| telemetry.start(brokers));
         if let Some((committer, members)) = self.groups.clone() {
             for number in 0..MEMBERS {
@@ -231,6 +245,7 @@ impl Workload {
         let behind = behind.or_else(|| self.auditor.as_ref()?.is_behind());
         let behind = behind.or_else(|| self.streams_group.as_ref()?.is_behind(&self.brokers));
         let behind = behind.or_else(|| self.group_operations.as_ref()?.is_behind());
+        let behind = behind.or_else(|| self.memory_load.as_ref()?.is_behind());
         let behind = behind.or_else(|| self.telemetry.as_ref()?.is_behind(&self.brokers));
         behind.or_else(|| self.groups.as_ref()?.1.is_behind(&self.brokers)).map_or(Ok(()), Err)
     }

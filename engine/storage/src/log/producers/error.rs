@@ -68,6 +68,15 @@ pub enum ProducerError {
         /// The producer ID.
         producer: i64,
     },
+    /// KAFKA_STORAGE_ERROR (56), which clients retry: the core's memory for producer state is full, and no producer can
+    /// be evicted.
+    #[error(
+        "producer {producer} cannot start writing to this partition: the memory for producer state is full"
+    )]
+    TooManyProducers {
+        /// The producer ID.
+        producer: i64,
+    },
     /// INVALID_TXN_STATE (48): the transaction ended after it was verified with the coordinator.
     #[error("producer {producer}: the transaction has ended")]
     Unverified {

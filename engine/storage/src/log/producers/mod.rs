@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `table` | checks a batch's epoch and sequence number |
 //! | `txn_boundaries` | updates the table when a transaction begins or ends |
+//! | `eviction` | removes producers early, to free memory |
 //! | `error` | reasons for rejecting a batch or marker |
 //! | `entry`, `marker` | the state of one producer |
 //! | `displaced` | older batches that are needed to roll the state back to an earlier offset |
@@ -23,6 +24,7 @@ mod displaced;
 mod encoding;
 mod entry;
 mod error;
+mod eviction;
 mod marker;
 mod snapshot;
 mod table;
@@ -33,4 +35,6 @@ mod txn_boundaries;
 
 pub use entry::{BATCHES_KEPT, BatchMetadata, NO_COORDINATOR_EPOCH, ProducerEntry};
 pub use error::ProducerError;
+pub use eviction::PRODUCER_BYTES;
+pub(crate) use eviction::{EVICTED_SHARE, Evictable};
 pub use table::{OPEN_MAX, PRODUCERS_MAX, ProducerTable, SequenceVerdict};

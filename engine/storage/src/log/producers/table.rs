@@ -7,6 +7,7 @@ use rustc_hash::FxHashMap;
 use super::displaced::{DisplacedBatch, DisplacedBatches};
 use super::entry::{BatchMetadata, ProducerEntry, in_sequence, last_sequence};
 use super::error::ProducerError;
+use super::eviction::{EVICTED_SHARE, Evictable};
 use super::marker::CompletedTxn;
 use super::transactions::Transactions;
 
@@ -17,10 +18,6 @@ pub const PRODUCERS_MAX: usize = 16 * 1024;
 /// The maximum number of open transactions per partition. Their producers cannot be evicted, so the table must leave
 /// space for others.
 pub const OPEN_MAX: usize = PRODUCERS_MAX / 2;
-
-/// A full table evicts `1 / EVICTED_SHARE` of its least recently active producers at once, to avoid a scan for every
-/// new producer.
-const EVICTED_SHARE: usize = 16;
 
 /// The maximum number of unknown producers whose rejected first batch is remembered. The list is cleared when it is
 /// full.
@@ -45,8 +42,11 @@ pub enum SequenceVerdict {
 /// The producer state of a partition. Call `check` before appending a batch, and `apply` afterwards.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ProducerTable {
-    pub(super) entries: FxHashMap<i64, ProducerEntry>,
-    evicted: u64,
+    /// The entries are boxed, because up to half of a hash table's slots are empty.
+    pub(super) entries: FxHashMap<i64, Box<ProducerEntry>>,
+    pub(super) evicted: u64,
+    /// The offset of the newest batch or marker of any evicted producer.
+    pub(super) evicted_through: Option<Offset>,
     /// For each unknown producer whose batch was rejected, that batch's epoch and first sequence number. Its retry
     /// must be appended before the producer's later batches.
     refused: FxHashMap<i64, (i16, i32)>,
@@ -85,13 +85,13 @@ impl ProducerTable {
     /// Returns a producer's state.
     #[must_use]
     pub fn get(&self, producer: i64) -> Option<&ProducerEntry> {
-        self.entries.get(&producer)
+        self.entries.get(&producer).map(Box::as_ref)
     }
 
     /// Returns all producers, sorted by ID.
     #[must_use]
     pub fn sorted(&self) -> Vec<(i64, &ProducerEntry)> {
-        let mut sorted: Vec<_> = self.entries.iter().map(|(&producer, entry)| (producer, entry)).collect();
+        let mut sorted: Vec<_> = self.entries.iter().map(|(&producer, entry)| (producer, &**entry)).collect();
         sorted.sort_unstable_by_key(|&(producer, _)| producer);
         sorted
     }
@@ -210,7 +210,7 @@ impl ProducerTable {
                 || u64::try_from(silent).is_ok_and(|ms| ms < expiration_ms)
                 || silent < 0
         });
-        self.forget_displaced();
+        self.release_removed();
         before - self.entries.len()
     }
 
@@ -219,9 +219,10 @@ impl ProducerTable {
         self.displaced.iter_mut().for_each(|displaced| displaced.settle(high_watermark, written));
     }
 
-    /// Drops the older batches that are remembered for producers that are no longer in the table. If such a producer
-    /// returned, its batch history would have a gap.
-    fn forget_displaced(&mut self) {
+    /// Frees the slots of removed producers, and drops the older batches that are remembered for them. If such a
+    /// producer returned, its batch history would have a gap.
+    pub(super) fn release_removed(&mut self) {
+        self.entries.shrink_to(2 * self.entries.len());
         let entries = &self.entries;
         self.displaced
             .iter_mut()
@@ -243,7 +244,7 @@ impl ProducerTable {
     #[must_use]
     pub fn lost_below(&self, offset: Offset) -> Vec<i64> {
         let displaced = self.displaced_from(offset);
-        let is_lost = |(producer, entry): &(&i64, &ProducerEntry)| {
+        let is_lost = |(producer, entry): &(&i64, &Box<ProducerEntry>)| {
             let oldest = displaced.get(producer).map_or(entry.batches.first(), |batches| batches.first());
             oldest.is_some_and(|oldest| {
                 oldest.last_offset >= offset && (oldest.epoch, oldest.first_sequence()) != (0, 0)
@@ -288,11 +289,11 @@ impl ProducerTable {
             undone.entry(ended.producer).or_insert(ended);
         }
         let displaced = self.displaced_from(offset);
-        let below = |(&producer, entry): (&i64, &ProducerEntry)| {
+        let below = |(&producer, entry): (&i64, &Box<ProducerEntry>)| {
             let displaced = displaced.get(&producer).map_or(&[][..], Vec::as_slice);
-            Some((producer, entry.below(offset, undone.get(&producer).copied(), displaced)?))
+            Some((producer, Box::new(entry.below(offset, undone.get(&producer).copied(), displaced)?)))
         };
-        let entries: FxHashMap<i64, ProducerEntry> = self.entries.iter().filter_map(below).collect();
+        let entries: FxHashMap<i64, Box<ProducerEntry>> = self.entries.iter().filter_map(below).collect();
         let transactions = self.transactions.as_ref().map(|transactions| {
             let open = entries.values().filter_map(|entry| entry.txn_first_offset);
             Box::new(transactions.below(offset, open))
@@ -304,29 +305,10 @@ impl ProducerTable {
         // Replaying a log can open more than `OPEN_MAX` transactions, and their producers cannot be evicted. Raise
         // the table's limit accordingly, so that each eviction scan frees enough producers to be worth its cost.
         if self.entries.len() >= PRODUCERS_MAX.max(2 * self.open_len()) {
-            self.forget_oldest();
+            let wanted = self.evictable(Evictable::Any).div_ceil(EVICTED_SHARE);
+            self.evict(Evictable::Any, wanted);
         }
-        self.entries.insert(producer, entry);
-    }
-
-    /// Evicts some of the least recently active producers, and returns how many. Producers with an open transaction
-    /// are never evicted.
-    pub fn forget_oldest(&mut self) -> usize {
-        let newest = |entry: &ProducerEntry| {
-            entry.batches.last().map(|batch| batch.last_offset).max(entry.last_marker())
-        };
-        let idle = self.entries.iter().filter(|(_, entry)| entry.txn_first_offset.is_none());
-        let mut ages: Vec<_> = idle.map(|(&producer, entry)| (newest(entry), producer)).collect();
-        let forgotten = ages.len().div_ceil(EVICTED_SHARE);
-        if forgotten > 0 {
-            ages.select_nth_unstable(forgotten - 1);
-        }
-        for (_, producer) in &ages[..forgotten] {
-            self.entries.remove(producer);
-        }
-        self.forget_displaced();
-        self.evicted += forgotten as u64;
-        forgotten
+        self.entries.insert(producer, Box::new(entry));
     }
 }
 

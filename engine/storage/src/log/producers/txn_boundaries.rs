@@ -135,7 +135,7 @@ impl ProducerTable {
         for (&producer, theirs) in &known.entries {
             match self.entries.get_mut(&producer) {
                 Some(ours) => ours.adopt(theirs),
-                None => self.insert(producer, theirs.clone()),
+                None => self.insert(producer, ProducerEntry::clone(theirs)),
             }
         }
         self.transactions.clone_from(&known.transactions);

@@ -38,6 +38,16 @@ pub struct ShardStats {
     pub cache_bytes_missed: u64,
     /// Bytes that the record cache evicted for lack of memory.
     pub cache_bytes_evicted: u64,
+    /// The memory of the key map of the compaction in progress.
+    pub compaction_map_bytes: u64,
+    /// The estimated memory of the producer state.
+    pub producer_bytes: u64,
+    /// Producers whose state was evicted before it expired, counted once per partition.
+    pub producers_evicted: u64,
+    /// The part of `producers_evicted` that may have been active recently.
+    pub producers_evicted_early: u64,
+    /// Batches of new producers that were refused because the memory for producer state was full.
+    pub producers_refused: u64,
     /// Group commits.
     pub commits: u64,
     /// Journal frames submitted while an earlier frame was still in flight.

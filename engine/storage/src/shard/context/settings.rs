@@ -39,6 +39,8 @@ pub struct ShardSettings {
     pub reuse_bytes_min: u64,
     /// Closed segments smaller than this are replicated through the follower's journal instead of as a segment copy.
     pub adopted_bytes_min: u32,
+    /// The memory budget for the producer state of all partitions.
+    pub producer_bytes: usize,
     /// The initial `producer.id.expiration.ms`. See `Retention::set_producer_expiration`.
     pub producer_expiration_ms: u64,
     /// The initial `log.retention.check.interval.ms`. See `Retention::set_retention_check_interval`.
@@ -79,6 +81,9 @@ const DURABLE_AFTER_TRANSACTION: Duration = Duration::from_secs(10);
 /// the follower's log takes eight flushes, and a disk writes about this many bytes in that time.
 pub const ADOPTED_BYTES_MIN: u32 = 512 * 1024;
 
+/// The budget for producer state of a shard that is opened without a memory plan, as the offline tools do.
+pub(in crate::shard) const PRODUCER_BYTES_DEFAULT: usize = 128 * 1024 * 1024;
+
 impl Default for ShardSettings {
     fn default() -> Self {
         ShardSettings {
@@ -92,6 +97,7 @@ impl Default for ShardSettings {
             durable_after_transaction: DURABLE_AFTER_TRANSACTION,
             reuse_bytes_min: 1024 * 1024,
             adopted_bytes_min: ADOPTED_BYTES_MIN,
+            producer_bytes: PRODUCER_BYTES_DEFAULT,
             producer_expiration_ms: 86_400_000,
             retention_check_interval_ms: 300_000,
             read_only: false,

@@ -1,44 +1,246 @@
 //! Bounds the memory used for producer state.
 //!
-//! A producer's state normally expires after `producer.id.expiration.ms` of inactivity, but a client that uses a new
-//! producer ID for each batch would exhaust memory long before that. A partition therefore tracks at most
-//! [`PRODUCERS_MAX`](crate::log::producers::PRODUCERS_MAX) producers, and a core at most [`PRODUCERS_PER_CORE_MAX`].
-//! Above the limit, the partition with the most producers evicts the producers that have been idle longest.
+//! A producer's state normally expires after `producer.id.expiration.ms` of inactivity, but short-lived producers can
+//! exhaust memory long before that. An evicted producer may continue with any sequence number, as after an expiry, so
+//! the retry of a batch from before the eviction would be a duplicate. A core that reaches its budget therefore takes
+//! these steps in order, and never evicts a producer with an open transaction:
 //!
-//! Producers with open transactions are never evicted. The number of open transactions is limited to half the
-//! producer limit, and a batch that would open another is rejected.
+//! 1. It evicts idle producers, whose last batch was committed [`IDLE_TIME`] ago. They have stopped retrying.
+//! 2. It evicts the oldest producers that have written only one batch, if that batch is committed. A flood of
+//!    one-time producers then displaces no others. These evictions are logged as early, because a producer that lost
+//!    its response may still retry.
+//! 3. As a leader, it refuses the batches of unknown producers with a retriable error. As a follower, it exceeds the
+//!    budget.
+//!
+//! Independently of the budget, a partition tracks at most [`PRODUCERS_MAX`](crate::log::producers::PRODUCERS_MAX)
+//! producers, and evicts the least recently active ones.
+
+use std::collections::VecDeque;
+use std::time::Duration;
 
 use base::io::Disk;
 use base::record::BatchHeader;
+use base::{Instant, LogRateLimiter, Offset};
 
 use super::state::Partitions;
-use crate::log::producers::OPEN_MAX;
-
-/// The maximum number of producers tracked across a core's partitions. At about 300 bytes each, they use 80 MB.
-pub const PRODUCERS_PER_CORE_MAX: usize = 256 * 1024;
+use crate::log::ProducerTable;
+use crate::log::producers::{EVICTED_SHARE, Evictable, OPEN_MAX, PRODUCER_BYTES};
+use crate::shard::context::counters::ShardStats;
+use crate::shard::context::settings::PRODUCER_BYTES_DEFAULT;
 
 /// The maximum number of open transactions across a core's partitions.
-const OPEN_PER_CORE_MAX: usize = PRODUCERS_PER_CORE_MAX / 2;
+const OPEN_PER_CORE_MAX: usize = 128 * 1024;
+
+/// How long after its last batch was committed a producer counts as idle. This is the Java producer's default
+/// `delivery.timeout.ms`, after which it no longer retries a batch.
+const IDLE_TIME: Duration = Duration::from_secs(120);
+
+/// The interval at which the high watermarks are noted, and so the precision of [`IDLE_TIME`].
+const WATERMARK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The interval at which an eviction that freed too little is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The size of a partition's producer table, taken before a change.
+#[derive(Clone, Copy, Default, Debug)]
+pub(in crate::shard) struct ProducerTally {
+    producers: usize,
+    open_transactions: usize,
+    evicted: u64,
+}
+
+impl ProducerTally {
+    pub(in crate::shard) fn of(table: &ProducerTable) -> ProducerTally {
+        ProducerTally {
+            producers: table.len(),
+            open_transactions: table.open_len(),
+            evicted: table.evicted(),
+        }
+    }
+}
+
+/// A core's budget for producer state.
+#[derive(Debug)]
+pub(super) struct ProducerBudget {
+    producers_max: usize,
+    /// Upper bounds on the producers and open transactions in all partitions. Removals are noticed by recounting.
+    producers: usize,
+    open_transactions: usize,
+    /// The number of producers from which to evict again. It is above `producers_max` for a while after an eviction
+    /// that freed too little, so that not every append scans all producers.
+    evict_from: usize,
+    aged_at: Instant,
+    /// Earlier high watermarks by slot, oldest first, each with the time at which they were noted.
+    watermarks: VecDeque<(Instant, Vec<Offset>)>,
+    /// The high watermarks, by slot, from at least [`IDLE_TIME`] ago.
+    idle_below: Vec<Offset>,
+    evicted: u64,
+    evicted_early: u64,
+    refused: u64,
+    /// The values of `evicted`, `evicted_early` and `refused` that the log has reported.
+    logged: [u64; 3],
+    log_limiter: LogRateLimiter,
+}
+
+impl ProducerBudget {
+    pub(super) fn new() -> ProducerBudget {
+        let producers_max = PRODUCER_BYTES_DEFAULT / PRODUCER_BYTES;
+        ProducerBudget {
+            producers_max,
+            producers: 0,
+            open_transactions: 0,
+            evict_from: producers_max,
+            aged_at: Instant(0),
+            watermarks: VecDeque::new(),
+            idle_below: Vec::new(),
+            evicted: 0,
+            evicted_early: 0,
+            refused: 0,
+            logged: [0; 3],
+            log_limiter: LogRateLimiter::default(),
+        }
+    }
+
+    fn log_changes(&mut self, now: Instant) {
+        let totals = [self.evicted, self.evicted_early, self.refused];
+        if totals == self.logged || self.log_limiter.admit(now).is_none() {
+            return;
+        }
+        let [evicted, evicted_early, refused] =
+            std::array::from_fn(|index| totals[index] - self.logged[index]);
+        self.logged = totals;
+        if evicted_early + refused == 0 {
+            tracing::info!(evicted, "evicted idle producers to limit the memory for producer state");
+        } else {
+            tracing::warn!(
+                evicted,
+                evicted_early,
+                refused,
+                "too many producers were active in the last two minutes; a retry by a producer that was evicted early \
+                 can be a duplicate: reuse producers, or give the broker more memory"
+            );
+        }
+    }
+}
 
 impl<D: Disk> Partitions<D> {
-    /// Counts `added` new producers and `opened` new transactions, and evicts idle producers if over the limit.
-    pub(in crate::shard) fn track_new_producers(&mut self, added: usize, opened: usize) {
-        self.producer_counts.producers += added;
-        self.producer_counts.open_transactions += opened;
-        while self.producer_counts.producers > PRODUCERS_PER_CORE_MAX {
-            let all = self.partitions.iter().flatten();
-            self.producer_counts.producers = all.map(|p| p.producers().len()).sum();
-            if self.producer_counts.producers <= PRODUCERS_PER_CORE_MAX {
-                return;
-            }
-            let idle = self.partitions.iter_mut().flatten();
-            let largest = idle.max_by_key(|p| p.producers().len().saturating_sub(p.producers().open_len()));
-            let evicted = largest.map_or(0, |partition| partition.evict_idle_producers());
-            // Stop, because all remaining producers have open transactions and cannot be evicted.
-            if evicted == 0 {
-                return;
-            }
+    /// Sets the core's budget for producer state.
+    pub(in crate::shard) fn set_producer_bytes(&mut self, bytes: usize) {
+        let budget = &mut self.producer_budget;
+        budget.producers_max = (bytes / PRODUCER_BYTES).max(1);
+        budget.evict_from = budget.producers_max;
+    }
+
+    /// Counts the producers and transactions that the partition in `slot` has gained since `before`, and evicts
+    /// producers if the budget is exceeded.
+    pub(in crate::shard) fn track_producers(&mut self, slot: u32, before: ProducerTally) {
+        let Some(table) = self.partitions[slot as usize].as_deref().map(|p| p.producers()) else { return };
+        let (budget, after) = (&mut self.producer_budget, ProducerTally::of(table));
+        budget.producers += after.producers.saturating_sub(before.producers);
+        budget.open_transactions += after.open_transactions.saturating_sub(before.open_transactions);
+        if after.evicted > before.evicted {
+            let evicted = after.evicted - before.evicted;
+            let were_idle = table.evicted_through() < budget.idle_below.get(slot as usize).copied();
+            budget.evicted += evicted;
+            budget.evicted_early += if were_idle { 0 } else { evicted };
         }
+        if budget.producers > budget.evict_from {
+            self.evict_producers();
+        }
+    }
+
+    /// Returns whether a client's batch comes from a producer that is new to the partition and does not fit into the
+    /// budget. Counts a refusal if so.
+    pub(in crate::shard) fn exceeds_producer_budget(&mut self, slot: u32, header: &BatchHeader) -> bool {
+        let is_full = |budget: &ProducerBudget| budget.producers >= budget.producers_max;
+        if !is_full(&self.producer_budget) || header.producer_id() < 0 || header.attributes().is_control() {
+            return false;
+        }
+        let partition = self.partitions[slot as usize].as_deref();
+        if partition.is_none_or(|p| p.producers().get(header.producer_id()).is_some()) {
+            return false;
+        }
+        if self.producer_budget.producers >= self.producer_budget.evict_from {
+            self.evict_producers();
+        }
+        let is_refused = is_full(&self.producer_budget);
+        self.producer_budget.refused += u64::from(is_refused);
+        is_refused
+    }
+
+    fn recount_producers(&mut self) {
+        self.producer_budget.producers = self.iter().map(|p| p.producers().len()).sum();
+    }
+
+    /// Evicts producers until a part of the budget is free, as far as the rules allow.
+    fn evict_producers(&mut self) {
+        self.recount_producers();
+        let producers_max = self.producer_budget.producers_max;
+        if self.producer_budget.producers < producers_max {
+            return;
+        }
+        let slack = producers_max.div_ceil(EVICTED_SHARE);
+        let target = producers_max - slack;
+        let idle = self.producer_budget.idle_below.iter().copied().map(Evictable::IdleBelow).collect();
+        self.evict_down_to(target, idle);
+        let committed = self.high_watermarks().into_iter().map(Evictable::OneBatchBelow).collect();
+        self.producer_budget.evicted_early += self.evict_down_to(target, committed);
+        let budget = &mut self.producer_budget;
+        budget.evict_from = budget.producers + slack;
+    }
+
+    /// Evicts producers until `target` remain, and returns their number. `classes` selects the candidates by slot.
+    /// Every partition loses the same fraction of its candidates, because offsets do not order them across partitions.
+    fn evict_down_to(&mut self, target: usize, classes: Vec<Evictable>) -> u64 {
+        let wanted = self.producer_budget.producers.saturating_sub(target);
+        if wanted == 0 {
+            return 0;
+        }
+        let mut candidates = Vec::new();
+        for (partition, class) in self.partitions.iter_mut().zip(classes) {
+            candidates.extend(partition.as_mut().map(|p| (p.producers().evictable(class), p, class)));
+        }
+        let total: usize = candidates.iter().map(|(count, ..)| count).sum();
+        let (mut seen, mut evicted) = (0, 0);
+        for (count, partition, class) in candidates.into_iter().filter(|(count, ..)| *count > 0) {
+            seen += count;
+            evicted += partition.evict_producers(class, wanted.min(total) * seen / total - evicted);
+        }
+        self.producer_budget.producers -= evicted;
+        self.producer_budget.evicted += evicted as u64;
+        evicted as u64
+    }
+
+    fn high_watermarks(&self) -> Vec<Offset> {
+        let slots = self.partitions.iter().map(Option::as_ref);
+        slots.map(|p| p.map_or(Offset::ZERO, |p| p.offsets().high_watermark())).collect()
+    }
+
+    /// Notes which producers have become idle, and logs the latest evictions and refusals.
+    pub(in crate::shard) fn age_producers(&mut self, now: Instant) {
+        if now.since(self.producer_budget.aged_at) < RETRY_INTERVAL {
+            return;
+        }
+        let noted_at = self.producer_budget.watermarks.back().map(|(at, _)| *at);
+        if noted_at.is_none_or(|at| now.since(at) >= WATERMARK_INTERVAL) {
+            self.recount_producers();
+            let watermarks = self.high_watermarks();
+            self.producer_budget.watermarks.push_back((now, watermarks));
+        }
+        let budget = &mut self.producer_budget;
+        while let Some((_, old)) = budget.watermarks.pop_front_if(|(at, _)| now.since(*at) >= IDLE_TIME) {
+            budget.idle_below = old;
+        }
+        (budget.aged_at, budget.evict_from) = (now, budget.producers_max);
+        budget.log_changes(now);
+    }
+
+    pub(in crate::shard) fn fill_producer_stats(&self, stats: &mut ShardStats) {
+        let budget = &self.producer_budget;
+        stats.producer_bytes = (budget.producers * PRODUCER_BYTES) as u64;
+        stats.producers_evicted = budget.evicted;
+        stats.producers_evicted_early = budget.evicted_early;
+        stats.producers_refused = budget.refused;
     }
 
     /// Whether a batch would open a transaction beyond the partition's or the core's limit.
@@ -54,10 +256,10 @@ impl<D: Disk> Partitions<D> {
         if producers.open_len() >= OPEN_MAX {
             return true;
         }
-        if self.producer_counts.open_transactions >= OPEN_PER_CORE_MAX {
-            self.producer_counts.open_transactions =
+        if self.producer_budget.open_transactions >= OPEN_PER_CORE_MAX {
+            self.producer_budget.open_transactions =
                 self.partitions.iter().flatten().map(|p| p.producers().open_len()).sum();
         }
-        self.producer_counts.open_transactions >= OPEN_PER_CORE_MAX
+        self.producer_budget.open_transactions >= OPEN_PER_CORE_MAX
     }
 }

@@ -8,6 +8,7 @@ use base::io::{Disk, FileName};
 use base::{LeaderEpoch, PartitionKey};
 use rustc_hash::FxHashMap;
 
+use super::producers::{ProducerBudget, ProducerTally};
 use crate::journal::Lane;
 use crate::log::names::SegmentFile;
 use crate::partition::assignment::Role;
@@ -18,14 +19,6 @@ use crate::partition::stored::PartitionState;
 use crate::shard::context::counters::LogStats;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::read::fetched::{FetchError, LogBounds};
-
-/// Upper bounds on the producers and open transactions in all of a core's partitions. Removals are not tracked; the
-/// exact numbers are recounted only when a bound reaches its limit.
-#[derive(Clone, Copy, Default, Debug)]
-pub(super) struct ProducerCounts {
-    pub(super) producers: usize,
-    pub(super) open_transactions: usize,
-}
 
 /// Partition changes that have not been reported yet.
 #[derive(Default)]
@@ -58,7 +51,7 @@ pub(crate) struct Partitions<D: Disk> {
     pub(super) moved_away: BTreeMap<PartitionKey, Option<Box<PartitionState>>>,
     pub(super) shared: SharedSettings,
     pub(super) changes: PartitionChanges,
-    pub(super) producer_counts: ProducerCounts,
+    pub(super) producer_budget: ProducerBudget,
     /// Whether any partition is or was corrupt, quarantined or offline. While this is false, scans for such
     /// partitions are skipped.
     pub(super) had_unhealthy_partitions: bool,
@@ -158,7 +151,7 @@ impl<D: Disk> Partitions<D> {
             moved_away: BTreeMap::new(),
             shared: SharedSettings::default(),
             changes: PartitionChanges::default(),
-            producer_counts: ProducerCounts::default(),
+            producer_budget: ProducerBudget::new(),
             had_unhealthy_partitions: false,
             removed_locks: Vec::new(),
         }
@@ -236,10 +229,9 @@ impl<D: Disk> Partitions<D> {
         let slot = self.partitions.len() as u32;
         let before = self.by_key.insert(partition.key(), slot);
         assert!(before.is_none(), "partition {} is already hosted", partition.key());
-        let (producers, open) = (partition.producers().len(), partition.producers().open_len());
         self.had_unhealthy_partitions |= partition.is_unhealthy();
         self.partitions.push(Some(Box::new(partition)));
-        self.track_new_producers(producers, open);
+        self.track_producers(slot, ProducerTally::default());
         slot
     }
 

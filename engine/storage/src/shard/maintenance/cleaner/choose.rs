@@ -108,7 +108,9 @@ impl<D: Disk> Cleaner<D> {
             return;
         };
         let _cleaning = CleaningGuard::begin(self, lock);
-        if let Err(error) = self.run_compaction_round(target, throttle).await {
+        let result = self.run_compaction_round(target, throttle).await;
+        self.env.stats().compaction_map_bytes = 0;
+        if let Err(error) = result {
             self.handle_compaction_error(target, error).await;
         }
     }

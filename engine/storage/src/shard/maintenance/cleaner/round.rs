@@ -205,6 +205,7 @@ impl<D: Disk> Cleaner<D> {
         let settings = self.settings.get();
         let seed = target.key.topic.0.as_u64_pair().1 ^ self.clock.now().mono.0;
         let map = OffsetMap::new(from, end, settings.dedupe_bytes, settings.load_ppm, seed);
+        self.env.stats().compaction_map_bytes = map.bytes();
         let mut fill = OffsetMapBuilder::new(map, from, aborted);
         let mut yielder = CleanerYield::default();
         let mut window = CleanerReadWindow::default();

@@ -21,6 +21,7 @@ use crate::log::names::{COPIED_SUFFIX, SegmentFile};
 use crate::log::{IndexTail, Segments};
 use crate::partition::incoming_segment::IncomingSegment;
 use crate::partition::stored::PartitionState;
+use crate::shard::context::table::producers::ProducerTally;
 use crate::shard::context::table::state::{Partitions, accepts_segment_copy};
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::replication::replicated_batch::{gap_before, replicated_batch_header};
@@ -347,10 +348,10 @@ impl<D: Disk> SegmentCopier<D> {
         let renamed = self.rename_copied_files(&copied).await;
         self.files.forget_all(key);
         renamed?;
-        let (before, open_before, mut state) = {
+        let (producers_before, mut state) = {
             let table = self.table.borrow();
             let partition = table.segment_copy_target(&copied).ok_or(AppendError::NotLeader)?;
-            (partition.producers().len(), partition.producers().open_len(), partition.to_state())
+            (ProducerTally::of(partition.producers()), partition.to_state())
         };
         let IncomingSegment {
             started_under: (_, _, epoch),
@@ -362,8 +363,6 @@ impl<D: Disk> SegmentCopier<D> {
             records,
             ..
         } = copied;
-        let new_producers = producers.len().saturating_sub(before);
-        let opened = producers.open_len().saturating_sub(open_before);
         state.segments.adopt(log.active().clone(), end, self.clock.now());
         (state.index, state.epochs) = (index, epochs);
         if !planted(Bug::AdoptWithoutProducers) {
@@ -374,7 +373,7 @@ impl<D: Disk> SegmentCopier<D> {
         self.truncator.install_partition_state(slot, state, epoch, |_| false).await?;
         let bytes = u64::from(log.active().bytes);
         let mut table = self.table.borrow_mut();
-        table.track_new_producers(new_producers, opened);
+        table.track_producers(slot, producers_before);
         if let Some(partition) = table.partition(slot) {
             partition.count_appended(bytes, records);
         }

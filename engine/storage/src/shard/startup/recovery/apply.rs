@@ -11,6 +11,7 @@ use crate::log::segments::{Applied, BatchLocation};
 use crate::partition::hosted::Partition;
 use crate::partition::tail::{TailBatch, TailBatchLayout};
 use crate::shard::context::env::ShardEnv;
+use crate::shard::context::table::producers::ProducerTally;
 use crate::shard::write::commit::extents::recover_extent;
 use crate::shard::write::journal::flight::slices_of;
 
@@ -177,7 +178,10 @@ impl<D: Disk> Recovery<D> {
             true => entry.payload.get(HEADER_BYTES..).and_then(|records| EndMarker::read(header, records)),
             false => None,
         };
+        let producers_before = ProducerTally::of(partition.producers());
         partition.replay_producer_and_epoch(header, end, place);
+        table.track_producers(slot, producers_before);
+        let Some(partition) = table.partition(slot) else { return };
         let held = if entry.kind == EntryKind::Extent {
             TailBatchLayout::HeadAndTail
         } else {

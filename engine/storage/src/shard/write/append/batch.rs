@@ -12,6 +12,7 @@ use crate::log::ProducerTable;
 use crate::log::producers::{ProducerError, SequenceVerdict};
 use crate::partition::append::JournaledBatch;
 use crate::partition::assignment::Role;
+use crate::shard::context::table::producers::ProducerTally;
 use crate::shard::context::table::state::Partitions;
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::read::segment_reader::read_budget::READ_HEADROOM_SHARE;
@@ -317,6 +318,14 @@ impl<D: Disk> Appender<D> {
                 ));
             }
         }
+        if matches!(origin, AppendOrigin::Local(AppendPurpose::Produce, _))
+            && table.exceeds_producer_budget(slot, header)
+        {
+            return Err(AppendError::Producer(ProducerError::TooManyProducers {
+                producer: header.producer_id(),
+            }));
+        }
+        let partition = table.partition(slot).expect("by_key contains only hosted partitions");
         let plan = partition.plan(batch.len(), header, now).map_err(|_| {
             let segment_bytes = partition.settings().segment_bytes;
             AppendError::LargerThanSegment { bytes: batch.len(), segment_bytes }
@@ -367,7 +376,7 @@ impl<D: Disk> Appender<D> {
         let partition = table.partition(slot).expect("the partition is still hosted");
         let mut stamped = *header;
         stamped.stamp(place.base_offset, place.leader_epoch);
-        let (known, open) = (partition.producers().len(), partition.producers().open_len());
+        let producers_before = ProducerTally::of(partition.producers());
         let journaled = JournaledBatch {
             header: &stamped,
             marker: end,
@@ -377,12 +386,10 @@ impl<D: Disk> Appender<D> {
             needs_flush: flush,
         };
         partition.on_appended(journaled, now);
-        let new_producers = partition.producers().len().saturating_sub(known);
-        let opened = partition.producers().open_len().saturating_sub(open);
         if partition.benefits_from_reuse(settings) {
             self.recycler.note_reuse_demand(partition.key());
         }
-        table.track_new_producers(new_producers, opened);
+        table.track_producers(slot, producers_before);
         {
             let mut stats = self.env.stats();
             stats.batches += 1;
@@ -418,7 +425,9 @@ impl AppendState {
         };
         partition.on_rejected(header);
         match error {
-            AppendError::NoSpace | AppendError::Offline => {
+            AppendError::NoSpace
+            | AppendError::Offline
+            | AppendError::Producer(ProducerError::TooManyProducers { .. }) => {
                 self.storage_refusals.note(key, partition.producers(), header);
                 error
             }

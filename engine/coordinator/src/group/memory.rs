@@ -1,0 +1,116 @@
+//! Estimates a coordinator's memory, and charges it to the broker's budget for groups.
+//!
+//! The estimates include the unused slots of B-tree nodes, which are most of a small group's memory. A node has 11
+//! slots, and stays allocated when its map becomes empty.
+
+use std::sync::Arc;
+
+use base::WallMs;
+
+use super::classic::Group;
+use super::context::AfterAppend;
+use super::coordinator::Coordinator;
+use super::response::OffsetAndMetadata;
+use crate::budget::{BudgetCharge, StateBudget};
+
+/// A group's slot in the coordinator's map, and the first node of its offsets.
+const GROUP_BYTES: usize = 2304;
+
+/// The first nodes of a classic group's members and pending member IDs.
+const CLASSIC_GROUP_BYTES: usize = 3584;
+
+/// The state of a consumer, share or streams group, with the first nodes of its maps.
+const MANAGED_GROUP_BYTES: usize = 8192;
+
+/// An offset's slot in a half-full node, and the smallest allocation for its topic name.
+const OFFSET_BYTES: usize = 208;
+
+/// Returns the memory of a group that has neither offsets nor members.
+pub(super) fn new_group_bytes(name: &str) -> usize {
+    GROUP_BYTES + 2 * name.len()
+}
+
+/// Returns the memory of one committed offset.
+pub(super) fn offset_bytes(topic: &str, metadata: &str) -> usize {
+    OFFSET_BYTES + topic.len() + metadata.len()
+}
+
+impl Group {
+    /// Returns the group's memory without its offsets and members.
+    pub(super) fn base_bytes(&self) -> usize {
+        let classic = self.protocol_type.as_ref().map_or(0, |name| CLASSIC_GROUP_BYTES + name.len());
+        new_group_bytes(&self.name) + classic + self.managed().map_or(0, |_| MANAGED_GROUP_BYTES)
+    }
+
+    /// Returns the group's memory with its offsets, but without its members.
+    pub(super) fn stored_bytes(&self) -> usize {
+        let offsets = self.offsets.iter().map(|((topic, _), offset)| offset_bytes(topic, &offset.metadata));
+        self.base_bytes() + offsets.sum::<usize>()
+    }
+
+    /// Stores a committed offset, and updates the coordinator's `stored_bytes`.
+    pub(super) fn put_offset(
+        &mut self,
+        key: (String, i32),
+        offset: OffsetAndMetadata,
+        stored_bytes: &mut usize,
+    ) {
+        let fixed = offset_bytes(&key.0, "");
+        *stored_bytes += fixed + offset.metadata.len();
+        *stored_bytes -= self.offsets.insert(key, offset).map_or(0, |old| fixed + old.metadata.len());
+    }
+
+    /// Removes a committed offset, and updates the coordinator's `stored_bytes`.
+    pub(super) fn remove_offset(&mut self, key: &(String, i32), stored_bytes: &mut usize) {
+        *stored_bytes -= self.offsets.remove(key).map_or(0, |old| offset_bytes(&key.0, &old.metadata));
+    }
+}
+
+impl Coordinator {
+    /// Makes the coordinator refuse requests whose state does not fit into `budget`.
+    #[must_use]
+    pub fn with_budget(self, budget: Arc<StateBudget>) -> Coordinator {
+        Coordinator { charge: BudgetCharge::new(budget), ..self }
+    }
+
+    /// Returns the named group, which is created if it does not exist.
+    pub(super) fn group_mut(&mut self, name: &str, since: WallMs) -> &mut Group {
+        self.groups.entry(name.to_owned()).or_insert_with(|| {
+            self.stored_bytes += new_group_bytes(name);
+            Group::new(name.to_owned(), since)
+        })
+    }
+
+    pub(super) fn remove_group(&mut self, name: &str) {
+        self.stored_bytes -= self.groups.remove(name).map_or(0, |group| group.stored_bytes());
+    }
+
+    /// Applies a durable offset commit, and creates its group if necessary.
+    pub(super) fn store_offset(&mut self, name: &str, key: (String, i32), offset: OffsetAndMetadata) {
+        self.group_mut(name, WallMs(offset.timestamp));
+        self.groups.get_mut(name).expect("the group exists").put_offset(key, offset, &mut self.stored_bytes);
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let transient = self.waiting_bytes + self.appends.reserved_bytes + self.timers.bytes();
+        self.stored_bytes + self.member_bytes + self.open.bytes() + self.share_states.bytes() + transient
+    }
+
+    pub(super) fn update_charge(&mut self) {
+        self.charge.set(self.memory_bytes());
+    }
+
+    pub(super) fn check_memory(&self) {
+        let stored: usize = self.groups.values().map(Group::stored_bytes).sum();
+        assert_eq!(self.stored_bytes, stored, "group memory accounting is wrong");
+        let reserved = self.appends.waiting.iter().map(|(_, after)| match after {
+            AfterAppend::Committed { reserved_bytes, .. } => *reserved_bytes,
+            _ => 0,
+        });
+        assert_eq!(
+            self.appends.reserved_bytes,
+            reserved.sum::<usize>(),
+            "accounting of commits in flight is wrong"
+        );
+    }
+}

@@ -1,0 +1,163 @@
+//! Exhausts small memory budgets with abandoned groups and one-time producers, while the other workloads run.
+//!
+//! The other workloads keep their invariants. In particular, their producers must not be evicted, which would duplicate
+//! their retries. Their groups may be refused until the faults end. The abandoned groups are then deleted, and the
+//! memory that this frees must let every workload finish.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base::record::{BatchBuilder, Codec};
+use engine::node::CoreSizes;
+use sim_machine::random::Random;
+use storage::log::producers::PRODUCER_BYTES;
+use wire::{ErrorCode, List, Message, Reader, Records, delete_groups, offset_commit, produce};
+
+use super::brokers::Brokers;
+use super::committer::coordinator;
+use super::features::Feature;
+use super::ledger::Partition;
+use super::plan::Plan;
+use super::producer::init;
+
+/// The budgets hold the groups and producers of all other workloads, but only a part of this one's.
+const GROUP_BUDGET_BYTES: usize = 512 << 10;
+const PRODUCERS_PER_CORE: usize = 64;
+
+/// Long IDs let a few groups fill the budget, even if they are spread over two brokers.
+const GROUPS: usize = 32;
+const GROUP_ID_BYTES: usize = 16_000;
+
+const ONE_TIME_PRODUCERS: u64 = 128;
+
+/// The number under which the ledger knows all one-time producers.
+const LEDGER_PRODUCER: usize = usize::MAX;
+
+const PAUSE_MS_MAX: u64 = 60;
+
+pub(super) fn shrink_budgets(sizes: &mut CoreSizes) {
+    (sizes.group_bytes_max, sizes.producer_bytes) = (GROUP_BUDGET_BYTES, PRODUCERS_PER_CORE * PRODUCER_BYTES);
+}
+
+/// Returns the first sequence number for idempotent producers that retry. A full broker may evict a producer whose only
+/// batch has sequence number 0, and then cannot detect that batch's retry, so these producers skip that number.
+pub(super) fn first_sequence(plan: &Plan) -> i32 {
+    i32::from(plan.has(Feature::MemoryLimits))
+}
+
+pub(super) struct MemoryLoad {
+    seed: u64,
+    partition: Rc<Partition>,
+    /// The groups that may exist.
+    groups: RefCell<BTreeSet<String>>,
+}
+
+impl MemoryLoad {
+    pub(super) fn new(plan: &Plan, partition: Rc<Partition>) -> MemoryLoad {
+        MemoryLoad { seed: plan.seed, partition, groups: RefCell::default() }
+    }
+
+    pub(super) fn start(self: &Rc<Self>, brokers: &Rc<Brokers>) {
+        let mut random = Feature::MemoryLimits.random(self.seed);
+        brokers.world.spawn(self.clone().abandon_groups(brokers.clone(), random.split()));
+        brokers.world.spawn(self.clone().run_producers(brokers.clone(), random.split()));
+    }
+
+    /// Describes the remaining work, if there is any.
+    pub(super) fn is_behind(&self) -> Option<String> {
+        let left = self.groups.borrow().len();
+        (left > 0).then(|| format!("{left} abandoned groups have not been deleted"))
+    }
+
+    async fn abandon_groups(self: Rc<Self>, brokers: Rc<Brokers>, mut random: Random) {
+        let mut created = 0;
+        while !brokers.is_healed.get() {
+            if created < GROUPS {
+                let group = format!("{created:a<GROUP_ID_BYTES$}");
+                created += usize::from(self.commit(&brokers, &group, &mut random).await.is_some());
+            }
+            pause(&brokers, &mut random).await;
+        }
+        while self.is_behind().is_some() {
+            self.delete_groups(&brokers, &mut random).await;
+            pause(&brokers, &mut random).await;
+        }
+    }
+
+    /// Commits one offset. Returns `None` if no coordinator responded.
+    async fn commit(&self, brokers: &Brokers, group: &str, random: &mut Random) -> Option<()> {
+        const VERSION: i16 = 8;
+        let broker = coordinator(brokers, group, random.index(brokers.count), random).await?;
+        if brokers.is_healed.get() {
+            return None;
+        }
+        let partitions = vec![offset_commit::Partition::default()];
+        let request = offset_commit::Request {
+            group_id: group,
+            generation_id_or_member_epoch: -1,
+            topics: vec![offset_commit::Topic {
+                name: &self.partition.topic,
+                partitions,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        self.groups.borrow_mut().insert(group.to_owned());
+        brokers.request(broker, (VERSION, &request), random).await.map(drop)
+    }
+
+    /// Asks one broker to delete all remaining groups. It deletes those that it coordinates.
+    async fn delete_groups(&self, brokers: &Brokers, random: &mut Random) -> Option<()> {
+        const VERSION: i16 = 2;
+        let groups = self.groups.borrow().clone();
+        let request = delete_groups::Request {
+            groups_names: groups.iter().map(String::as_str).collect(),
+            ..Default::default()
+        };
+        let body = brokers.request(random.index(brokers.count), (VERSION, &request), random).await?;
+        for result in delete_groups::Response::decode(VERSION, &mut Reader::new(&body)).ok()?.results {
+            if matches!(result.error_code, ErrorCode::None | ErrorCode::GroupIdNotFound) {
+                self.groups.borrow_mut().remove(&*result.group_id);
+            }
+        }
+        Some(())
+    }
+
+    async fn run_producers(self: Rc<Self>, brokers: Rc<Brokers>, mut random: Random) {
+        let mut number = 0;
+        while number < ONE_TIME_PRODUCERS && !brokers.is_healed.get() {
+            number += u64::from(self.produce_once(&brokers, number, &mut random).await.is_some());
+            pause(&brokers, &mut random).await;
+        }
+    }
+
+    /// Sends one batch under a new producer ID, and never retries it.
+    async fn produce_once(&self, brokers: &Brokers, number: u64, random: &mut Random) -> Option<()> {
+        const VERSION: i16 = 9;
+        let Partition { topic, index, ledger, .. } = &*self.partition;
+        let (id, epoch) = init(brokers, random).await?;
+        let (leader, _) = brokers.leader(topic, *index, random).filter(|_| !brokers.is_healed.get())?;
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.set_producer(id, epoch, 0);
+        let value = [LEDGER_PRODUCER as u64, number, id.0 as u64].map(u64::to_be_bytes).concat();
+        builder.push(brokers.world.now().wall.0, None, Some(&value), &[]);
+        let batch = builder.finish();
+        ledger.borrow_mut().send(&batch, LEDGER_PRODUCER, number, false);
+        let partitions = [produce::PartitionData { index: *index, records: Records::copied(&batch) }];
+        let topics =
+            [produce::TopicData { name: topic, partition_data: List::of(&partitions), ..Default::default() }];
+        let request = produce::Request {
+            acks: -1,
+            timeout_ms: 500,
+            topic_data: List::of(&topics),
+            ..Default::default()
+        };
+        brokers.request(leader, (VERSION, &request), random).await.map(drop)
+    }
+}
+
+async fn pause(brokers: &Brokers, random: &mut Random) {
+    brokers.world.sleep(Duration::from_millis(random.within(1..PAUSE_MS_MAX))).await;
+}

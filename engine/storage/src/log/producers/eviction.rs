@@ -1,0 +1,75 @@
+//! Removes producers from a table before they expire, to free memory.
+
+use base::Offset;
+
+use super::entry::ProducerEntry;
+use super::table::ProducerTable;
+
+/// An eviction frees `1 / EVICTED_SHARE` of a limit at once, to avoid a scan for every new producer.
+pub(crate) const EVICTED_SHARE: usize = 16;
+
+/// The memory of one producer in one partition: its entry, its slot in the hash table, and its encoding while a
+/// checkpoint is written.
+pub const PRODUCER_BYTES: usize = 384;
+
+const _: () = assert!(size_of::<ProducerEntry>() <= 256, "PRODUCER_BYTES assumes this allocation size");
+
+/// Selects the producers that may be evicted. A producer with an open transaction never qualifies.
+///
+/// Activity is measured in offsets, because clients choose the timestamps of their records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Evictable {
+    /// Producers whose last batch or marker is below this offset.
+    IdleBelow(Offset),
+    /// Non-transactional producers that have written only their first batch, which is below this offset.
+    OneBatchBelow(Offset),
+    /// All producers.
+    Any,
+}
+
+impl Evictable {
+    fn includes(self, entry: &ProducerEntry) -> bool {
+        let is_below = |offset| last_offset(entry) < Some(offset);
+        entry.txn_first_offset.is_none()
+            && match self {
+                Evictable::IdleBelow(offset) => is_below(offset),
+                Evictable::OneBatchBelow(offset) => {
+                    let has_one_batch = matches!(&entry.batches[..], [only] if only.first_sequence() == 0);
+                    has_one_batch && entry.marker.is_none() && is_below(offset)
+                }
+                Evictable::Any => true,
+            }
+    }
+}
+
+fn last_offset(entry: &ProducerEntry) -> Option<Offset> {
+    entry.batches.last().map(|batch| batch.last_offset).max(entry.last_marker())
+}
+
+impl ProducerTable {
+    /// Returns the number of producers that `class` selects.
+    pub(crate) fn evictable(&self, class: Evictable) -> usize {
+        self.entries.values().filter(|entry| class.includes(entry)).count()
+    }
+
+    /// Evicts up to `wanted` producers of `class`, least recently active first. Returns their number.
+    pub(crate) fn evict(&mut self, class: Evictable, wanted: usize) -> usize {
+        let candidates = self.entries.iter().filter(|(_, entry)| class.includes(entry));
+        let mut ages: Vec<_> = candidates.map(|(&producer, entry)| (last_offset(entry), producer)).collect();
+        let count = wanted.min(ages.len());
+        let Some(last) = count.checked_sub(1) else { return 0 };
+        let (_, &mut (newest, _), _) = ages.select_nth_unstable(last);
+        for (_, producer) in &ages[..count] {
+            self.entries.remove(producer);
+        }
+        self.release_removed();
+        self.evicted += count as u64;
+        self.evicted_through = self.evicted_through.max(newest);
+        count
+    }
+
+    /// Returns the offset of the newest batch or marker of any evicted producer.
+    pub(crate) fn evicted_through(&self) -> Option<Offset> {
+        self.evicted_through
+    }
+}
