@@ -59,6 +59,16 @@ class Group:
                 with contextlib.suppress(ProcessLookupError):
                     (self._homes[parent] / "cgroup.procs").write_text(str(pid))
 
+    def reads(self) -> tuple[int, int]:
+        """The number and the total size of the group's reads from its capped disks so far."""
+        if hierarchy() == ROOT:
+            fields = [word.split("=") for word in (self._directories[ROOT] / "io.stat").read_text().split()]
+            count, size = (sum(int(field[1]) for field in fields if field[0] == name) for name in ("rios", "rbytes"))
+        else:
+            files = (self._directories[ROOT / "blkio"] / f"blkio.throttle.{name}" for name in ("io_serviced", "io_service_bytes"))
+            count, size = (sum(int(line.split()[2]) for line in file.read_text().splitlines() if " Read " in line) for file in files)
+        return count, size
+
     def close(self) -> None:
         for directory in self._directories.values():
             directory.rmdir()

@@ -91,6 +91,10 @@ sites! {
     DropMaps,
     /// A segment is rolled to release its preallocated space, although the disk has enough free space.
     TrimSegment,
+    /// A fetch reads whole pages of a journal file, although no other partition is being read.
+    ShareJournalPages,
+    /// Backfill reads one batch at a time, or writes what it has read without waiting for more.
+    BackfillLittle,
 }
 
 /// A callback that decides, each time a site is reached, whether to take the rare path.

@@ -428,6 +428,11 @@ impl Disk for RingDisk {
         self.run(DiskOp::Read, file, pin!(file.read_at(at, len, buf))).await
     }
 
+    async fn read_large(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
+        let credit = self.inner.pool.credits.take_for_large_read(at, len);
+        self.read_into(file, at, len, Buf { memory: Memory::from_heap(len), _credit: credit }).await
+    }
+
     async fn read_outside_pool(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {
         let costs = parts.iter().map(|(_, len)| Credits::cost(*len)).collect();
         let credits = self

@@ -277,6 +277,10 @@ const SHARD: &[ShardMetric] = &[
     ("backlog_bytes_backfilled", "counter", "Bytes copied from the backlog to segments.", |r| {
         r.shard.backlog_bytes_backfilled
     }),
+    ("backfill_reads", "counter", "Reads of journal files by backfill.", |r| r.shard.backfill_reads),
+    ("backfill_bytes_read", "counter", "Bytes that backfill read from journal files.", |r| {
+        r.shard.backfill_bytes_read
+    }),
     (
         "backlog_bytes_skipped",
         "counter",

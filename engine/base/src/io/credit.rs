@@ -14,7 +14,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::{BLOCK, IO_BYTES_MAX, READERS_SHARE, WRITER_SHARE};
+use super::{BLOCK, IO_BYTES_MAX, LARGE_READ_BYTES_MAX, READERS_SHARE, WRITER_SHARE};
 use crate::Signal;
 
 /// Tracks how many bytes of one core's I/O memory are in use.
@@ -105,6 +105,17 @@ impl Credits {
     #[must_use]
     pub fn take_outside_pool(self: &Rc<Self>, bytes: usize) -> Credit {
         self.credit(bytes, Account::Beside)
+    }
+
+    /// Returns the credit for a [`Disk::read_large`](super::Disk::read_large) of `len` bytes at position `at`.
+    ///
+    /// # Panics
+    /// If the read is empty, unaligned or above `LARGE_READ_BYTES_MAX`.
+    #[must_use]
+    pub fn take_for_large_read(self: &Rc<Self>, at: u64, len: usize) -> Credit {
+        let is_aligned = at.is_multiple_of(BLOCK as u64) && len.is_multiple_of(BLOCK);
+        assert!(is_aligned && len > 0 && len <= LARGE_READ_BYTES_MAX, "read of {len} bytes at {at}");
+        self.take_outside_pool(len)
     }
 
     /// Waits until `bytes` can be reserved for a read. Reads are served in FIFO order, and never use the part of the

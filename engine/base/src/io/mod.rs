@@ -35,6 +35,9 @@ pub const BLOCK: usize = 4096;
 /// and delay the I/O queued after them.
 pub const IO_BYTES_MAX: usize = 256 * 1024;
 
+/// The maximum size of a [`Disk::read_large`], which is the one exception to [`IO_BYTES_MAX`].
+pub const LARGE_READ_BYTES_MAX: usize = 1024 * 1024;
+
 /// Reads may hold at most `1 / READERS_SHARE` of the buffer pool, so that stalled consumers cannot block producers.
 pub const READERS_SHARE: usize = 2;
 
@@ -350,6 +353,11 @@ pub trait Disk: Clone + 'static {
         buf: Self::Buf,
     ) -> DiskResult<Self::Chunk> {
         drop(buf);
+        self.read(file, at, len).await
+    }
+    /// Like [`Disk::read`], but reads up to [`LARGE_READ_BYTES_MAX`] in one operation, into memory outside the pool.
+    /// It never waits for memory, so the caller must limit the number of such reads.
+    async fn read_large(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk> {
         self.read(file, at, len).await
     }
     /// Reads each `(position, length)` in `parts` into memory outside the pool, for a batch that exceeds the pool's

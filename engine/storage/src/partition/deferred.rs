@@ -39,6 +39,15 @@ pub struct DeferredRange {
     pub last: JournalAddress,
 }
 
+impl DeferredRange {
+    /// Whether this range is the `earlier` one, or that range extended at its end. Bytes that were read for the earlier
+    /// range are then still valid.
+    pub(crate) fn begins_with(&self, earlier: &DeferredRange) -> bool {
+        let start = |range: &DeferredRange| (range.segment, range.start, range.first);
+        start(self) == start(earlier) && self.end >= earlier.end
+    }
+}
+
 /// The ranges of a partition's segments whose data is still only in the journal, in log order. No range is empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeferredRanges(Vec<DeferredRange>);

@@ -97,7 +97,7 @@ impl<D: Disk> Shard<D> {
         let space = SpaceMonitor::new(&env, &clock);
         let buffer = WriteBuffer::new(&env, &health, &table);
         let journal = Journal::new(&env, &clock, &health, &table, &space, &buffer, &core);
-        let backlog = Backlog::new(&env, &health, &table, &space, &buffer, &journal);
+        let backlog = Backlog::new(&env, &cache, &health, &table, &space, &buffer, &journal);
         let recycler = FileRecycler::new(&env, &clock, &health, &table, &space, &journal);
         let files = SegmentFiles::new(&env, &table, &buffer, &journal);
         let segment_reader =

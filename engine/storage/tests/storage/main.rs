@@ -6,6 +6,7 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 mod backlog_operations;
+mod backlog_reads;
 mod checkpoint_io_errors;
 mod clean_shutdown;
 mod clock;

@@ -1,6 +1,6 @@
 //! Contract scenarios for file contents: write, read, allocate, truncate and flush.
 
-use base::io::{BLOCK, Disk, IO_BYTES_MAX};
+use base::io::{BLOCK, Disk, IO_BYTES_MAX, LARGE_READ_BYTES_MAX};
 
 use super::{blocks, bytes, create};
 use crate::world::both;
@@ -36,6 +36,21 @@ pub(super) async fn a_read_past_the_end_is_short<D: Disk>(disk: &D) {
     assert!(bytes(disk, &file, 2 * BLOCK as u64, BLOCK).await.is_empty());
     disk.truncate(&file, BLOCK as u64 + 100).await.unwrap();
     assert_eq!(bytes(disk, &file, BLOCK as u64, BLOCK).await, [2; 100]);
+}
+
+pub(super) async fn a_large_read_needs_no_pool_memory<D: Disk>(disk: &D) {
+    let file = create(disk, "a").await;
+    let mut written = Vec::new();
+    for first in 0..5 {
+        let chunk = blocks(disk, first, IO_BYTES_MAX / BLOCK);
+        disk.write(&file, written.len() as u64, chunk.clone()).await.unwrap();
+        written.extend_from_slice(&chunk);
+    }
+    let _whole_pool: Vec<_> = std::iter::from_fn(|| disk.take(IO_BYTES_MAX)).collect();
+    let read = disk.read_large(&file, BLOCK as u64, LARGE_READ_BYTES_MAX).await.unwrap();
+    assert!(read[..] == written[BLOCK..][..LARGE_READ_BYTES_MAX]);
+    let at = written.len() - 3 * BLOCK;
+    assert!(disk.read_large(&file, at as u64, 100 * BLOCK).await.unwrap()[..] == written[at..]);
 }
 
 pub(super) async fn concurrent_writes_and_reads_do_not_interfere<D: Disk>(disk: &D) {

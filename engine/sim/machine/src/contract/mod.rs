@@ -26,6 +26,7 @@ macro_rules! for_each_scenario {
             written_blocks_are_read_back,
             an_overwrite_changes_only_its_own_blocks,
             a_read_past_the_end_is_short,
+            a_large_read_needs_no_pool_memory,
             concurrent_writes_and_reads_do_not_interfere,
             allocation_adds_zeros_and_keeps_existing_bytes,
             truncated_bytes_read_as_zero_after_the_file_grows,

@@ -259,6 +259,10 @@ impl Disk for SimDisk {
         Ok(if self.world().volume.faults.borrow().cache_rots { chunk.rotten() } else { chunk })
     }
 
+    async fn read_large(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
+        self.read_blocks(self.inner.pool.take_for_large_read(at, len).into(), file, at, len).await
+    }
+
     async fn read_outside_pool(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {
         let (costs, pool) = (parts.iter().map(|(_, len)| Credits::cost(*len)).collect(), &self.inner.pool);
         let mut chunks = Vec::new();

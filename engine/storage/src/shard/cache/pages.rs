@@ -30,7 +30,6 @@ impl<D: Disk> RecordCache<D> {
     }
 
     /// Returns the ID of a page of a journal file. Call it before opening the file, while the file is retained.
-    #[allow(dead_code)]
     pub(in crate::shard) fn journal_page(&self, incarnation: u64, number: u64) -> PageId {
         let owner = CacheOwner::Journal(incarnation);
         PageId { owner, version: self.state.borrow_mut().entries.version(owner), base: Offset::ZERO, number }
@@ -48,7 +47,6 @@ impl<D: Disk> RecordCache<D> {
     }
 
     /// Returns a page from the cache, from a read already in flight, or from `file`.
-    #[allow(dead_code)]
     pub(in crate::shard) async fn read_page(&self, id: PageId, file: &D::File) -> DiskResult<D::Chunk> {
         match self.find_or_claim(id).await {
             PageLookup::Found(chunk) => Ok(chunk),

@@ -81,6 +81,10 @@ pub struct ShardStats {
     pub backlog_bytes_read: u64,
     /// Bytes copied from the backlog to segments.
     pub backlog_bytes_backfilled: u64,
+    /// Reads of journal files that backfill issued.
+    pub backfill_reads: u64,
+    /// The total size of those reads.
+    pub backfill_bytes_read: u64,
     /// Bytes of the backlog that retention deleted before they were copied.
     pub backlog_bytes_skipped: u64,
     /// Journal maps, which locate the batches in a journal file, that were missing or corrupt and were rebuilt from

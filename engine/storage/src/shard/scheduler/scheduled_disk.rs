@@ -257,6 +257,16 @@ impl<D: Disk> ScheduledDisk<D> {
         self.disk.read_into(file, at, len, buffer).await
     }
 
+    pub(in crate::shard) async fn read_large(
+        &self,
+        file: &D::File,
+        at: u64,
+        len: usize,
+    ) -> DiskResult<D::Chunk> {
+        self.start_reads(1, len).await;
+        self.disk.read_large(file, at, len).await
+    }
+
     pub(in crate::shard) async fn read_outside_pool(
         &self,
         file: &D::File,

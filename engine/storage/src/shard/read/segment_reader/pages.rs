@@ -18,6 +18,7 @@ use crate::partition::segment_file::{FileKey, SegmentHandle};
 use crate::shard::cache::key::PAGE_BYTES;
 use crate::shard::cache::pages::PageLookup;
 use crate::shard::read::fetched::FetchError;
+use crate::shard::write::backlog::read::ReadPurpose;
 
 /// The maximum number of pages queued for read-ahead.
 const READ_AHEAD_PAGES_MAX: usize = 32;
@@ -154,7 +155,8 @@ impl<D: Disk> SegmentReader<D> {
         if !self.backlog.overlaps(page.key, page.base, at, IO_BYTES_MAX) {
             return load.read(file).await;
         }
-        Ok(load.finish(self.backlog.read((page.key, page.base), file, at, IO_BYTES_MAX).await?))
+        let segment = (page.key, page.base);
+        Ok(load.finish(self.backlog.read(segment, file, at, IO_BYTES_MAX, ReadPurpose::Fetch).await?))
     }
 
     /// Whether the page is cached, being read or queued for read-ahead.

@@ -14,6 +14,7 @@ use super::source::{SegmentSource, short_file_error};
 use super::state::SegmentReader;
 use crate::shard::cache::segments::CachedBytes;
 use crate::shard::read::fetched::FetchError;
+use crate::shard::write::backlog::read::ReadPurpose;
 
 /// Reads smaller than this fetch only the blocks they need instead of whole pages.
 pub(crate) const PAGED_READ_BYTES_MIN: usize = IO_BYTES_MAX / 2;
@@ -211,7 +212,7 @@ impl<D: Disk> SegmentReader<D> {
         for part in parts {
             let read = match large.next() {
                 Some(read) => read,
-                None => self.read_blocks(source, part.at, part.len).await,
+                None => self.read_blocks(source, part.at, part.len, ReadPurpose::Verify).await,
             };
             match read {
                 Ok(chunk) => {
@@ -288,7 +289,8 @@ impl<D: Disk> SegmentReader<D> {
             return self.load_page(source.page_at(part.at), source.file()?).await;
         }
         self.env.stats().cache_bytes_missed += if part.uses_cache { part.len as u64 } else { 0 };
-        self.read_blocks(source, part.at, part.len).await
+        let purpose = if part.uses_cache { ReadPurpose::Fetch } else { ReadPurpose::Verify };
+        self.read_blocks(source, part.at, part.len, purpose).await
     }
 
     async fn read_blocks(
@@ -296,9 +298,10 @@ impl<D: Disk> SegmentReader<D> {
         source: &SegmentSource<D>,
         at: u64,
         len: usize,
+        purpose: ReadPurpose,
     ) -> Result<D::Chunk, DiskError> {
         self.free_memory_for_read(&self.env.disk);
-        self.backlog.read((source.key, source.base), source.file()?, at, len).await
+        self.backlog.read((source.key, source.base), source.file()?, at, len, purpose).await
     }
 
     /// Finds the first unreadable block after a read of `part` has failed, by bisecting the `needed` byte range
@@ -326,7 +329,7 @@ impl<D: Disk> SegmentReader<D> {
             if !self.take_probe(source.key) {
                 break;
             }
-            match self.read_blocks(source, at, (stop - at) as usize).await {
+            match self.read_blocks(source, at, (stop - at) as usize, ReadPurpose::Verify).await {
                 Ok(chunk) => {
                     range.push(source, chunk, at, needed.0.max(at), needed.1.min(stop));
                     if range.read_error.is_some() {

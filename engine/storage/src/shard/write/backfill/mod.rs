@@ -3,9 +3,13 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `Backfiller` type |
+//! | `pass` | Reads a journal file once for all partitions, and writes what has accumulated |
+//! | `staging` | Plans the reads of a pass, and holds their bytes until they are written |
 //! | `schedule` | Decides when to backfill, and which partitions |
 //! | `step` | Copies the start of a partition's first deferred range |
 
+pub(in crate::shard) mod pass;
 pub(in crate::shard) mod schedule;
+pub(in crate::shard) mod staging;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod step;

@@ -5,16 +5,14 @@
 
 use std::time::Duration;
 
-use base::io::{BLOCK, Disk, DiskResult};
+use base::io::{BLOCK, Disk, DiskError, DiskResult};
 use base::{Instant, Site, buggify};
-use futures_util::future::join_all;
 
 use super::state::Backfiller;
 use super::step::{STEP_BYTES, SpaceBudget};
 use crate::shard::disk::transfer::yield_now;
 use crate::shard::scheduler::budget::IoClass;
 use crate::shard::scheduler::load::Load;
-use crate::shard::write::backlog::read::Unreadable;
 use crate::shard::write::checkpoint::state::Checkpointer;
 
 /// The number of partitions that are backfilled concurrently when backfill cannot wait for spare disk bandwidth.
@@ -49,6 +47,10 @@ impl<D: Disk> Backfiller<D> {
                 refresh_at = now.after(REFRESH_INTERVAL);
                 self.backlog.refresh();
                 self.backlog.release_spare_files().await;
+            }
+            if self.backlog.is_empty() {
+                // Retention may have deleted the records that a pass was holding.
+                self.pass.take();
             }
             ticked.await;
         }
@@ -93,9 +95,9 @@ impl<D: Disk> Backfiller<D> {
         }
     }
 
-    /// Runs one backfill step for each of up to `count` partitions that have deferred ranges in the oldest retained
-    /// journal file. If space is tight, backfills and releases that whole file instead. Returns false if no partition
-    /// can be backfilled, or if the rest of the file does not fit on the disk.
+    /// Continues the backfill of the oldest retained journal file with up to `count` reads and `count` writes. If
+    /// space is tight, backfills and releases that whole file instead. Returns false if no partition can be
+    /// backfilled, or if the rest of the file does not fit on the disk.
     ///
     /// # Errors
     /// Returns the error of a failed step. That partition is skipped for a while, or for the rest of a shutdown.
@@ -108,7 +110,7 @@ impl<D: Disk> Backfiller<D> {
         if self.backlog.is_space_tight() {
             return Box::pin(self.release_in_turn(file, count, checkpointer)).await;
         }
-        self.step_partitions(&slots, count, SpaceBudget::Share).await.map(|()| true)
+        self.step_partitions((file, &slots), count, SpaceBudget::Share).await.map(|()| true)
     }
 
     /// Backfills and releases the journal file with incarnation `file` while the other shards wait for their turn.
@@ -128,7 +130,7 @@ impl<D: Disk> Backfiller<D> {
             if !self.can_release_file(&slots).await? || self.health.is_closing() {
                 return Ok(false);
             }
-            self.step_partitions(&slots, count, SpaceBudget::Whole).await?;
+            self.step_partitions((file, &slots), count, SpaceBudget::Whole).await?;
         }
         self.backlog.refresh();
         if self.backlog.needs_checkpoint() && !self.health.is_closing() {
@@ -137,11 +139,17 @@ impl<D: Disk> Backfiller<D> {
         Ok(true)
     }
 
-    async fn step_partitions(&self, slots: &[u32], count: usize, budget: SpaceBudget) -> DiskResult<()> {
-        let steps = join_all(slots.iter().take(count).map(|&slot| self.step_or_postpone(slot, budget))).await;
+    async fn step_partitions(
+        &self,
+        oldest: (u64, &[u32]),
+        count: usize,
+        budget: SpaceBudget,
+    ) -> DiskResult<()> {
+        let failures = Box::pin(self.advance_pass(oldest, count, budget)).await;
+        failures.iter().for_each(|(slot, error)| self.postpone(*slot, error));
         // Yield explicitly, because a backfill step may finish without waiting for any I/O.
         yield_now().await;
-        steps.into_iter().collect()
+        failures.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
     }
 
     /// Whether the disk has space for all the deferred data that these partitions have in the oldest journal file.
@@ -188,15 +196,11 @@ impl<D: Disk> Backfiller<D> {
         Some((oldest, candidates.filter(|(file, _)| *file == oldest).map(|(_, slot)| slot).collect()))
     }
 
-    async fn step_or_postpone(&self, slot: u32, budget: SpaceBudget) -> DiskResult<()> {
-        let result = self.step(slot, Unreadable::Fail, budget).await;
-        if let Err(error) = &result
-            && let Some(partition) = self.table.borrow_mut().partition(slot)
-        {
+    fn postpone(&self, slot: u32, error: &DiskError) {
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
             let delay = if self.health.is_draining() { Duration::MAX } else { RETRY_INTERVAL };
             partition.schedule_mut().retry_backfill_at(self.clock.now().mono.after(delay));
             tracing::warn!(topic = %self.env.topic_name(partition.key()), partition = %partition.key(), %error, "backfill failed; the records stay in the journal until a retry succeeds");
         }
-        result
     }
 }

@@ -1,9 +1,11 @@
 //! The [`Backfiller`] type.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use base::io::Disk;
 
+use super::staging::Pass;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
@@ -18,6 +20,8 @@ use crate::shard::write::writer::state::SegmentWriter;
 
 /// Copies the backlog from journal files to segments.
 pub(crate) struct Backfiller<D: Disk> {
+    /// The pass in progress. A task takes it out while it works on it, so a concurrent task starts another pass.
+    pub(super) pass: RefCell<Pass>,
     pub(super) env: Rc<ShardEnv<D>>,
     pub(super) clock: Rc<ShardClock<D>>,
     pub(super) health: Rc<Health<D>>,
@@ -47,6 +51,7 @@ impl<D: Disk> Backfiller<D> {
         writer: &Rc<SegmentWriter<D>>,
     ) -> Rc<Self> {
         Rc::new(Backfiller {
+            pass: RefCell::default(),
             env: Rc::clone(env),
             clock: Rc::clone(clock),
             health: Rc::clone(health),

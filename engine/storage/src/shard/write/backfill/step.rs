@@ -1,5 +1,7 @@
 //! One backfill step, which copies the start of a partition's first deferred range from the journal to the segment.
 //!
+//! A step either reads the partition's batches itself, or gets them from a [pass](super::pass).
+//!
 //! The bytes are read without the partition's write lock, because slow consumers can delay a read and must not delay
 //! the segment writer. The bytes are then written under the lock, if the range has not changed meanwhile.
 
@@ -13,7 +15,7 @@ use crate::partition::deferred::DeferredRange;
 use crate::partition::next_write::SegmentFailure;
 use crate::partition::segment_file::FileKey;
 use crate::shard::disk::space::admission::AppendPurpose;
-use crate::shard::write::backlog::read::{DeferredRead, Unreadable};
+use crate::shard::write::backlog::read::{DeferredRead, ReadPurpose, Unreadable};
 use crate::shard::write::buffer::write_guard::WriteGuard;
 
 /// The number of bytes that one backfill step writes and flushes. A larger step would stall commits on a throttled
@@ -31,11 +33,11 @@ pub(super) enum SpaceBudget {
 }
 
 /// The first bytes of a deferred range, read from the journal and ready to be written to the segment.
-struct Step {
-    log: FileKey,
-    range: DeferredRange,
-    bytes: Vec<u8>,
-    read: DeferredRead,
+pub(super) struct Step {
+    pub(super) log: FileKey,
+    pub(super) range: DeferredRange,
+    pub(super) bytes: Vec<u8>,
+    pub(super) read: DeferredRead,
 }
 
 impl<D: Disk> Backfiller<D> {
@@ -72,7 +74,7 @@ impl<D: Disk> Backfiller<D> {
         unreadable: Unreadable,
     ) -> DiskResult<()> {
         let slot = guard.slot();
-        while let Some(step) = Box::pin(self.read_step(slot, unreadable, SpaceBudget::Share)).await? {
+        while let Some(step) = Box::pin(self.read_step(slot, unreadable, SpaceBudget::Share, false)).await? {
             Box::pin(self.write_step(guard, &step)).await?;
         }
         Ok(())
@@ -86,9 +88,25 @@ impl<D: Disk> Backfiller<D> {
         unreadable: Unreadable,
         budget: SpaceBudget,
     ) -> DiskResult<()> {
-        let Some(step) = self.read_step(slot, unreadable, budget).await? else { return Ok(()) };
+        let Some(step) = self.read_step(slot, unreadable, budget, false).await? else { return Ok(()) };
+        self.lock_and_write(slot, &step).await
+    }
+
+    /// Like [`Self::step`], but copies only as much as is needed to release the range's first journal file.
+    pub(super) async fn step_past_first_file(&self, slot: u32, budget: SpaceBudget) -> DiskResult<()> {
+        let Some(step) = self.read_step(slot, Unreadable::Fail, budget, true).await? else { return Ok(()) };
+        self.lock_and_write(slot, &step).await
+    }
+
+    /// Like [`Self::step`], for bytes that a pass has read.
+    pub(super) async fn write_staged(&self, slot: u32, step: &Step, budget: SpaceBudget) -> DiskResult<()> {
+        self.admit(step.log, step.bytes.len() as u64, budget)?;
+        self.lock_and_write(slot, step).await
+    }
+
+    async fn lock_and_write(&self, slot: u32, step: &Step) -> DiskResult<()> {
         let Some(guard) = self.lock_unless_quiesced(slot).await else { return Ok(()) };
-        let written = self.write_step(&guard, &step).await;
+        let written = self.write_step(&guard, step).await;
         guard.unlock();
         written
     }
@@ -118,29 +136,13 @@ impl<D: Disk> Backfiller<D> {
     }
 
     /// Whether the step's bytes are still the start of the partition's first range.
-    fn is_current(&self, slot: u32, step: &Step) -> bool {
-        let start = |range: &DeferredRange| (range.segment, range.start, range.first);
-        self.first_range(slot)
-            .is_some_and(|(_, now)| start(&now) == start(&step.range) && now.end >= step.range.end)
+    pub(super) fn is_current(&self, slot: u32, step: &Step) -> bool {
+        self.first_range(slot).is_some_and(|(log, now)| log == step.log && now.begins_with(&step.range))
     }
 
-    async fn read_step(
-        &self,
-        slot: u32,
-        unreadable: Unreadable,
-        budget: SpaceBudget,
-    ) -> DiskResult<Option<Step>> {
-        let Some((log, range)) = self.first_range(slot) else { return Ok(None) };
-        self.segment_reader.free_memory_for_read(&self.env.disk);
-        let mut end = range.end.min(range.start + STEP_BYTES);
-        if budget == SpaceBudget::Whole || self.backlog.is_space_tight() {
-            // Stop just after the data that is in the oldest journal file, so that this file is released before more
-            // space is used.
-            let boundary = self.backlog.end_of_first_file(log.partition, &range).await?;
-            end = end.min((boundary + 1).next_multiple_of(BLOCK as u64));
-        }
+    fn admit(&self, log: FileKey, bytes: u64, budget: SpaceBudget) -> DiskResult<()> {
         if budget == SpaceBudget::Share {
-            if !self.space.admits(AppendPurpose::Commit, end - range.start) {
+            if !self.space.admits(AppendPurpose::Commit, bytes) {
                 return Err(DiskError {
                     op: DiskOp::Write,
                     file: log.name(),
@@ -148,20 +150,39 @@ impl<D: Disk> Backfiller<D> {
                     errno: 0,
                 });
             }
-            self.space.record_admitted(end - range.start);
+            self.space.record_admitted(bytes);
         }
+        Ok(())
+    }
+
+    async fn read_step(
+        &self,
+        slot: u32,
+        unreadable: Unreadable,
+        budget: SpaceBudget,
+        ends_after_first_file: bool,
+    ) -> DiskResult<Option<Step>> {
+        let Some((log, range)) = self.first_range(slot) else { return Ok(None) };
+        self.segment_reader.free_memory_for_read(&self.env.disk);
+        let mut end = range.end.min(range.start + STEP_BYTES);
+        if ends_after_first_file || budget == SpaceBudget::Whole || self.backlog.is_space_tight() {
+            // Stop just after the data that is in the oldest journal file, so that this file is released before more
+            // space is used.
+            let boundary = self.backlog.end_of_first_file(log.partition, &range).await?;
+            end = end.min((boundary + 1).next_multiple_of(BLOCK as u64));
+        }
+        self.admit(log, end - range.start, budget)?;
+        let purpose = ReadPurpose::Backfill(unreadable);
         let mut bytes = vec![0; (end - range.start) as usize];
         let mut read =
-            self.backlog.read_deferred(log.partition, &range, range.start, &mut bytes, unreadable).await?;
+            self.backlog.read_deferred(log.partition, &range, range.start, &mut bytes, purpose).await?;
         if read.missing_bytes > 0 && unreadable == Unreadable::Fail {
             // Fail if a journal file is missing. The operator can still restore it, but not after zeros have been
             // written in place of its records.
             self.backlog.check_files_exist(&range).await?;
             // Read again, because the missing file may have been restored just after the first read.
-            read = self
-                .backlog
-                .read_deferred(log.partition, &range, range.start, &mut bytes, unreadable)
-                .await?;
+            read =
+                self.backlog.read_deferred(log.partition, &range, range.start, &mut bytes, purpose).await?;
         }
         Ok(Some(Step { log, range, bytes, read }))
     }

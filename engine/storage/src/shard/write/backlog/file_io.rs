@@ -1,5 +1,7 @@
 //! Opens retained journal files, and reads around their bad blocks.
 
+use std::ops::Range;
+
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
 
 use super::state::Backlog;
@@ -74,6 +76,33 @@ impl<D: Disk> Backlog<D> {
             handles.push_back((incarnation, file.clone()));
         }
         file
+    }
+
+    /// Reads `blocks` of a retained file from disk for backfill, in one operation. Returns `None` unless all of them
+    /// were read. The bytes of a batch are valid only if that batch is still deferred afterwards.
+    pub(in crate::shard) async fn read_large(
+        &self,
+        incarnation: u64,
+        blocks: &Range<u64>,
+    ) -> Option<D::Chunk> {
+        let file = self.open_retained(incarnation).await.ok()??;
+        let len = (blocks.end - blocks.start) as usize;
+        self.count_backfill_read(len);
+        let read = self.env.disk.read_large(&file, blocks.start, len).await;
+        read.inspect_err(|_| self.record_read_error(incarnation)).ok().filter(|chunk| chunk.len() == len)
+    }
+
+    pub(super) fn count_backfill_read(&self, bytes: usize) {
+        let mut stats = self.env.stats();
+        stats.backfill_reads += 1;
+        stats.backfill_bytes_read += bytes as u64;
+    }
+
+    /// Keeps the journal from recycling a file that failed a read, and fetches from reading whole pages of it.
+    pub(super) fn record_read_error(&self, incarnation: u64) {
+        if let Some(file) = self.state.borrow_mut().files.get_mut(&incarnation) {
+            (file.reusable, file.has_read_errors) = (false, true);
+        }
     }
 
     /// Reads exactly `len` bytes, with zeros for unreadable blocks and beyond the end of the file. Also returns the

@@ -12,10 +12,19 @@ use crate::partition::deferred::DeferredRange;
 /// The journal locations of the batches that overlap a requested part of a deferred range.
 #[derive(Default)]
 pub(super) struct LocatedBatches {
-    /// Each file's incarnation and batches, in segment order. No list is empty.
-    pub(super) files: Vec<(u64, Vec<MappedBatch>)>,
+    /// The batches of each file, in segment order.
+    pub(super) files: Vec<FileBatches>,
     /// A read error that may hide further batches.
     pub(super) read_error: Option<DiskError>,
+}
+
+/// The requested batches that one journal file holds.
+pub(super) struct FileBatches {
+    pub(super) incarnation: u64,
+    /// Never empty.
+    pub(super) batches: Vec<MappedBatch>,
+    /// The size of all the range's batches in this file, whether requested or not.
+    pub(super) range_bytes: u64,
 }
 
 impl<D: Disk> Backlog<D> {
@@ -33,7 +42,8 @@ impl<D: Disk> Backlog<D> {
             let rest = &all[all.partition_point(|batch| batch.end() <= positions.start)..];
             let wanted = &rest[..rest.partition_point(|batch| u64::from(batch.position) < positions.end)];
             if !wanted.is_empty() {
-                located.files.push((incarnation, wanted.to_vec()));
+                let range_bytes = all[all.len() - 1].end().saturating_sub(all[0].position.into());
+                located.files.push(FileBatches { incarnation, batches: wanted.to_vec(), range_bytes });
             }
             located.read_error = located.read_error.or(cached.read_error);
             if all.last().is_some_and(|batch| batch.end() >= positions.end) {
@@ -89,7 +99,8 @@ impl<D: Disk> Backlog<D> {
         Ok(first.await?.map_or(range.end, |(_, held)| held.end.max(range.start)))
     }
 
-    fn next_file(&self, from: u64, to: u64) -> Option<u64> {
+    /// Returns the first retained file with an incarnation in `from..=to`.
+    pub(in crate::shard) fn next_file(&self, from: u64, to: u64) -> Option<u64> {
         self.state.borrow().files.range(from..).next().map(|(found, _)| *found).filter(|found| *found <= to)
     }
 }

@@ -64,6 +64,11 @@ impl<D: Disk> Backlog<D> {
         Ok(cached)
     }
 
+    /// Returns the map of a retained file. It may lack batches if the file is missing or partly unreadable.
+    pub(in crate::shard) async fn file_map(&self, incarnation: u64) -> DiskResult<Rc<JournalMap>> {
+        Ok(self.map(incarnation).await?.map)
+    }
+
     fn map_in_memory(&self, incarnation: u64) -> Option<CachedMap> {
         let mut state = self.state.borrow_mut();
         if let Some(map) = state.files.get(&incarnation).and_then(|file| file.unsaved_map.clone()) {

@@ -32,6 +32,8 @@
 //! | `map` | The map of one journal file, and its file format |
 //! | `map_cache` | Loads, rebuilds, caches and saves maps |
 //! | `read` | Reads segment blocks, taking deferred ones from journal files |
+//! | `readers` | Tracks the partitions that fetches are reading, to predict whether they will share journal pages |
+//! | `shared_pages` | Reads whole journal pages through the record cache when several partitions need them |
 //! | `retained` | Restores, lists and releases the retained journal files |
 
 pub(in crate::shard) mod file_io;
@@ -39,5 +41,7 @@ pub(in crate::shard) mod locate;
 pub(in crate::shard) mod map;
 pub(in crate::shard) mod map_cache;
 pub(in crate::shard) mod read;
+pub(in crate::shard) mod readers;
 pub(in crate::shard) mod retained;
+pub(in crate::shard) mod shared_pages;
 pub(in crate::shard) mod state;

@@ -11,6 +11,7 @@ use base::io::{BLOCK, Disk, DiskFault, DiskResult, IO_BYTES_MAX};
 use base::{Offset, PartitionKey};
 use futures_util::future::{TryFutureExt, join_all};
 
+use super::locate::FileBatches;
 use super::map::MappedBatch;
 use super::state::Backlog;
 use crate::partition::deferred::{DeferredRange, JournalAddress};
@@ -24,6 +25,16 @@ pub(crate) enum Unreadable {
     Fail,
     /// Substitute zeros after several attempts.
     Zero,
+}
+
+/// Why deferred blocks are read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReadPurpose {
+    /// To serve records. Only such a read may use the record cache.
+    Fetch,
+    /// To find out what the disk holds.
+    Verify,
+    Backfill(Unreadable),
 }
 
 /// The outcome of reading a part of a deferred range.
@@ -42,9 +53,11 @@ struct Piece {
 }
 
 /// A single disk read of whole journal blocks.
-struct JournalRead {
-    blocks: Range<u64>,
+pub(super) struct JournalRead {
+    pub(super) blocks: Range<u64>,
     pieces: Vec<Piece>,
+    /// Whether the blocks are taken from whole pages in the record cache instead.
+    pub(super) is_shared: bool,
 }
 
 impl<D: Disk> Backlog<D> {
@@ -61,15 +74,16 @@ impl<D: Disk> Backlog<D> {
         file: &D::File,
         at: u64,
         len: usize,
+        purpose: ReadPurpose,
     ) -> DiskResult<D::Chunk> {
         if !self.overlaps(key, segment, at, len) {
             return self.env.disk.read(file, at, len).await;
         }
         // Boxed, so that the futures of ordinary reads stay small.
-        if let Some(chunk) = Box::pin(self.assemble_in_pool((key, segment), at, len)).await? {
+        if let Some(chunk) = Box::pin(self.assemble_in_pool((key, segment), at, len, purpose)).await? {
             return Ok(chunk);
         }
-        let bytes = Box::pin(self.assemble((key, segment), file, at, len)).await?;
+        let bytes = Box::pin(self.assemble((key, segment), file, at, len, purpose)).await?;
         let mut buffer = self.env.disk.lease(len).await;
         buffer[..len].copy_from_slice(&bytes);
         Ok(self.env.disk.seal(buffer, len))
@@ -89,7 +103,8 @@ impl<D: Disk> Backlog<D> {
             parts.iter().map(|&(at, len)| self.overlaps(key, segment, at, len)).collect();
         let mut chunks = disk.read_outside_pool(file, parts).await;
         for (index, &(at, len)) in parts.iter().enumerate().filter(|(index, _)| deferred[*index]) {
-            chunks[index] = Box::pin(self.assemble((key, segment), file, at, len)).await.map(|bytes| {
+            let assembled = self.assemble((key, segment), file, at, len, ReadPurpose::Verify);
+            chunks[index] = Box::pin(assembled).await.map(|bytes| {
                 let mut buffer = disk.take_outside_pool(len);
                 buffer[..len].copy_from_slice(&bytes);
                 disk.seal(buffer, len)
@@ -105,9 +120,10 @@ impl<D: Disk> Backlog<D> {
         segment: (PartitionKey, Offset),
         at: u64,
         len: usize,
+        purpose: ReadPurpose,
     ) -> DiskResult<Option<D::Chunk>> {
         let releases = self.state.borrow().releases;
-        let assembled = self.try_assemble_in_pool(segment, at, len).await;
+        let assembled = self.try_assemble_in_pool(segment, at, len, purpose).await;
         if self.state.borrow().releases == releases { assembled } else { Ok(None) }
     }
 
@@ -116,20 +132,25 @@ impl<D: Disk> Backlog<D> {
         (key, segment): (PartitionKey, Offset),
         at: u64,
         len: usize,
+        purpose: ReadPurpose,
     ) -> DiskResult<Option<D::Chunk>> {
         let (disk, positions) = (&self.env.disk, at..at + len as u64);
         let Some(range) = self.range_containing(key, segment, &positions) else { return Ok(None) };
         let located = self.locate(key, &range, &positions).await?;
-        let [(incarnation, batches)] = &located.files[..] else { return Ok(None) };
+        let [found @ FileBatches { incarnation, batches, .. }] = &located.files[..] else { return Ok(None) };
         let Some(file) = self.open_retained(*incarnation).await? else { return Ok(None) };
-        let reads = plan_reads(batches, &positions);
+        let mut reads = plan_reads(batches, &positions);
+        // Loading a page may wait for pool memory.
+        if purpose == ReadPurpose::Fetch && self.share_pages((key, &range), found, &mut reads) {
+            return Ok(None);
+        }
         let Some(out) = disk.try_lease(len).map(RefCell::new) else { return Ok(None) };
         let buffers: Option<Vec<_>> = reads.iter().map(|read| disk.try_lease(read.bytes())).collect();
         let Some(buffers) = buffers else { return Ok(None) };
         let copies = reads.iter().zip(buffers).map(|(read, buffer)| {
             disk.read_into(&file, read.blocks.start, read.bytes(), buffer)
                 .map_ok(|chunk| read.copy(&chunk, &mut out.borrow_mut()))
-                .inspect_err(|_| self.prevent_reuse(*incarnation))
+                .inspect_err(|_| self.record_read_error(*incarnation))
         });
         let copied = join_all(copies).await.into_iter().sum::<DiskResult<usize>>()?;
         // Give up if some bytes were not found. The buffer is recycled, so a gap would expose its previous contents.
@@ -157,10 +178,11 @@ impl<D: Disk> Backlog<D> {
         file: &D::File,
         at: u64,
         len: usize,
+        purpose: ReadPurpose,
     ) -> DiskResult<Vec<u8>> {
         loop {
             let releases = self.state.borrow().releases;
-            let assembled = self.try_assemble(segment, file, at..at + len as u64).await;
+            let assembled = self.try_assemble(segment, file, at..at + len as u64, purpose).await;
             // The result is valid only if no journal file was released during the read, because a released file may
             // have been overwritten or deleted.
             if self.state.borrow().releases == releases {
@@ -174,6 +196,7 @@ impl<D: Disk> Backlog<D> {
         (key, segment): (PartitionKey, Offset),
         file: &D::File,
         positions: Range<u64>,
+        purpose: ReadPurpose,
     ) -> DiskResult<Vec<u8>> {
         let (deferred, written) = match self.table.borrow().by_key(key).map(|p| p.deferred()) {
             Some(ranges) => (
@@ -186,8 +209,7 @@ impl<D: Disk> Backlog<D> {
         let mut out = vec![0; index(positions.end)];
         for range in deferred {
             let (start, end) = (range.start.max(positions.start), range.end.min(positions.end));
-            self.read_deferred(key, &range, start, &mut out[index(start)..index(end)], Unreadable::Fail)
-                .await?;
+            self.read_deferred(key, &range, start, &mut out[index(start)..index(end)], purpose).await?;
             self.env.stats().backlog_bytes_read += end - start;
         }
         for part in written {
@@ -206,25 +228,27 @@ impl<D: Disk> Backlog<D> {
         range: &DeferredRange,
         at: u64,
         out: &mut [u8],
-        unreadable: Unreadable,
+        purpose: ReadPurpose,
     ) -> DiskResult<DeferredRead> {
         let positions = at..at + out.len() as u64;
         let located = self.locate(key, range, &positions).await?;
         let mut result = DeferredRead { next: range.first, missing_bytes: out.len() };
         let out = RefCell::new(out);
-        for (incarnation, batches) in located.files {
+        for found in &located.files {
+            let (incarnation, batches) = (found.incarnation, &found.batches);
             result.next =
                 JournalAddress { incarnation, position: batches[batches.len() - 1].journal_position };
             let Some(file) = self.open_retained(incarnation).await? else { continue };
-            let reads = plan_reads(&batches, &positions);
-            let reads =
-                reads.iter().map(|read| self.read_pieces((incarnation, &file), read, &out, unreadable));
+            let mut reads = plan_reads(batches, &positions);
+            if purpose == ReadPurpose::Fetch {
+                self.share_pages((key, range), found, &mut reads);
+            }
+            let reads = reads.iter().map(|read| self.read_pieces((incarnation, &file), read, &out, purpose));
             for copied in join_all(reads).await {
                 result.missing_bytes = result.missing_bytes.saturating_sub(copied?);
             }
         }
-        let hidden =
-            located.read_error.filter(|_| result.missing_bytes > 0 && unreadable == Unreadable::Fail);
+        let hidden = located.read_error.filter(|_| result.missing_bytes > 0 && !purpose.skips_unreadable());
         hidden.map_or(Ok(result), Err)
     }
 
@@ -234,15 +258,25 @@ impl<D: Disk> Backlog<D> {
         (incarnation, file): (u64, &D::File),
         read: &JournalRead,
         out: &RefCell<&mut [u8]>,
-        unreadable: Unreadable,
+        purpose: ReadPurpose,
     ) -> DiskResult<usize> {
+        if read.is_shared {
+            match self.copy_from_pages((incarnation, file), read, out).await {
+                // The bad block may hold only the batches of other partitions.
+                Err(error) if error.fault == DiskFault::Io => {}
+                copied => return copied,
+            }
+        }
         let (at, len) = (read.blocks.start, read.bytes());
+        if let ReadPurpose::Backfill(_) = purpose {
+            self.count_backfill_read(len);
+        }
         let error = match self.env.disk.read(file, at, len).await {
             Ok(chunk) => return Ok(read.copy(&chunk, &mut out.borrow_mut())),
             Err(error) => error,
         };
-        self.prevent_reuse(incarnation);
-        if unreadable == Unreadable::Fail || error.fault != DiskFault::Io {
+        self.record_read_error(incarnation);
+        if !purpose.skips_unreadable() || error.fault != DiskFault::Io {
             return Err(error);
         }
         let (bytes, lost) = Box::pin(self.salvage(file, at, len)).await?;
@@ -251,34 +285,44 @@ impl<D: Disk> Backlog<D> {
         }
         Ok(read.copy(&bytes, &mut out.borrow_mut()))
     }
+}
 
-    /// Keeps the journal from recycling a file that failed a read.
-    fn prevent_reuse(&self, incarnation: u64) {
-        self.state.borrow_mut().files.entry(incarnation).and_modify(|file| file.reusable = false);
+impl ReadPurpose {
+    fn skips_unreadable(self) -> bool {
+        self == ReadPurpose::Backfill(Unreadable::Zero)
     }
 }
 
 impl JournalRead {
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         (self.blocks.end - self.blocks.start) as usize
     }
 
     /// Copies this read's batch data from `blocks`, which were read from the journal, to `out`. Returns the number of
     /// bytes copied.
     fn copy(&self, blocks: &[u8], out: &mut [u8]) -> usize {
-        let index = |position: u64| ((position - self.blocks.start) as usize).min(blocks.len());
+        self.copy_at(self.blocks.start, blocks, out)
+    }
+
+    /// Like [`JournalRead::copy`], for `blocks` that were read at journal position `at` and may hold only a part of
+    /// the data.
+    pub(super) fn copy_at(&self, at: u64, blocks: &[u8], out: &mut [u8]) -> usize {
         let mut copied = 0;
         for piece in &self.pieces {
-            let bytes = &blocks[index(piece.journal.start)..index(piece.journal.end)];
-            out[piece.output_at..][..bytes.len()].copy_from_slice(bytes);
-            copied += bytes.len();
+            let (start, end) = (piece.journal.start.max(at), piece.journal.end.min(at + blocks.len() as u64));
+            if start < end {
+                let bytes = &blocks[(start - at) as usize..(end - at) as usize];
+                let output_at = piece.output_at + (start - piece.journal.start) as usize;
+                out[output_at..][..bytes.len()].copy_from_slice(bytes);
+                copied += bytes.len();
+            }
         }
         copied
     }
 }
 
 /// Plans the reads for the parts of `batches` at the segment `positions`. Batches in adjacent blocks share a read.
-fn plan_reads(batches: &[MappedBatch], positions: &Range<u64>) -> Vec<JournalRead> {
+pub(super) fn plan_reads(batches: &[MappedBatch], positions: &Range<u64>) -> Vec<JournalRead> {
     let mut reads: Vec<JournalRead> = Vec::new();
     for batch in batches {
         let (mut at, end) = (positions.start.max(batch.position.into()), positions.end.min(batch.end()));
@@ -296,7 +340,7 @@ fn plan_reads(batches: &[MappedBatch], positions: &Range<u64>) -> Vec<JournalRea
                     last.blocks.end = blocks.end;
                     last.pieces.push(piece);
                 }
-                _ => reads.push(JournalRead { blocks, pieces: vec![piece] }),
+                _ => reads.push(JournalRead { blocks, pieces: vec![piece], is_shared: false }),
             }
             at += to - from;
         }

@@ -165,6 +165,7 @@ impl<D: Disk> Backlog<D> {
                 return true;
             }
             released.push(*incarnation);
+            self.cache.invalidate_journal(*incarnation);
             if file.reusable && file.covered_bytes.is_some() {
                 state.spare.push(file.number);
             } else {

@@ -8,8 +8,10 @@ use base::io::{BLOCK, Disk, DiskError, IO_BYTES_MAX};
 use base::{Signal, Site, buggify};
 
 use super::map::{JournalMap, MappedBatch};
+use super::readers::Readers;
 use crate::partition::hosted::Partition;
 use crate::partition::next_write::GatheredWrite;
+use crate::shard::cache::state::RecordCache;
 use crate::shard::context::counters::ShardStats;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
@@ -18,8 +20,8 @@ use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::write::buffer::state::WriteBuffer;
 use crate::shard::write::journal::state::Journal;
 
-/// Segment writes are deferred only if their batches average at least this size, because reading each batch from the
-/// journal costs a separate disk read.
+/// Segment writes are deferred only if their batches average at least this size, because the reader of a single
+/// partition needs a separate disk read for each batch in the journal.
 const AVERAGE_BATCH_BYTES_MIN: usize = BLOCK;
 
 /// The number of checkpoint files of a core.
@@ -28,6 +30,7 @@ pub(super) const CHECKPOINT_SLOTS: u8 = 2;
 /// Keeps records in their journal files while the disk is saturated, and reads them from there.
 pub(crate) struct Backlog<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
+    pub(super) cache: Rc<RecordCache<D>>,
     pub(super) health: Rc<Health<D>>,
     pub(super) table: Rc<PartitionTable<D>>,
     pub(super) space: Rc<SpaceMonitor<D>>,
@@ -39,6 +42,7 @@ pub(crate) struct Backlog<D: Disk> {
     pub(super) loaded: Signal,
     /// Open journal files by incarnation, oldest first.
     pub(super) handles: RefCell<VecDeque<(u64, D::File)>>,
+    pub(super) readers: RefCell<Readers>,
     pub(super) state: RefCell<BacklogState>,
 }
 
@@ -77,6 +81,8 @@ pub(super) struct BacklogFile {
     /// Whether the journal may reuse the file. This is false after a read error, and for a file from an earlier run,
     /// because recovery may have set it aside.
     pub(super) reusable: bool,
+    /// Whether a read of the file has failed. Fetches then read only the blocks that they need.
+    pub(super) has_read_errors: bool,
 }
 
 /// A map in memory.
@@ -92,6 +98,7 @@ pub(super) struct CachedMap {
 impl<D: Disk> Backlog<D> {
     pub(in crate::shard) fn new(
         env: &Rc<ShardEnv<D>>,
+        cache: &Rc<RecordCache<D>>,
         health: &Rc<Health<D>>,
         table: &Rc<PartitionTable<D>>,
         space: &Rc<SpaceMonitor<D>>,
@@ -100,6 +107,7 @@ impl<D: Disk> Backlog<D> {
     ) -> Rc<Self> {
         Rc::new(Backlog {
             env: Rc::clone(env),
+            cache: Rc::clone(cache),
             health: Rc::clone(health),
             table: Rc::clone(table),
             space: Rc::clone(space),
@@ -108,6 +116,7 @@ impl<D: Disk> Backlog<D> {
             loading: Cell::new(false),
             loaded: Signal::new(),
             handles: RefCell::default(),
+            readers: RefCell::default(),
             state: RefCell::default(),
         })
     }
@@ -215,6 +224,7 @@ impl BacklogFile {
             listed: true,
             listing_slots: CHECKPOINT_SLOTS,
             reusable: true,
+            has_read_errors: false,
         }
     }
 
