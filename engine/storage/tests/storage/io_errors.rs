@@ -221,10 +221,23 @@ fn core_serves_reads_while_all_writes_fail_and_then_recovers() {
 
 #[test]
 fn core_goes_offline_while_an_unwritable_segment_pins_its_full_journal() {
+    fill_journal_with_unwritable_segment(|_| ());
+}
+
+#[test]
+fn core_goes_offline_while_a_segment_is_unwritable_and_the_journal_cannot_grow() {
+    // Skip the preallocation of segments, which would fail too and take the healthy partition offline.
+    base::decide(Some(Box::new(|site| site == base::Site::NothingAhead)));
+    fill_journal_with_unwritable_segment(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Allocate]));
+}
+
+/// Asserts that producers get an error once the journal is full, and that the core recovers with the disk.
+fn fill_journal_with_unwritable_segment(other_faults: fn(&mut sim_machine::Faults)) {
     let world = World::new(3);
-    let before = world.run(|w| async move {
+    let before = world.run(move |w| async move {
         let (shard, _) = open(&w).await;
         w.faults(|f| f.eio_writes_of = Some("/1/00000000000000000000.log"));
+        w.faults(other_faults);
         for number in 0..4 {
             produce(&w, &shard, 1, number).await;
         }
@@ -240,7 +253,7 @@ fn core_goes_offline_while_an_unwritable_segment_pins_its_full_journal() {
             assert!(waited < 10_000, "nobody says that it will take nothing any more");
         }
         assert!(shard.is_offline());
-        w.faults(|f| f.eio_writes_of = None);
+        w.faults(|f| (f.eio_writes_of, f.eio_ppm) = (None, 0));
         w.sleep(Duration::from_secs(3)).await;
         assert!(!shard.is_offline());
         produce(&w, &shard, 0, number).await;

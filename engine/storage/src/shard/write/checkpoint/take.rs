@@ -278,7 +278,7 @@ impl<D: Disk> Checkpointer<D> {
             // The journal is full and cannot grow, and no file can be freed because segments cannot be written. Go
             // offline so that producers get an error instead of waiting indefinitely.
             if let Some(error) = stuck
-                && self.journal.capacity.needed_journal_bytes().is_none()
+                && !self.journal.capacity.expects_new_file()
             {
                 reported = true;
                 self.health.go_offline(OfflineCause::Checkpoint, &error);

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::io::{Disk, DiskError, IO_BYTES_MAX};
+use base::io::{Disk, DiskError, DiskResult, IO_BYTES_MAX};
 use base::{Instant, Site, buggify};
 use futures_util::future::join;
 
@@ -38,6 +38,8 @@ pub(crate) struct JournalCapacity<D: Disk> {
     flusher: Rc<RelaxedFlusher<D>>,
     /// The number of extent entries since the last checkpoint began.
     extents: Cell<u32>,
+    /// Whether the lane's latest attempt to preallocate a file failed.
+    preallocation_failed: PerLane<Cell<bool>>,
 }
 
 impl<D: Disk> JournalCapacity<D> {
@@ -62,6 +64,7 @@ impl<D: Disk> JournalCapacity<D> {
             files: Rc::clone(files),
             flusher: Rc::clone(flusher),
             extents: Cell::new(0),
+            preallocation_failed: PerLane::default(),
         })
     }
 
@@ -89,7 +92,7 @@ impl<D: Disk> JournalCapacity<D> {
             let now = self.clock.now().mono;
             if now >= not_before
                 && let Some(bytes) = self.needed_file_bytes(lane)
-                && let Err(error) = self.files.prepare_journal(lane, bytes).await
+                && let Err(error) = self.prepare(lane, bytes).await
             {
                 tracing::warn!(core = self.env.core.0, %error, "failed to preallocate a journal file; checkpoints will be more frequent until a retry succeeds");
                 not_before = now.after(PREPARE_RETRY_INTERVAL);
@@ -101,6 +104,22 @@ impl<D: Disk> JournalCapacity<D> {
             }
             wait.await;
         }
+    }
+
+    async fn prepare(&self, lane: Lane, bytes: u64) -> DiskResult<()> {
+        let prepared = self.files.prepare_journal(lane, bytes).await;
+        self.preallocation_failed[lane].set(prepared.is_err());
+        if prepared.is_err() {
+            // Wake a checkpoint that expects this file.
+            self.env.signals.files.notify();
+        }
+        prepared
+    }
+
+    /// Whether a journal file is about to be preallocated, in a lane whose previous attempt did not fail.
+    pub(in crate::shard) fn expects_new_file(&self) -> bool {
+        let expects = |lane| !self.preallocation_failed[lane].get() && self.needed_file_bytes(lane).is_some();
+        Lane::ALL.into_iter().any(expects)
     }
 
     /// The size of a journal file that is about to be preallocated, if any.
