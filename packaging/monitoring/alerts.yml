@@ -76,7 +76,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is saturated and its journal backlog is at the limit"
-          description: "Records are written twice, which slows producers. Add disk bandwidth or raise journal.backlog_bytes."
+          description: "Records are written twice, which slows producers. Add disk bandwidth or free space, or raise journal.backlog_bytes if it is set."
       - alert: RinglogDamage
         expr: sum by (instance) (ringlog_damaged_ranges) > 0
         labels: { severity: warning }

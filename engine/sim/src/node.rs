@@ -23,7 +23,7 @@ use sim_machine::disk::SimDisk;
 use sim_machine::network::Net;
 use sim_machine::runtime::{SimRuntime, Socket};
 use sim_machine::world::World;
-use storage::shard::{DiskScheduler, SpaceTurns};
+use storage::shard::{DiskScheduler, ShutdownBudget, SpaceTurns};
 use uuid::Uuid;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
 
@@ -97,6 +97,7 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
         tight_cores: ReadMemoryPressure::default(),
         space_turns: SpaceTurns::default(),
         scheduler: DiskScheduler::default(),
+        shutdown_budget: ShutdownBudget::default(),
         extra_dirs: Vec::new(),
         is_metadata_only: false,
     }

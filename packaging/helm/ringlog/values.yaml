@@ -63,7 +63,7 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
-# Must cover copying the journal backlog at shutdown.
+# Must cover copying the journal backlog at shutdown: up to 2 GiB, or journal.backlog_bytes if that is set.
 terminationGracePeriodSeconds: 120
 
 # Needs the Prometheus Operator.

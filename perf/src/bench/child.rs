@@ -23,8 +23,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval while waiting for a broker to become ready.
 const READY_LOOK: Duration = Duration::from_millis(1);
 
-/// How long a broker may take to stop before it is killed. As in the packaged service, this covers copying the default
-/// journal backlog on a slow disk.
+/// How long a broker may take to stop before it is killed. As in the packaged service, this covers the part of
+/// the journal backlog that a stop copies by default, on a slow disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Clock ticks per second in `/proc/stat` and `/proc/PID/stat`. The kernel ABI fixes this value.

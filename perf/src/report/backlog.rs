@@ -11,7 +11,7 @@ pub struct JournalBacklog {
     pub start_bytes: u64,
     /// The backlog at the end of the measurement.
     pub end_bytes: u64,
-    /// Whether `journal.backlog_bytes` forced records to be written twice during the measurement.
+    /// Whether the backlog's limit forced records to be written twice during the measurement.
     pub limit_reached: bool,
 }
 
@@ -36,7 +36,7 @@ impl JournalBacklog {
             )
         });
         let limit = "the journal backlog reached its limit, so records were written twice; \
-                     raise journal.backlog_bytes or shorten retention";
+                     free disk space, shorten retention or raise journal.backlog_bytes";
         left.into_iter().chain(self.limit_reached.then(|| limit.to_string()))
     }
 }

@@ -267,7 +267,7 @@ const SHARD: &[ShardMetric] = &[
     (
         "backlog_limit_hits",
         "counter",
-        "Segment writes that were not deferred because the backlog had reached journal.backlog_bytes.",
+        "Segment writes that were not deferred because the backlog had reached its limit. See journal.backlog_bytes.",
         |r| r.shard.backlog_limit_hits,
     ),
     ("backlog_bytes_deferred", "counter", "Bytes added to the backlog.", |r| r.shard.backlog_bytes_deferred),

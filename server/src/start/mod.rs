@@ -69,7 +69,7 @@ use runtime::executor::{Cpu, Executor, ExecutorSettings};
 pub use salvage::{SalvageReport, salvage};
 use serve::{BootHandoff, BrokerContext, CoreParts};
 use stage::{Lifecycle, LifecycleStage};
-use storage::shard::{DiskScheduler, SpaceTurns};
+use storage::shard::{DiskScheduler, ShutdownBudget, SpaceTurns};
 use uuid::Uuid;
 
 use crate::admin::{self, AdminState};
@@ -244,6 +244,7 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
         tight_cores: ReadMemoryPressure::default(),
         space_turns: SpaceTurns::default(),
         scheduler,
+        shutdown_budget: ShutdownBudget::default(),
     };
     let log_dirs = setup.log_dirs();
     let board = Arc::new(AdminState::new(cores, log_dirs.to_vec()));

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use metadata::config::BacklogLimit;
+
 use super::error::StartError;
 use crate::config::Config;
 use crate::cores::CpuSelection;
@@ -18,6 +20,10 @@ const SHARD_BYTES_MIN: u64 = 16 * MIB;
 
 /// The highest value of `server.shards`.
 const SHARDS_MAX: usize = 1024;
+
+/// A change of the shard count makes a start copy the backlog of the partitions that move. This many journal files
+/// of the default size hold as much as a shutdown copies.
+const LARGE_BACKLOG_FILES: usize = 32;
 
 /// Returns the shard count of each directory, which is at least 1. The first directory is the metadata directory, and
 /// needs only one shard if it hosts no replicas.
@@ -53,7 +59,30 @@ pub(super) fn count(
     } else {
         counts.extend(data_dirs.iter().map(|_| cpus));
     }
+    if config.shards == 0 && config.broker.backlog_limit == BacklogLimit::FollowsDisk {
+        let shards_max = shards_max.min(SHARDS_MAX as u64) as usize;
+        for (index, dir) in dirs.iter().enumerate() {
+            let (existing, wanted) = (existing_count(dir), counts[index]);
+            let fits = counts.iter().sum::<usize>() - wanted + existing <= shards_max;
+            if existing != wanted && fits && has_large_backlog(dir, existing) {
+                tracing::warn!(
+                    data = %dir.display(),
+                    "keeping {existing} shards instead of {wanted}, because the change would first have to copy a \
+                     large journal backlog: restart after the backfill, or run `ringlog log seal`"
+                );
+                counts[index] = existing;
+            }
+        }
+    }
     Ok(counts)
+}
+
+/// Whether the directory's shards retain more than [`LARGE_BACKLOG_FILES`] journal files, each of which has a map.
+fn has_large_backlog(dir: &Path, shards: usize) -> bool {
+    let listings = (0..shards).filter_map(|shard| dir.join(format!("cores/{shard}")).read_dir().ok());
+    let mut maps =
+        listings.flatten().flatten().filter(|file| file.file_name().as_encoded_bytes().starts_with(b"map-"));
+    maps.nth(LARGE_BACKLOG_FILES).is_some()
 }
 
 /// Divides `total` shards evenly between the directories. If their existing shards already add up to `total`, keeps
@@ -134,6 +163,22 @@ mod tests {
     fn a_low_memory_limit_does_not_remove_existing_shards() {
         let count = |existing| placed(&Config::default(), 15, 512, existing).unwrap();
         assert_eq!([2, 9, 32].map(count), [4, 9, 15]);
+    }
+
+    #[test]
+    fn a_large_backlog_keeps_the_shard_count_unless_it_is_configured() {
+        let data = tempfile::tempdir().unwrap();
+        let counts = |shards| {
+            let config = Config { shards, ..Config::default() };
+            [1, 4].map(|cpus| count(&config, cpus, 4096 * MIB, &[data.path()], false).unwrap()[0])
+        };
+        for file in 0..=LARGE_BACKLOG_FILES {
+            assert_eq!(counts(0), [1, 4]);
+            let shard = data.path().join(format!("cores/{}", file % 2));
+            std::fs::create_dir_all(&shard).unwrap();
+            std::fs::write(shard.join(format!("map-{file}")), "").unwrap();
+        }
+        assert_eq!([counts(0), counts(3)], [[2, 2], [3, 3]]);
     }
 
     #[test]

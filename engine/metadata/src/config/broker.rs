@@ -10,6 +10,7 @@ use std::time::Duration;
 use base::NodeId;
 
 use super::alter::{self, AlterOp};
+use super::backlog::BacklogLimit;
 use super::cleaner::CleanerSettings;
 use super::connection_limits::{self, ListenerConnectionLimits};
 use super::def::{ConfigError, Def, Kind, Support, list_items};
@@ -111,8 +112,8 @@ pub struct BrokerSettings {
     pub disk_floor_bytes: Option<u64>,
     /// `ringlog.disk.ballast.bytes`.
     pub disk_ballast_bytes: u64,
-    /// `journal.backlog_bytes`, for all cores together; `None` is no limit.
-    pub backlog_bytes_max: Option<u64>,
+    /// `journal.backlog_bytes`, for all cores together.
+    pub backlog_limit: BacklogLimit,
     /// Settings of log compaction, for all cores together.
     pub cleaner: CleanerSettings,
     /// Settings of consumer groups.
@@ -494,7 +495,9 @@ impl BrokerSettings {
             producer_id_expiration_ms: int("producer.id.expiration.ms").into(),
             disk_floor_bytes: u64::try_from(long("ringlog.disk.floor.bytes")).ok(),
             disk_ballast_bytes: long("ringlog.disk.ballast.bytes") as u64,
-            backlog_bytes_max: u64::try_from(long("journal.backlog_bytes")).ok(),
+            backlog_limit: BacklogLimit::from_setting(
+                text("journal.backlog_bytes").map(|_| long("journal.backlog_bytes")),
+            ),
             cleaner: CleanerSettings {
                 enabled: bool("log.cleaner.enable"),
                 dedupe_bytes: long("log.cleaner.dedupe.buffer.size") as u64,

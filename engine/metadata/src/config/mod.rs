@@ -17,6 +17,7 @@
 //! - Every stored value has been validated against its definition.
 
 mod alter;
+mod backlog;
 pub mod broker;
 mod broker_defs;
 mod cleaner;
@@ -56,6 +57,7 @@ mod topic_defs;
 mod transaction;
 
 pub use alter::AlterOp;
+pub use backlog::BacklogLimit;
 pub use broker::BrokerSettings;
 pub use cleaner::CleanerSettings;
 pub use connection_limits::ListenerConnectionLimits;

@@ -92,16 +92,16 @@ pub(super) const DEFS: &[Def] = &[
     text("interbroker.ssl.truststore.location", None, "The CA that issues this cluster's broker certificates. Any holder of a certificate from this CA \
         is trusted as a broker, so use the CA for nothing else."),
     secret("interbroker.ssl.truststore.password", "Password for interbroker.ssl.truststore.location."),
-    // At 40 MB/s, a shutdown copies a backlog of the default size to the segments in 54 s, which is less than half of
-    // the packaged service's stop timeout.
     Def::new(
         "journal.backlog_bytes",
         Kind::Long(-1, i64::MAX),
-        Some("2147483648"),
+        None,
         "Limit of the journal backlog across all cores. While the disk is saturated, records stay in journal \
          files and are copied to segments later. At the limit, new records are written twice, which lowers \
-         throughput. A graceful shutdown copies the backlog first. 0 disables the backlog. -1 removes the \
-         limit, and a shutdown then leaves the backlog in place.",
+         throughput. If unset, the backlog may grow to four times the remaining free space and to 16,384 \
+         journal files per log directory, and a graceful shutdown copies up to 2 GiB of it. With a size, a \
+         shutdown copies all of it. 0 disables the backlog. -1 removes the limit, and a shutdown then leaves \
+         the backlog in place.",
     )
     .fixed(),
     Def::new("journal.file_bytes", Kind::Long(MIB, BYTES_MAX), Some("67108864"), "Size of each journal (write-ahead log) file.")

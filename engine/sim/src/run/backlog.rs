@@ -5,18 +5,26 @@
 //! deferred.
 
 use base::Site;
+use engine::node::Setup;
+use metadata::config::BacklogLimit::{self, Bytes, FollowsDisk, Unlimited};
 use sim_machine::WriteCap;
 use sim_machine::disk::SimDisk;
 use sim_machine::random::Random;
 use sim_machine::sites::{ALWAYS, SiteRates, site_named};
 use sim_machine::world::World;
-use storage::shard::Shard;
+use storage::shard::{Shard, ShardSettings, ShutdownBudget};
 
 use super::topic::CheckResult;
 
-/// The journal backlog limits to choose from: a small limit that runs reach, a large one that they do not, and no
-/// limit. Only an unlimited backlog is kept across a clean shutdown.
-const LIMITS: [Option<u64>; 4] = [Some(32 << 10), Some(1 << 30), None, None];
+/// The journal backlog limits to choose from: a small limit that runs reach, a large one that they do not, no
+/// limit, and the default. The last two can keep a backlog across a clean shutdown.
+const LIMITS: [BacklogLimit; 4] = [Bytes(32 << 10), Bytes(1 << 30), Unlimited, FollowsDisk];
+
+/// The bytes that a clean shutdown copies under the default limit. Some backlogs are smaller and some are larger.
+const SHUTDOWN_BYTES: u64 = 8 << 10;
+
+/// The journal files that a shard may retain under the default limit, in runs without a broker.
+const FILES_MAX: usize = 8;
 
 /// The disk bandwidth caps to choose from. They are slow enough to reorder writes and flushes, and fast enough that
 /// no request times out.
@@ -26,7 +34,7 @@ const CAPS: [WriteCap; 2] = [WriteCap::steady(40 << 20), WriteCap::cgroup(10 << 
 #[derive(Clone, Debug, Default)]
 pub(super) struct BacklogPlan {
     /// The journal backlog limits from which each broker start picks one at random.
-    limits: Vec<Option<u64>>,
+    limits: Vec<BacklogLimit>,
     pub(super) site_rates: SiteRates,
     pub(super) write_cap: Option<WriteCap>,
 }
@@ -40,7 +48,7 @@ impl BacklogPlan {
     pub(super) fn enabled(random: &mut Random) -> BacklogPlan {
         let limits = match random.coin() {
             true => vec![LIMITS[random.index(LIMITS.len())]],
-            false => [&LIMITS[..], &[Some(0)]].concat(),
+            false => [&LIMITS[..], &[Bytes(0)]].concat(),
         };
         let mut site_rates = vec![
             (Site::DeferCopy, [ALWAYS, ALWAYS, ALWAYS / 4 * 3][random.index(3)]),
@@ -58,14 +66,15 @@ impl BacklogPlan {
     /// is one, and returns false.
     pub(super) fn aim_at(&mut self, event: &str) -> bool {
         let (limit, hold_ppm) = match event {
-            "backlogs_full" => (Some(4 << 10), ALWAYS),
-            "backfills" => (Some(1 << 30), 0),
+            "backlogs_full" => (Bytes(4 << 10), ALWAYS),
+            "backfills" => (Bytes(1 << 30), 0),
+            "backlogs_left" => (FollowsDisk, ALWAYS),
             "deferrals"
             | "backlog_reads"
             | "backlog_crashes"
             | "maps_rebuilt"
             | "copies_skipped"
-            | "backlog_corruptions" => (None, ALWAYS),
+            | "backlog_corruptions" => (Unlimited, ALWAYS),
             _ => {
                 self.site_rates.extend(site_named(event).map(|site| (site, ALWAYS / 4)));
                 return false;
@@ -89,28 +98,64 @@ impl BacklogPlan {
 
     /// Picks the journal backlog limit for one broker start. The limit may be below the size of the backlog that
     /// already exists on disk.
-    pub(super) fn draw_limit(&self, world: &World) -> Option<u64> {
-        if !self.is_enabled() {
-            return Some(0);
+    pub(super) fn draw_limit(&self, world: &World) -> DrawnLimit {
+        let mut limit = Bytes(0);
+        if self.is_enabled() {
+            limit = self.limits[world.random(|random| random.index(self.limits.len()))];
+            world.note(&[14], || format!("the backlog limit is {limit:?}"));
         }
-        let limit = self.limits[world.random(|random| random.index(self.limits.len()))];
-        world.note(&[14], || format!("the backlog limit is {limit:?}"));
-        limit
+        DrawnLimit { limit, shutdown_budget: ShutdownBudget::new(SHUTDOWN_BYTES) }
     }
 }
 
-/// Checks that a shard has not let its journal backlog grow beyond `limit`. If there is a limit, also checks that a
-/// clean shutdown has copied the whole backlog to the segments.
-pub(super) fn check_limit(shard: &Shard<SimDisk>, limit: Option<u64>, is_closed: bool) -> CheckResult {
-    let (Some(limit), stats) = (limit, shard.stats()) else { return Ok(()) };
-    let (bytes, deferred) = (stats.backlog_bytes, stats.backlog_bytes_deferred);
-    if deferred > 0 && (bytes > limit || limit == 0) {
-        return Err(format!(
-            "{deferred} bytes were deferred and {bytes} remain, but the backlog limit is {limit}"
-        ));
+/// The journal backlog limit of one broker start.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DrawnLimit {
+    limit: BacklogLimit,
+    shutdown_budget: ShutdownBudget,
+}
+
+impl DrawnLimit {
+    /// The limit that `settings` give a shard.
+    pub(super) fn of(settings: &ShardSettings) -> DrawnLimit {
+        DrawnLimit { limit: settings.backlog_limit, shutdown_budget: settings.shutdown_budget.clone() }
     }
-    if is_closed && bytes > 0 {
-        return Err(format!("a clean shutdown left a backlog of {bytes} bytes"));
+
+    pub(super) fn apply_to_shard(&self, settings: &mut ShardSettings) {
+        settings.backlog_limit = self.limit;
+        settings.backlog_files_max = FILES_MAX;
+        settings.shutdown_budget = self.shutdown_budget.clone();
     }
-    Ok(())
+
+    pub(super) fn apply_to_broker(&self, setup: &mut Setup) {
+        setup.settings.backlog_limit = self.limit;
+        setup.shutdown_budget = self.shutdown_budget.clone();
+    }
+
+    /// Checks that a shard has not let its journal backlog grow beyond the limit, and that a clean shutdown has copied
+    /// as much of it to the segments as the limit requires.
+    pub(super) fn check(&self, shard: &Shard<SimDisk>, is_closed: bool) -> CheckResult {
+        let stats = shard.stats();
+        let (bytes, deferred) = (stats.backlog_bytes, stats.backlog_bytes_deferred);
+        let may_remain = match self.limit {
+            Bytes(limit) if deferred > 0 && (bytes > limit || limit == 0) => {
+                return Err(format!(
+                    "{deferred} bytes were deferred and {bytes} remain, but the backlog limit is {limit}"
+                ));
+            }
+            Bytes(_) => false,
+            FollowsDisk => self.shutdown_budget.is_spent(),
+            Unlimited => true,
+        };
+        if is_closed && bytes > 0 && !may_remain {
+            return Err(format!("a clean shutdown left a backlog of {bytes} bytes"));
+        }
+        Ok(())
+    }
+}
+
+/// Whether a clean shutdown has copied a part of the shard's backlog and left the rest.
+pub(super) fn has_left_backlog(shard: &Shard<SimDisk>) -> bool {
+    let stats = shard.stats();
+    stats.backlog_bytes > 0 && stats.backlog_bytes_backfilled > 0
 }

@@ -172,6 +172,8 @@ story! {
     copies_skipped,
     /// Shards whose backlog of deferred segment writes reached its limit between their start and stop.
     backlogs_full,
+    /// Shards that backfilled a part of their backlog, and stopped cleanly with the rest still in the journal.
+    backlogs_left,
     /// Batch indexes (maps) of journal files that were rebuilt from the files' frames.
     maps_rebuilt,
     /// Shards that crashed while they had deferred segment writes.

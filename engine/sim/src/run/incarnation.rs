@@ -148,7 +148,7 @@ impl Machine {
             f.buggify = Buggify { refuse_memory: false, ..self.scene.buggify };
             f.files_max = self.scene.buggify.few_files.then_some(FEW_FILES);
         });
-        self.scene.settings.backlog_bytes_max = self.scene.backlog.draw_limit(&self.world);
+        self.scene.backlog.draw_limit(&self.world).apply_to_shard(&mut self.scene.settings);
         self.scene.settings.scheduler = IoLimitPlan::of_seed(self.scene.world_seed).apply(&self.world);
         let hosted: Vec<HostedPartition> = self.topics.iter().map(|t| t.hosted.borrow().clone()).collect();
         let (world, cores, settings) = (self.world.clone(), self.cores, self.scene.settings.clone());

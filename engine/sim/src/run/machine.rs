@@ -13,7 +13,7 @@ use sim_machine::world::World;
 use storage::shard::Shard;
 
 use super::act_selection::ActSelection;
-use super::backlog::check_limit;
+use super::backlog::{DrawnLimit, has_left_backlog};
 use super::durability::awaits_checkpoint;
 use super::event_counts::EventCounts;
 use super::fault_atlas::FaultAtlas;
@@ -282,7 +282,8 @@ impl Machine {
                     }
                     Some(closed) => {
                         self.story.closes += 1;
-                        check_limit(shard, self.scene.settings.backlog_bytes_max, closed.is_ok())?;
+                        self.story.backlogs_left += u64::from(has_left_backlog(shard));
+                        DrawnLimit::of(&self.scene.settings).check(shard, closed.is_ok())?;
                     }
                     None => break,
                 }
@@ -295,7 +296,7 @@ impl Machine {
         for shard in &life.shards {
             let stats = shard.stats();
             self.story.count_journal(&stats, crash.end != StopKind::Close);
-            check_limit(shard, self.scene.settings.backlog_bytes_max, false)?;
+            DrawnLimit::of(&self.scene.settings).check(shard, false)?;
             self.story.overlapped += stats.commits_overlapped;
             self.story.extents += stats.extents;
             maintenance::judge(shard, self.scene.weather == FaultProfile::Fair, &mut self.story)?;

@@ -47,7 +47,7 @@ impl Fixture {
     fn launch(&self) -> impl Future<Output = Result<SimNode, String>> + use<> {
         let (world, mut setup) = (self.disk(0), setup(1, &[("node.id", "1")]));
         setup.directory = self.0.directories[0].expect("a directory");
-        setup.settings.backlog_bytes_max = Some(1 << 30);
+        setup.settings.backlog_limit = metadata::config::BacklogLimit::Bytes(1 << 30);
         with_log_dirs(&mut setup, &world, &self.0.log_dirs[0]);
         async move { SimNode::start(&world, setup).await }
     }

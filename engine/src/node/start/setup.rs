@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use metadata::config::{BrokerSettings, CleanerSettings, Listener};
 use metadata::{Endpoint, METADATA_DIRECTORY};
-use storage::shard::{DiskScheduler, ScrubLimits, ShardSettings, SpaceLimits, SpaceTurns};
+use storage::shard::{
+    BACKLOG_FILES_MAX, DiskScheduler, ScrubLimits, ShardSettings, ShutdownBudget, SpaceLimits, SpaceTurns,
+};
 use uuid::Uuid;
 
 use crate::node::clients::ClientSecurity;
@@ -52,6 +54,8 @@ pub struct Setup {
     pub space_turns: SpaceTurns,
     /// Schedules the I/O of the data directory's disk.
     pub scheduler: DiskScheduler,
+    /// How much of the journal backlog the cores copy at shutdown, unless `journal.backlog_bytes` is set.
+    pub shutdown_budget: ShutdownBudget,
     /// The log directories other than `data_dir`. `data_dir` holds the metadata, and gets the cores that these
     /// directories do not use.
     pub extra_dirs: Vec<LogDir>,
@@ -123,10 +127,9 @@ impl Setup {
             journal_bytes: self.sizes.journal_bytes,
             journal_bytes_first: self.sizes.journal_bytes_first,
             journal_files: self.sizes.journal_files,
-            backlog_bytes_max: self
-                .settings
-                .backlog_bytes_max
-                .map(|bytes| bytes.div_ceil(u64::from(self.cores))),
+            backlog_limit: self.settings.backlog_limit.share(self.cores),
+            backlog_files_max: BACKLOG_FILES_MAX / usize::from(dir.cores.max(1)),
+            shutdown_budget: self.shutdown_budget.clone(),
             adopted_bytes_min: self.sizes.adopted_bytes_min,
             producer_bytes: self.sizes.producer_bytes,
             producer_expiration_ms: self.settings.producer_id_expiration_ms,

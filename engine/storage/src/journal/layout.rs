@@ -111,6 +111,13 @@ pub fn next_incarnation(highest: u64, core: u16) -> u64 {
     ((highest >> CORE_BITS) + 1) << CORE_BITS | u64::from(core)
 }
 
+/// Returns how many journal files a core has started after the one with incarnation `from`, up to `to`. A restart
+/// skips numbers, so this may be too high.
+#[must_use]
+pub fn files_between(from: u64, to: u64) -> u64 {
+    (to >> CORE_BITS).saturating_sub(from >> CORE_BITS)
+}
+
 /// Whether a file or frame with this incarnation may belong to `core`. Incarnations below 65,536 use an older format
 /// without the core, so they may belong to any core.
 #[must_use]

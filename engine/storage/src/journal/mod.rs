@@ -38,8 +38,8 @@ pub use high_watermark::HighWatermarkEntry;
 pub use lane::{Lane, LanePosition, PerLane};
 pub use layout::{
     BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FILE_HEADER_BYTES, FRAME_BYTES_MAX,
-    FRAME_HEADER_BYTES, FileHeader, FrameHeader, LANE_GUARD_NAME, file_name, file_number, lane_guard,
-    may_belong_to_core, next_incarnation,
+    FRAME_HEADER_BYTES, FileHeader, FrameHeader, LANE_GUARD_NAME, file_name, file_number, files_between,
+    lane_guard, may_belong_to_core, next_incarnation,
 };
 pub use log_ends::LogEnd;
 pub use reframe::reframe;

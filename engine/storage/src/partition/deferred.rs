@@ -12,8 +12,13 @@ use crate::log::Segments;
 
 const BLOCK_BYTES: u64 = BLOCK as u64;
 
-/// The maximum number of deferred ranges per segment. It bounds memory and the size of checkpoints.
-const RANGES_PER_SEGMENT_MAX: usize = 256;
+/// The number of deferred ranges that a partition may have whatever their size. They take about as much of each
+/// checkpoint as the partition's open block.
+const SMALL_RANGES_MAX: usize = 64;
+
+/// A partition may have one more range for each this many deferred bytes, and each segment may have one. The ranges
+/// of 1 TiB thus take at most 4 MB of memory and of each checkpoint.
+const BYTES_PER_RANGE: u64 = 16 << 20;
 
 /// The location of a batch in a core's journal. Later batches have higher addresses.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -98,7 +103,9 @@ impl DeferredRanges {
 
     /// Whether `segment` may get another range.
     pub(crate) fn has_capacity(&self, segment: Offset) -> bool {
-        self.overlapping(segment, 0..u64::MAX).len() < RANGES_PER_SEGMENT_MAX
+        let extra = self.0.len().checked_sub(SMALL_RANGES_MAX);
+        self.0.last().is_none_or(|last| last.segment != segment)
+            || extra.is_none_or(|extra| (extra as u64) < self.bytes() / BYTES_PER_RANGE)
     }
 
     pub(crate) fn push(&mut self, range: DeferredRange) {

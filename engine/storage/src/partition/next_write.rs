@@ -4,14 +4,14 @@ use std::ops::Deref;
 
 use base::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Slice};
 use base::record::BatchHeader;
-use base::{Bug, Now, planted};
+use base::{Bug, Instant, Now, planted};
 use smallvec::SmallVec;
 
 use super::deferred::{DeferredRange, JournalAddress};
 use super::hosted::Partition;
 use super::segment_file::{FileKey, SegmentHandle};
 use super::tail::TailBatchLayout;
-use crate::journal::JournalLocation;
+use crate::journal::{JournalLocation, files_between};
 use crate::log::names::SegmentFile;
 use crate::log::segments::BatchLocation;
 
@@ -31,6 +31,10 @@ const ALLOCATE_STEP_MAX: u64 = 64 * 1024 * 1024;
 /// allocated blocks. A segment smaller than this preallocates only its current size. After a very large batch, space
 /// for another batch of that size is always preallocated.
 const EXTENT_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
+
+/// The most journal files by which a batch may follow the previous one in its deferred range. A read searches every
+/// file between two batches, and the range retains those files.
+const RANGE_GAP_FILES_MAX: u64 = 8;
 
 /// The data that a worker has gathered for one segment write.
 pub(crate) struct GatheredWrite<C> {
@@ -223,17 +227,21 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Whether the next deferred blocks can extend the last deferred range: the range ends where the partial last
-    /// block starts, and the range's batches include all bytes of that block.
-    fn continues_deferred_range(&self) -> bool {
+    /// block starts, the range's batches include all bytes of that block, and `write` is close to them in the journal.
+    fn continues_deferred_range(&self, write: &GatheredWrite<D::Chunk>) -> bool {
         let (segment, last) = (&self.segment, self.deferred.as_slice().last());
         segment.deferred_to == segment.size()
-            && last.is_some_and(|range| (range.segment, range.end) == (segment.index.base(), segment.aligned))
+            && last.is_some_and(|range| {
+                (range.segment, range.end) == (segment.index.base(), segment.aligned)
+                    && files_between(range.last.incarnation, write.sources[0].0.incarnation)
+                        <= RANGE_GAP_FILES_MAX
+            })
     }
 
     /// Returns the segment position of the first block in `write` that can stay in the journal instead of being
     /// written now, or `None` if there is no such block.
     pub(crate) fn deferral_start(&self, write: &GatheredWrite<D::Chunk>) -> Option<u64> {
-        let (segment, continues) = (&self.segment, self.continues_deferred_range());
+        let (segment, continues) = (&self.segment, self.continues_deferred_range(write));
         let start = match continues || planted(Bug::DeferSharedBlock) {
             true => segment.aligned,
             false => segment.size().next_multiple_of(BLOCK as u64),
@@ -251,13 +259,18 @@ impl<D: Disk> Partition<D> {
         });
         let size = self.segment.size() + write.bytes as u64;
         let end = size / BLOCK as u64 * BLOCK as u64;
-        if self.continues_deferred_range() {
+        if self.continues_deferred_range(write) {
             self.deferred.extend(end, last);
         } else {
             self.deferred.push(DeferredRange { segment: self.segment.index.base(), start, end, first, last });
         }
         self.segment.deferred_to = size;
         end - start
+    }
+
+    /// Whether background backfill may copy the partition's deferred ranges now.
+    pub(crate) fn can_backfill(&self, now: Instant) -> bool {
+        !self.is_quiesced() && !self.health().is_incomplete() && self.schedule().may_backfill(now)
     }
 
     /// Returns the file size to allocate before appending `bytes`, or `None` if no allocation is needed. The file
@@ -273,7 +286,11 @@ impl<D: Disk> Partition<D> {
             return None;
         }
         let limit = u64::from(self.settings.segment_bytes).next_multiple_of(BLOCK as u64);
-        let ahead = (goal + goal.clamp(ALLOCATE_STEP_MIN, ALLOCATE_STEP_MAX)).min(end + ahead_max);
+        // Start with small steps again after a deferred range. If deferral resumes, the preallocated blocks stay unused
+        // while their bytes take space in the journal.
+        let deferred = self.deferred.overlapping(self.segment.index.base(), 0..u64::MAX).last();
+        let written = goal.saturating_sub(deferred.map_or(0, |range| range.end));
+        let ahead = (goal + written.clamp(ALLOCATE_STEP_MIN, ALLOCATE_STEP_MAX)).min(end + ahead_max);
         let bytes = ahead.min(limit.max(end)).next_multiple_of(BLOCK as u64);
         let grows = bytes > self.segment.allocated;
         self.segment.allocated = self.segment.allocated.max(bytes);

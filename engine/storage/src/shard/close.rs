@@ -3,17 +3,19 @@
 use base::Now;
 use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
 use futures_util::future::join_all;
+use metadata::config::BacklogLimit;
 
 use super::components::Shard;
 use super::context::health::causes::OfflineCause;
+use super::context::shutdown_budget::ShutdownBudget;
 use super::write::backfill::schedule::URGENT_CONCURRENCY;
 use super::write::writer::shutdown::CLOSE_CONCURRENCY;
 use crate::partition::hosted::Partition;
 
 impl<D: Disk> Shard<D> {
     /// Rejects new appends, commits the pending ones, truncates every segment and index to its exact length, and takes
-    /// a checkpoint. Afterwards the partition directories have the same format as Kafka's, unless the backlog is
-    /// unlimited and therefore left in the journal.
+    /// a checkpoint. Afterwards the partition directories have the same format as Kafka's, unless a backlog is
+    /// left in the journal. See [`BacklogLimit`].
     ///
     /// Shutdown does not wait for a failing disk. Batches that cannot be written to a segment stay in the journal, and
     /// appends that cannot get a journal file are dropped unacknowledged. Keep calling [`Shard::tick`] until this
@@ -59,25 +61,52 @@ impl<D: Disk> Shard<D> {
         finished
     }
 
-    /// Copies all deferred records from the journal to their segments, unless the backlog size is unlimited. A
-    /// failure in one partition does not stop the others.
+    /// Copies as much of the backlog to the segments as its limit requires at shutdown, and reports the rest.
     async fn complete_backlog(&self) -> DiskResult<()> {
-        let (inner, mut result) = (&self.inner, Ok(()));
-        if inner.backlog.is_empty() || inner.env.settings().backlog_bytes_max.is_none() {
-            return result;
+        if self.inner.backlog.is_empty() {
+            return Ok(());
         }
+        let (limit, budget) = {
+            let settings = self.inner.env.settings();
+            (settings.backlog_limit, settings.shutdown_budget.clone())
+        };
+        match limit {
+            BacklogLimit::FollowsDisk => self.copy_backlog(&budget).await?,
+            BacklogLimit::Bytes(_) => self.copy_backlog(&ShutdownBudget::new(u64::MAX)).await?,
+            BacklogLimit::Unlimited => {}
+        }
+        let bytes = self.stats().backlog_bytes;
+        if bytes > 0 {
+            tracing::warn!(
+                core = self.inner.env.core.0,
+                bytes,
+                "stopping with a journal backlog; the records are safe in the journal and the next start serves \
+                 them: run `ringlog log seal` if the segment files must be complete"
+            );
+        }
+        Ok(())
+    }
+
+    /// Copies deferred records from the journal to their segments until none is left or `budget` is spent. A failure
+    /// in one partition does not stop the others.
+    async fn copy_backlog(&self, budget: &ShutdownBudget) -> DiskResult<()> {
+        let (inner, mut result) = (&self.inner, Ok(()));
         tracing::info!(
             core = inner.env.core.0,
             bytes = self.stats().backlog_bytes,
             "copying the journal backlog to segments before shutdown"
         );
         inner.backfiller.retry_failed();
-        while !inner.health.is_offline() {
+        let mut copied = inner.env.stats().backlog_bytes_backfilled;
+        while !inner.health.is_offline() && !budget.is_spent() {
             if inner.backlog.is_space_tight() {
                 self.release_backlog_files().await?;
                 self.refresh_disk_space(inner.clock.now()).await?;
             }
-            match inner.backfiller.backfill_oldest(URGENT_CONCURRENCY, &inner.checkpointer).await {
+            let backfilled = inner.backfiller.backfill_oldest(URGENT_CONCURRENCY, &inner.checkpointer).await;
+            let total = inner.env.stats().backlog_bytes_backfilled;
+            budget.spend(total - std::mem::replace(&mut copied, total));
+            match backfilled {
                 Ok(true) => {}
                 // A truncation or move that began before the shutdown has quiesced a partition. It ends soon, so wait
                 // and retry.

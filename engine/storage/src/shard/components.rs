@@ -118,19 +118,6 @@ impl<D: Disk> Shard<D> {
             &segment_reader,
             &verifier,
         );
-        let backfiller = Backfiller::new(
-            &env,
-            &clock,
-            &health,
-            &table,
-            &space,
-            &buffer,
-            &backlog,
-            &recycler,
-            &files,
-            &segment_reader,
-            &writer,
-        );
         let committer = Committer::new(&env, &clock, &health, &table, &buffer, &journal, &writer);
         let appender = Appender::new(&env, &clock, &health, &table, &space, &buffer, &journal, &recycler);
         let checkpointer = Checkpointer::new(
@@ -145,6 +132,20 @@ impl<D: Disk> Shard<D> {
             &files,
             &writer,
             core.checkpoint_generation,
+        );
+        let backfiller = Backfiller::new(
+            &env,
+            &clock,
+            &health,
+            &table,
+            &space,
+            &buffer,
+            &backlog,
+            &recycler,
+            &files,
+            &segment_reader,
+            &writer,
+            &checkpointer,
         );
         let cleaner = Cleaner::new(
             &env,

@@ -6,7 +6,7 @@ use ::storage::shard::{AppendError, Shard, ShardSettings};
 use base::io::{Disk, FileName};
 use base::record::{BatchBuilder, BatchHeader, Codec};
 use base::{CoreId, Offset, PartitionKey, TopicId};
-use metadata::config::TopicSettings;
+use metadata::config::{BacklogLimit, TopicSettings};
 use sim_machine::script::on_core;
 use sim_machine::{SimDisk, World, joined, script as storage};
 
@@ -31,7 +31,7 @@ fn settings() -> TopicSettings {
 async fn open(world: &World) -> Shard<SimDisk> {
     let hosted = [1, 2].map(|topic| on_core(0, key(topic), &settings()));
     // Disable deferred segment writes, because the files of segments with deferred writes are not reused.
-    let settings = ShardSettings { backlog_bytes_max: Some(0), ..storage::journals(4 * MIB) };
+    let settings = ShardSettings { backlog_limit: BacklogLimit::Bytes(0), ..storage::journals(4 * MIB) };
     let (shard, _) = storage::open(world, 8 << 20, &hosted, settings).await;
     world.run_clock(&shard, Duration::from_millis(50));
     shard

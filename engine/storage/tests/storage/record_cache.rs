@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 use base::{Offset, Site, decide};
-use metadata::config::TopicSettings;
+use metadata::config::{BacklogLimit, TopicSettings};
 use sim_machine::script::{append, batch, batches, fill, hosted, journals, key, produce};
 use sim_machine::{PageCorruption, SimDisk, World, recover};
 use storage::shard::{ScrubLimits, Shard, ShardSettings};
@@ -41,7 +41,8 @@ impl Rig {
         let disk = world.disk(POOL);
         let mut recovered =
             recover(&disk, &hosted(partitions, topic), 1, world.now()).await.expect("recovery");
-        let settings = ShardSettings { backlog_bytes_max: Some(backlog_bytes), ..journals(4 << 20) };
+        let settings =
+            ShardSettings { backlog_limit: BacklogLimit::Bytes(backlog_bytes), ..journals(4 << 20) };
         let shard = recovered.cores.remove(0).open(settings, world.now()).await.expect("open");
         world.run_shard(&shard);
         world.run_clock(&shard, Duration::from_millis(50));

@@ -23,7 +23,7 @@ use super::producer::Producer;
 use super::topics::Topics;
 use crate::node::{SimNode, setup};
 use crate::run::act_selection::ActSelection;
-use crate::run::backlog::check_limit;
+use crate::run::backlog::{DrawnLimit, has_left_backlog};
 use crate::run::durability::awaits_checkpoint;
 use crate::run::event_counts::EventCounts;
 use crate::run::io_limits::IoLimitPlan;
@@ -74,7 +74,7 @@ pub(super) struct Machine {
     /// Whether the previous incarnation shut down uncleanly.
     is_unclean: bool,
     /// The journal backlog limit with which the broker was last started.
-    backlog_limit: Option<u64>,
+    backlog_limit: DrawnLimit,
     errors: disk::Act,
     /// Whether, at the last stop, a shard had an I/O error in its journal for relaxed topics and no checkpoint since
     /// (see [`awaits_checkpoint`]). The value also applies to interrupted recoveries after that stop.
@@ -123,7 +123,7 @@ impl Machine {
             topics: Rc::new(Topics::new(scene.changes_durability)),
             scene,
             is_unclean: false,
-            backlog_limit: None,
+            backlog_limit: DrawnLimit::default(),
             errors: NO_ERRORS,
             awaits_checkpoint: false,
             damage: Rc::default(),
@@ -324,7 +324,8 @@ impl Machine {
         self.awaits_checkpoint = awaits_checkpoint(&self.world, shards);
         life.clients.node.cores.iter().try_for_each(|core| {
             self.story.count_journal(&core.shard.stats(), !is_closed);
-            check_limit(&core.shard, self.backlog_limit, is_closed)
+            self.story.backlogs_left += u64::from(is_closed && has_left_backlog(&core.shard));
+            self.backlog_limit.check(&core.shard, is_closed)
         })
     }
 
@@ -437,7 +438,7 @@ impl Machine {
         sizes.journal_bytes = self.scene.journal_bytes;
         sizes.journal_bytes_first = self.scene.journal_bytes_first;
         sizes.journal_files = self.scene.journal_files;
-        setup.settings.backlog_bytes_max = self.backlog_limit;
+        self.backlog_limit.apply_to_broker(&mut setup);
         setup.unclean = self.is_unclean;
         setup
     }

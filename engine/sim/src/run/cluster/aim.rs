@@ -25,7 +25,7 @@ fn features_for(event: &str) -> Option<&'static [Feature]> {
     use Feature::*;
     Some(match event {
         "deferrals" | "backfills" | "backlogs_full" => &[Backlog],
-        "backlog_reads" | "backlog_crashes" | "maps_rebuilt" => &[Backlog, Crashes],
+        "backlog_reads" | "backlog_crashes" | "backlogs_left" | "maps_rebuilt" => &[Backlog, Crashes],
         "copies_skipped" => &[Backlog, DeleteRecords],
         "lane_changes" | "two_lane_crashes" | "altered" => &[Durability, Crashes],
         "crashes" | "failovers" | "joined" => &[Crashes],

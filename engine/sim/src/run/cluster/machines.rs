@@ -19,6 +19,7 @@ use super::features::Feature;
 use super::memory_limits;
 use super::plan::{Plan, Shutdown};
 use crate::node::{SimNode, setup, with_log_dirs};
+use crate::run::backlog::has_left_backlog;
 use crate::run::io_limits::IoLimitPlan;
 
 /// The maximum number of log directories per broker.
@@ -137,7 +138,7 @@ impl<'a> Machines<'a> {
         settings.push(("node.id", id(broker).0.to_string()));
         let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let mut setup = setup(cores, &settings);
-        setup.settings.backlog_bytes_max = plan.backlog.draw_limit(self.universe.machine(broker));
+        plan.backlog.draw_limit(self.universe.machine(broker)).apply_to_broker(&mut setup);
         plan.slow_links.iter().for_each(|links| links.shrink_buffers(&mut setup.sizes));
         if plan.has(Feature::MemoryLimits) {
             memory_limits::shrink_budgets(&mut setup.sizes);
@@ -224,12 +225,13 @@ impl<'a> Machines<'a> {
         let machine = &mut self.machines[broker];
         let was_full = machine.full_until.is_some_and(|at| self.universe.now() < at + RETRIED_WITHIN);
         self.brokers.story.borrow_mut().closes += 1;
-        let result = self.universe.run_until(broker, async move {
+        let (result, backlogs_left) = self.universe.run_until(broker, async move {
             node.cores[0].controlled_shutdown().await;
             let result = node.stop().await;
             node.hang_up();
-            result
+            (result, node.cores.iter().filter(|core| has_left_backlog(&core.shard)).count())
         });
+        self.brokers.story.borrow_mut().backlogs_left += backlogs_left as u64;
         match result {
             Ok(()) => machine.unclean = machine.missing_disk.is_some(),
             Err(error) if had_error && error.fault == DiskFault::Io => {}

@@ -23,7 +23,7 @@ use super::partitions::{PARTITIONS, key_of, settings};
 use super::plan::{Act, PRODUCERS, Plan};
 use crate::run::Outcome;
 use crate::run::act_selection::ActSelection;
-use crate::run::backlog::{BacklogPlan, check_limit};
+use crate::run::backlog::{BacklogPlan, DrawnLimit};
 use crate::run::durability::awaits_checkpoint;
 use crate::run::event_counts::EventCounts;
 use crate::run::io_limits::IoLimitPlan;
@@ -62,7 +62,7 @@ struct Run {
     backlog: BacklogPlan,
     io_limits: IoLimitPlan,
     /// The limit on deferred segment writes with which the machine last started.
-    backlog_limit: Option<u64>,
+    backlog_limit: DrawnLimit,
     story: EventCounts,
     /// Whether disk faults were injected, so that operations may fail.
     is_troubled: bool,
@@ -99,7 +99,7 @@ impl Run {
         Run {
             world,
             backlog: plan.backlog.clone(),
-            backlog_limit: None,
+            backlog_limit: DrawnLimit::default(),
             io_limits: IoLimitPlan::of_seed(plan.world_seed),
             partitions: (0..PARTITIONS).map(partition).collect(),
             shards: Vec::new(),
@@ -378,7 +378,7 @@ impl Run {
         let awaits_checkpoint = awaits_checkpoint(&self.world, &self.shards);
         for shard in self.shards.drain(..) {
             self.story.count_journal(&shard.stats(), end != StopKind::Close);
-            check_limit(&shard, self.backlog_limit, false)?;
+            self.backlog_limit.check(&shard, false)?;
         }
         if end == StopKind::Kill {
             self.world.kill();
@@ -421,18 +421,18 @@ impl Run {
     fn boot(&self, cores: u16) -> Result<Vec<Shard<SimDisk>>, String> {
         let hosted: Vec<HostedPartition> = self.partitions.iter().map(|p| p.hosted.clone()).collect();
         let journal_bytes = 256 * 1024;
-        let settings = ShardSettings {
+        let mut settings = ShardSettings {
             scheduler: self.io_limits.apply(&self.world),
             journal_bytes,
             journal_bytes_first: journal_bytes,
             extent_bytes_min: 4 * BLOCK,
             extent_bytes_min_reused: BLOCK,
-            backlog_bytes_max: self.backlog_limit,
             retention_check_interval_ms: 100,
             // Keep this time short, so that relaxed partitions stop flushing again between transactions.
             durable_after_transaction: Duration::from_millis(3),
             ..ShardSettings::default()
         };
+        self.backlog_limit.apply_to_shard(&mut settings);
         self.world.begin_incarnation(true);
         let world = self.world.clone();
         self.world.run_until(async move {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ::storage::shard::{Shard, ShardSettings, ShardStats};
+use metadata::config::BacklogLimit::{self, Bytes, FollowsDisk};
 use metadata::config::TopicSettings;
 use sim_machine::script::{append, batch, hosted, journals, key, produce};
 use sim_machine::{SimDisk, World, WriteCap, script as storage};
@@ -25,9 +26,9 @@ fn retaining(retention_bytes: Option<u64>) -> TopicSettings {
     TopicSettings { segment_bytes: 2 << 20, retention_ms: None, retention_bytes, ..TopicSettings::default() }
 }
 
-async fn open(world: &World, cap: WriteCap, topic: &TopicSettings, limit: Option<u64>) -> Shard<SimDisk> {
+async fn open(world: &World, cap: WriteCap, topic: &TopicSettings, limit: BacklogLimit) -> Shard<SimDisk> {
     force(&[]);
-    let settings = ShardSettings { backlog_bytes_max: limit, ..journals(4 << 20) };
+    let settings = ShardSettings { backlog_limit: limit, ..journals(4 << 20) };
     let (shard, _) = storage::open(world, 16 << 20, &hosted(PARTITIONS, topic), settings).await;
     world.run_clock(&shard, SECOND / 20);
     world.faults(|f| f.write_cap = Some(cap));
@@ -79,7 +80,7 @@ async fn measure(world: &World, shard: &Shard<SimDisk>, seconds: u32) -> Measure
     }
 }
 
-fn saturate(cap: WriteCap, retention: Option<u64>, limit: Option<u64>, seconds: u32) -> Measurement {
+fn saturate(cap: WriteCap, retention: Option<u64>, limit: BacklogLimit, seconds: u32) -> Measurement {
     World::new(1).run(async move |w| {
         let shard = open(&w, cap, &retaining(retention), limit).await;
         start_closed_loop(&w, &shard);
@@ -90,21 +91,21 @@ fn saturate(cap: WriteCap, retention: Option<u64>, limit: Option<u64>, seconds: 
 #[test]
 fn each_byte_is_written_only_once_while_the_disk_is_saturated() {
     for cap in [WriteCap::cgroup(CAP), WriteCap::steady(CAP)] {
-        let run = saturate(cap, None, None, 3);
+        let run = saturate(cap, None, FollowsDisk, 3);
         assert!(run.share_of_cap > 0.85 && run.disk_bytes_per_byte < 1.1, "{run:?}");
     }
 }
 
 #[test]
 fn deferred_records_that_retention_deletes_are_never_copied_to_segments() {
-    let run = saturate(WriteCap::cgroup(CAP), Some(2 << 20), Some(40 << 20), 8);
+    let run = saturate(WriteCap::cgroup(CAP), Some(2 << 20), Bytes(40 << 20), 8);
     assert!(run.share_of_cap > 0.85 && run.disk_bytes_per_byte < 1.1, "{run:?}");
     assert!(run.stats.backlog_bytes_skipped > 40 << 20 && run.stats.backlog_limit_hits == 0, "{run:?}");
 }
 
 #[test]
 fn throughput_with_a_full_backlog_matches_that_without_a_backlog() {
-    let [off, full] = [0, 4 << 20].map(|limit| saturate(WriteCap::cgroup(CAP), None, Some(limit), 8));
+    let [off, full] = [0, 4 << 20].map(|limit| saturate(WriteCap::cgroup(CAP), None, Bytes(limit), 8));
     assert!(off.disk_bytes_per_byte > 1.7, "{off:?}");
     assert!(full.share_of_cap > 0.9 * off.share_of_cap, "{full:?} {off:?}");
 }
@@ -113,7 +114,7 @@ fn throughput_with_a_full_backlog_matches_that_without_a_backlog() {
 fn fixed_rate_load_is_sustained_and_writes_are_deferred_only_above_half_the_bandwidth() {
     for share in [0.1, 0.7] {
         let run = World::new(1).run(async move |w| {
-            let shard = open(&w, WriteCap::cgroup(CAP), &retaining(None), None).await;
+            let shard = open(&w, WriteCap::cgroup(CAP), &retaining(None), FollowsDisk).await;
             start_open_loop(&w, &shard, share);
             measure(&w, &shard, 6).await
         });
@@ -125,7 +126,7 @@ fn fixed_rate_load_is_sustained_and_writes_are_deferred_only_above_half_the_band
 #[test]
 fn long_lived_partition_does_not_retain_journal_files_of_mostly_deleted_records() {
     let run = World::new(1).run(async |w| {
-        let shard = open(&w, WriteCap::cgroup(CAP), &retaining(Some(1 << 20)), None).await;
+        let shard = open(&w, WriteCap::cgroup(CAP), &retaining(Some(1 << 20)), FollowsDisk).await;
         shard.update(key(0), retaining(None));
         start_closed_loop(&w, &shard);
         measure(&w, &shard, 12).await

@@ -12,7 +12,7 @@ use ::storage::shard::{Shard, ShardSettings, SpaceLimits};
 use base::io::{Disk, FileName, Open};
 use base::record::HEADER_BYTES;
 use base::{LeaderEpoch, Offset, Site, decide};
-use metadata::config::TopicSettings;
+use metadata::config::{BacklogLimit, TopicSettings};
 use sim_machine::script::{batch, hosted, journals, key, produce, read_all};
 use sim_machine::{SimDisk, World, script as storage};
 
@@ -27,16 +27,16 @@ fn force(sites: &'static [Site]) {
     decide(Some(Box::new(|site| sites.contains(&site))));
 }
 
-async fn open_with(world: &World, backlog_bytes_max: Option<u64>) -> Shard<SimDisk> {
+async fn open_with(world: &World, backlog_limit: BacklogLimit) -> Shard<SimDisk> {
     let topic = TopicSettings { segment_bytes: 700_000, retention_ms: None, ..TopicSettings::default() };
-    let settings = ShardSettings { backlog_bytes_max, ..journals(256 << 10) };
+    let settings = ShardSettings { backlog_limit, ..journals(256 << 10) };
     let (shard, _) = storage::open(world, 8 << 20, &hosted(PARTITIONS, &topic), settings).await;
     world.run_clock(&shard, SECOND / 20);
     shard
 }
 
 async fn open(world: &World) -> Shard<SimDisk> {
-    open_with(world, Some(1 << 30)).await
+    open_with(world, BacklogLimit::Bytes(1 << 30)).await
 }
 
 /// Builds the test batch with this number. Most batches span a few blocks and some are tiny. Others are large enough
@@ -132,7 +132,7 @@ fn deferred_blocks_from_one_journal_file_are_assembled_in_the_buffer_pool() {
 fn clean_stop_completes_the_segments_unless_the_backlog_is_unlimited() {
     let world = crashed_with_backlog(2, 60);
     world.run(async |w| {
-        let shard = open_with(&w, None).await;
+        let shard = open_with(&w, BacklogLimit::Unlimited).await;
         shard.close(w.now()).await.unwrap();
         assert_eq!(shard.stats().backlog_bytes_backfilled, 0);
     });
@@ -161,7 +161,7 @@ fn segment_writes_are_not_deferred_once_the_backlog_is_at_its_limit() {
     force(ACCUMULATE);
     for limit in [0, 300_000] {
         World::new(3).run(async move |w| {
-            let shard = open_with(&w, Some(limit)).await;
+            let shard = open_with(&w, BacklogLimit::Bytes(limit)).await;
             send(&w, &shard, 0..40).await;
             let stats = shard.stats();
             assert!((limit / 2..=limit).contains(&stats.backlog_bytes), "{stats:?}");
@@ -235,7 +235,7 @@ fn backfill_does_not_use_reserved_space_if_it_cannot_free_a_journal_file() {
 #[test]
 fn preallocation_leaves_deferred_ranges_unallocated() {
     crashed_with_backlog(7, 25).run(async |w| {
-        let shard = open_with(&w, Some(0)).await;
+        let shard = open_with(&w, BacklogLimit::Bytes(0)).await;
         send(&w, &shard, 25..26).await;
         w.sleep(SECOND).await;
         let (disk, mut lengths) = (w.disk(1 << 20), 0);

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use base::CoreId;
 use base::io::IO_BYTES_MAX;
+use metadata::config::BacklogLimit;
 
+use super::shutdown_budget::ShutdownBudget;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::disk::space::admission::SpaceLimits;
@@ -21,9 +23,12 @@ pub struct ShardSettings {
     /// The maximum number of journal files in each lane (durable and relaxed), excluding files that are retained only
     /// for deferred segment writes.
     pub journal_files: usize,
-    /// The most bytes that may stay in journal files instead of being copied to segments. With `None` there is no limit,
-    /// and a clean shutdown leaves the backlog in place.
-    pub backlog_bytes_max: Option<u64>,
+    /// How much may stay in journal files instead of being copied to segments.
+    pub backlog_limit: BacklogLimit,
+    /// The most journal files that the backlog may retain, if its limit follows the disk.
+    pub backlog_files_max: usize,
+    /// How much of the backlog a clean shutdown copies, if its limit follows the disk.
+    pub shutdown_budget: ShutdownBudget,
     /// While a journal frame is in flight, the next frame starts its write only once it holds this many bytes.
     pub frame_bytes_early: usize,
     /// The threshold for writing a batch of a durable topic directly to its segment. It applies to the part of the
@@ -84,13 +89,20 @@ pub const ADOPTED_BYTES_MIN: u32 = 512 * 1024;
 /// The budget for producer state of a shard that is opened without a memory plan, as the offline tools do.
 pub(in crate::shard) const PRODUCER_BYTES_DEFAULT: usize = 128 * 1024 * 1024;
 
+/// The most journal files that the shards of a log directory retain together under the default backlog limit, which
+/// is 1 TiB in files of the default size. Every checkpoint lists each file, and a start reads its header: this many
+/// reads take 6 s on a volume with 3,000 IOPS.
+pub const BACKLOG_FILES_MAX: usize = 16_384;
+
 impl Default for ShardSettings {
     fn default() -> Self {
         ShardSettings {
             journal_bytes: 64 * 1024 * 1024,
             journal_bytes_first: 8 * 1024 * 1024,
             journal_files: 4,
-            backlog_bytes_max: Some(2 << 30),
+            backlog_limit: BacklogLimit::FollowsDisk,
+            backlog_files_max: BACKLOG_FILES_MAX,
+            shutdown_budget: ShutdownBudget::default(),
             frame_bytes_early: 256 * 1024,
             extent_bytes_min: EXTENT_BYTES_MIN,
             extent_bytes_min_reused: EXTENT_BYTES_MIN_REUSED,

@@ -8,8 +8,8 @@
 //! | `commit` | `Committer` | Runs the group commit, which writes and flushes sealed frames and their extents |
 //! | `writer` | `SegmentWriter` | Copies acknowledged batches to their segments, rolls segments and handles their I/O errors |
 //! | `backlog` | `Backlog` | Keeps records in their journal files while the disk is saturated, and reads them from there |
-//! | `backfill` | `Backfiller` | Copies the backlog from journal files to segments |
 //! | `checkpoint` | `Checkpointer` | Records the state of all partitions in checkpoints, so that older journal files can be reused |
+//! | `backfill` | `Backfiller` | Copies the backlog from journal files to segments |
 //! | `journal_watch` | | Saves the records of journal files that are deleted while the shard runs |
 
 pub(super) mod append;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base::record::{BatchBuilder, BatchHeader, Codec, crc_matches};
 use base::{Offset, Site, decide};
-use metadata::config::TopicSettings;
+use metadata::config::{BacklogLimit, TopicSettings};
 use sim_machine::faults::{CrashPoint, StepSide};
 use sim_machine::script::{journals, key, on_core, produce, read_all};
 use sim_machine::{SimDisk, World, recover};
@@ -42,14 +42,32 @@ pub(super) fn batch(offset: i64, fill: u8) -> Vec<u8> {
 
 /// Starts shards that defer every segment write and never backfill in the background.
 pub(super) async fn start(world: &World, hosted: &[HostedPartition], cores: u16) -> Vec<Shard<SimDisk>> {
+    start_with(
+        world,
+        hosted,
+        cores,
+        ShardSettings { backlog_limit: BacklogLimit::Bytes(1 << 30), ..settings() },
+    )
+    .await
+}
+
+/// The default settings, with small journal files.
+pub(super) fn settings() -> ShardSettings {
+    ShardSettings { reuse_bytes_min: 0, ..journals(256 << 10) }
+}
+
+pub(super) async fn start_with(
+    world: &World,
+    hosted: &[HostedPartition],
+    cores: u16,
+    settings: ShardSettings,
+) -> Vec<Shard<SimDisk>> {
     decide(Some(Box::new(|site| matches!(site, Site::DeferCopy | Site::HoldBackfill | Site::EvictTails))));
     let recovered = recover(&world.disk(POOL), hosted, cores, world.now()).await.expect("recovery");
     assert_eq!(recovered.report.partitions_quarantined, []);
     let mut shards = Vec::new();
     for shard in recovered.cores {
-        let settings =
-            ShardSettings { backlog_bytes_max: Some(1 << 30), reuse_bytes_min: 0, ..journals(256 << 10) };
-        let shard = shard.open(settings, world.now()).await.expect("open");
+        let shard = shard.open(settings.clone(), world.now()).await.expect("open");
         world.run_shard(&shard);
         world.run_clock(&shard, Duration::from_millis(50));
         shards.push(shard);

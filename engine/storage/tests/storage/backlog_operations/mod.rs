@@ -2,6 +2,8 @@
 
 mod cached;
 mod fixture;
+mod large;
+mod limit;
 mod recovery;
 
 use std::time::Duration;

@@ -174,6 +174,11 @@ impl SpaceTracker {
         self.disk.map_or(u64::MAX, |disk| disk.free / u64::from(self.limits.shards.max(1)))
     }
 
+    /// One shard's share of the free bytes above the floor. It is unlimited before the first check.
+    pub(crate) fn share_above_floor(&self) -> u64 {
+        self.share().saturating_sub(self.floor() / u64::from(self.limits.shards.max(1)))
+    }
+
     /// The free bytes below which produce requests are rejected, or 0 before the first check.
     pub(crate) fn floor(&self) -> u64 {
         match self.base_floor() {

@@ -44,9 +44,21 @@ impl<D: Disk> SpaceMonitor<D> {
         self.state.borrow().space.share()
     }
 
+    /// This core's share of the free bytes that producers may use. It is unlimited before the first check.
+    pub(in crate::shard) fn share_above_floor(&self) -> u64 {
+        self.state.borrow().space.share_above_floor()
+    }
+
     /// Whether there is space for an optional allocation of `bytes`. A false result is not recorded as a rejection.
     pub(in crate::shard) fn has_space_for(&self, bytes: u64) -> bool {
         self.state.borrow().space.has_space_for(AppendPurpose::Produce, bytes)
+    }
+
+    /// Whether `bytes` can be written without rejecting a kind of append that is accepted now.
+    pub(in crate::shard) fn keeps_level_after(&self, bytes: u64) -> bool {
+        let space = &self.state.borrow().space;
+        let is_plenty = space.level() == SpaceLevel::Plenty;
+        space.has_space_for(if is_plenty { AppendPurpose::Produce } else { AppendPurpose::Commit }, bytes)
     }
 
     /// Whether there is space for an append of `bytes`. Records a rejection if not.

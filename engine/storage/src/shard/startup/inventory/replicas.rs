@@ -24,6 +24,9 @@ const FILES_PER_LOOKUP: usize = 256;
 
 const CONCURRENT_LOOKUPS: usize = 4;
 
+/// The most lost journal files that are reported for one replica. Thousands of replicas may share thousands of files.
+const LOST_JOURNALS_PER_REPLICA_MAX: usize = 256;
+
 /// A replica whose files lack records.
 #[derive(Debug, Default)]
 pub(crate) struct IncompleteReplica {
@@ -171,13 +174,11 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
     }
 
     fn lost_backlog(&self, core: CoreId, state: &PartitionState) -> impl Iterator<Item = &Discrepancy> {
-        let is_spanned = move |incarnation: &u64| {
-            state.deferred.as_slice().iter().any(|range| {
-                (range.first.incarnation..=range.last.incarnation).contains(incarnation)
-                    && self.is_needed(state, range.segment)
-            })
-        };
-        self.shards[&core].lost_backlog.iter().filter(move |(file, _)| is_spanned(file)).map(|(_, lost)| lost)
+        let lost = &self.shards[&core].lost_backlog;
+        let ranges = state.deferred.as_slice().iter();
+        let needed = ranges.filter(|range| !lost.is_empty() && self.is_needed(state, range.segment));
+        let spanned = needed.flat_map(|range| lost.range(range.first.incarnation..=range.last.incarnation));
+        spanned.take(LOST_JOURNALS_PER_REPLICA_MAX).collect::<BTreeMap<_, _>>().into_values()
     }
 
     /// Finds the segment files that are missing or too short. `expected` has the partition, base offset and minimum

@@ -3,18 +3,24 @@
 use std::collections::BTreeMap;
 
 use base::CoreId;
-use base::io::{Disk, DiskResult, FileName, Open};
+use base::io::{BLOCK, Disk, DiskResult, FileName, Open};
+use futures_util::future::join_all;
 
 use super::discrepancy::{Discrepancy, DiscrepancyKind};
 use super::format::{CheckpointVersion, ListedJournal, ShardInventory};
 use super::journaled::JournaledChanges;
-use crate::journal::{Lane, file_name, file_number};
+use crate::journal::{FileHeader, Lane, file_name, file_number};
 use crate::shard::startup::recovery::coverage::CheckpointCoverage;
 use crate::shard::startup::recovery::error::{LossPolicy, RecoveryError};
 use crate::shard::startup::recovery::replay::set_aside_name;
 use crate::shard::startup::recovery::replay_file::{JournalHeaderState, open_journal};
+use crate::shard::write::backlog::retained::RetainedFile;
 use crate::shard::write::checkpoint::format::file_name as checkpoint_file;
 use crate::shard::write::checkpoint::newest::NewestCheckpoint;
+
+/// The number of retained journal files whose headers are read concurrently. At 1 ms per read, this reaches the IOPS
+/// limit of most network volumes.
+const CONCURRENT_HEADER_READS: usize = 16;
 
 /// The result of checking one shard's directory.
 #[derive(Default)]
@@ -83,14 +89,31 @@ impl ShardCheck {
         let listed = inventory.into_iter().flat_map(|inventory| &inventory.journals);
         let lengths: BTreeMap<_, _> =
             listed.map(|file| ((file.number, file.incarnation), file.bytes)).collect();
-        for retained in newest.checkpoint.iter().flat_map(|checkpoint| &checkpoint.retained) {
-            let (number, incarnation) = (retained.number, retained.incarnation);
+        let retained = newest.checkpoint.iter().flat_map(|checkpoint| &checkpoint.retained);
+        let retained = Vec::from_iter(retained.map(|&RetainedFile { number, incarnation, .. }| {
             let bytes = lengths.get(&(number, incarnation)).copied().unwrap_or(0);
-            let file = ListedJournal { number, incarnation, bytes, is_in_use: false };
-            let lost = check.check_journal(disk, core, &file).await?;
-            check.lost_backlog.extend(lost.map(|lost| (incarnation, lost)));
+            ListedJournal { number, incarnation, bytes, is_in_use: false }
+        }));
+        for group in retained.chunks((disk.files_max() / 2).clamp(1, CONCURRENT_HEADER_READS)) {
+            let intact = join_all(group.iter().map(|file| check.is_intact(disk, core, file))).await;
+            for (file, _) in group.iter().zip(intact).filter(|(_, is_intact)| !is_intact) {
+                let lost = check.check_journal(disk, core, file).await?;
+                check.lost_backlog.extend(lost.map(|lost| (file.incarnation, lost)));
+            }
         }
         Ok(check)
+    }
+
+    /// Whether a retained file has its length and its own header. This takes one read, because a large backlog has
+    /// thousands of files. [`Self::check_journal`] examines the files that fail.
+    async fn is_intact<D: Disk>(&self, disk: &D, core: CoreId, listed: &ListedJournal) -> bool {
+        let file = FileName::core_dir(core).join(file_name(listed.number));
+        if DiscrepancyKind::of_length(self.files.get(&file).copied(), listed.bytes).is_some() {
+            return false;
+        }
+        let Ok(handle) = disk.open(&file, Open::Existing).await else { return false };
+        let Ok(block) = disk.read(&handle, 0, BLOCK).await else { return false };
+        FileHeader::read(&block).is_some_and(|header| header.incarnation() == listed.incarnation)
     }
 
     /// Whether a shard that has no inventory has lost all its journal files. This can be determined only for shard 0,

@@ -106,7 +106,9 @@ impl<D: Disk> Backfiller<D> {
         count: usize,
         checkpointer: &Checkpointer<D>,
     ) -> DiskResult<bool> {
-        let Some((file, slots)) = self.oldest_file() else { return Ok(false) };
+        let Some((file, slots)) = self.oldest_file().filter(|(file, _)| !self.is_pinned(*file)) else {
+            return Ok(false);
+        };
         if self.backlog.is_space_tight() {
             return Box::pin(self.release_in_turn(file, count, checkpointer)).await;
         }
@@ -187,9 +189,7 @@ impl<D: Disk> Backfiller<D> {
     fn oldest_file(&self) -> Option<(u64, Vec<u32>)> {
         let (table, now) = (self.table.borrow(), self.clock.now().mono);
         let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {
-            let partition = partition.as_deref().filter(|p| {
-                !p.is_quiesced() && !p.health().is_incomplete() && p.schedule().may_backfill(now)
-            })?;
+            let partition = partition.as_deref().filter(|p| p.can_backfill(now))?;
             Some((partition.deferred().as_slice().first()?.first.incarnation, slot))
         });
         let oldest = candidates.clone().map(|(file, _)| file).min()?;

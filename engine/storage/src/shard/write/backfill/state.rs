@@ -16,6 +16,7 @@ use crate::shard::disk::space::state::SpaceMonitor;
 use crate::shard::read::segment_reader::state::SegmentReader;
 use crate::shard::write::backlog::state::Backlog;
 use crate::shard::write::buffer::state::WriteBuffer;
+use crate::shard::write::checkpoint::state::Checkpointer;
 use crate::shard::write::writer::state::SegmentWriter;
 
 /// Copies the backlog from journal files to segments.
@@ -33,6 +34,7 @@ pub(crate) struct Backfiller<D: Disk> {
     pub(super) files: Rc<SegmentFiles<D>>,
     pub(super) segment_reader: Rc<SegmentReader<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
+    pub(super) checkpointer: Rc<Checkpointer<D>>,
 }
 
 impl<D: Disk> Backfiller<D> {
@@ -49,6 +51,7 @@ impl<D: Disk> Backfiller<D> {
         files: &Rc<SegmentFiles<D>>,
         segment_reader: &Rc<SegmentReader<D>>,
         writer: &Rc<SegmentWriter<D>>,
+        checkpointer: &Rc<Checkpointer<D>>,
     ) -> Rc<Self> {
         Rc::new(Backfiller {
             pass: RefCell::default(),
@@ -63,6 +66,7 @@ impl<D: Disk> Backfiller<D> {
             files: Rc::clone(files),
             segment_reader: Rc::clone(segment_reader),
             writer: Rc::clone(writer),
+            checkpointer: Rc::clone(checkpointer),
         })
     }
 }

@@ -62,7 +62,9 @@ impl<D: Disk> Backfiller<D> {
             if self.health.is_draining() {
                 return Err(DiskError::found(DiskOp::Write, log.name()));
             }
-            Box::pin(self.step(slot, unreadable, SpaceBudget::Share)).await?;
+            if !self.release_file_for(slot).await {
+                Box::pin(self.step(slot, unreadable, SpaceBudget::Share)).await?;
+            }
         }
         Ok(())
     }

@@ -28,6 +28,7 @@
 //! |---|---|
 //! | `state` | The `Backlog` type, and the decision to defer |
 //! | `file_io` | Opens retained journal files, and reads around their bad blocks |
+//! | `limit` | Limits the size of the backlog, and the disk space that it wastes |
 //! | `locate` | Finds the batches of a deferred range in the maps of the files that it spans |
 //! | `map` | The map of one journal file, and its file format |
 //! | `map_cache` | Loads, rebuilds, caches and saves maps |
@@ -37,6 +38,7 @@
 //! | `retained` | Restores, lists and releases the retained journal files |
 
 pub(in crate::shard) mod file_io;
+pub(in crate::shard) mod limit;
 pub(in crate::shard) mod locate;
 pub(in crate::shard) mod map;
 pub(in crate::shard) mod map_cache;

@@ -1,6 +1,7 @@
 //! Restores, lists and releases the retained journal files.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use base::io::{BLOCK, Disk, DiskResult, FileName, Open};
 use base::{Bug, planted};
@@ -78,6 +79,11 @@ impl<D: Disk> Backlog<D> {
             ranges.map(|range| (range.first.incarnation, range.last.incarnation)).collect();
         spans.sort_unstable();
         spans
+    }
+
+    /// Returns the total length of the retained files with these incarnations.
+    pub(in crate::shard) fn file_bytes(&self, incarnations: RangeInclusive<u64>) -> u64 {
+        self.state.borrow().files.range(incarnations).filter_map(|(_, file)| file.covered_bytes).sum()
     }
 
     /// Drops the deferred ranges of segments that retention has deleted. The files of those segments may already have

@@ -144,39 +144,6 @@ impl<D: Disk> Backlog<D> {
             && write.sources.iter().all(|(_, bytes)| *bytes as usize <= IO_BYTES_MAX)
     }
 
-    /// Whether the backlog may grow by `bytes`.
-    pub(in crate::shard) fn admits(&self, bytes: u64) -> bool {
-        let (settings, total) = (self.env.settings(), self.state.borrow().bytes);
-        if let Some(limit) = settings.backlog_bytes_max.filter(|limit| total + bytes > *limit) {
-            self.env.stats().backlog_limit_hits += u64::from(limit > 0);
-            return false;
-        }
-        !self.is_space_tight() && !self.health.is_draining() && self.wasted_bytes() <= total
-    }
-
-    /// Whether the disk lacks the space to replace all of the journal's regular files. Deferring writes may retain
-    /// each of those files, and the journal then needs new ones.
-    pub(in crate::shard) fn is_space_tight(&self) -> bool {
-        self.space.is_low_on_space() || !self.space.has_space_for(self.ring_bytes())
-    }
-
-    /// Whether the retained journal files are more than 1.25 times the size of the backlog. Backfill must then run
-    /// even without spare disk bandwidth.
-    pub(in crate::shard) fn wastes_space(&self) -> bool {
-        self.wasted_bytes() > self.state.borrow().bytes / 4
-    }
-
-    /// Returns the bytes in retained journal files that no deferred range needs, less a tolerance of the journal's
-    /// normal total size.
-    fn wasted_bytes(&self) -> u64 {
-        let state = self.state.borrow();
-        state.spanned_file_bytes.saturating_sub(state.bytes + self.ring_bytes())
-    }
-
-    fn ring_bytes(&self) -> u64 {
-        self.env.settings().journal_bytes * self.env.settings().journal_files as u64
-    }
-
     /// Leaves the blocks of `write` from segment position `start` on in the journal, and retains the journal files
     /// that hold them. The caller must apply the write to the partition before its next await.
     pub(in crate::shard) fn defer(
