@@ -13,7 +13,7 @@ use wire::ErrorCode;
 
 use crate::checked_producer::{Lane as Producer, Log, Shape};
 use crate::crash_points::steps::{Phase, cases};
-use crate::faulty_disk::{Fault, Rig};
+use crate::faulty_disk::{DISK_BYTES, Fault, Rig};
 use crate::harness::{samples, until_within};
 use crate::process::{PATIENCE, Process, serve};
 
@@ -33,6 +33,36 @@ const WRITE_DELAY_MS: u32 = 20;
 const BACKLOG_BYTES: u64 = 6 << 20;
 const PARTITIONS: i32 = 8;
 const FLUSH_MESSAGES: usize = 20;
+
+/// The backlog that a clean stop copies by default.
+const COPIED_AT_STOP_BYTES: u64 = 2 << 30;
+
+/// How large a backlog a test builds.
+#[derive(Clone, Copy)]
+struct BacklogSize {
+    bytes: u64,
+    batch_bytes: usize,
+    settings: &'static [&'static str],
+}
+
+impl BacklogSize {
+    const SMALL: BacklogSize = BacklogSize { bytes: BACKLOG_BYTES, batch_bytes: 16_000, settings: &SETTINGS };
+
+    /// The size that `BACKLOG_MIB` selects, with the default settings. Its batches are as large as a deferred batch
+    /// can be, because the disk delays every write.
+    fn from_environment() -> BacklogSize {
+        std::env::var("BACKLOG_MIB").map_or(BacklogSize::SMALL, |mib| BacklogSize {
+            bytes: mib.parse::<u64>().expect("BACKLOG_MIB is a number") << 20,
+            batch_bytes: 100_000,
+            settings: &[],
+        })
+    }
+
+    /// The time allowed for writing the backlog, at 2 MB/s.
+    fn patience(self) -> Duration {
+        2 * PATIENCE + Duration::from_secs(self.bytes / 2_000_000)
+    }
+}
 
 fn start(data: &Path, settings: &[&str]) -> Process {
     Process::start(data, "0", &[&SETTINGS, settings].concat())
@@ -118,10 +148,14 @@ fn fail_journal(rig: &Rig, broker: &Process) {
 }
 
 /// Creates one producer for each durable partition, followed by one for the relaxed topic.
-fn open_producers(broker: &Process) -> Vec<Producer> {
+fn open_producers(broker: &Process, batch_bytes: usize) -> Vec<Producer> {
     let mut client = broker.client();
     client.stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    assert_eq!(client.create_topic("durable", PARTITIONS, &[("segment.bytes", "1048576")]), ErrorCode::None);
+    let segment_bytes = (batch_bytes.next_power_of_two() * 64).to_string();
+    assert_eq!(
+        client.create_topic("durable", PARTITIONS, &[("segment.bytes", &segment_bytes)]),
+        ErrorCode::None
+    );
     assert_eq!(
         client.create_topic("relaxed", 1, &[("flush.messages", &FLUSH_MESSAGES.to_string())]),
         ErrorCode::None
@@ -129,7 +163,7 @@ fn open_producers(broker: &Process) -> Vec<Producer> {
     let durable = Shape {
         topic: "durable",
         partition: 0,
-        bytes: 16_000,
+        bytes: batch_bytes,
         keys: 0,
         rest: Duration::ZERO,
         may_fail: true,
@@ -142,7 +176,11 @@ fn open_producers(broker: &Process) -> Vec<Producer> {
 /// Produces until the broker has a backlog of records that are only in the journal, and then calls `end` while the
 /// producers are still running.
 fn build_backlog(broker: Process, end: impl FnOnce(Process)) -> Vec<Producer> {
-    let mut producers = open_producers(&broker);
+    build_backlog_of(BacklogSize::SMALL, broker, end)
+}
+
+fn build_backlog_of(size: BacklogSize, broker: Process, end: impl FnOnce(Process)) -> Vec<Producer> {
+    let mut producers = open_producers(&broker, size.batch_bytes);
     let (address, counts) = (broker.addr, producers.iter().map(|_| AtomicU64::new(0)).collect::<Vec<_>>());
     std::thread::scope(|scope| {
         for (producer, count) in producers.iter_mut().zip(&counts) {
@@ -155,9 +193,9 @@ fn build_backlog(broker: Process, end: impl FnOnce(Process)) -> Vec<Producer> {
                 }
             });
         }
-        until_within(2 * PATIENCE, "a backlog builds up", || {
+        until_within(size.patience(), "a backlog builds up", || {
             counts.iter().all(|count| count.load(Ordering::Relaxed) > 3 * FLUSH_MESSAGES as u64)
-                && backlog_bytes(&broker) >= BACKLOG_BYTES
+                && backlog_bytes(&broker) >= size.bytes
         });
         assert!(broker.metric("ringlog_relaxed_commits_total") > 0, "both journal lanes are in use");
         end(broker);
@@ -197,17 +235,35 @@ fn segments_are_complete(data: &Path, producers: &[Producer]) -> bool {
         >= Some(producers.iter().map(|producer| producer.acknowledged.len()).sum())
 }
 
+fn run_log_command(command: &str, data: &Path) {
+    let output = Command::new(env!("CARGO_BIN_EXE_ringlog")).args(["log", command]).arg(data).output();
+    assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+}
+
 #[test]
 fn power_loss_keeps_journal_only_records_and_flushed_relaxed_records() {
-    let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
-    let mut producers = build_backlog(start(&rig.data(), &[]), |broker| {
+    let size = BacklogSize::from_environment();
+    let start = |data: &Path| Process::start(data, "0", size.settings);
+    // The default limit needs free space, but the disk is too small for a second copy of a large backlog.
+    let mut rig = Rig::sized(Fault::PowerLoss, WRITE_DELAY_MS, DISK_BYTES.max(size.bytes * 7 / 4));
+    let mut producers = build_backlog_of(size, start(&rig.data()), |broker| {
         // Pause the broker first. Otherwise it would keep acknowledging relaxed records after the simulated power
         // loss.
         broker.signal(Signal::STOP);
         rig.cut_power();
         broker.kill();
     });
-    let broker = start(&rig.after_power_cut(), &[]);
+    let data = rig.after_power_cut();
+    // The margin covers the backfill between the start and the stop.
+    let is_large = size.bytes >= COPIED_AT_STOP_BYTES * 3 / 2;
+    if is_large {
+        let mut broker = start(&data);
+        assert!(backlog_bytes(&broker) > COPIED_AT_STOP_BYTES);
+        broker.signal(Signal::TERM);
+        assert!(broker.ended_within(size.patience()).is_some_and(|status| status.success()));
+        assert!(broker.said().contains("ringlog log seal"), "{}", broker.said());
+    }
+    let broker = start(&data);
     let mut relaxed = producers.pop().expect("the relaxed producer");
     let log = Log::read(&mut broker.client(), "relaxed", 0);
     assert!(
@@ -219,7 +275,13 @@ fn power_loss_keeps_journal_only_records_and_flushed_relaxed_records() {
     relaxed.acknowledged = (0..log.len() as i64).collect();
     relaxed.check(&log);
     assert_nothing_lost(&broker, &mut producers);
-    broker.stop();
+    if is_large {
+        broker.kill();
+        run_log_command("seal", &data);
+        assert!(segments_are_complete(&data, &producers));
+    } else {
+        broker.stop();
+    }
 }
 
 #[test]
@@ -275,8 +337,7 @@ fn an_unlimited_journal_backlog_is_kept_until_the_directory_is_sealed() {
     let data = rig.after_power_cut();
     for command in ["verify", "seal"] {
         assert!(!segments_are_complete(&data, &producers));
-        let output = Command::new(env!("CARGO_BIN_EXE_ringlog")).args(["log", command]).arg(&data).output();
-        assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+        run_log_command(command, &data);
     }
     assert!(segments_are_complete(&data, &producers));
     assert_nothing_lost(&start(&data, &[]), &mut producers);

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const DISK_BYTES: u64 = 256 << 20;
+pub(crate) const DISK_BYTES: u64 = 256 << 20;
 
 /// Timeout for each layer of the disk to become available.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -49,18 +49,23 @@ impl Rig {
 
     /// As [`Rig::with`], for a disk that delays each write.
     pub(crate) fn slow(fault: Fault, write_delay_ms: u32) -> Rig {
-        Rig::try_build(fault, write_delay_ms)
+        Rig::sized(fault, write_delay_ms, DISK_BYTES)
+    }
+
+    /// As [`Rig::slow`], for a disk of `bytes`.
+    pub(crate) fn sized(fault: Fault, write_delay_ms: u32, bytes: u64) -> Rig {
+        Rig::try_build(fault, write_delay_ms, bytes)
             .expect("this test needs root, loop devices, nbdkit, nbdfuse and e2fsprogs")
     }
 
-    fn try_build(fault: Fault, write_delay_ms: u32) -> Result<Rig, String> {
+    fn try_build(fault: Fault, write_delay_ms: u32, bytes: u64) -> Result<Rig, String> {
         if !rustix::process::geteuid().is_root() {
             return Err("it needs root".to_owned());
         }
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).map_err(|e| e.to_string())?;
         let mut rig = Rig { dir, fault, nbdkit: None, fuse: None, device: None, mounted: false };
         let image = rig.path("image");
-        fs::File::create(&image).and_then(|f| f.set_len(DISK_BYTES)).map_err(|e| e.to_string())?;
+        fs::File::create(&image).and_then(|f| f.set_len(bytes)).map_err(|e| e.to_string())?;
         // Only the power cut needs an ext4 journal. Otherwise disable it, because a failed journal write makes ext4
         // permanently read-only, which would hide the broker's own error handling.
         let journal = if fault == Fault::PowerLoss { "has_journal" } else { "^has_journal" };
@@ -90,7 +95,7 @@ impl Rig {
             .spawn()
             .map_err(|e| format!("nbdfuse: {e}"))?;
         rig.fuse = Some(fuse);
-        wait_for("the disk as a file", || fs::metadata(&seen).is_ok_and(|m| m.len() == DISK_BYTES))?;
+        wait_for("the disk as a file", || fs::metadata(&seen).is_ok_and(|m| m.len() == bytes))?;
         let device = run(Command::new("losetup").args(["-f", "--show", "--direct-io=on"]).arg(&seen))?;
         rig.device = Some(device.trim().to_owned());
         let mount = rig.path("mount");
