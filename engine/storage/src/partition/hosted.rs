@@ -123,7 +123,8 @@ impl<D: Disk> Partition<D> {
         state.deferred.clip(&state.segments);
         let end = state.segments.end();
         let gaps = state.gaps || leaves_offset_gaps(&settings);
-        let aligned = u64::from(state.segments.active().bytes) - state.open.len() as u64;
+        let loaded_bytes = state.segments.active().bytes;
+        let aligned = u64::from(loaded_bytes) - state.open.len() as u64;
         let mut partition = Partition {
             key: state.key,
             generation: state.generation,
@@ -148,6 +149,7 @@ impl<D: Disk> Partition<D> {
                 flushed: aligned,
                 flushing: aligned,
                 deferred_to: 0,
+                loaded_bytes,
             },
             tail: Tail::new(),
             in_flight: InFlightBatches::new(),

@@ -36,6 +36,9 @@ pub(crate) struct ActiveSegment<D: Disk> {
     /// The segment's size after the last deferred write. While the segment still has this size, all bytes of its
     /// partial last block belong to deferred batches.
     pub(crate) deferred_to: u64,
+    /// The segment's size when its state was loaded. Truncation and salvage read the partial last block from disk
+    /// without verifying it, so a block that begins below this position must not be cached as written.
+    pub(crate) loaded_bytes: u32,
 }
 
 impl<D: Disk> ActiveSegment<D> {
@@ -56,6 +59,7 @@ impl<D: Disk> ActiveSegment<D> {
             flushed: 0,
             flushing: 0,
             deferred_to: 0,
+            loaded_bytes: 0,
         }
     }
 

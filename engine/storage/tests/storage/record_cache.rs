@@ -112,6 +112,20 @@ fn seek_to_a_recent_offset_reads_no_index_from_disk() {
     });
 }
 
+/// Fetches skip the CRCs of written blocks, and a truncation before the restart may have read the block from disk.
+#[test]
+fn partial_block_from_before_a_restart_is_not_cached_as_written() {
+    let world = World::new(1);
+    world.run(async |w| Rig::start(w, 16 * MIB, 1, &topic()).await.write(0, 0..1, 1_000).await);
+    world.crash();
+    world.run(async |w| {
+        let rig = Rig::start(w, 16 * MIB, 1, &topic()).await;
+        rig.write(0, 1..80, BATCH).await;
+        assert!(rig.read(0, 0..1, 1).await > 0);
+        assert_eq!(rig.read(0, 40..80, MIB).await, 0);
+    });
+}
+
 #[test]
 fn scan_of_old_records_does_not_evict_recent_ones() {
     World::new(1).run(async |w| {

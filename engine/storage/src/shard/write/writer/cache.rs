@@ -25,7 +25,10 @@ impl<D: Disk> SegmentWriter<D> {
             _ => return,
         };
         // The partition may have been removed during the write.
-        if self.caches_writes() && self.table.hosted(file.partition).is_ok() {
+        let is_cacheable = self.table.hosted(file.partition).is_ok_and(|partition| {
+            kind == EntryKind::OffsetIndex || at >= u64::from(partition.segment().loaded_bytes)
+        });
+        if self.caches_writes() && is_cacheable {
             self.cache.copy_in(
                 at..at + bytes.len() as u64,
                 |from, out| out.copy_from_slice(&bytes[(from - at) as usize..][..out.len()]),
@@ -48,8 +51,9 @@ impl<D: Disk> SegmentWriter<D> {
             }
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return };
+            let loaded_end = u64::from(partition.segment().loaded_bytes).next_multiple_of(BLOCK as u64);
             self.cache.copy_in(
-                start..end.min(start + STEP_BYTES),
+                start.max(loaded_end)..end.min(start + STEP_BYTES),
                 |position, out| partition.copy_unwritten((position - at) as usize, out),
                 |position, chunk| gathered.cached.push((position, chunk)),
             );
