@@ -199,6 +199,8 @@ impl<D: Disk> SegmentVerifier<D> {
         loop {
             let result = self.verify_range(source, at, next, |reached, _| reached > position).await?;
             let RangeVerification::Corrupt { position: corrupt_at, next: expected, cause } = result else {
+                // The disk is valid, so the scan may have used a corrupt cached page, which would fail every retry.
+                self.segment_reader.invalidate_corrupt(source.key);
                 return Err(crate::log::scan::CorruptBatch { position }.into());
             };
             let range = match self.quarantined_range_at(source, corrupt_at) {
