@@ -31,6 +31,7 @@ impl<D: Disk> Shard<D> {
         self.inner.env.signals.ticked.notify();
         self.inner.cleaner.until_compaction_stopped().await;
         self.inner.journal.drain().await;
+        self.inner.trimmer.until_idle().await;
         let mut finished = self.inner.health.check_online();
         if finished.is_ok() {
             finished = self.inner.checkpointer.force_writes(self.inner.journal.commits()).await.map(drop);
@@ -172,7 +173,7 @@ impl<D: Disk> Shard<D> {
             let table = self.inner.table.borrow();
             // Skip quiesced partitions: their data is already in segments, and their lock may never be released.
             let unsealed = |p: &Partition<D>| {
-                !p.segment().sealed
+                (!p.segment().sealed || self.inner.trimmer.has_rolled(p.key()))
                     && !p.health().is_offline()
                     && !p.is_quiesced()
                     && !p.is_quarantined_follower()

@@ -116,3 +116,20 @@ fn space_that_was_preallocated_before_a_crash_is_released_too() {
         assert_all_batches_are_intact(&shard, 1).await;
     });
 }
+
+#[test]
+fn clean_shutdown_completes_partitions_that_were_rolled_or_are_being_rolled() {
+    for steps in [0, 1, 2, 4, 8, 16, 1_000] {
+        World::new(4).run(move |world| async move {
+            let shard = open(&world).await;
+            fill_partitions(&world, &shard).await;
+            take_free_space(&world, &shard).await;
+            world.sleep(Duration::from_micros(250) * steps).await;
+            world.run_clock(&shard, Duration::from_millis(50));
+            shard.close(world.now()).await.expect("closed");
+            assert_eq!(unused_bytes(&world, &shard).await, 0);
+            let files = world.visible_files(|name| name.ends_with("/partition.metadata"));
+            assert_eq!(files.len(), PARTITIONS as usize);
+        });
+    }
+}

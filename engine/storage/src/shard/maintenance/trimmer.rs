@@ -3,7 +3,9 @@
 //! It does so by rolling the segment, which truncates the file to its records. Truncating a file that stays active
 //! would be unsafe: a truncation that times out can still complete, and would then cut off later records.
 
+use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use base::io::{Disk, DiskResult};
@@ -30,6 +32,11 @@ pub(in crate::shard) struct Trimmer<D: Disk> {
     space: Rc<SpaceMonitor<D>>,
     writer: Rc<SegmentWriter<D>>,
     quiescer: Rc<Quiescer<D>>,
+    /// Whether a partition is being quiesced or rolled.
+    is_rolling: Cell<bool>,
+    /// The partitions that were rolled. An empty active segment counts as sealed, but a clean shutdown must still write
+    /// the partition's metadata files.
+    rolled: RefCell<BTreeSet<PartitionKey>>,
 }
 
 impl<D: Disk> Trimmer<D> {
@@ -50,7 +57,25 @@ impl<D: Disk> Trimmer<D> {
             space: Rc::clone(space),
             writer: Rc::clone(writer),
             quiescer: Rc::clone(quiescer),
+            is_rolling: Cell::new(false),
+            rolled: RefCell::default(),
         })
+    }
+
+    /// Whether the partition's segment was rolled to release space since the shard opened.
+    pub(in crate::shard) fn has_rolled(&self, key: PartitionKey) -> bool {
+        self.rolled.borrow().contains(&key)
+    }
+
+    /// Waits until a roll in progress has ended. A shutdown would otherwise skip the partition, because it is quiesced.
+    pub(in crate::shard) async fn until_idle(&self) {
+        loop {
+            let wait = self.env.signals.files.wait();
+            if !self.is_rolling.get() || self.health.is_offline() {
+                return;
+            }
+            wait.await;
+        }
     }
 
     /// Checks the unused space after each free-space check, until the shard closes. `refresh` checks the free space
@@ -83,6 +108,7 @@ impl<D: Disk> Trimmer<D> {
         }
         let mut files: Vec<(u64, PartitionKey)> = {
             let table = self.table.borrow();
+            self.rolled.borrow_mut().retain(|key| table.by_key(*key).is_some());
             table.iter().map(|p| (p.unused_bytes(), p.key())).filter(|(bytes, _)| *bytes > 0).collect()
         };
         let mut unused = files.iter().map(|(bytes, _)| bytes).sum();
@@ -133,7 +159,11 @@ impl<D: Disk> Trimmer<D> {
         if self.table.borrow().by_key(key).is_none_or(|p| p.is_quiesced() || !can_roll(p)) {
             return false;
         }
-        match self.quiesce_and_roll(key).await {
+        self.is_rolling.set(true);
+        let result = self.quiesce_and_roll(key).await;
+        self.is_rolling.set(false);
+        self.env.signals.files.notify();
+        match result {
             Ok(rolled) => {
                 self.env.stats().segments_trimmed += u64::from(rolled);
                 rolled
@@ -147,6 +177,7 @@ impl<D: Disk> Trimmer<D> {
 
     async fn quiesce_and_roll(&self, key: PartitionKey) -> Result<bool, QuiesceError> {
         let guard = self.quiescer.quiesce(key).await?;
+        self.rolled.borrow_mut().insert(key);
         let rolled = self.roll(guard.write_guard()).await;
         guard.end();
         Ok(rolled?)
