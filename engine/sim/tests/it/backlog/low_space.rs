@@ -42,9 +42,12 @@ async fn nearly_full(world: &World) -> SimNode {
         assert!(core.shard.stats().backlog_bytes > 2 * FILE_BYTES);
     }
     world.sleep(SECOND).await;
-    let capacity = world.used() + FLOOR_BYTES / 2 + FILE_BYTES * 3 / 2;
-    world.faults(|f| f.capacity = Some(capacity));
-    world.sleep(SECOND).await;
+    // The broker first releases its preallocated space, so take that space too.
+    for _ in 0..2 {
+        let capacity = world.used() + FLOOR_BYTES / 2 + FILE_BYTES * 3 / 2;
+        world.faults(|f| f.capacity = Some(capacity));
+        world.sleep(SECOND).await;
+    }
     node
 }
 
