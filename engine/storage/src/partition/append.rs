@@ -56,6 +56,7 @@ impl<D: Disk> Partition<D> {
     /// writer preallocates enough space.
     pub(crate) fn expect_extents_of(&mut self, bytes: u32) {
         self.appends.largest_extent_bytes = self.appends.largest_extent_bytes.max(bytes);
+        self.appends.bytes_after_extent = self.appends.totals.0 + u64::from(bytes);
     }
 
     /// Records that a batch was rejected, so that the producer's later batches cannot overtake its retry.

@@ -82,8 +82,10 @@ pub(crate) struct AppendHistory {
     /// The size of the most recently appended batch.
     pub(crate) last_batch_bytes: u32,
     /// The size in bytes of the largest batch that was eligible to be written directly to its segment (as an extent),
-    /// or 0 if there was none. Segments are preallocated to fit batches of this size.
+    /// or 0 if none is expected. Segments are preallocated to fit batches of this size.
     pub(crate) largest_extent_bytes: u32,
+    /// The total of appended bytes after the latest batch that was eligible to be an extent.
+    pub(crate) bytes_after_extent: u64,
 }
 
 /// The in-memory state that moves with a partition to another core, in addition to its persisted [`PartitionState`].

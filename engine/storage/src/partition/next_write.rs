@@ -32,6 +32,10 @@ const ALLOCATE_STEP_MAX: u64 = 64 * 1024 * 1024;
 /// for another batch of that size is always preallocated.
 const EXTENT_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
 
+/// A partition that defers its writes stops preallocating for extents after this many bytes of smaller batches.
+/// Otherwise every deferred byte would take space both in the journal and in the segment file.
+const EXTENTS_EXPECTED_FOR_BYTES: u64 = 1024 * 1024;
+
 /// The most journal files by which a batch may follow the previous one in its deferred range. A read searches every
 /// file between two batches, and the range retains those files.
 const RANGE_GAP_FILES_MAX: u64 = 8;
@@ -265,6 +269,9 @@ impl<D: Disk> Partition<D> {
             self.deferred.push(DeferredRange { segment: self.segment.index.base(), start, end, first, last });
         }
         self.segment.deferred_to = size;
+        if self.appends.totals.0 > self.appends.bytes_after_extent + EXTENTS_EXPECTED_FOR_BYTES {
+            self.appends.largest_extent_bytes = 0;
+        }
         end - start
     }
 

@@ -127,3 +127,16 @@ fn pauses_in_deferral_do_not_preallocate_space_for_the_whole_backlog() {
         assert!(w.used() < bytes * 5 / 4, "{} bytes used for {bytes}", w.used());
     });
 }
+
+#[test]
+fn one_large_batch_does_not_preallocate_space_for_the_whole_backlog() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        produce(&w, &shard, key(0), &batch(1, 150_000)).await;
+        for _ in 0..400 {
+            produce(&w, &shard, key(0), &batch(1, 60_000)).await;
+        }
+        let bytes = shard.stats().bytes_in;
+        assert!(w.used() < bytes * 3 / 2, "{} bytes used for {bytes}", w.used());
+    });
+}
