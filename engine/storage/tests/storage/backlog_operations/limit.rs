@@ -144,6 +144,18 @@ fn partition_that_cannot_be_backfilled_does_not_make_the_others_fill_the_disk() 
 }
 
 #[test]
+fn move_that_cannot_release_journal_files_leaves_the_space_to_release_one() {
+    World::new(1).run(async |w| {
+        let (shard, _) = with_large_backlog(&w).await;
+        w.faults(|faults| faults.eio_writes_of = Some("/1/00000000000000000000.log"));
+        assert!(shard.host().begin_move_out(key(0)).await.is_err());
+        w.sleep(Duration::from_secs(1)).await;
+        // Half of the floor is reserved for metadata.
+        assert!(shard.stats().disk_bytes_free > FLOOR / 2 + MIB / 2, "{:?}", shard.stats());
+    });
+}
+
+#[test]
 fn unreadable_journal_block_does_not_stop_backfill_of_other_partitions_if_there_is_space() {
     let world = with_backlog(0, 1);
     let oldest = format!("cores/0/{}", file_name(newest_checkpoint(&world).1.retained[0].number));

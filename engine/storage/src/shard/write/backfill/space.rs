@@ -4,19 +4,33 @@
 //! and the backlog may be much larger than the free space. If such copies used up the space for one journal file, no
 //! file could be released again.
 
-use base::io::Disk;
+use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult};
 
 use super::schedule::URGENT_CONCURRENCY;
 use super::state::Backfiller;
+use super::step::STEP_BYTES;
+use crate::partition::segment_file::FileKey;
 
 impl<D: Disk> Backfiller<D> {
     /// Backfills and releases the oldest journal file if space is tight and the backlog of the partition in `slot`
     /// does not fit. Returns false if the caller should copy that partition alone.
-    pub(super) async fn release_file_for(&self, slot: u32) -> bool {
+    ///
+    /// # Errors
+    /// Fails with the name of `log` if no file can be released now, and copying the partition alone would use up the
+    /// space that is needed to release one later.
+    pub(super) async fn release_file_for(&self, slot: u32, log: FileKey) -> DiskResult<bool> {
         let bytes = || self.table.borrow_mut().partition(slot).map_or(0, |p| p.deferred().bytes());
-        self.backlog.is_space_tight()
-            && !self.can_duplicate(bytes())
-            && Box::pin(self.backfill_oldest(URGENT_CONCURRENCY, &self.checkpointer)).await == Ok(true)
+        if !self.backlog.is_space_tight() || self.can_duplicate(bytes()) {
+            return Ok(false);
+        }
+        if Box::pin(self.backfill_oldest(URGENT_CONCURRENCY, &self.checkpointer)).await == Ok(true) {
+            return Ok(true);
+        }
+        let needed = bytes().min(STEP_BYTES + self.env.settings().journal_bytes);
+        if self.space.fits_in_turn(needed).await? {
+            return Ok(false);
+        }
+        Err(DiskError { op: DiskOp::Write, file: log.name(), fault: DiskFault::NoSpace, errno: 0 })
     }
 
     /// Whether backfill must wait for a partition that it cannot copy now, such as one whose backfill has failed. That

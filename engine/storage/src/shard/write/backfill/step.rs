@@ -62,7 +62,7 @@ impl<D: Disk> Backfiller<D> {
             if self.health.is_draining() {
                 return Err(DiskError::found(DiskOp::Write, log.name()));
             }
-            if !self.release_file_for(slot).await {
+            if !self.release_file_for(slot, log).await? {
                 Box::pin(self.step(slot, unreadable, SpaceBudget::Share)).await?;
             }
         }
