@@ -23,6 +23,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(64);
 const OPS_MIN: u64 = 50;
 const BYTES_MIN: u64 = 256 * 1024;
 
+/// A limit is wrong if the disk achieves this many times as much without overload.
+const DISPROOF_FACTOR: u64 = 4;
+
 /// If writes and flushes average this size, frames are already large, and spacing commits would save few operations.
 const LARGE_OPERATION_BYTES: u64 = 32 * 1024;
 
@@ -96,7 +99,10 @@ impl LimitEstimate {
     pub(super) fn on_overload(&mut self, now: Instant, overload: Overload, rates: Load) -> bool {
         self.overloaded = now;
         if let Some(resource) = self.probing.take() {
+            // The disk achieved at least this much when the probe began, so a lower rate means that it hung.
+            let achieved = self.limits[resource] / 3;
             self.set(resource, rates);
+            self.limits.0[resource as usize] = self.limits[resource].max(achieved);
             self.probes[resource as usize].repeat(now);
             self.changed = now;
             return true;
@@ -140,6 +146,12 @@ impl LimitEstimate {
 
     /// Handles a window without congestion in which the disk did `rates`.
     pub(super) fn on_calm(&mut self, now: Instant, rates: Load) {
+        // A hang leaves limits near the minimum, and probes would take half a minute to raise each of them.
+        for (resource, limit) in self.limits.used() {
+            if rates[resource] / DISPROOF_FACTOR > limit {
+                self.forget(resource);
+            }
+        }
         if now.since(self.changed.max(self.overloaded)) < TRIAL {
             return;
         }
@@ -186,5 +198,33 @@ impl LimitEstimate {
     fn forget(&mut self, resource: Resource) {
         self.limits.0[resource as usize] = 0;
         self.probing = self.probing.filter(|probed| *probed != resource);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Instant {
+        Instant(seconds * 1_000_000_000)
+    }
+
+    #[test]
+    fn limits_learned_during_a_hang_are_dropped_when_the_disk_recovers() {
+        let mut estimate = LimitEstimate::default();
+        estimate.on_overload(at(10), Overload::Congested, Load::reads(1, 4_096));
+        assert_eq!(estimate.limits()[Resource::TotalBytes], BYTES_MIN);
+        estimate.on_calm(at(11), Load::writing(50 << 20));
+        assert_eq!(estimate.limits(), Load::default());
+    }
+
+    #[test]
+    fn a_hang_during_a_probe_at_most_halves_the_limit() {
+        let mut estimate = LimitEstimate::default();
+        estimate.on_overload(at(10), Overload::Throttled, Load::writes(3_000, 3_000 * 4_096));
+        estimate.on_calm(at(12), Load::writes(2_500, 4_096));
+        assert_eq!(estimate.limits()[Resource::WriteOps], 4_500);
+        estimate.on_overload(at(13), Overload::Congested, Load::default());
+        assert_eq!(estimate.limits()[Resource::WriteOps], 1_500);
     }
 }
