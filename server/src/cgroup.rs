@@ -93,7 +93,10 @@ fn parse_io_limits(
     read: impl Fn(PathBuf) -> Option<String>,
 ) -> DiskLimits {
     let mut limits = DiskLimits::default();
-    for dir in directories(mounts, groups, "blkio") {
+    let dirs = directories(mounts, groups, "blkio");
+    // In v1, the kernel does not apply a cgroup's I/O limits to its descendants.
+    let own_v1 = dirs.iter().find(|dir| read(dir.join("blkio.throttle.write_iops_device")).is_some());
+    for dir in &dirs {
         let line = |file: &str| {
             let text = read(dir.join(file))?;
             text.lines().find_map(|line| Some(line.strip_prefix(disk)?.strip_prefix(' ')?.to_owned()))
@@ -106,7 +109,8 @@ fn parse_io_limits(
             (&mut limits.write.bytes, "wbps=", "write_bps"),
         ] {
             let text = v2.split(' ').find_map(|pair| Some(pair.strip_prefix(v2_key)?.to_owned()));
-            let text = text.or_else(|| line(&format!("blkio.throttle.{v1_name}_device")));
+            let v1 = || line(&format!("blkio.throttle.{v1_name}_device")).filter(|_| own_v1 == Some(dir));
+            let text = text.or_else(v1);
             let found = text.and_then(|text| text.trim().parse::<u64>().ok());
             *limit = found.into_iter().chain([*limit]).filter(|rate| *rate > 0).min().unwrap_or(0);
         }
@@ -242,11 +246,11 @@ mod tests {
     }
 
     #[test]
-    fn io_limits_are_the_lowest_of_all_enclosing_cgroups_for_that_disk() {
+    fn io_limits_are_those_of_that_disk_and_are_inherited_only_in_v2() {
         let files = [
             ("/v1/a/b/blkio.throttle.write_iops_device", "8:16 10\n8:1 3000\n"),
-            ("/v1/a/blkio.throttle.write_iops_device", "8:1 5000\n"),
-            ("/v1/a/blkio.throttle.read_bps_device", "8:1 125\n"),
+            ("/v1/a/b/blkio.throttle.read_bps_device", "8:1 125\n"),
+            ("/v1/a/blkio.throttle.write_iops_device", "8:1 50\n"),
             (
                 "/v2/a/b/io.max",
                 "8:16 rbps=1 wbps=1 riops=1 wiops=1\n8:1 rbps=max wbps=max riops=max wiops=3000\n",
