@@ -79,6 +79,17 @@ fn one_time_producers_displace_only_each_other() {
 }
 
 #[test]
+fn a_first_batch_is_remembered_unless_one_time_producers_flood_the_shard() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        start_producers(&w, &shard, 0..PRODUCERS - 1).await;
+        let offset = send(&w, &shard, 100, 0).await.expect("within the budget");
+        assert_eq!(send(&w, &shard, 101, 0).await, refused(101));
+        assert_eq!(send(&w, &shard, 100, 0).await, Ok(offset), "the retry is recognized");
+    });
+}
+
+#[test]
 fn new_producers_are_refused_until_others_are_idle() {
     World::new(1).run(async |w| {
         let shard = open(&w).await;
@@ -104,11 +115,13 @@ fn new_producers_are_refused_until_others_are_idle() {
 fn open_transactions_and_uncommitted_batches_are_never_evicted() {
     World::new(1).run(async |w| {
         let shard = open(&w).await;
-        for producer in 0..PRODUCERS - 1 {
+        for producer in 0..PRODUCERS / 2 {
             script::produce(&w, &shard, key(0), &batch(producer, 0, true)).await;
         }
         w.sleep(UNTIL_IDLE).await;
-        shard.append(w.now(), key(0), &batch(100, 0, false)).expect("within the budget");
+        for producer in PRODUCERS / 2..PRODUCERS {
+            shard.append(w.now(), key(0), &batch(producer, 0, false)).expect("within the budget");
+        }
         assert_eq!(send(&w, &shard, 102, 0).await, refused(102));
         assert_eq!(shard.stats().producers_evicted, 0);
     });

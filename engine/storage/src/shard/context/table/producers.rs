@@ -6,9 +6,9 @@
 //! these steps in order, and never evicts a producer with an open transaction:
 //!
 //! 1. It evicts idle producers, whose last batch was committed [`IDLE_TIME`] ago. They have stopped retrying.
-//! 2. It evicts the oldest producers that have written only one batch, if that batch is committed. A flood of
-//!    one-time producers then displaces no others. These evictions are logged as early, because a producer that lost
-//!    its response may still retry.
+//! 2. If producers with only one batch, which is committed, fill more than an eighth of the budget, it evicts the
+//!    oldest of them. A flood of one-time producers then displaces no others. These evictions are logged as early,
+//!    because a producer that lost its response may still retry.
 //! 3. As a leader, it refuses the batches of unknown producers with a retriable error. As a follower, it exceeds the
 //!    budget.
 //!
@@ -40,6 +40,10 @@ const WATERMARK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The interval at which an eviction that freed too little is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Producers with one batch keep `1 / ONE_BATCH_SHARE` of the budget until they are idle. Every producer starts with
+/// one batch, so a full core would otherwise evict a new producer as soon as that batch is committed.
+const ONE_BATCH_SHARE: usize = 8;
 
 /// The size of a partition's producer table, taken before a change.
 #[derive(Clone, Copy, Default, Debug)]
@@ -182,16 +186,18 @@ impl<D: Disk> Partitions<D> {
         let slack = producers_max.div_ceil(EVICTED_SHARE);
         let target = producers_max - slack;
         let idle = self.producer_budget.idle_below.iter().copied().map(Evictable::IdleBelow).collect();
-        self.evict_down_to(target, idle);
+        self.evict_down_to(target, idle, 0);
         let committed = self.high_watermarks().into_iter().map(Evictable::OneBatchBelow).collect();
-        self.producer_budget.evicted_early += self.evict_down_to(target, committed);
+        let spared = producers_max / ONE_BATCH_SHARE;
+        self.producer_budget.evicted_early += self.evict_down_to(target, committed, spared);
         let budget = &mut self.producer_budget;
         budget.evict_from = budget.producers + slack;
     }
 
-    /// Evicts producers until `target` remain, and returns their number. `classes` selects the candidates by slot.
-    /// Every partition loses the same fraction of its candidates, because offsets do not order them across partitions.
-    fn evict_down_to(&mut self, target: usize, classes: Vec<Evictable>) -> u64 {
+    /// Evicts producers until `target` remain, and returns their number. `classes` selects the candidates by slot,
+    /// of which `spared` are kept in any case. Every partition loses the same fraction of its candidates, because
+    /// offsets do not order them across partitions.
+    fn evict_down_to(&mut self, target: usize, classes: Vec<Evictable>, spared: usize) -> u64 {
         let wanted = self.producer_budget.producers.saturating_sub(target);
         if wanted == 0 {
             return 0;
@@ -201,10 +207,11 @@ impl<D: Disk> Partitions<D> {
             candidates.extend(partition.as_mut().map(|p| (p.producers().evictable(class), p, class)));
         }
         let total: usize = candidates.iter().map(|(count, ..)| count).sum();
+        let wanted = wanted.min(total.saturating_sub(spared));
         let (mut seen, mut evicted) = (0, 0);
         for (count, partition, class) in candidates.into_iter().filter(|(count, ..)| *count > 0) {
             seen += count;
-            evicted += partition.evict_producers(class, wanted.min(total) * seen / total - evicted);
+            evicted += partition.evict_producers(class, wanted * seen / total - evicted);
         }
         self.producer_budget.producers -= evicted;
         self.producer_budget.evicted += evicted as u64;
