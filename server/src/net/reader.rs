@@ -119,10 +119,13 @@ async fn read_frames<S: Service<CoreRuntime>>(
     let mut receiver = Receiver::new(conn, received);
     conn.out.set_arrived(clock::monotonic());
     let marks = &conn.marks;
+    // The requests of a SASL login count, because a client may stay idle after it.
+    let mut has_begun_request = false;
     loop {
         let is_stranger = service.is_unauthenticated(&session);
         let inbox = &mut receiver.inbox;
-        if !is_stranger && !inbox.bytes().is_empty() {
+        has_begun_request |= !inbox.bytes().is_empty();
+        if has_begun_request && !is_stranger {
             marks.new_since.set(None);
         }
         let need = match next_frame(

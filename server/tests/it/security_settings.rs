@@ -218,6 +218,23 @@ fn a_sasl_message_above_the_receive_size_limit_closes_the_connection() {
 }
 
 #[test]
+fn a_client_that_is_idle_after_its_login_outlasts_the_first_request_timeout() {
+    let broker = Broker::start(&[
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.jaas.config=PlainLoginModule required user_a=\"hush\";",
+        "net.first_frame_ms=3000",
+    ]);
+    let mut client = broker.client();
+    client.call(1, &sasl_handshake::Request { mechanism: "PLAIN" });
+    client.call(1, &sasl_authenticate::Request { auth_bytes: "\0a\0hush".as_bytes() });
+    assert!(broker.client().is_closed(), "a newer connection that never logs in times out");
+    let body = client.call(2, &wire::api_versions::Request::default());
+    let response = wire::api_versions::Response::decode(2, &mut Reader::new(&body)).unwrap();
+    assert_eq!(response.error_code, ErrorCode::None);
+}
+
+#[test]
 fn an_empty_password_never_logs_in() {
     assert_eq!(login_with(""), Some(ErrorCode::SaslAuthenticationFailed));
 }
