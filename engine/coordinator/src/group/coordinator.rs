@@ -16,7 +16,6 @@ use super::change::GroupChange;
 use super::classic::Group;
 use super::context::{AfterAppend, Appends, GroupContext};
 use super::limits::{GROUP_ID_BYTES_MAX, PROTOCOLS_MAX, RETRY, TEXT_BYTES_MAX};
-use super::memory::new_group_bytes;
 use super::pending_offsets::{PendingTxnOffsets, committed};
 use super::request::{GroupRequest, JoinGroupRequest, LeavingMember};
 use super::response::{
@@ -24,6 +23,7 @@ use super::response::{
     GroupRejection, GroupResponse, LeaveResult, OffsetAndMetadata,
 };
 use super::share::ShareStateStore;
+use super::sizes::new_group_bytes;
 use super::timers::{Timer, Timers};
 use super::{consumer, join, records};
 use crate::budget::BudgetCharge;

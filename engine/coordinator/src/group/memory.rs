@@ -11,29 +11,14 @@ use super::classic::Group;
 use super::context::AfterAppend;
 use super::coordinator::Coordinator;
 use super::response::OffsetAndMetadata;
+use super::sizes::{new_group_bytes, offset_bytes};
 use crate::budget::{BudgetCharge, StateBudget};
-
-/// A group's slot in the coordinator's map, and the first node of its offsets.
-const GROUP_BYTES: usize = 2304;
 
 /// The first nodes of a classic group's members and pending member IDs.
 const CLASSIC_GROUP_BYTES: usize = 3584;
 
 /// The state of a consumer, share or streams group, with the first nodes of its maps.
 const MANAGED_GROUP_BYTES: usize = 8192;
-
-/// An offset's slot in a half-full node, and the smallest allocation for its topic name.
-const OFFSET_BYTES: usize = 208;
-
-/// Returns the memory of a group that has neither offsets nor members.
-pub(super) fn new_group_bytes(name: &str) -> usize {
-    GROUP_BYTES + 2 * name.len()
-}
-
-/// Returns the memory of one committed offset.
-pub(super) fn offset_bytes(topic: &str, metadata: &str) -> usize {
-    OFFSET_BYTES + topic.len() + metadata.len()
-}
 
 impl Group {
     /// Returns the group's memory without its offsets and members.

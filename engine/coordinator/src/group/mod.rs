@@ -19,6 +19,7 @@
 //! | `request`, `response` | the coordinator's inputs and outputs |
 //! | `limits` | limits on the coordinator's state |
 //! | `memory` | the estimate of the coordinator's memory, which counts against the broker's budget |
+//! | `sizes` | the memory of an empty group and of a committed offset |
 //! | `context` | the timers, appends and effects that group operations use |
 //! | `state`, `member`, `classic` | a classic group, its states and its members |
 //! | `join`, `sync`, `leave` | JoinGroup, SyncGroup, Heartbeat and LeaveGroup (KIP-345, KIP-394, KIP-814) |
@@ -69,6 +70,7 @@ mod response;
 mod sessions;
 mod share;
 mod share_offsets;
+mod sizes;
 mod state;
 mod steps;
 mod streams;

@@ -7,9 +7,9 @@ use super::context::{AfterAppend, GroupContext};
 use super::coordinator::Coordinator;
 use super::limits::{GROUP_ID_BYTES_MAX, METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
 use super::managed::Record;
-use super::memory::{new_group_bytes, offset_bytes};
 use super::request::{CommitOffset, OffsetCommitRequest};
 use super::response::{Effect, GroupError, GroupResponse, OffsetAndMetadata, OffsetResult};
+use super::sizes::{new_group_bytes, offset_bytes};
 use super::state::State;
 use super::{pending_offsets, records};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use base::{ProducerId, WallMs};
 
-use super::memory::offset_bytes;
 use super::request::CommitOffset;
 use super::response::OffsetAndMetadata;
+use super::sizes::offset_bytes;
 
 /// The maximum number of pending transactional offsets per coordinator. Further commits fail with
 /// COORDINATOR_NOT_AVAILABLE.

@@ -14,12 +14,9 @@ use std::future::poll_fn;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
-use super::memory_share::{Contention, MemoryGrant, MemoryShare, MemoryWaiter, QueueRank};
+use super::copy_grant::{CopyGrant, UNCHARGED_BYTES};
+use super::memory_share::{MemoryGrant, MemoryShare, MemoryWaiter, QueueRank};
 use super::outbox::Outbox;
-
-/// The size of a response that any connection may have once its earlier responses are sent. It fits into the smallest
-/// socket send buffer, so it rarely stays in the broker.
-pub(super) const UNCHARGED_BYTES: usize = 16 * 1024;
 
 /// The common share does not shorten a response to less than this.
 const COMMON_BYTES_MIN: usize = 256 * 1024;
@@ -42,20 +39,6 @@ pub struct CopyBudget {
     /// Counts the responses of up to [`UNCHARGED_BYTES`], without limiting them.
     uncharged: Rc<MemoryShare>,
     last_ticket: Cell<u64>,
-}
-
-/// The memory for one response's copied records.
-#[derive(Debug)]
-pub struct CopyGrant {
-    pub(crate) memory: MemoryGrant,
-    /// Whether the memory was granted on the expectation that the response is sent quickly.
-    pub(super) is_short_term: bool,
-}
-
-impl CopyGrant {
-    pub(super) fn contention(&self) -> Option<Contention> {
-        self.memory.contention().filter(|_| self.is_short_term)
-    }
 }
 
 /// A share that a fetch may use, its rank there and the amounts that it accepts.

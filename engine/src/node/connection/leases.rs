@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use storage::shard::CachePin;
 
-use super::copy_budget::CopyGrant;
+use super::copy_grant::CopyGrant;
 
 /// Counts the read-memory budgets of all cores that are nearly exhausted.
 ///

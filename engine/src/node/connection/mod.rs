@@ -12,6 +12,7 @@
 //! | `buffers` | buffer pools, and the limit on encoded responses |
 //! | `receive_budget` | which request gets receive memory next |
 //! | `copy_budget` | which fetch gets memory for copied records next |
+//! | `copy_grant` | the memory that one response holds for its copied records |
 //! | `memory_share` | one part of a budget, and its queue |
 //! | `transfer_rate` | tells fast clients from slow ones |
 //! | `leases` | the budget for the log buffers that unsent responses hold |
@@ -21,6 +22,7 @@
 pub(crate) mod buffers;
 pub(crate) mod client;
 pub(crate) mod copy_budget;
+pub(crate) mod copy_grant;
 pub(crate) mod inbox;
 pub(crate) mod leases;
 pub(crate) mod memory_share;

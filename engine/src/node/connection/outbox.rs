@@ -16,7 +16,7 @@ use base::{Instant, Signal};
 use smallvec::SmallVec;
 
 use super::buffers::Buffers;
-use super::copy_budget::UNCHARGED_BYTES;
+use super::copy_grant::UNCHARGED_BYTES;
 use super::memory_share::Contention;
 use super::reply::Reply;
 use super::shared_reply::{QueuedReply, ReplySlice, SharedReplies};

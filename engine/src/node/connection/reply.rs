@@ -5,7 +5,7 @@ use base::Instant;
 use wire::{Segment, Writer};
 
 use super::buffers::Buffers;
-use super::copy_budget::CopyGrant;
+use super::copy_grant::CopyGrant;
 use super::leases::ResponseLeases;
 use super::part::ReplyPart;
 use crate::node::measure::stages::ResponseTiming;

@@ -4,7 +4,8 @@ use base::Instant;
 use base::io::Runtime;
 
 use super::state::FetchPlanner;
-use crate::node::connection::copy_budget::{CopyDemand, CopyGrant};
+use crate::node::connection::copy_budget::CopyDemand;
+use crate::node::connection::copy_grant::CopyGrant;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 

@@ -15,7 +15,7 @@ use super::acquire::{AcquireBudget, PartitionResults};
 use super::poll::Availability;
 use super::state::ShareLeader;
 use super::waiters::Waiter;
-use crate::node::connection::copy_budget::CopyGrant;
+use crate::node::connection::copy_grant::CopyGrant;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::fetch::selective::SelectedRecords;

@@ -184,7 +184,8 @@ impl Run {
             match append(&shard) {
                 Ok(appended) => return Ok(Some(appended)),
                 Err(AppendError::Backpressure) => self.world.pass(TRY_AGAIN),
-                Err(AppendError::Offline) => return Ok(None),
+                // A partition that stays quiesced for a roll on a slow disk reports that it has moved.
+                Err(AppendError::Offline | AppendError::Moved) => return Ok(None),
                 Err(error) => return Err(format!("an append failed: {error}")),
             }
         }

@@ -3,48 +3,14 @@
 use base::Offset;
 
 use super::entry::ProducerEntry;
+use super::evictable::{Evictable, last_offset};
 use super::table::ProducerTable;
-
-/// An eviction frees `1 / EVICTED_SHARE` of a limit at once, to avoid a scan for every new producer.
-pub(crate) const EVICTED_SHARE: usize = 16;
 
 /// The memory of one producer in one partition: its entry, its slot in the hash table, and its encoding while a
 /// checkpoint is written.
 pub const PRODUCER_BYTES: usize = 384;
 
 const _: () = assert!(size_of::<ProducerEntry>() <= 256, "PRODUCER_BYTES assumes this allocation size");
-
-/// Selects the producers that may be evicted. A producer with an open transaction never qualifies.
-///
-/// Activity is measured in offsets, because clients choose the timestamps of their records.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Evictable {
-    /// Producers whose last batch or marker is below this offset.
-    IdleBelow(Offset),
-    /// Non-transactional producers that have written only their first batch, which is below this offset.
-    OneBatchBelow(Offset),
-    /// All producers.
-    Any,
-}
-
-impl Evictable {
-    fn includes(self, entry: &ProducerEntry) -> bool {
-        let is_below = |offset| last_offset(entry) < Some(offset);
-        entry.txn_first_offset.is_none()
-            && match self {
-                Evictable::IdleBelow(offset) => is_below(offset),
-                Evictable::OneBatchBelow(offset) => {
-                    let has_one_batch = matches!(&entry.batches[..], [only] if only.first_sequence() == 0);
-                    has_one_batch && entry.marker.is_none() && is_below(offset)
-                }
-                Evictable::Any => true,
-            }
-    }
-}
-
-fn last_offset(entry: &ProducerEntry) -> Option<Offset> {
-    entry.batches.last().map(|batch| batch.last_offset).max(entry.last_marker())
-}
 
 impl ProducerTable {
     /// Returns the number of producers that `class` selects.

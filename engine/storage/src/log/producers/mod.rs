@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `table` | checks a batch's epoch and sequence number |
 //! | `txn_boundaries` | updates the table when a transaction begins or ends |
+//! | `evictable` | which producers may be evicted |
 //! | `eviction` | removes producers early, to free memory |
 //! | `error` | reasons for rejecting a batch or marker |
 //! | `entry`, `marker` | the state of one producer |
@@ -24,6 +25,7 @@ mod displaced;
 mod encoding;
 mod entry;
 mod error;
+mod evictable;
 mod eviction;
 mod marker;
 mod snapshot;
@@ -35,6 +37,6 @@ mod txn_boundaries;
 
 pub use entry::{BATCHES_KEPT, BatchMetadata, NO_COORDINATOR_EPOCH, ProducerEntry};
 pub use error::ProducerError;
+pub(crate) use evictable::{EVICTED_SHARE, Evictable};
 pub use eviction::PRODUCER_BYTES;
-pub(crate) use eviction::{EVICTED_SHARE, Evictable};
 pub use table::{OPEN_MAX, PRODUCERS_MAX, ProducerTable, SequenceVerdict};

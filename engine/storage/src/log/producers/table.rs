@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 use super::displaced::{DisplacedBatch, DisplacedBatches};
 use super::entry::{BatchMetadata, ProducerEntry, in_sequence, last_sequence};
 use super::error::ProducerError;
-use super::eviction::{EVICTED_SHARE, Evictable};
+use super::evictable::{EVICTED_SHARE, Evictable};
 use super::marker::CompletedTxn;
 use super::transactions::Transactions;
 

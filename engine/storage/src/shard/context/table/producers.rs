@@ -15,18 +15,16 @@
 //! Independently of the budget, a partition tracks at most [`PRODUCERS_MAX`](crate::log::producers::PRODUCERS_MAX)
 //! producers, and evicts the least recently active ones.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use base::io::Disk;
 use base::record::BatchHeader;
-use base::{Instant, LogRateLimiter, Offset};
+use base::{Instant, Offset};
 
+use super::producer_budget::{ProducerBudget, ProducerTally};
 use super::state::Partitions;
-use crate::log::ProducerTable;
 use crate::log::producers::{EVICTED_SHARE, Evictable, OPEN_MAX, PRODUCER_BYTES};
 use crate::shard::context::counters::ShardStats;
-use crate::shard::context::settings::PRODUCER_BYTES_DEFAULT;
 
 /// The maximum number of open transactions across a core's partitions.
 const OPEN_PER_CORE_MAX: usize = 128 * 1024;
@@ -44,88 +42,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Producers with one batch keep `1 / ONE_BATCH_SHARE` of the budget until they are idle. Every producer starts with
 /// one batch, so a full core would otherwise evict a new producer as soon as that batch is committed.
 const ONE_BATCH_SHARE: usize = 8;
-
-/// The size of a partition's producer table, taken before a change.
-#[derive(Clone, Copy, Default, Debug)]
-pub(in crate::shard) struct ProducerTally {
-    producers: usize,
-    open_transactions: usize,
-    evicted: u64,
-}
-
-impl ProducerTally {
-    pub(in crate::shard) fn of(table: &ProducerTable) -> ProducerTally {
-        ProducerTally {
-            producers: table.len(),
-            open_transactions: table.open_len(),
-            evicted: table.evicted(),
-        }
-    }
-}
-
-/// A core's budget for producer state.
-#[derive(Debug)]
-pub(super) struct ProducerBudget {
-    producers_max: usize,
-    /// Upper bounds on the producers and open transactions in all partitions. Removals are noticed by recounting.
-    producers: usize,
-    open_transactions: usize,
-    /// The number of producers from which to evict again. It is above `producers_max` for a while after an eviction
-    /// that freed too little, so that not every append scans all producers.
-    evict_from: usize,
-    aged_at: Instant,
-    /// Earlier high watermarks by slot, oldest first, each with the time at which they were noted.
-    watermarks: VecDeque<(Instant, Vec<Offset>)>,
-    /// The high watermarks, by slot, from at least [`IDLE_TIME`] ago.
-    idle_below: Vec<Offset>,
-    evicted: u64,
-    evicted_early: u64,
-    refused: u64,
-    /// The values of `evicted`, `evicted_early` and `refused` that the log has reported.
-    logged: [u64; 3],
-    log_limiter: LogRateLimiter,
-}
-
-impl ProducerBudget {
-    pub(super) fn new() -> ProducerBudget {
-        let producers_max = PRODUCER_BYTES_DEFAULT / PRODUCER_BYTES;
-        ProducerBudget {
-            producers_max,
-            producers: 0,
-            open_transactions: 0,
-            evict_from: producers_max,
-            aged_at: Instant(0),
-            watermarks: VecDeque::new(),
-            idle_below: Vec::new(),
-            evicted: 0,
-            evicted_early: 0,
-            refused: 0,
-            logged: [0; 3],
-            log_limiter: LogRateLimiter::default(),
-        }
-    }
-
-    fn log_changes(&mut self, now: Instant) {
-        let totals = [self.evicted, self.evicted_early, self.refused];
-        if totals == self.logged || self.log_limiter.admit(now).is_none() {
-            return;
-        }
-        let [evicted, evicted_early, refused] =
-            std::array::from_fn(|index| totals[index] - self.logged[index]);
-        self.logged = totals;
-        if evicted_early + refused == 0 {
-            tracing::info!(evicted, "evicted idle producers to limit the memory for producer state");
-        } else {
-            tracing::warn!(
-                evicted,
-                evicted_early,
-                refused,
-                "too many producers were active in the last two minutes; a retry by a producer that was evicted early \
-                 can be a duplicate: reuse producers, or give the broker more memory"
-            );
-        }
-    }
-}
 
 impl<D: Disk> Partitions<D> {
     /// Sets the core's budget for producer state.

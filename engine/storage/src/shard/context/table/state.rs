@@ -8,7 +8,7 @@ use base::io::{Disk, FileName};
 use base::{LeaderEpoch, PartitionKey};
 use rustc_hash::FxHashMap;
 
-use super::producers::{ProducerBudget, ProducerTally};
+use super::producer_budget::{ProducerBudget, ProducerTally};
 use crate::journal::Lane;
 use crate::log::names::SegmentFile;
 use crate::partition::assignment::Role;

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use base::Instant;
 use base::io::Disk;
 
 use super::admission::AppendPurpose;
@@ -18,30 +17,6 @@ const STEPS_PER_LIMIT: u64 = 4;
 /// How often the unused space is counted while it is far below its limit. A count also finds the files of partitions
 /// that arrived from another core.
 const COUNT_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The unused space of one shard.
-#[derive(Default)]
-pub(super) struct UnusedSpace {
-    /// The last count plus everything allocated since. This is an upper bound, because writes fill the space.
-    bytes: u64,
-    /// The number of files that `bytes` covers.
-    files: u64,
-    counted_at: Option<Instant>,
-    /// Whether the unused space may exceed its limit, and no attempt to release it has ended since.
-    is_release_pending: bool,
-}
-
-impl UnusedSpace {
-    pub(super) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    /// Applies the limit that results from a free-space check. Before the first count, the files that a crash left may
-    /// hold any amount.
-    pub(super) fn apply_limit(&mut self, limit: u64) {
-        self.is_release_pending |= self.counted_at.is_none() || self.bytes > limit;
-    }
-}
 
 impl<D: Disk> SpaceMonitor<D> {
     /// The most unused space that this shard's active segments may hold together.

@@ -7,7 +7,7 @@ use base::CoreId;
 use base::io::Disk;
 
 use super::admission::{AppendPurpose, SpaceLevel, SpaceLimits, SpaceTracker};
-use super::preallocation::UnusedSpace;
+use super::unused::UnusedSpace;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::counters::ShardStats;
 use crate::shard::context::env::ShardEnv;
@@ -86,7 +86,7 @@ impl<D: Disk> SpaceMonitor<D> {
         stats.disk_bytes_free = state.space.free();
         stats.disk_bytes_floor = state.space.floor();
         stats.disk_level = state.space.reported_level() as u64;
-        stats.preallocated_bytes = state.unused.bytes();
+        stats.preallocated_bytes = state.unused.bytes;
         stats.ballast_bytes = state.ballast.unwrap_or(0);
     }
 

@@ -21,7 +21,7 @@ use crate::log::names::{COPIED_SUFFIX, SegmentFile};
 use crate::log::{IndexTail, Segments};
 use crate::partition::incoming_segment::IncomingSegment;
 use crate::partition::stored::PartitionState;
-use crate::shard::context::table::producers::ProducerTally;
+use crate::shard::context::table::producer_budget::ProducerTally;
 use crate::shard::context::table::state::{Partitions, accepts_segment_copy};
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::replication::replicated_batch::{gap_before, replicated_batch_header};

@@ -12,7 +12,7 @@ use crate::log::ProducerTable;
 use crate::log::producers::{ProducerError, SequenceVerdict};
 use crate::partition::append::JournaledBatch;
 use crate::partition::assignment::Role;
-use crate::shard::context::table::producers::ProducerTally;
+use crate::shard::context::table::producer_budget::ProducerTally;
 use crate::shard::context::table::state::Partitions;
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::read::segment_reader::read_budget::READ_HEADROOM_SHARE;
