@@ -113,6 +113,7 @@ impl<D: Disk> SpaceMonitor<D> {
             }
             Some(bytes) => {
                 let file = disk.open(&name, Open::OrCreate).await?;
+                self.record_admitted(bytes);
                 if let Err(error) = disk.allocate(&file, bytes).await {
                     disk.remove(&name).await?;
                     return Err(error);

@@ -108,6 +108,7 @@ impl<D: Disk> JournalFiles<D> {
             return Err(DiskError { op: DiskOp::Open, file: name, fault: DiskFault::TooLarge, errno: 0 });
         }
         let handle = self.env.disk.open(&name, Open::OrCreate).await?;
+        self.space.record_admitted(bytes);
         if let Err(error) = self.fill_journal(lane, &handle, &dir, bytes).await {
             self.space.record_if_out_of_space(&error);
             // Remove the partial file, so that repeated failed attempts do not fill the disk.
