@@ -35,7 +35,7 @@ fn host_sample() -> Option<MemorySample> {
     })
 }
 
-/// Derives the memory plan, logs it, and configures the allocator for it.
+/// Derives the memory plan, logs the settings that it reduces, and configures the allocator for it.
 ///
 /// # Errors
 /// If `memory.pool_bytes` is set to more than half of `limit`.
@@ -43,7 +43,6 @@ pub(super) fn plan(config: &Config, shards: usize, limit: u64) -> Result<MemoryP
     let plan = MemoryPlan::new(limit, shards as u64, config.memory_settings())
         .map_err(|error| StartError::precondition(error.to_string()))?;
     plan.reductions.iter().for_each(|reduction| tracing::warn!("{reduction}"));
-    tracing::info!("{plan}");
     if !plan.keeps_freed_pages() {
         runtime::heap::purge_immediately();
     }

@@ -387,6 +387,7 @@ fn start_cores(
         return Err(error);
     }
     io_backend::log(&shared.config, &cores);
+    tracing::info!("{}", shared.memory);
     Ok(cores)
 }
 
