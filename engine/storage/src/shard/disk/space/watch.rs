@@ -25,6 +25,16 @@ impl<D: Disk> SpaceMonitor<D> {
         Ok(bytes + self.state.borrow().space.backfill_reserve() <= free)
     }
 
+    /// Whether produce requests are accepted now, and would be rejected after writing `bytes`. This queries the disk,
+    /// because the last check misses a backfill step that was admitted before it and written after it.
+    pub(in crate::shard) async fn would_cross_floor(&self, bytes: u64) -> DiskResult<bool> {
+        let floor = self.state.borrow().space.floor();
+        if floor == 0 || self.space_level() != SpaceLevel::Plenty {
+            return Ok(false);
+        }
+        Ok(self.disk_space().await?.free < floor + bytes)
+    }
+
     /// Sets new disk space limits, which apply from the next check.
     pub fn set_space_limits(&self, limits: SpaceLimits) {
         self.state.borrow_mut().space.set_limits(limits);

@@ -118,7 +118,7 @@ impl<D: Disk> Backfiller<D> {
     /// Backfills and releases the journal file with incarnation `file` while the other shards wait for their turn.
     /// One shard's share of the free space may be smaller than a journal file, and concurrent backfills could fill
     /// the disk before any of them releases a file.
-    async fn release_in_turn(
+    pub(super) async fn release_in_turn(
         &self,
         file: u64,
         count: usize,
@@ -135,7 +135,7 @@ impl<D: Disk> Backfiller<D> {
             self.step_partitions((file, &slots), count, SpaceBudget::Whole).await?;
         }
         self.backlog.refresh();
-        if self.backlog.needs_checkpoint() && !self.health.is_closing() {
+        if self.backlog.has_obsolete_files() && !self.health.is_closing() {
             checkpointer.checkpoint_both().await?;
         }
         Ok(true)
@@ -186,7 +186,7 @@ impl<D: Disk> Backfiller<D> {
 
     /// Returns the incarnation of the oldest journal file that can be backfilled, and the slots of the partitions
     /// with deferred ranges in it.
-    fn oldest_file(&self) -> Option<(u64, Vec<u32>)> {
+    pub(super) fn oldest_file(&self) -> Option<(u64, Vec<u32>)> {
         let (table, now) = (self.table.borrow(), self.clock.now().mono);
         let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {
             let partition = partition.as_deref().filter(|p| p.can_backfill(now))?;

@@ -13,21 +13,26 @@ use crate::partition::segment_file::FileKey;
 
 impl<D: Disk> Backfiller<D> {
     /// Backfills and releases the oldest journal file if space is tight and the backlog of the partition in `slot`
-    /// does not fit. Returns false if the caller should copy that partition alone.
+    /// does not fit, or if its next step would leave too little space above the floor to release a file. Returns false
+    /// if the caller should copy that partition alone.
     ///
     /// # Errors
     /// Fails with the name of `log` if no file can be released now, and copying the partition alone would use up the
     /// space that is needed to release one later.
     pub(super) async fn release_file_for(&self, slot: u32, log: FileKey) -> DiskResult<bool> {
         let bytes = || self.table.borrow_mut().partition(slot).map_or(0, |p| p.deferred().bytes());
-        if !self.backlog.is_space_tight() || self.can_duplicate(bytes()) {
+        let journal_bytes = self.env.settings().journal_bytes;
+        let may_copy_alone = !self.backlog.is_space_tight() || self.can_duplicate(bytes());
+        let step_bytes = bytes().min(STEP_BYTES);
+        if may_copy_alone && !self.space.would_cross_floor(step_bytes + journal_bytes).await? {
             return Ok(false);
         }
-        if Box::pin(self.backfill_oldest(URGENT_CONCURRENCY, &self.checkpointer)).await == Ok(true) {
+        if let Some((file, _)) = self.oldest_file().filter(|(file, _)| !self.is_pinned(*file))
+            && Box::pin(self.release_in_turn(file, URGENT_CONCURRENCY, &self.checkpointer)).await == Ok(true)
+        {
             return Ok(true);
         }
-        let needed = bytes().min(STEP_BYTES + self.env.settings().journal_bytes);
-        if self.space.fits_in_turn(needed).await? {
+        if self.space.fits_in_turn(bytes().min(STEP_BYTES + journal_bytes)).await? {
             return Ok(false);
         }
         Err(DiskError { op: DiskOp::Write, file: log.name(), fault: DiskFault::NoSpace, errno: 0 })

@@ -115,6 +115,11 @@ impl<D: Disk> Backlog<D> {
         state.maps.retain(|cached| cached.read_error.is_none());
     }
 
+    /// Whether some journal files are retained only because a checkpoint lists them.
+    pub(in crate::shard) fn has_obsolete_files(&self) -> bool {
+        self.state.borrow().obsolete_files > 0
+    }
+
     /// Whether to take an extra checkpoint just to release journal files that the backlog no longer needs. Under load
     /// that is usually unnecessary, because checkpoints are frequent anyway.
     pub(in crate::shard) fn needs_checkpoint(&self) -> bool {
