@@ -8,11 +8,14 @@ use sim_machine::script::{batch, hosted, key, produce};
 use sim_machine::{SimDisk, World, recover};
 use storage::journal::{file_name, files_between};
 use storage::partition::{DeferredRange, HostedPartition};
-use storage::shard::{RecoveryError, Shard};
+use storage::shard::{RecoveryError, Shard, ShardSettings};
 
 use super::fixture::{POOL, checkpoint, newest_checkpoint, settings, start_with, write};
 
 const BLOCK: u64 = 4096;
+
+/// A batch that fills more than half of a journal file. Deferral stops when the retained files are mostly waste.
+const FILLER_BYTES: usize = 140_000;
 
 fn partitions() -> Vec<HostedPartition> {
     hosted(2, &TopicSettings::default())
@@ -22,6 +25,12 @@ async fn open(world: &World) -> Shard<SimDisk> {
     let shard = start_with(world, &partitions(), 1, settings()).await.remove(0);
     decide(Some(Box::new(|site| matches!(site, Site::DeferCopy | Site::HoldBackfill | Site::WriteAtOnce))));
     shard
+}
+
+/// Opens a shard for [`fill_files`], whose large batches would otherwise bypass the journal as extents.
+async fn open_without_extents(world: &World) -> Shard<SimDisk> {
+    let settings = ShardSettings { extent_bytes_min: 1 << 30, ..settings() };
+    start_with(world, &partitions(), 1, settings).await.remove(0)
 }
 
 fn defer_everything(mut is_journal_full: bool) {
@@ -41,7 +50,7 @@ async fn fill_files(world: &World, shard: &Shard<SimDisk>, count: usize) -> u64 
         world.sleep(Duration::from_millis(100)).await;
         defer_everything(true);
         let before = world.counters().bytes_written;
-        produce(world, shard, key(0), &batch(1, 9_000)).await;
+        produce(world, shard, key(0), &batch(1, FILLER_BYTES)).await;
         written = world.counters().bytes_written - before;
     }
     written
@@ -58,14 +67,14 @@ fn many_retained_files_cost_one_read_each_at_a_start_and_nothing_at_a_change_of_
     let world = World::new(1);
     world.disable_invariant_checks();
     world.run(async |w| {
-        let shard = open(&w).await;
+        let shard = open_without_extents(&w).await;
         let (few, many) = (fill_files(&w, &shard, 10).await, fill_files(&w, &shard, FILES).await);
         assert!(many <= few + 2 * BLOCK, "{few} and {many} bytes");
         checkpoint(&shard).await;
     });
     world.crash();
     let retained = newest_checkpoint(&world).1.retained;
-    assert!(retained.len() > FILES);
+    assert!(retained.len() > FILES, "{} files", retained.len());
     // Only a valid inventory has the length that reveals this truncation.
     let (intact, name) = (world.snapshot_disk(), format!("cores/0/{}", file_name(retained[500].number)));
     world.edit_file(&name, |bytes| bytes.truncate(100_000));
@@ -85,7 +94,8 @@ fn many_retained_files_cost_one_read_each_at_a_start_and_nothing_at_a_change_of_
 fn range_of_a_quiet_partition_does_not_span_the_files_between_its_batches() {
     let world = World::new(1);
     world.run(async |w| {
-        let shard = open(&w).await;
+        let shard = open_without_extents(&w).await;
+        defer_everything(false);
         for (offset, files) in [(0, 2), (1, 20), (2, 0)] {
             write(&w, &shard, 1, offset..offset + 1, 2).await;
             fill_files(&w, &shard, files).await;
