@@ -18,7 +18,11 @@ const UNTIL_IDLE: Duration = Duration::from_secs(155);
 
 async fn open(world: &World) -> Shard<SimDisk> {
     let settings = ShardSettings { producer_bytes: BUDGET, ..script::journals(1 << 20) };
-    script::open(world, 8 << 20, &script::hosted(2, &TopicSettings::default()), settings).await.0
+    let hosted = script::hosted(2, &TopicSettings::default());
+    let (shard, _) = script::open(world, 8 << 20, &hosted, settings).await;
+    // Producers become idle only on the shard's ticks.
+    world.run_clock(&shard, Duration::from_millis(100));
+    shard
 }
 
 /// Builds a batch whose timestamp is decades old, which must not make its producer look idle.
