@@ -270,16 +270,26 @@ fn reads_are_not_paced_if_their_unknown_limit_is_separate_from_that_of_writes() 
 
 #[test]
 fn reads_leave_commits_their_part_of_a_shared_limit() {
-    // An unknown limit is probed twice during the warm-up.
-    for (is_stated, warm_up) in [(true, 1), (false, 14)] {
-        on_rig(async move |rig| {
-            let (alone, run) = catch_up_under_load(&rig, CATCH_UP_VOLUME.shared(), is_stated, warm_up).await;
-            assert!(run.bytes_out > CATCH_UP_BANDWIDTH / 4, "{run:?}");
-            // An estimate can be slightly too high, so a few commits still wait for the next slice.
-            let p99_max = if is_stated { 2 * alone.p99 } else { Duration::from_millis(5) };
-            assert!(run.p99 <= p99_max, "{alone:?} {run:?}");
-        });
-    }
+    on_rig(async |rig| {
+        let (alone, run) = catch_up_under_load(&rig, CATCH_UP_VOLUME.shared(), true, 1).await;
+        assert!(run.bytes_out > CATCH_UP_BANDWIDTH / 4, "{run:?}");
+        assert!(run.p99 <= 2 * alone.p99, "{alone:?} {run:?}");
+    });
+}
+
+#[test]
+fn reads_leave_commits_their_part_of_a_learned_shared_limit_between_probes() {
+    on_rig(async |rig| {
+        let mut runs = vec![catch_up_under_load(&rig, CATCH_UP_VOLUME.shared(), false, 20).await.1];
+        for _ in 1..12 {
+            runs.push(rig.measure(0, 2).await);
+        }
+        let bytes_out = runs.iter().map(|run| run.bytes_out).sum::<u64>() / runs.len() as u64;
+        assert!(bytes_out > CATCH_UP_BANDWIDTH / 4, "{runs:?}");
+        // A probe stalls commits. Without pacing, every measurement would have such stalls.
+        let calm = runs.iter().filter(|run| run.p99 <= Duration::from_millis(5)).count();
+        assert!(calm >= runs.len() / 2, "{runs:?}");
+    });
 }
 
 #[test]

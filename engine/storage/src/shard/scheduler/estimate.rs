@@ -26,6 +26,9 @@ const BYTES_MIN: u64 = 256 * 1024;
 /// A limit is wrong if the disk achieves this many times as much without overload.
 const DISPROOF_FACTOR: u64 = 4;
 
+/// A limit that changes by less than 1/N is a correction of the same limit.
+const CORRECTION_DIVISOR: u64 = 4;
+
 /// If writes and flushes average this size, frames are already large, and spacing commits would save few operations.
 const LARGE_OPERATION_BYTES: u64 = 32 * 1024;
 
@@ -189,10 +192,14 @@ impl LimitEstimate {
             rates[resource].max(if resource.is_bytes() { BYTES_MIN } else { OPS_MIN });
     }
 
-    /// Sets a limit that no probe has confirmed yet.
+    /// Sets a limit outside a probe. A new limit is probed soon. A correction keeps its pause, because a probe often
+    /// leaves a limit slightly too high, and each probe would otherwise cause the next one.
     fn learn(&mut self, resource: Resource, rates: Load) {
+        let previous = self.limits[resource];
         self.set(resource, rates);
-        self.probes[resource as usize] = Backoff::default();
+        if self.limits[resource].abs_diff(previous) >= previous / CORRECTION_DIVISOR {
+            self.probes[resource as usize] = Backoff::default();
+        }
     }
 
     fn forget(&mut self, resource: Resource) {
@@ -216,6 +223,19 @@ mod tests {
         assert_eq!(estimate.limits()[Resource::TotalBytes], BYTES_MIN);
         estimate.on_calm(at(11), Load::writing(50 << 20));
         assert_eq!(estimate.limits(), Load::default());
+    }
+
+    #[test]
+    fn only_a_large_change_of_a_limit_ends_the_pause_between_its_probes() {
+        for (ops, expected) in [(2_800, 2_800), (1_000, 1_500)] {
+            let (mut estimate, writes) = (LimitEstimate::default(), |ops| Load::writes(ops, 4_096));
+            estimate.on_overload(at(10), Overload::Throttled, writes(3_000));
+            estimate.on_calm(at(12), writes(2_500));
+            estimate.on_overload(at(13), Overload::Throttled, writes(3_100));
+            estimate.on_overload(at(14), Overload::Throttled, writes(ops));
+            estimate.on_calm(at(16), writes(ops));
+            assert_eq!(estimate.limits()[Resource::WriteOps], expected);
+        }
     }
 
     #[test]
