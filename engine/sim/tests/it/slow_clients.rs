@@ -4,10 +4,11 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::READERS_SHARE;
 use engine::node::ConnectionTimeout;
 use sim::SimNode;
 use sim::client_link::{ClientLink, TIMEOUTS};
-use sim::node::{Connection, setup};
+use sim::node::{Connection, POOL_BYTES, setup};
 use sim::share_session::ShareSession;
 use sim_machine::World;
 use wire::{ErrorCode, List, Message, Reader, fetch, find_coordinator, share_group_heartbeat};
@@ -77,12 +78,15 @@ impl Broker {
     }
 
     /// Lets the slow clients finish, and checks that they held bounded memory and that none was disconnected.
-    fn finish(&self, link: &ClientLink, finished: &Cell<usize>, bytes_max: usize) {
+    /// `bytes_max` limits requests and copied records, and `pinned_max` limits pinned log buffers.
+    fn finish(&self, link: &ClientLink, finished: &Cell<usize>, bytes_max: usize, pinned_max: usize) {
         for _ in 0..3000 {
             self.world.pass(Duration::from_millis(100));
             for core in &self.node.cores {
-                let held = [core.buffers.held(), core.copy_budget.held(), core.leases.held()];
+                let held = [core.buffers.held(), core.copy_budget.held()];
                 assert!(held.iter().all(|held| *held <= bytes_max), "{held:?}");
+                let pinned = core.leases.held();
+                assert!(pinned <= pinned_max, "{pinned} bytes of log buffers are pinned");
             }
             if finished.get() == SLOW_CLIENTS {
                 break;
@@ -122,7 +126,7 @@ fn slow_producers_are_served_and_do_not_delay_a_fast_one() {
         assert!(took < PROMPTLY, "{bytes} bytes took {took:?}");
     }
     assert!(finished.get() < SLOW_CLIENTS / 2, "the slow producers did not exhaust the budget");
-    broker.finish(&link, &finished, BUDGET);
+    broker.finish(&link, &finished, BUDGET, BUDGET);
 }
 
 #[test]
@@ -146,7 +150,9 @@ fn slow_consumers_are_served_and_do_not_delay_a_fast_one() {
                 bytes += fetch(&mut client, "slow").await.expect("the connection is open");
             }
         });
-        broker.world.pass(Duration::from_secs(1));
+        // With small batches, the first large response pins read buffers and needs no copy. The budget runs short
+        // when the other consumers fetch again, after about a second.
+        broker.world.pass(Duration::from_secs(2));
         assert!(broker.node.cores.iter().any(|core| core.copy_budget.is_short()), "{batch_bytes}");
         for core in [0, 1] {
             let mut fast = broker.node.connect_over(&ClientLink::new(FAST), core);
@@ -160,7 +166,10 @@ fn slow_consumers_are_served_and_do_not_delay_a_fast_one() {
             assert!(took < PROMPTLY, "beside batches of {batch_bytes} bytes, the fetches took {took:?}");
         }
         link.bytes_per_second.set(4_000_000);
-        broker.finish(&link, &finished, BUDGET + 2 * batch_bytes);
+        let bytes_max = BUDGET + 2 * batch_bytes;
+        // Until a consumer is known to be slow, its records in memory are pinned, within their own budget.
+        let pinned_max = if from_disk { bytes_max } else { POOL_BYTES / READERS_SHARE };
+        broker.finish(&link, &finished, bytes_max, pinned_max);
     }
 }
 
@@ -199,7 +208,7 @@ fn share_consumers_reserve_memory_before_they_acquire_a_large_batch() {
             send(&mut producer, "t", 0, &"x".repeat(BATCH_BYTES)).await;
         }
     });
-    broker.finish(&link, &finished, 2 * BUDGET + BATCH_BYTES);
+    broker.finish(&link, &finished, 2 * BUDGET + BATCH_BYTES, 2 * BUDGET + BATCH_BYTES);
 }
 
 #[test]
