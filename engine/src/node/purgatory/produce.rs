@@ -124,6 +124,7 @@ pub trait AppendSink {
 }
 
 /// The action to take when a produce request can be acknowledged.
+#[expect(clippy::large_enum_variant, reason = "boxing the reply would allocate for every produce request")]
 pub(crate) enum ProduceCompletion<R: Runtime> {
     /// Sends the prepared response to the client.
     Reply(Rc<Outbox<RecordBytes<R>>>, ResponseSlot, Reply<RecordBytes<R>>),

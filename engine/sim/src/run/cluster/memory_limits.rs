@@ -112,10 +112,7 @@ impl MemoryLoad {
     async fn delete_groups(&self, brokers: &Brokers, random: &mut Random) -> Option<()> {
         const VERSION: i16 = 2;
         let groups = self.groups.borrow().clone();
-        let request = delete_groups::Request {
-            groups_names: groups.iter().map(String::as_str).collect(),
-            ..Default::default()
-        };
+        let request = delete_groups::Request { groups_names: groups.iter().map(String::as_str).collect() };
         let body = brokers.request(random.index(brokers.count), (VERSION, &request), random).await?;
         for result in delete_groups::Response::decode(VERSION, &mut Reader::new(&body)).ok()?.results {
             if matches!(result.error_code, ErrorCode::None | ErrorCode::GroupIdNotFound) {

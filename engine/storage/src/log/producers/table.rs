@@ -244,13 +244,17 @@ impl ProducerTable {
     #[must_use]
     pub fn lost_below(&self, offset: Offset) -> Vec<i64> {
         let displaced = self.displaced_from(offset);
-        let is_lost = |(producer, entry): &(&i64, &Box<ProducerEntry>)| {
+        let is_lost = |producer: &i64, entry: &ProducerEntry| {
             let oldest = displaced.get(producer).map_or(entry.batches.first(), |batches| batches.first());
             oldest.is_some_and(|oldest| {
                 oldest.last_offset >= offset && (oldest.epoch, oldest.first_sequence()) != (0, 0)
             })
         };
-        self.entries.iter().filter(is_lost).map(|(producer, _)| *producer).collect()
+        self.entries
+            .iter()
+            .filter(|(producer, entry)| is_lost(producer, entry))
+            .map(|(producer, _)| *producer)
+            .collect()
     }
 
     /// Restores a producer's batch history after a truncation. `read` is a table rebuilt by replaying the log, and
@@ -289,11 +293,12 @@ impl ProducerTable {
             undone.entry(ended.producer).or_insert(ended);
         }
         let displaced = self.displaced_from(offset);
-        let below = |(&producer, entry): (&i64, &Box<ProducerEntry>)| {
+        let below = |producer: i64, entry: &ProducerEntry| {
             let displaced = displaced.get(&producer).map_or(&[][..], Vec::as_slice);
             Some((producer, Box::new(entry.below(offset, undone.get(&producer).copied(), displaced)?)))
         };
-        let entries: FxHashMap<i64, Box<ProducerEntry>> = self.entries.iter().filter_map(below).collect();
+        let entries: FxHashMap<i64, Box<ProducerEntry>> =
+            self.entries.iter().filter_map(|(&producer, entry)| below(producer, entry)).collect();
         let transactions = self.transactions.as_ref().map(|transactions| {
             let open = entries.values().filter_map(|entry| entry.txn_first_offset);
             Box::new(transactions.below(offset, open))
