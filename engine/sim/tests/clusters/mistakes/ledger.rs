@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::PartitionKey;
 use base::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload};
 use coordinator::txn::ProducerIdAndEpoch;
 use metadata::PartitionState;
@@ -120,8 +121,20 @@ impl Deployment {
         self.leader(topic).and(self.state(topic)).is_some_and(|state| state.isr.len() == state.replicas.len())
     }
 
+    /// Whether the elected leader has taken up its role. It may apply the election later than the broker that
+    /// [`Self::state`] asks, and until then it is a follower that rejects writes and may hide its records.
+    fn has_active_leader(&self, topic: &str) -> bool {
+        let Some(state) = self.state(topic) else { return false };
+        let Some(machine) = self.leader(topic) else { return false };
+        let Some(node) = self.cluster.nodes[machine].as_ref() else { return false };
+        let catalog = node.cores[0].catalog();
+        let Some(known) = catalog.image().topic(topic) else { return false };
+        let key = PartitionKey { topic: known.id, index: 0 };
+        node.cores.iter().all(|core| !core.shard.replica_log().follows(key, state.leader_epoch))
+    }
+
     pub(super) fn is_healthy(&self) -> bool {
-        TOPICS.iter().all(|topic| self.is_replicated(topic))
+        TOPICS.iter().all(|topic| self.is_replicated(topic) && self.has_active_leader(topic))
     }
 
     fn produce(&self, name: &'static str, batch: Vec<u8>) -> Option<i64> {
