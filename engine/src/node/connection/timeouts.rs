@@ -229,7 +229,8 @@ mod tests {
 
     #[test]
     fn any_progress_keeps_a_connection_open_and_a_stall_names_its_limit() {
-        let directions: [(fn(TransferProgress) -> ConnectionWait, u64, &str); 2] = [
+        type Direction = fn(TransferProgress) -> ConnectionWait;
+        let directions: [(Direction, u64, &str); 2] = [
             (ConnectionWait::Request, 21, "20000 ms (net.frame_ms)"),
             (ConnectionWait::Response, 31, "30000 ms (net.send_stall_ms)"),
         ];
