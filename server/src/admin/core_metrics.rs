@@ -112,7 +112,7 @@ const SHARD: &[ShardMetric] = &[
     ("preallocated_bytes", "gauge", "Disk space that active segment files hold beyond their records.", |r| {
         r.shard.preallocated_bytes
     }),
-    ("segments_trimmed_total", "counter", "Segments rolled early to release preallocated space.", |r| {
+    ("segments_trimmed", "counter", "Segments rolled early to release preallocated space.", |r| {
         r.shard.segments_trimmed
     }),
     ("duplicates", "counter", "Duplicate batches received from idempotent producers.", |r| {
