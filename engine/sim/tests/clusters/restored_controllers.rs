@@ -70,14 +70,26 @@ fn brokers_report_the_recovery_command_when_controllers_are_restored_from_backup
     for (count, lost, late) in
         [(3, "4,5,6", LATE_TOPICS[0]), (3, "4,5,6", LATE_TOPICS[1]), (1, "4", LATE_TOPICS[1])]
     {
-        let mut cluster = with_restored_controllers(2, count, late);
-        if count == 1 {
-            // Restart the sole controller again. It can then no longer be sure that no broker has seen its new
-            // entries, so it needs the operator too.
-            kill_all(&mut cluster);
-            start_role(&mut cluster, "controller");
-        }
-        for (_, (_, status)) in begin_start(&mut cluster, "broker") {
+        // The outcome depends on the random terms of the two histories. Either one must keep the brokers' data.
+        let is_reported = (2..10).any(|seed| needs_recovery(seed, count, lost, late));
+        assert!(is_reported, "{count} controllers: no seed made the brokers stay out");
+    }
+}
+
+/// Starts the brokers next to restored controllers, and checks that no topic is lost. Returns true if that took a
+/// quorum recovery, and false if the controllers adopted the brokers' newer metadata.
+fn needs_recovery(seed: u64, count: usize, lost: &str, late: &[&'static str]) -> bool {
+    let mut cluster = with_restored_controllers(seed, count, late);
+    if count == 1 {
+        // Restart the sole controller again. It can then no longer be sure that no broker has seen its new
+        // entries, so it needs the operator too.
+        kill_all(&mut cluster);
+        start_role(&mut cluster, "controller");
+    }
+    let starting = begin_start(&mut cluster, "broker");
+    let is_reported = starting.iter().any(|(_, (_, status))| status.reason().is_some());
+    if is_reported {
+        for (_, (_, status)) in starting {
             let reason = status.reason().expect("the broker stays out of the other history");
             assert!(reason.contains(&format!("--lost {lost} --yes")), "{count} controllers: {reason}");
         }
@@ -85,9 +97,15 @@ fn brokers_report_the_recovery_command_when_controllers_are_restored_from_backup
         recover(&cluster, 1, &CONTROLLERS[..count]);
         start_role(&mut cluster, "controller");
         start_role(&mut cluster, "broker");
-        late.iter().chain(&["early"]).for_each(|topic| assert_eq!(values(&cluster, topic), ["first"]));
-        assert!(image(&cluster, BROKERS).topic("a").is_some());
+    } else {
+        for (machine, (starting, _)) in starting {
+            let node = cluster.universe.run_until(machine, starting.join());
+            cluster.nodes[machine] = Some(node.expect("the node starts"));
+        }
     }
+    late.iter().chain(&["early"]).for_each(|topic| assert_eq!(values(&cluster, topic), ["first"]));
+    assert!(image(&cluster, BROKERS).topic("a").is_some());
+    is_reported
 }
 
 #[test]
