@@ -36,6 +36,11 @@ impl<D: Disk> Partition<D> {
         self.producers.evict(class, wanted)
     }
 
+    /// Frees the memory for recognizing retries of evicted producers' batches below `offset`.
+    pub(crate) fn forget_evicted_producers(&mut self, offset: Offset) {
+        self.producers.forget_evicted_below(offset);
+    }
+
     /// Removes the segments that lie entirely below `log_start` from the segment list. Returns the removed segments
     /// and the base offset of the first remaining segment.
     pub(crate) fn drop_segments_below(&mut self, log_start: Offset) -> (Vec<Segment>, Offset) {

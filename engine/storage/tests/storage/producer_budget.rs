@@ -16,6 +16,9 @@ const BUDGET: usize = PRODUCERS as usize * PRODUCER_BYTES;
 /// Longer than the two minutes after which a producer is idle, plus the interval at which that is measured.
 const UNTIL_IDLE: Duration = Duration::from_secs(155);
 
+/// The IDs of far more one-time producers than the budget holds.
+const FLOOD: std::ops::Range<i64> = 100..300;
+
 async fn open(world: &World) -> Shard<SimDisk> {
     let settings = ShardSettings { producer_bytes: BUDGET, ..script::journals(1 << 20) };
     let hosted = script::hosted(2, &TopicSettings::default());
@@ -60,6 +63,16 @@ async fn start_producers(
     offsets
 }
 
+async fn flood(world: &World, shard: &Shard<SimDisk>) {
+    for producer in FLOOD {
+        send(world, shard, producer, 0).await.expect("an older one-time producer is evicted");
+    }
+}
+
+fn is_old_duplicate(result: &Result<Offset, AppendError>) -> bool {
+    matches!(result, Err(AppendError::Producer(ProducerError::Old { .. })))
+}
+
 fn refused(producer: i64) -> Result<Offset, AppendError> {
     Err(AppendError::Producer(ProducerError::TooManyProducers { producer }))
 }
@@ -77,8 +90,55 @@ fn one_time_producers_displace_only_each_other() {
             assert_eq!(send(&w, &shard, producer, 1).await, Ok(offset), "the retry is recognized");
         }
         let stats = shard.stats();
-        assert!(stats.producers_evicted_early >= 200 + 8 - PRODUCERS as u64, "{stats:?}");
-        assert_eq!(stats.producers_evicted, stats.producers_evicted_early);
+        assert!(stats.producers_evicted >= 200 + 8 - PRODUCERS as u64, "{stats:?}");
+        assert_eq!(stats.producers_evicted_early, 0);
+    });
+}
+
+#[test]
+fn retries_of_evicted_one_time_producers_are_not_stored_twice() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        flood(&w, &shard).await;
+        let ends = || [0, 1].map(|index| shard.bounds(key(index)).expect("hosted").high_watermark);
+        let before = ends();
+        assert!(is_old_duplicate(&send(&w, &shard, FLOOD.start, 0).await));
+        for producer in FLOOD {
+            let retry = send(&w, &shard, producer, 0).await;
+            assert!(retry.is_ok() || is_old_duplicate(&retry), "{producer}: {retry:?}");
+        }
+        assert_eq!(ends(), before);
+        assert_eq!(send(&w, &shard, FLOOD.start, 1).await, Ok(before[0]), "the producer continues");
+        assert!(is_old_duplicate(&send(&w, &shard, FLOOD.start, 0).await));
+        assert_eq!(send(&w, &shard, FLOOD.start - 1, 0).await, Ok(before[1]), "its bit is not set");
+    });
+}
+
+#[test]
+fn evicted_one_time_producers_are_forgotten_once_they_are_idle() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        flood(&w, &shard).await;
+        let bytes = shard.stats().producer_bytes;
+        w.sleep(Duration::from_secs(100)).await;
+        assert!(is_old_duplicate(&send(&w, &shard, FLOOD.start, 0).await));
+        w.sleep(UNTIL_IDLE - Duration::from_secs(100)).await;
+        assert!(shard.stats().producer_bytes < bytes);
+        send(&w, &shard, FLOOD.start, 0).await.expect("the producer is unknown");
+    });
+}
+
+#[test]
+fn scattered_one_time_producers_are_refused_instead_of_forgotten() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        let mut last = Ok(Offset::ZERO);
+        for number in 0..8 * PRODUCERS {
+            last = send(&w, &shard, 1_000 * number, 0).await;
+            assert!(shard.stats().producer_bytes <= BUDGET as u64);
+        }
+        assert_eq!(last, refused(1_000 * (8 * PRODUCERS - 1)));
+        assert!(is_old_duplicate(&send(&w, &shard, 0, 0).await));
     });
 }
 

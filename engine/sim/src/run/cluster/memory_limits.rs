@@ -42,7 +42,8 @@ pub(super) fn shrink_budgets(sizes: &mut CoreSizes) {
 }
 
 /// Returns the first sequence number for idempotent producers that retry. A full broker may evict a producer whose only
-/// batch has sequence number 0, and then cannot detect that batch's retry, so these producers skip that number.
+/// batch has sequence number 0, and cannot detect that batch's retry after a restart, so these producers skip that
+/// number.
 pub(super) fn first_sequence(plan: &Plan) -> i32 {
     i32::from(plan.has(Feature::MemoryLimits))
 }

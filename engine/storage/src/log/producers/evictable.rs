@@ -14,7 +14,8 @@ pub(crate) const EVICTED_SHARE: usize = 16;
 pub(crate) enum Evictable {
     /// Producers whose last batch or marker is below this offset.
     IdleBelow(Offset),
-    /// Non-transactional producers that have written only their first batch, which is below this offset.
+    /// Non-transactional producers that have written only their first batch, which is below this offset. The table
+    /// still recognizes a retry of that batch after the eviction.
     OneBatchBelow(Offset),
     /// All producers.
     Any,

@@ -10,6 +10,7 @@
 //! | `txn_boundaries` | updates the table when a transaction begins or ends |
 //! | `evictable` | which producers may be evicted |
 //! | `eviction` | removes producers early, to free memory |
+//! | `first_batches` | recognizes the retries of evicted one-time producers |
 //! | `error` | reasons for rejecting a batch or marker |
 //! | `entry`, `marker` | the state of one producer |
 //! | `displaced` | older batches that are needed to roll the state back to an earlier offset |
@@ -27,6 +28,7 @@ mod entry;
 mod error;
 mod evictable;
 mod eviction;
+mod first_batches;
 mod marker;
 mod snapshot;
 mod table;

@@ -8,6 +8,7 @@ use super::displaced::{DisplacedBatch, DisplacedBatches};
 use super::entry::{BatchMetadata, ProducerEntry, in_sequence, last_sequence};
 use super::error::ProducerError;
 use super::evictable::{EVICTED_SHARE, Evictable};
+use super::first_batches::FirstBatches;
 use super::marker::CompletedTxn;
 use super::transactions::Transactions;
 
@@ -47,6 +48,8 @@ pub struct ProducerTable {
     pub(super) evicted: u64,
     /// The offset of the newest batch or marker of any evicted producer.
     pub(super) evicted_through: Option<Offset>,
+    /// The batches of the producers that were evicted after writing only one.
+    pub(super) first_batches: FirstBatches,
     /// For each unknown producer whose batch was rejected, that batch's epoch and first sequence number. Its retry
     /// must be appended before the producer's later batches.
     refused: FxHashMap<i64, (i16, i32)>,
@@ -105,6 +108,9 @@ impl ProducerTable {
         let producer = header.producer_id();
         let (epoch, first) = (header.producer_epoch(), header.base_sequence());
         let Some(entry) = (producer >= 0).then(|| self.entries.get(&producer)).flatten() else {
+            if let Some(end) = self.end_of_evicted_batch(header) {
+                return Err(ProducerError::Old { producer, epoch, got: first, end });
+            }
             return match self.refused.get(&producer) {
                 Some(&(refused_in, refused)) if refused_in == epoch && is_later(first, refused) => {
                     Err(ProducerError::OutOfOrder { producer, epoch, last: -1, got: first })
@@ -124,7 +130,8 @@ impl ProducerTable {
             }
             // Check for a duplicate of an older batch. A smaller sequence number is not a duplicate if the sequence
             // has wrapped around to 0.
-            if let Some(end) = entry.end_of_old_duplicate(first, last)
+            if let Some(end) =
+                entry.end_of_old_duplicate(first, last).or_else(|| self.end_of_evicted_batch(header))
                 && !is_later(first, entry.last_sequence())
             {
                 return Err(ProducerError::Old { producer, epoch, got: first, end });
@@ -154,6 +161,10 @@ impl ProducerTable {
         let (producer, epoch) = (header.producer_id(), header.producer_epoch());
         let first = header.base_sequence();
         if producer < 0 || first < 0 || self.entries.contains_key(&producer) {
+            return;
+        }
+        // A duplicate is never appended, so the producer's later batches must not wait for it.
+        if self.end_of_evicted_batch(header).is_some() {
             return;
         }
         if self.refused.len() >= REFUSED_MAX {
@@ -303,7 +314,8 @@ impl ProducerTable {
             let open = entries.values().filter_map(|entry| entry.txn_first_offset);
             Box::new(transactions.below(offset, open))
         });
-        ProducerTable { entries, transactions, ..ProducerTable::default() }
+        let first_batches = self.first_batches.below(offset);
+        ProducerTable { entries, first_batches, transactions, ..ProducerTable::default() }
     }
 
     pub(super) fn insert(&mut self, producer: i64, entry: ProducerEntry) {

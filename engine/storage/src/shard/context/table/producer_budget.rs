@@ -19,7 +19,7 @@ pub(in crate::shard) struct ProducerTally {
 impl ProducerTally {
     pub(in crate::shard) fn of(table: &ProducerTable) -> ProducerTally {
         ProducerTally {
-            producers: table.len(),
+            producers: table.charged_entries(),
             open_transactions: table.open_len(),
             evicted: table.evicted(),
         }
@@ -31,6 +31,7 @@ impl ProducerTally {
 pub(super) struct ProducerBudget {
     pub(super) producers_max: usize,
     /// Upper bounds on the producers and open transactions in all partitions. Removals are noticed by recounting.
+    /// `producers` includes the memory that is kept for evicted producers.
     pub(super) producers: usize,
     pub(super) open_transactions: usize,
     /// The number of producers from which to evict again. It is above `producers_max` for a while after an eviction
@@ -77,7 +78,10 @@ impl ProducerBudget {
             std::array::from_fn(|index| totals[index] - self.logged[index]);
         self.logged = totals;
         if evicted_early + refused == 0 {
-            tracing::info!(evicted, "evicted idle producers to limit the memory for producer state");
+            tracing::info!(
+                evicted,
+                "evicted idle or one-time producers to limit the memory for producer state"
+            );
         } else {
             tracing::warn!(
                 evicted,

@@ -7,8 +7,8 @@
 //!
 //! 1. It evicts idle producers, whose last batch was committed [`IDLE_TIME`] ago. They have stopped retrying.
 //! 2. If producers with only one batch, which is committed, fill more than an eighth of the budget, it evicts the
-//!    oldest of them. A flood of one-time producers then displaces no others. These evictions are logged as early,
-//!    because a producer that lost its response may still retry.
+//!    oldest of them. A flood of one-time producers then displaces no others. Such a producer may still retry, so its
+//!    partition keeps one bit for the batch until the producer is idle. The bits count against the budget.
 //! 3. As a leader, it refuses the batches of unknown producers with a retriable error. As a follower, it exceeds the
 //!    budget.
 //!
@@ -89,7 +89,7 @@ impl<D: Disk> Partitions<D> {
     }
 
     fn recount_producers(&mut self) {
-        self.producer_budget.producers = self.iter().map(|p| p.producers().len()).sum();
+        self.producer_budget.producers = self.iter().map(|p| p.producers().charged_entries()).sum();
     }
 
     /// Evicts producers until a part of the budget is free, as far as the rules allow.
@@ -103,17 +103,22 @@ impl<D: Disk> Partitions<D> {
         let target = producers_max - slack;
         let idle = self.producer_budget.idle_below.iter().copied().map(Evictable::IdleBelow).collect();
         self.evict_down_to(target, idle, 0);
-        let committed = self.high_watermarks().into_iter().map(Evictable::OneBatchBelow).collect();
-        let spared = producers_max / ONE_BATCH_SHARE;
-        self.producer_budget.evicted_early += self.evict_down_to(target, committed, spared);
+        // The bits of evicted one-time producers use a part of the freed memory, so one pass may not be enough.
+        let enough = producers_max - slack.div_ceil(2);
+        while self.producer_budget.producers > enough {
+            let committed = self.high_watermarks().into_iter().map(Evictable::OneBatchBelow).collect();
+            if self.evict_down_to(target, committed, producers_max / ONE_BATCH_SHARE) == 0 {
+                break;
+            }
+        }
         let budget = &mut self.producer_budget;
-        budget.evict_from = budget.producers + slack;
+        budget.evict_from = if budget.producers > enough { budget.producers + slack } else { producers_max };
     }
 
     /// Evicts producers until `target` remain, and returns their number. `classes` selects the candidates by slot,
     /// of which `spared` are kept in any case. Every partition loses the same fraction of its candidates, because
     /// offsets do not order them across partitions.
-    fn evict_down_to(&mut self, target: usize, classes: Vec<Evictable>, spared: usize) -> u64 {
+    fn evict_down_to(&mut self, target: usize, classes: Vec<Evictable>, spared: usize) -> usize {
         let wanted = self.producer_budget.producers.saturating_sub(target);
         if wanted == 0 {
             return 0;
@@ -129,9 +134,9 @@ impl<D: Disk> Partitions<D> {
             seen += count;
             evicted += partition.evict_producers(class, wanted * seen / total - evicted);
         }
-        self.producer_budget.producers -= evicted;
+        self.recount_producers();
         self.producer_budget.evicted += evicted as u64;
-        evicted as u64
+        evicted
     }
 
     fn high_watermarks(&self) -> Vec<Offset> {
@@ -150,10 +155,18 @@ impl<D: Disk> Partitions<D> {
             let watermarks = self.high_watermarks();
             self.producer_budget.watermarks.push_back((now, watermarks));
         }
-        let budget = &mut self.producer_budget;
-        while let Some((_, old)) = budget.watermarks.pop_front_if(|(at, _)| now.since(*at) >= IDLE_TIME) {
-            budget.idle_below = old;
+        while let Some((_, old)) =
+            self.producer_budget.watermarks.pop_front_if(|(at, _)| now.since(*at) >= IDLE_TIME)
+        {
+            for (partition, &offset) in self.partitions.iter_mut().zip(&old) {
+                if let Some(partition) = partition {
+                    partition.forget_evicted_producers(offset);
+                }
+            }
+            self.producer_budget.idle_below = old;
+            self.recount_producers();
         }
+        let budget = &mut self.producer_budget;
         (budget.aged_at, budget.evict_from) = (now, budget.producers_max);
         budget.log_changes(now);
     }
