@@ -20,6 +20,8 @@
 
 use std::fmt;
 
+use storage::log::producers::{PRODUCER_BYTES, PRODUCERS_MAX};
+
 use super::MIB;
 use super::pressure::CacheSize;
 
@@ -38,6 +40,9 @@ const NETWORK_BYTES_MAX: u64 = 256 * MIB;
 
 /// The most producer state per shard. Every checkpoint encodes all of it, and an eviction scans it.
 const PRODUCER_BYTES_MAX: u64 = 128 * MIB;
+
+// A leader must refuse new producers before a partition's own limit evicts active ones.
+const _: () = assert!(PRODUCER_BYTES_MAX < (PRODUCERS_MAX * PRODUCER_BYTES) as u64);
 
 /// With `memory.pool_bytes` set, the copied records of a shard are limited to this multiple of its pool.
 const COPIES_PER_POOL: u64 = 4;

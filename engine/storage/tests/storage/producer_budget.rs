@@ -192,6 +192,27 @@ fn open_transactions_and_uncommitted_batches_are_never_evicted() {
 }
 
 #[test]
+fn one_partition_may_use_the_whole_budget() {
+    const MANY: i64 = 17_000;
+    World::new(1).run(async |w| {
+        let hosted = script::hosted(2, &TopicSettings::default());
+        let settings =
+            ShardSettings { producer_bytes: MANY as usize * PRODUCER_BYTES, ..script::journals(8 << 20) };
+        let (shard, _) = script::open(&w, 8 << 20, &hosted, settings).await;
+        for producer in 0..MANY {
+            while let Err(error) = shard.append(w.now(), key(0), &batch(producer, 7, false)) {
+                assert_eq!(error, AppendError::Backpressure);
+                shard.wait_for_capacity().await;
+            }
+        }
+        script::produce(&w, &shard, key(0), &script::batch(1, 10)).await;
+        assert_eq!(send(&w, &shard, MANY, 0).await, refused(MANY));
+        assert_eq!(send(&w, &shard, 0, 7).await, Ok(Offset::ZERO), "the retry is recognized");
+        assert_eq!(shard.stats().producers_evicted, 0);
+    });
+}
+
+#[test]
 fn replication_exceeds_the_budget() {
     World::new(1).run(async |w| {
         let shard = open(&w).await;

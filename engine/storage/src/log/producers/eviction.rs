@@ -4,7 +4,7 @@ use base::Offset;
 use base::record::BatchHeader;
 
 use super::entry::{ProducerEntry, last_sequence};
-use super::evictable::{Evictable, last_offset};
+use super::evictable::{EVICTED_SHARE, Evictable, last_offset};
 use super::first_batches::FirstBatch;
 use super::table::ProducerTable;
 
@@ -13,6 +13,9 @@ use super::table::ProducerTable;
 pub const PRODUCER_BYTES: usize = 384;
 
 const _: () = assert!(size_of::<ProducerEntry>() <= 256, "PRODUCER_BYTES assumes this allocation size");
+
+/// The number of producers that a replay keeps even if the budget is smaller.
+const REPLAYED_MIN: usize = 16 * 1024;
 
 impl ProducerTable {
     /// Returns the memory of the table, in units of [`PRODUCER_BYTES`].
@@ -46,6 +49,22 @@ impl ProducerTable {
         count
     }
 
+    /// Evicts some of the least recently active producers if the table holds at least `limit`.
+    pub(super) fn evict_if_full(&mut self, limit: usize) {
+        // Replaying a log can open more than `OPEN_MAX` transactions, and their producers cannot be evicted. Raise
+        // the limit accordingly, so that each eviction scan frees enough producers to be worth its cost.
+        if self.entries.len() >= limit.max(2 * self.open_len()) {
+            let wanted = self.evictable(Evictable::Any).div_ceil(EVICTED_SHARE);
+            self.evict(Evictable::Any, wanted);
+        }
+    }
+
+    /// Bounds a table that is being rebuilt from a log, and therefore does not count against the core's budget yet.
+    /// One segment can hold the batches of millions of producers.
+    pub(crate) fn limit_replay(&mut self, budget_bytes: usize) {
+        self.evict_if_full((budget_bytes / PRODUCER_BYTES + 1).max(REPLAYED_MIN));
+    }
+
     /// If `header` is a retry of an evicted producer's only batch, returns an upper bound on that batch's end offset.
     pub(super) fn end_of_evicted_batch(&self, header: &BatchHeader) -> Option<Offset> {
         let (producer, epoch) = (header.producer_id(), header.producer_epoch());
@@ -71,6 +90,24 @@ mod tests {
     use super::*;
     use crate::log::fixture::Batch;
     use crate::log::producers::{ProducerError, SequenceVerdict};
+
+    #[test]
+    fn replay_keeps_the_most_recent_producers_within_the_budget() {
+        let producers = 2 * REPLAYED_MIN;
+        let replay = |budget_bytes| {
+            let mut table = ProducerTable::new();
+            for id in 0..producers as i64 {
+                let batch =
+                    Batch { base: id, producer: id, producer_epoch: 0, sequence: 0, ..Batch::default() };
+                table.apply(&batch.header());
+                table.limit_replay(budget_bytes);
+            }
+            table
+        };
+        assert_eq!(replay(producers * PRODUCER_BYTES).len(), producers);
+        let small = replay(0);
+        assert!(small.len() < REPLAYED_MIN && small.get(producers as i64 - 1).is_some());
+    }
 
     #[test]
     fn evicted_batch_is_a_duplicate_only_if_it_matches_and_is_still_in_the_log() {

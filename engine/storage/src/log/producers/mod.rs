@@ -41,4 +41,5 @@ pub use entry::{BATCHES_KEPT, BatchMetadata, NO_COORDINATOR_EPOCH, ProducerEntry
 pub use error::ProducerError;
 pub(crate) use evictable::{EVICTED_SHARE, Evictable};
 pub use eviction::PRODUCER_BYTES;
+pub(crate) use snapshot::SNAPSHOT_BYTES_MAX;
 pub use table::{OPEN_MAX, PRODUCERS_MAX, ProducerTable, SequenceVerdict};

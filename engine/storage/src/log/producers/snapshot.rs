@@ -14,13 +14,18 @@ use std::collections::VecDeque;
 use base::Offset;
 
 use super::entry::{BatchMetadata, ProducerEntry};
-use super::table::ProducerTable;
+use super::table::{PRODUCERS_MAX, ProducerTable};
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
 const VERSION: i16 = 1;
 const ENTRIES_AT: usize = 6;
 const ENTRY_BYTES: usize = 46;
+
+/// The maximum size of a `.snapshot` file.
+pub(crate) const SNAPSHOT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+const _: () = assert!(ENTRIES_AT + 4 + PRODUCERS_MAX * ENTRY_BYTES <= SNAPSHOT_BYTES_MAX);
 
 impl ProducerTable {
     /// Encodes the table as a `.snapshot` file.

@@ -7,18 +7,16 @@ use rustc_hash::FxHashMap;
 use super::displaced::{DisplacedBatch, DisplacedBatches};
 use super::entry::{BatchMetadata, ProducerEntry, in_sequence, last_sequence};
 use super::error::ProducerError;
-use super::evictable::{EVICTED_SHARE, Evictable};
 use super::first_batches::FirstBatches;
 use super::marker::CompletedTxn;
 use super::transactions::Transactions;
 
-/// The maximum number of producers tracked per partition. Beyond it, the least recently active producers are evicted.
-/// As after an expiry, their next batch is accepted with any sequence number.
-pub const PRODUCERS_MAX: usize = 16 * 1024;
+/// The maximum number of producers tracked per partition, which keeps a `.snapshot` file readable. Beyond it, the least
+/// recently active producers are evicted. It is above a core's largest budget, so a leader refuses new producers first.
+pub const PRODUCERS_MAX: usize = 360_000;
 
-/// The maximum number of open transactions per partition. Their producers cannot be evicted, so the table must leave
-/// space for others.
-pub const OPEN_MAX: usize = PRODUCERS_MAX / 2;
+/// The maximum number of open transactions per partition. Their producers cannot be evicted.
+pub const OPEN_MAX: usize = 8 * 1024;
 
 /// The maximum number of unknown producers whose rejected first batch is remembered. The list is cleared when it is
 /// full.
@@ -319,12 +317,7 @@ impl ProducerTable {
     }
 
     pub(super) fn insert(&mut self, producer: i64, entry: ProducerEntry) {
-        // Replaying a log can open more than `OPEN_MAX` transactions, and their producers cannot be evicted. Raise
-        // the table's limit accordingly, so that each eviction scan frees enough producers to be worth its cost.
-        if self.entries.len() >= PRODUCERS_MAX.max(2 * self.open_len()) {
-            let wanted = self.evictable(Evictable::Any).div_ceil(EVICTED_SHARE);
-            self.evict(Evictable::Any, wanted);
-        }
+        self.evict_if_full(PRODUCERS_MAX);
         self.entries.insert(producer, Box::new(entry));
     }
 }
@@ -339,6 +332,7 @@ fn is_later(sequence: i32, other: i32) -> bool {
 mod tests {
     use super::*;
     use crate::log::fixture::Batch;
+    use crate::log::producers::EVICTED_SHARE;
 
     const PRODUCER: i64 = 9;
 

@@ -12,8 +12,8 @@
 //! 3. As a leader, it refuses the batches of unknown producers with a retriable error. As a follower, it exceeds the
 //!    budget.
 //!
-//! Independently of the budget, a partition tracks at most [`PRODUCERS_MAX`](crate::log::producers::PRODUCERS_MAX)
-//! producers, and evicts the least recently active ones.
+//! Only a partition that exceeds the budget can reach [`PRODUCERS_MAX`](crate::log::producers::PRODUCERS_MAX)
+//! producers. It then evicts the least recently active ones, which is logged as early unless they are idle.
 
 use std::time::Duration;
 

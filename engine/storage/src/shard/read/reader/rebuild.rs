@@ -10,10 +10,8 @@ use base::{Offset, PartitionKey};
 use super::state::LogReader;
 use crate::log::ProducerTable;
 use crate::log::names::SegmentFile;
+use crate::log::producers::SNAPSHOT_BYTES_MAX;
 use crate::shard::read::fetched::FetchError;
-
-/// The maximum size of a `.snapshot` file.
-const SNAPSHOT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The backward search stops after this many consecutive segments without a `.snapshot`. A segment has none if there
 /// were no producers at its start, or if the broker crashed before writing it.
@@ -135,6 +133,7 @@ impl<D: Disk> LogReader<D> {
             let is_control = found.header.attributes().is_control();
             let end = is_control.then(|| EndMarker::read(&found.header, &batch[HEADER_BYTES..])).flatten();
             producers.apply_with(&found.header, end);
+            producers.limit_replay(self.env.settings().producer_bytes);
             producers.settle_batches(to, to);
             walk.advance_past(&found);
         }

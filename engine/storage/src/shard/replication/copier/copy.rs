@@ -289,6 +289,7 @@ impl<D: Disk> SegmentCopier<D> {
         // Drop completed transactions from memory, since a segment may hold millions. The aborted ones are in the
         // index, and all are below the leader's high watermark.
         copied.producers.settle(header.next_offset(), header.next_offset());
+        copied.producers.limit_replay(self.env.settings().producer_bytes);
         copied.batches += 1;
         copied.records += u64::from(header.record_count().unsigned_abs());
         Ok(true)
