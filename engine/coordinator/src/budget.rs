@@ -15,7 +15,7 @@ const GROWTH_SHARE: usize = 4;
 pub struct StateBudget {
     limit: usize,
     used: AtomicUsize,
-    /// The value of `used` when a coordinator last finished loading.
+    /// The value of `used` when a coordinator last finished loading, without the growth that earlier loads allowed.
     used_after_load: AtomicUsize,
     refusals: AtomicU64,
 }
@@ -45,6 +45,11 @@ impl StateBudget {
         self.refusals.load(Relaxed)
     }
 
+    /// Returns the use up to which new groups or transactional IDs are accepted.
+    fn limit_for_new(&self) -> usize {
+        self.limit - self.limit / GROWTH_SHARE
+    }
+
     fn admits(&self, bytes: usize, ceiling: usize) -> bool {
         let fits = self.used().saturating_add(bytes) <= ceiling;
         if !fits {
@@ -59,11 +64,12 @@ impl StateBudget {
 pub(crate) struct BudgetCharge {
     budget: Arc<StateBudget>,
     bytes: usize,
+    loaded_bytes: usize,
 }
 
 impl BudgetCharge {
     pub(crate) fn new(budget: Arc<StateBudget>) -> BudgetCharge {
-        BudgetCharge { budget, bytes: 0 }
+        BudgetCharge { budget, bytes: 0, loaded_bytes: 0 }
     }
 
     pub(crate) fn unlimited() -> BudgetCharge {
@@ -83,13 +89,17 @@ impl BudgetCharge {
     /// Records the size of a coordinator that has finished loading.
     pub(crate) fn set_loaded(&mut self, bytes: usize) {
         self.set(bytes);
-        self.budget.used_after_load.store(self.budget.used(), Relaxed);
+        self.loaded_bytes = bytes;
+        // Add only the loaded state. Otherwise every load would allow another share of growth.
+        let budget = &*self.budget;
+        let add =
+            |before: usize| Some(before.max(budget.limit_for_new()).saturating_add(bytes).min(budget.used()));
+        let _ = budget.used_after_load.fetch_update(Relaxed, Relaxed, add);
     }
 
     /// Returns whether a new group or transactional ID of `bytes` fits. Counts a refusal if it does not.
     pub(crate) fn admits_new(&self, bytes: usize) -> bool {
-        let limit = self.budget.limit;
-        self.budget.admits(bytes, limit - limit / GROWTH_SHARE)
+        self.budget.admits(bytes, self.budget.limit_for_new())
     }
 
     /// Returns whether an existing group or transaction may grow by `bytes`. Counts a refusal if it may not.
@@ -104,6 +114,41 @@ impl BudgetCharge {
 
 impl Drop for BudgetCharge {
     fn drop(&mut self) {
+        // Growth that leaves with this coordinator becomes available to the others again.
+        let loaded = self.loaded_bytes.min(self.bytes);
         self.set(0);
+        let budget = &*self.budget;
+        let subtract = |before: usize| Some(before.saturating_sub(loaded).min(budget.used()));
+        let _ = budget.used_after_load.fetch_update(Relaxed, Relaxed, subtract);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn load(budget: &Arc<StateBudget>, bytes: usize) -> BudgetCharge {
+        let mut charge = BudgetCharge::new(Arc::clone(budget));
+        charge.set_loaded(bytes);
+        charge
+    }
+
+    #[test]
+    fn repeated_loads_allow_only_one_share_of_growth() {
+        let budget = StateBudget::new(1000);
+        let (mut first, second) = (load(&budget, 900), load(&budget, 900));
+        assert!(first.admits_growth(250) && !first.admits_growth(251));
+        first.set(900 + 250);
+        assert!(!load(&budget, 0).admits_growth(1));
+        drop(first);
+        assert!(second.admits_growth(250) && !second.admits_growth(251));
+    }
+
+    #[test]
+    fn a_failover_to_a_busy_broker_leaves_the_share_for_growth() {
+        let budget = StateBudget::new(1000);
+        let mut own = load(&budget, 0);
+        own.set(750);
+        assert!(load(&budget, 750).admits_growth(250));
     }
 }
