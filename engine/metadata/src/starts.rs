@@ -51,6 +51,12 @@ impl StartHistory {
         self.incarnations.iter().find(|(id, _)| *id == incarnation).map(|(_, end)| *end)
     }
 
+    /// Returns whether both incarnations ran on this directory, and `earlier` started before `later`.
+    #[must_use]
+    pub fn precedes(&self, earlier: Uuid, later: Uuid) -> bool {
+        self.incarnations.iter().skip_while(|(id, _)| *id != earlier).skip(1).any(|(id, _)| *id == later)
+    }
+
     /// Whether the history contains only one start, the latest.
     #[must_use]
     pub fn is_first_start(&self) -> bool {

@@ -31,6 +31,25 @@ pub fn spans_quorum_recovery(from: LeaderEpoch, to: LeaderEpoch) -> bool {
     i64::from(to.0) - i64::from(from.0) > EPOCH_GAP as i64 / 2
 }
 
+/// Returns the names of the topics that `local` has and `other` lacks.
+#[must_use]
+pub fn dropped_topics<'a>(local: &'a Image, other: &Image) -> Vec<&'a str> {
+    let dropped = local.topics().filter(|topic| other.topic_by_id(topic.id).is_none());
+    dropped.map(|topic| topic.name.as_str()).collect()
+}
+
+/// Prepares the metadata that a restored sole voter adopts in place of `local`. The voter cannot tell whether a topic
+/// that `adopted` lacks was deleted, or was created after the restore. If there is such a topic, the index skips ahead
+/// as in a quorum recovery, so that brokers set its replicas aside instead of deleting them.
+#[must_use]
+pub fn protect_dropped_topics(local: &Image, mut adopted: Image) -> Image {
+    let Position { index, term } = adopted.position();
+    if !is_quorum_recovery(local.position().index, index) && !dropped_topics(local, &adopted).is_empty() {
+        adopted.advance(Position { index: index + ID_GAP, term });
+    }
+    adopted
+}
+
 /// Why a data directory cannot recover its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoveryRefused {

@@ -80,8 +80,8 @@ pub use isr::{IsrChange, isr_records};
 pub use last_copy::{leader_may_lack, may_truncate_acknowledged};
 pub use longest_log::{ElectionInput, LogReport, elect_longest_log, pending_elections};
 pub use lost_quorum::{
-    QuorumRecovery, RecoveryRefused, is_quorum_recovery, plan_quorum_recovery, read_only_image,
-    spans_quorum_recovery,
+    QuorumRecovery, RecoveryRefused, dropped_topics, is_quorum_recovery, plan_quorum_recovery,
+    protect_dropped_topics, read_only_image, spans_quorum_recovery,
 };
 pub use maintenance::is_in_maintenance;
 pub use membership::{

@@ -109,6 +109,73 @@ fn needs_recovery(seed: u64, count: usize, lost: &str, late: &[&'static str]) ->
 }
 
 #[test]
+fn a_topic_created_on_a_restored_controller_survives_the_return_of_a_longer_history() {
+    let mut cluster = Cluster::found(1, 0, BROKERS + 1);
+    start_isolated(&mut cluster);
+    create_on(&cluster, "early", &[0, 1, 2]);
+    // Machine 2 stops before the backup, so its metadata does not contradict the restored controller's.
+    cluster.kill(2);
+    cluster.universe.pass(SETTLED);
+    cluster.kill(BROKERS);
+    let backup = cluster.universe.machine(BROKERS).snapshot_disk();
+    // Each restart skips terms. The lost history thus becomes longer than the new one, and ends in a higher term.
+    for _ in 0..8 {
+        cluster.kill(BROKERS);
+        start_role(&mut cluster, "controller");
+    }
+    LATE_TOPICS[1].iter().for_each(|topic| create_on(&cluster, topic, &[1]));
+    let lost = image(&cluster, 1).position();
+    kill_all(&mut cluster);
+    cluster.universe.machine(BROKERS).restore_disk(&backup);
+    start_role(&mut cluster, "controller");
+    let (starting, _) = start(&mut cluster, 2, "broker", &[BROKERS]);
+    cluster.universe.pass(WHOLE + SETTLED);
+    assert!(starting.is_ready(), "the lagging broker joins the restored controller");
+    cluster.nodes[2] = Some(cluster.universe.run_until(2, starting.join()).expect("the node starts"));
+    create_on(&cluster, "new", &[2]);
+    let current = image(&cluster, BROKERS).position();
+    assert!(
+        lost.index > current.index && lost.term > current.term,
+        "{lost:?} does not supersede {current:?}"
+    );
+
+    // The running controller refuses the longer history.
+    let returning = [0, 1].map(|machine| start(&mut cluster, machine, "broker", &[BROKERS]));
+    cluster.universe.pass(WHOLE + SETTLED);
+    let mut reasons = returning.iter().filter_map(|(_, status)| status.reason());
+    assert!(reasons.any(|reason| reason.contains("--lost 4 --yes")), "no broker names the remedy");
+    assert_eq!(values(&cluster, "new"), ["first"]);
+
+    // Without a controller, the broker fetches from the other brokers, and refuses their history too.
+    cluster.kill(BROKERS);
+    cluster.universe.pass(WHOLE);
+    assert!(image(&cluster, 2).topic("new").is_some());
+
+    // A sole voter adopts the longer history when it starts, and the broker then sets the topic aside.
+    start_role(&mut cluster, "controller");
+    assert!(image(&cluster, 2).topic("a").is_some());
+    let is_set_aside = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
+    assert!(cluster.universe.machine(2).has_file(is_set_aside));
+}
+
+#[test]
+fn a_lagging_broker_removes_a_deleted_topic_although_it_ignores_the_snapshots_of_observers() {
+    let mut cluster = Cluster::found(1, 0, BROKERS + 1);
+    start_isolated(&mut cluster);
+    create_on(&cluster, "deleted", &[2]);
+    cluster.kill(2);
+    cluster.universe.pass(SETTLED);
+    cluster.delete(0, "deleted");
+    // A restarted observer has no cached entries, so it can send only a snapshot.
+    kill_all(&mut cluster);
+    start_isolated(&mut cluster);
+    cluster.universe.pass(WHOLE);
+    assert!(image(&cluster, 2).topic("deleted").is_none());
+    let is_segment = |name: &str| name.ends_with(".log") && !name.starts_with("meta/");
+    assert!(!cluster.universe.machine(2).has_file(is_segment));
+}
+
+#[test]
 fn empty_controllers_join_the_recovered_cluster_or_go_offline_if_they_started_before_it() {
     let mut cluster = Cluster::found(3, 0, BROKERS + 3);
     let replace_controllers = |cluster: &mut Cluster| {

@@ -119,8 +119,13 @@ impl<R: Runtime> MetadataQuorum<R> {
 
     async fn apply_fetched_metadata(self: &Rc<Self>, from: NodeId, response: FetchedMetadata) {
         if let CommittedMetadata::Snapshot(bytes) = &response.committed
-            && !self.accepts_snapshot(|| decode_snapshot(bytes).ok().map(|image| image.position()))
+            && decode_snapshot(bytes)
+                .is_ok_and(|image| !self.accepts_snapshot(from, response.voters.contains(&from), &image))
         {
+            if !self.is_voter() {
+                // Otherwise this observer could keep fetching from a former active controller that no longer votes.
+                self.reported_leader.set(response.leader.filter(|leader| *leader != self.context.node.id));
+            }
             self.context.runtime.sleep(FETCH_WAIT_MAX).await;
             return;
         }

@@ -12,6 +12,7 @@ use cluster::quorum::{
 };
 use futures_util::future::join_all;
 use metadata::Image;
+use metadata::storage::decode_snapshot;
 
 use super::state::MetadataQuorum;
 use crate::node::peers::rpc_message::RpcMessage;
@@ -133,8 +134,8 @@ impl<R: Runtime> MetadataQuorum<R> {
                 continue;
             }
             self.record_voter_id(from, message.from);
-            if let RaftMessageBody::Snapshot { position, .. } = message.body
-                && !self.accepts_snapshot(|| Some(position))
+            if let RaftMessageBody::Snapshot { image, .. } = &message.body
+                && decode_snapshot(image).is_ok_and(|image| !self.accepts_snapshot(from, true, &image))
             {
                 continue;
             }

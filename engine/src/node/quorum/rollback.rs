@@ -8,6 +8,9 @@
 //! If no peer with a report was reachable, the quorum may have overwritten committed entries. A broker that still has
 //! those entries has diverged: it refuses metadata snapshots and replication, which would destroy the only copy of
 //! the lost history.
+//!
+//! The restored voters' new history needs protection too, because brokers may have acknowledged records in its topics.
+//! A snapshot that lacks a known topic is therefore accepted only from a voter.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,15 +19,18 @@ use std::time::Duration;
 
 use base::io::Runtime;
 use base::{CoreId, NodeId};
-use cluster::controller::is_quorum_recovery;
+use cluster::controller::{dropped_topics, is_quorum_recovery};
 use cluster::peer::ProtocolVersions;
-use metadata::{MetadataProgress, Position};
+use metadata::{Image, MetadataProgress};
 
 use super::state::MetadataQuorum;
 use crate::node::peers::rpc_message::RpcMessage;
 
 /// The pause after each write of `meta/progress`, so that a burst of metadata changes costs few flushes.
 const FLUSH_PAUSE: Duration = Duration::from_millis(250);
+
+/// The maximum number of topic names in a log line.
+const LOGGED_TOPICS_MAX: usize = 20;
 
 impl<R: Runtime> MetadataQuorum<R> {
     /// Loads the stored progress reports. Call this before the first connection opens.
@@ -164,12 +170,88 @@ impl<R: Runtime> MetadataQuorum<R> {
         Some(reason)
     }
 
-    /// Returns whether a metadata snapshot may replace the local log. A diverged broker accepts only a snapshot from
-    /// a quorum recovery, because the operator has then accepted the loss. `position` returns the position of the
-    /// snapshot's last entry.
-    pub(super) fn accepts_snapshot(&self, position: impl FnOnce() -> Option<Position>) -> bool {
-        !self.context.node.is_diverged.load(Ordering::Relaxed)
-            || position().is_some_and(|position| is_quorum_recovery(self.applied_index.get(), position.index))
+    /// Returns whether a metadata snapshot from node `from` may replace the local log. A snapshot from a quorum
+    /// recovery always may, because the operator has then accepted the loss. A diverged broker accepts no other.
+    pub(super) fn accepts_snapshot(&self, from: NodeId, is_from_voter: bool, snapshot: &Image) -> bool {
+        let index = snapshot.position().index;
+        if is_quorum_recovery(self.applied_index.get(), index) {
+            return true;
+        }
+        if self.context.node.is_diverged.load(Ordering::Relaxed) {
+            return false;
+        }
+        let catalog = self.context.catalog();
+        let local = catalog.image();
+        if index <= local.position().index {
+            // A delayed snapshot lacks recent topics and registrations, but that is no sign of another history.
+            return true;
+        }
+        let mut topics = dropped_topics(local, snapshot);
+        topics.truncate(LOGGED_TOPICS_MAX);
+        match (self.undoes_registration(local, snapshot), topics.is_empty()) {
+            (true, true) => {
+                tracing::warn!(
+                    broker = from.0,
+                    index,
+                    "received metadata that replaces the changes made since voters were restored from a copy; check \
+                     configs, ACLs, credentials and quotas, and repeat those changes"
+                );
+                true
+            }
+            (true, false) => {
+                self.report_other_history(from, index, &topics);
+                false
+            }
+            // An observer may hold a history that restored voters have lost. If the topics were really deleted, a
+            // voter will send the same metadata.
+            (false, false) if !is_from_voter => {
+                if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+                    tracing::warn!(
+                        suppressed,
+                        broker = from.0,
+                        ?topics,
+                        "ignored a metadata snapshot that lacks topics, because only a voter can confirm their deletion. If \
+                         this persists, check that the voters are reachable and were not restored from a copy"
+                    );
+                }
+                false
+            }
+            (false, _) => true,
+        }
+    }
+
+    /// Returns whether `snapshot`, which is ahead of `local`, replaces this directory's registration with one from an
+    /// earlier start. That proves another history. Positions cannot, because the sender of a snapshot no longer knows
+    /// the terms of the earlier entries.
+    fn undoes_registration(&self, local: &Image, snapshot: &Image) -> bool {
+        let node = &self.context.node;
+        let (Some(own), Some(other)) = (local.session(node.id), snapshot.session(node.id)) else {
+            return false;
+        };
+        own.directory == other.directory
+            && own.incarnation != other.incarnation
+            && (own.incarnation == node.incarnation
+                || node.starts.precedes(other.incarnation, own.incarnation))
+    }
+
+    /// Reports that node `from` has another metadata history, which ends at `index` and lacks `topics`. The side that
+    /// disagrees with the active controller stays out of the cluster.
+    fn report_other_history(&self, from: NodeId, index: u64, topics: &[&str]) {
+        if self.leader() == Some(from) {
+            return self.handle_diverged(from, self.applied_index.get());
+        }
+        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+            tracing::error!(
+                suppressed,
+                broker = from.0,
+                index,
+                ?topics,
+                "refused a broker's metadata, because it lacks topics and conflicts with the changes made since voters were \
+                 restored from a copy. To continue with that metadata and set these topics aside, stop all nodes and run \
+                 `ringlog cluster recover` on that broker, with the restored voters as --lost"
+            );
+        }
+        self.notify_diverged(from, index);
     }
 
     fn send_if_supported(&self, to: NodeId, message: &RpcMessage) -> bool {
