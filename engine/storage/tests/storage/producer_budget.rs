@@ -200,10 +200,7 @@ fn one_partition_may_use_the_whole_budget() {
             ShardSettings { producer_bytes: MANY as usize * PRODUCER_BYTES, ..script::journals(8 << 20) };
         let (shard, _) = script::open(&w, 8 << 20, &hosted, settings).await;
         for producer in 0..MANY {
-            while let Err(error) = shard.append(w.now(), key(0), &batch(producer, 7, false)) {
-                assert_eq!(error, AppendError::Backpressure);
-                shard.wait_for_capacity().await;
-            }
+            script::append(&w, &shard, key(0), &batch(producer, 7, false)).await;
         }
         script::produce(&w, &shard, key(0), &script::batch(1, 10)).await;
         assert_eq!(send(&w, &shard, MANY, 0).await, refused(MANY));
