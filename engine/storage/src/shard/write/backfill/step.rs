@@ -42,8 +42,8 @@ pub(super) struct Step {
 
 impl<D: Disk> Backfiller<D> {
     /// Copies all of the partition's current deferred ranges to its segments and flushes them. The caller must not
-    /// hold the partition's write lock. Returns early if the partition is quiesced, which cannot happen while the
-    /// caller holds the lock on its closed segments. This method is not cancel-safe.
+    /// hold the partition's write lock. Waits while another task has quiesced the partition. This method is not
+    /// cancel-safe.
     pub(in crate::shard) async fn backfill_partition(
         &self,
         slot: u32,
@@ -55,14 +55,16 @@ impl<D: Disk> Backfiller<D> {
         while let Some((log, range)) = self.first_range(slot)
             && (range.segment, range.start) < (last.segment, last.end)
         {
-            if self.table.borrow_mut().partition(slot).is_some_and(|p| p.is_quiesced()) {
-                break;
-            }
             // Stop at shutdown, because the backlog may be arbitrarily large and must not delay the shutdown.
             if self.health.is_draining() {
                 return Err(DiskError::found(DiskOp::Write, log.name()));
             }
-            if !self.release_file_for(slot, log).await? {
+            // The wait ends: a truncation or a roll is brief, and a move copies the deferred ranges itself before it
+            // keeps the partition quiesced.
+            let is_quiesced = self.table.borrow_mut().partition(slot).is_some_and(|p| p.is_quiesced());
+            if is_quiesced {
+                self.env.signals.ticked.wait().await;
+            } else if !self.release_file_for(slot, log).await? {
                 Box::pin(self.step(slot, unreadable, SpaceBudget::Share)).await?;
             }
         }
