@@ -1,7 +1,7 @@
 //! Whether a partition is quiesced, which precedes a truncation, a segment copy or a move to another core.
 //!
 //! ```text
-//!   Active ──▶ Requested ──▶ Quiesced ──▶ Active
+//!   Active ◀─▶ Requested ──▶ Quiesced ──▶ Active
 //!      └────────────────────────▲
 //! ```
 
@@ -71,6 +71,14 @@ impl Quiescence {
         }
     }
 
+    /// Lets compaction continue after a [`Self::request`] that is no longer needed. Another task that is still waiting
+    /// repeats its request at the next tick.
+    pub(crate) fn withdraw_request(&self) {
+        if self.state() == QuiesceState::Requested {
+            self.shared().set(QuiesceState::Active);
+        }
+    }
+
     /// Blocks appends until the result is dropped. The caller must have just taken the maintenance lock.
     pub(crate) fn pause(&self, now: Instant) -> AppendPause {
         assert!(self.since().is_none(), "the partition is already quiesced");
@@ -126,6 +134,17 @@ mod tests {
         let rebuilt = quiescence.clone();
         drop(pause);
         assert!(quiescence.is_active() && rebuilt.is_active());
+    }
+
+    #[test]
+    fn withdrawal_ends_a_request_but_not_a_pause() {
+        let quiescence = Quiescence::default();
+        quiescence.request();
+        quiescence.withdraw_request();
+        assert!(quiescence.is_active());
+        let _pause = quiescence.pause(Instant(7));
+        quiescence.withdraw_request();
+        assert_eq!(quiescence.since(), Some(Instant(7)));
     }
 
     #[test]

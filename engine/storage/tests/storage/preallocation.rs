@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ::storage::shard::{AppendError, Shard, ShardSettings, SpaceLimits};
 use base::io::{Disk, FileName};
+use futures_util::FutureExt;
 use metadata::config::TopicSettings;
 use sim_machine::script::{batch, fills, hosted, journals, key, produce};
 use sim_machine::{SimDisk, World, script as storage};
@@ -97,6 +98,31 @@ fn append_waits_for_the_release_of_preallocated_space_and_fails_only_afterwards(
     world.faults(|faults| faults.capacity = None);
     world.crash();
     world.run(|world| async move { assert_all_batches_are_intact(&open(&world).await, 1).await });
+}
+
+#[test]
+fn busy_partition_does_not_delay_the_release_of_the_others_and_is_trimmed_later() {
+    World::new(2).run(|world| async move {
+        let shard = open(&world).await;
+        fill_partitions(&world, &shard).await;
+        // Retention holds one partition's maintenance lock while it lists the directory, and is not polled again.
+        let mut retention = Box::pin(shard.retention().apply_retention(world.now()));
+        assert!(retention.as_mut().now_or_never().is_none());
+        take_free_space(&world, &shard).await;
+        world.sleep(Duration::from_secs(2)).await;
+        assert_eq!(shard.stats().segments_trimmed, PARTITIONS as u64 - 1);
+        produce(&world, &shard, key(0), &batch(BATCHES, BATCH_BYTES)).await;
+
+        drop(retention);
+        world.sleep(Duration::from_secs(1)).await;
+        let used = world.used();
+        world.faults(|faults| faults.capacity = Some(used + FLOOR / 2));
+        for _ in 0..4 {
+            check_space(&world, &shard).await;
+        }
+        assert_eq!(unused_bytes(&world, &shard).await, 0);
+        assert_all_batches_are_intact(&shard, 1).await;
+    });
 }
 
 #[test]

@@ -2,6 +2,9 @@
 //!
 //! It does so by rolling the segment, which truncates the file to its records. Truncating a file that stays active
 //! would be unsafe: a truncation that times out can still complete, and would then cut off later records.
+//!
+//! The trimmer does not wait for a partition's maintenance lock, because appends may be waiting for the space of the
+//! other partitions. It asks compaction to give way, and tries again after the next free-space check.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -13,6 +16,7 @@ use base::{PartitionKey, Site, buggify};
 
 use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
+use crate::partition::revision::SwapState;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
@@ -81,23 +85,41 @@ impl<D: Disk> Trimmer<D> {
     /// Checks the unused space after each free-space check, until the shard closes. `refresh` checks the free space
     /// again, so that waiting appends see what was released.
     pub(in crate::shard) async fn run(&self, refresh: impl AsyncFn()) {
+        let mut requested = Vec::new();
         while !self.health.is_closing() {
             if !self.space.is_release_pending() {
                 self.env.signals.space_checked.wait().await;
             }
-            if !self.health.is_stopping() && !self.env.settings().read_only && self.trim().await {
+            let mut busy = Vec::new();
+            let has_released =
+                !self.health.is_stopping() && !self.env.settings().read_only && self.trim(&mut busy).await;
+            self.replace_requests(&requested, &busy);
+            requested = busy;
+            if has_released {
                 refresh().await;
             }
             self.space.end_release();
         }
     }
 
+    /// Pauses the compaction of the `busy` partitions until the next round, and resumes it for the other `previous` ones.
+    fn replace_requests(&self, previous: &[PartitionKey], busy: &[PartitionKey]) {
+        let table = self.table.borrow();
+        for partition in previous.iter().filter_map(|key| table.by_key(*key)) {
+            partition.quiescence().withdraw_request();
+        }
+        for partition in busy.iter().filter_map(|key| table.by_key(*key)) {
+            partition.quiescence().request();
+        }
+    }
+
     /// Counts the unused space if that is due, and releases it if it exceeds the limit. Returns whether any was released.
-    async fn trim(&self) -> bool {
+    /// Adds the partitions that it skipped because of their maintenance lock to `busy`.
+    async fn trim(&self, busy: &mut Vec<PartitionKey>) -> bool {
         if buggify(Site::TrimSegment) {
             let largest = self.table.borrow().iter().max_by_key(|p| p.segment().size()).map(Partition::key);
             if let Some(key) = largest {
-                self.trim_segment(key).await;
+                self.trim_segment(key, busy).await;
             }
         }
         if !self.space.is_unused_count_due() {
@@ -123,7 +145,7 @@ impl<D: Disk> Trimmer<D> {
             if unused <= self.space.unused_bytes_max() / 2 {
                 break;
             }
-            if self.trim_segment(key).await {
+            if self.trim_segment(key, busy).await {
                 unused -= bytes;
                 trimmed += 1;
                 self.space.set_unused(unused, files.len() as u64 - trimmed);
@@ -155,8 +177,12 @@ impl<D: Disk> Trimmer<D> {
     }
 
     /// Rolls a partition's active segment. Returns false if the partition cannot be rolled now.
-    async fn trim_segment(&self, key: PartitionKey) -> bool {
+    async fn trim_segment(&self, key: PartitionKey, busy: &mut Vec<PartitionKey>) -> bool {
         if self.table.borrow().by_key(key).is_none_or(|p| p.is_quiesced() || !can_roll(p)) {
+            return false;
+        }
+        if self.table.borrow().by_key(key).is_some_and(is_busy) {
+            busy.push(key);
             return false;
         }
         self.is_rolling.set(true);
@@ -195,4 +221,9 @@ impl<D: Disk> Trimmer<D> {
 
 fn can_roll<D: Disk>(partition: &Partition<D>) -> bool {
     partition.segment().size() > 0 && !partition.health().is_offline() && !partition.lacks_records()
+}
+
+/// Whether quiescing the partition would have to wait for its maintenance lock.
+fn is_busy<D: Disk>(partition: &Partition<D>) -> bool {
+    partition.locks().is_maintenance_locked() || partition.files().swap() != SwapState::Idle
 }
