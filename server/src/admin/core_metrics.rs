@@ -277,6 +277,12 @@ const SHARD: &[ShardMetric] = &[
     ("backlog_bytes_backfilled", "counter", "Bytes copied from the backlog to segments.", |r| {
         r.shard.backlog_bytes_backfilled
     }),
+    (
+        "backfill_blocked",
+        "gauge",
+        "1 while backfill lacks the disk space to continue without a partition that it cannot copy.",
+        |r| r.shard.backfill_blocked,
+    ),
     ("backfill_reads", "counter", "Reads of journal files by backfill.", |r| r.shard.backfill_reads),
     ("backfill_bytes_read", "counter", "Bytes that backfill read from journal files.", |r| {
         r.shard.backfill_bytes_read

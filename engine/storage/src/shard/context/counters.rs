@@ -81,6 +81,8 @@ pub struct ShardStats {
     pub backlog_bytes_read: u64,
     /// Bytes copied from the backlog to segments.
     pub backlog_bytes_backfilled: u64,
+    /// 1 while backfill waits for a partition that cannot be copied, and otherwise 0.
+    pub backfill_blocked: u64,
     /// Reads of journal files that backfill issued.
     pub backfill_reads: u64,
     /// The total size of those reads.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use base::io::{BLOCK, Disk, DiskError, DiskResult};
-use base::{Instant, Site, buggify};
+use base::{Instant, LogRateLimiter, Site, buggify};
 
 use super::state::Backfiller;
 use super::step::{STEP_BYTES, SpaceBudget};
@@ -37,20 +37,24 @@ enum Urgency {
 }
 
 impl<D: Disk> Backfiller<D> {
-    /// Periodically recomputes the backlog's size, until the shard closes.
+    /// Periodically recomputes the backlog's size and reports a blocked backfill, until the shard closes.
     pub(in crate::shard) async fn run_accounting(&self) {
         let mut refresh_at = Instant(0);
+        let limiter = LogRateLimiter::default();
         while !self.health.is_closing() {
             let ticked = self.env.signals.ticked.wait();
             let now = self.clock.now().mono;
             if now >= refresh_at && !self.backlog.is_empty() {
                 refresh_at = now.after(REFRESH_INTERVAL);
                 self.backlog.refresh();
+                let is_blocked = self.report_if_blocked(&limiter);
+                self.env.stats().backfill_blocked = u64::from(is_blocked);
                 self.backlog.release_spare_files().await;
             }
             if self.backlog.is_empty() {
                 // Retention may have deleted the records that a pass was holding.
                 self.pass.take();
+                self.env.stats().backfill_blocked = 0;
             }
             ticked.await;
         }

@@ -4,11 +4,13 @@
 //! and the backlog may be much larger than the free space. If such copies used up the space for one journal file, no
 //! file could be released again.
 
+use base::LogRateLimiter;
 use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult};
 
 use super::schedule::URGENT_CONCURRENCY;
 use super::state::Backfiller;
 use super::step::STEP_BYTES;
+use crate::partition::hosted::Partition;
 use crate::partition::segment_file::FileKey;
 
 impl<D: Disk> Backfiller<D> {
@@ -42,17 +44,41 @@ impl<D: Disk> Backfiller<D> {
     /// is the case if the partition retains the file with incarnation `file`, and the disk has no space for a second
     /// copy of all the files that it retains.
     pub(super) fn is_pinned(&self, file: u64) -> bool {
+        self.table.borrow().iter().any(|partition| self.pins(partition, file))
+    }
+
+    fn pins(&self, partition: &Partition<D>, file: u64) -> bool {
+        let ranges = partition.deferred().as_slice();
+        let (Some(oldest), Some(newest)) = (ranges.first(), ranges.last()) else { return false };
+        (oldest.first.incarnation..=newest.last.incarnation).contains(&file)
+            && !partition.can_backfill(self.clock.now().mono)
+            && !self.can_duplicate(self.backlog.file_bytes(file..=newest.last.incarnation))
+    }
+
+    /// Logs the partition for which backfill is waiting, and returns whether there is one. A quiesced partition does
+    /// not count, because it resumes by itself.
+    pub(super) fn report_if_blocked(&self, limiter: &LogRateLimiter) -> bool {
+        let Some((file, _)) = self.oldest_file() else { return false };
         let table = self.table.borrow();
-        let mut spans = table.iter().filter(|p| !p.deferred().is_empty()).map(|partition| {
-            let ranges = partition.deferred().as_slice();
-            (partition, ranges[0].first.incarnation..=ranges[ranges.len() - 1].last.incarnation)
-        });
-        let now = self.clock.now().mono;
-        spans.any(|(partition, span)| {
-            span.contains(&file)
-                && !partition.can_backfill(now)
-                && !self.can_duplicate(self.backlog.file_bytes(file..=*span.end()))
-        })
+        let Some(partition) = table.iter().find(|p| !p.is_quiesced() && self.pins(p, file)) else {
+            return false;
+        };
+        if limiter.admit(self.clock.now().mono).is_some() {
+            let cause = if partition.health().is_incomplete() {
+                "files of this replica are missing: start a broker that has an intact replica, or stop this broker \
+                 and restore the files or run `ringlog log salvage DIR`"
+            } else {
+                "the backfill of this partition failed: fix the disk error that was logged for it"
+            };
+            tracing::warn!(
+                core = self.env.core.0,
+                topic = %self.env.topic_name(partition.key()),
+                partition = %partition.key(),
+                "backfill is blocked for all partitions of this core, because the journal files that one partition \
+                 retains do not fit on the disk a second time; {cause}; adding disk space also resumes the backfill"
+            );
+        }
+        true
     }
 
     /// Whether `bytes` can be copied without releasing a file, and leave the space to release one afterwards.
