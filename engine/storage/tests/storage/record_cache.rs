@@ -9,7 +9,7 @@ use base::{Offset, Site, decide};
 use metadata::config::{BacklogLimit, TopicSettings};
 use sim_machine::script::{append, batch, batches, fill, hosted, journals, key, produce};
 use sim_machine::{PageCorruption, SimDisk, World, recover};
-use storage::shard::{ScrubLimits, Shard, ShardSettings};
+use storage::shard::{DeleteRecords, ScrubLimits, Shard, ShardSettings};
 
 const MIB: usize = 1 << 20;
 const POOL: usize = 4 * MIB;
@@ -124,6 +124,34 @@ fn partial_block_from_before_a_restart_is_not_cached_as_written() {
         assert!(rig.read(0, 0..1, 1).await > 0);
         assert_eq!(rig.read(0, 40..80, MIB).await, 0);
     });
+}
+
+/// The old batches have the offsets, sizes and positions of the new ones, so they would pass verification.
+#[test]
+fn old_contents_of_a_reused_file_are_not_served() {
+    for skips_cache in [false, true] {
+        World::new(1).run(async move |w| {
+            let rig = Rig::start(w, 16 * MIB, 2, &topic()).await;
+            for _ in 0..40 {
+                produce(&rig.world, &rig.shard, key(0), &batch(u8::MAX, BATCH)).await;
+            }
+            rig.write(0, 40..41, BATCH).await;
+            let request = DeleteRecords { key: key(0), before: Some(Offset(40)) };
+            assert_eq!(rig.shard.retention().delete_records(&[request]).await, [Ok(Offset(40))]);
+            rig.shard.retention().apply_retention(rig.world.now()).await;
+            assert!(rig.shard.stats().reusable_bytes > 0);
+
+            // Without written entries, each read loads pages up to the end of the new records.
+            decide(Some(Box::new(move |site| {
+                site == Site::EvictTails || (skips_cache && site == Site::SkipCache)
+            })));
+            for end in (4..=28).step_by(4) {
+                rig.write(1, end - 4..end, BATCH).await;
+                rig.read(1, 0..end, MIB).await;
+            }
+            assert_eq!(rig.shard.stats().reusable_bytes, 0, "the file was reused");
+        });
+    }
 }
 
 #[test]

@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
+use base::io::DiskOp;
 use base::{LeaderEpoch, Offset};
 use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
-use sim_machine::script::{batches, fill, key};
+use sim_machine::script::{batches, fill, key, produce};
 use sim_machine::{PageCorruption, SimDisk, World};
 use storage::partition::Role;
 use storage::shard::{AppendPurpose, Shard};
@@ -61,6 +62,90 @@ fn truncated_records_are_not_served() {
             shards[0].truncate(key(0), Offset(to), LeaderEpoch(0)).await.expect("truncated");
             write_uncached(w, &shards[0], to).await;
             assert_replaced_from(&shards[0], to).await;
+        });
+    }
+}
+
+/// Appends `from..END` to partition 0 as a follower, and removes those batches from the buffer pool.
+async fn replicate(world: &World, shard: &Shard<SimDisk>, from: i64, value: u8) {
+    for offset in from..END {
+        let (place, bytes) = ((key(0), LeaderEpoch(0), Offset(offset)), batch(offset, value));
+        let appended = shard
+            .replica_log()
+            .append_replicated_batch(|| world.now(), place, AppendPurpose::Produce, &bytes)
+            .await
+            .expect("appended");
+        shard.until_durable(appended.ticket).await.expect("online");
+    }
+    checkpoint(shard).await;
+    // Written batches leave the pool at the next commit.
+    produce(world, shard, key(1), &batch(0, 2)).await;
+}
+
+/// Returns the value byte of each batch of partition 0, including the batches above the high watermark.
+async fn replica_fills(shard: &Shard<SimDisk>) -> Vec<u8> {
+    let (mut found, mut next) = (Vec::new(), Offset(0));
+    while next < Offset(END) {
+        let fetched = shard.replica_log().read_for_replica(key(0), next, 1 << 20).await.expect("readable");
+        found.extend(batches(&fetched).iter().map(|(_, bytes)| fill(bytes)));
+        next = fetched.next;
+    }
+    found
+}
+
+#[test]
+fn follower_caches_its_appends_and_serves_the_new_records_after_a_truncation() {
+    for (to, skips_cache) in [(0, false), (8, false), (11, false), (8, true), (11, true)] {
+        World::new(1).run(async move |w| {
+            set_cache(&w, 16 << 20);
+            let shard = start(&w, &placed(0), 1).await.remove(0);
+            shard.replica_log().set_role(key(0), Role::Follower, LeaderEpoch(0));
+            replicate(&w, &shard, 0, 1).await;
+            assert_eq!(replica_fills(&shard).await, [1; END as usize]);
+            assert!(shard.stats().cache_bytes_hit > 200_000 && shard.stats().cache_bytes_missed == 0);
+
+            shard.truncate(key(0), Offset(to), LeaderEpoch(0)).await.expect("truncated");
+            base::decide(Some(Box::new(move |site| {
+                site == base::Site::EvictTails || (skips_cache && site == base::Site::SkipCache)
+            })));
+            replicate(&w, &shard, to, 9).await;
+            let expected: Vec<u8> = (0..END).map(|offset| if offset < to { 1 } else { 9 }).collect();
+            assert_eq!(replica_fills(&shard).await, expected, "truncated to {to}");
+        });
+    }
+}
+
+/// If the check after a failed flush read the cache, it would miss the loss, and a checkpoint would free the only copy.
+#[test]
+fn cached_records_do_not_hide_the_data_that_a_failed_flush_dropped() {
+    for is_dropped in [false, true] {
+        let world = World::new(1);
+        world.run(async move |w| {
+            set_cache(&w, 16 << 20);
+            let shard = start(&w, &placed(0), 1).await.remove(0);
+            base::decide(Some(Box::new(|site| site == base::Site::EvictTails)));
+            // Offset 24 begins the last segment, so no roll flushes the later batches.
+            write(&w, &shard, 0, 0..25, 1).await;
+            checkpoint(&shard).await;
+            write(&w, &shard, 0, 25..END, 1).await;
+            w.faults(|f| {
+                (f.drops_cache, f.eio_ops, f.eio_ppm) = (is_dropped, vec![DiskOp::Flush], 1_000_000)
+            });
+            assert!(shard.checkpointer().checkpoint_both().await.is_err());
+            w.faults(|f| (f.drops_cache, f.eio_ppm) = (false, 0));
+
+            let retrying = shard.clone();
+            w.spawn(async move { drop(retrying.checkpointer().checkpoint_both().await) });
+            w.sleep(Duration::from_secs(5)).await;
+            assert_eq!(shard.replica_log().has_failed_file(key(0)), is_dropped);
+            if !is_dropped {
+                assert_eq!(verify(&shard, 0, |_| 1).await, Vec::from_iter(0..END));
+            }
+        });
+        world.crash();
+        world.run(async |w| {
+            let shard = start(&w, &placed(0), 1).await.remove(0);
+            assert_eq!(verify(&shard, 0, |_| 1).await, Vec::from_iter(0..END));
         });
     }
 }
