@@ -104,6 +104,7 @@ fn start(budget: Arc<CacheBudget>) -> io::Result<(Sender<Request>, Receiver<Deli
         if let Some(cpus) = cpus_near(shard_cpu) {
             let _ = sched_setaffinity(None, &cpus);
         }
+        avoid_preempting();
         let mut arenas = Arenas { budget, mappings: Vec::new(), vacant: BTreeSet::new(), resident: 0 };
         for request in inbox {
             match request {
@@ -115,6 +116,15 @@ fn start(budget: Arc<CacheBudget>) -> io::Result<(Sender<Request>, Receiver<Deli
         }
     })?;
     Ok((requests, deliveries))
+}
+
+/// Keeps this thread from preempting a shard when an order wakes it, because faulting in a huge page can take
+/// milliseconds on a virtual machine. Unlike a lower priority, this policy still gets its share of a saturated CPU.
+fn avoid_preempting() {
+    // SAFETY: `sched_param` consists of integers, and the policy requires a priority of 0.
+    let parameters: libc::sched_param = unsafe { std::mem::zeroed() };
+    // SAFETY: the call changes only this thread's policy. If it is refused, the thread keeps the default policy.
+    unsafe { libc::syscall(libc::SYS_sched_setscheduler, 0, libc::SCHED_BATCH, &raw const parameters) };
 }
 
 /// Returns the process's other CPUs on the NUMA node of `cpu`, if there are any.
