@@ -1,13 +1,12 @@
 //! The tasks that run on the cores on behalf of the admin endpoint.
 
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::CoreId;
 use engine::node::LagTimestampCache;
-use futures_util::future::{Either, select};
+use futures_util::future::join;
 use runtime::executor::{Task, sleep, spawn};
 
 use super::scrape::ScrapeResponse;
@@ -41,40 +40,49 @@ pub fn start_core_tasks(
     if has_endpoint {
         // Publish once now, so that the first health check does not see an empty report.
         state.publish(core, connections());
-        tasks.push(spawn(publish(core.clone(), state.clone(), connections)));
+        let (core, state) = (core.clone(), state.clone());
+        tasks.push(spawn(async move {
+            let publish = || publish(&core, &state, connections());
+            join(publish_periodically(&core, &state, publish), respond_to_scrapes(&core, &state, publish))
+                .await;
+        }));
     }
     tasks
 }
 
-async fn publish(core: Rc<Core>, state: Arc<AdminState>, connections: impl Fn() -> usize) {
-    let mut cache = LagTimestampCache::default();
-    let (mut scrape, mut completed) = (None, 0);
+fn publish(core: &Rc<Core>, state: &AdminState, connections: usize) {
+    let acceptance = state.pending_clock_acceptance(core);
+    if acceptance.is_some() {
+        core.shard.clock().accept_clock(clock::now());
+    }
+    state.publish(core, connections);
+    if let Some(acceptance) = acceptance {
+        state.confirm_clock_acceptance(core, acceptance);
+    }
+}
+
+/// Runs apart from the scrapes, because group lag can wait seconds for a busy disk, and the health check would then
+/// take the core for unresponsive.
+async fn publish_periodically(core: &Core, state: &AdminState, publish: impl Fn()) {
     loop {
-        let acceptance = state.pending_clock_acceptance(&core);
-        if acceptance.is_some() {
-            core.shard.clock().accept_clock(clock::now());
-        }
-        state.publish(&core, connections());
-        if let Some(acceptance) = acceptance {
-            state.confirm_clock_acceptance(&core, acceptance);
-        }
-        let (mut idle_since, mut idle_max) = (clock::monotonic(), PUBLISH_EVERY);
-        if let Some(scrape) = scrape {
-            let logs = core.topic_logs().await;
-            let lag = core.groups.group_lag(&mut cache, |_, _| true).await;
-            state.scrapes.complete(core.id, scrape, ScrapeResponse { lag, logs });
-            completed = scrape;
-            (idle_since, idle_max) = (clock::monotonic(), SCRAPE_PAUSE + PUBLISH_EVERY);
-            sleep(SCRAPE_PAUSE).await;
-        }
-        scrape = match select(pin!(state.scrapes.next(core.id, completed)), pin!(sleep(PUBLISH_EVERY))).await
-        {
-            Either::Left((scrape, _)) => Some(scrape),
-            Either::Right(_) => None,
-        };
-        let late = clock::monotonic().since(idle_since).saturating_sub(idle_max);
+        publish();
+        let idle_since = clock::monotonic();
+        sleep(PUBLISH_EVERY).await;
+        let late = clock::monotonic().since(idle_since).saturating_sub(PUBLISH_EVERY);
         if late >= STALL_MIN {
-            state.add_stall(&core, late);
+            state.add_stall(core, late);
         }
+    }
+}
+
+async fn respond_to_scrapes(core: &Rc<Core>, state: &AdminState, publish: impl Fn()) {
+    let (mut cache, mut completed) = (LagTimestampCache::default(), 0);
+    loop {
+        completed = state.scrapes.next(core.id, completed).await;
+        publish();
+        let logs = core.topic_logs().await;
+        let lag = core.groups.group_lag(&mut cache, |_, _| true).await;
+        state.scrapes.complete(core.id, completed, ScrapeResponse { lag, logs });
+        sleep(SCRAPE_PAUSE).await;
     }
 }
