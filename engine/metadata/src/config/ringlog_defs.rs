@@ -104,7 +104,7 @@ pub(super) const DEFS: &[Def] = &[
          the backlog in place.",
     )
     .fixed(),
-    Def::new("journal.file_bytes", Kind::Long(MIB, BYTES_MAX), Some("67108864"), "Size of each journal (write-ahead log) file.")
+    Def::new("journal.file_bytes", Kind::Long(MIB, BYTES_MAX), Some("67108864"), "Size of each journal (write-ahead log) file. The files for relaxed topics are up to four times smaller on a core with few partitions, but not below 16 MiB.")
         .fixed(),
     Def::new("journal.files", Kind::Long(2, 1024), Some("4"), "Maximum number of journal files that recovery replays, per core and durability mode. Files kept only for the backlog do not count.").fixed(),
     Def::new(

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ::storage::partition::HostedPartition;
-use ::storage::shard::{AppendError, Shard};
+use ::storage::shard::{AppendError, Shard, ShardSettings};
 use base::io::BLOCK;
 use metadata::config::TopicSettings;
 use sim_machine::script::{batch, fills, journals, key, open, produce};
@@ -137,4 +137,19 @@ fn producers_get_backpressure_until_a_slow_disk_catches_up() {
     });
     world.kill();
     assert_eq!(kept(&world, 1), [taken]);
+}
+
+#[test]
+fn relaxed_journal_files_are_small_unless_there_are_many_partitions() {
+    let largest_file_mib = |partitions: i32| {
+        let world = World::new(1);
+        world.run(|w| async move {
+            let settings = ShardSettings { journal_bytes: 20 << 20, ..journals(JOURNAL) };
+            let (shard, _) = open(&w, POOL, &hosted(partitions), settings).await;
+            load(&w, &shard, 1, 20).await;
+        });
+        let files = world.files(|name| name.contains("journal-relaxed-"));
+        files.iter().map(|(_, bytes)| bytes.len() >> 20).max()
+    };
+    assert_eq!([1, 1152, 2000].map(largest_file_mib), [Some(16), Some(18), Some(20)]);
 }

@@ -107,6 +107,10 @@ impl<D: Disk> JournalCapacity<D> {
     }
 
     async fn prepare(&self, lane: Lane, bytes: u64) -> DiskResult<()> {
+        let bytes = match lane {
+            Lane::Durable => bytes,
+            Lane::Relaxed => bytes.min(self.flusher.file_bytes().max(self.file_bytes_min(lane))),
+        };
         let prepared = self.files.prepare_journal(lane, bytes).await;
         self.preallocation_failed[lane].set(prepared.is_err());
         if prepared.is_err() {
@@ -116,13 +120,19 @@ impl<D: Disk> JournalCapacity<D> {
         prepared
     }
 
+    /// The smallest file that holds the open frame and is reused afterwards.
+    fn file_bytes_min(&self, lane: Lane) -> u64 {
+        let for_frame = self.journal_bytes_for_frame(lane).next_multiple_of(IO_BYTES_MAX as u64);
+        for_frame.max(self.env.settings().journal_bytes_first)
+    }
+
     /// Whether a journal file is about to be preallocated, in a lane whose previous attempt did not fail.
     pub(in crate::shard) fn expects_new_file(&self) -> bool {
         let expects = |lane| !self.preallocation_failed[lane].get() && self.needed_file_bytes(lane).is_some();
         Lane::ALL.into_iter().any(expects)
     }
 
-    /// The size of a journal file that is about to be preallocated, if any.
+    /// The largest size of a journal file that is about to be preallocated, if any.
     pub(in crate::shard) fn needed_journal_bytes(&self) -> Option<u64> {
         Lane::ALL.into_iter().find_map(|lane| self.needed_file_bytes(lane))
     }
@@ -136,15 +146,10 @@ impl<D: Disk> JournalCapacity<D> {
         if ring.files() == 0 {
             return None;
         }
-        let (settings, bytes_min) =
-            (self.env.settings(), self.journal_bytes_for_frame(lane).next_multiple_of(IO_BYTES_MAX as u64));
+        let (settings, bytes_min) = (self.env.settings(), self.file_bytes_min(lane));
         let bytes = settings.journal_bytes.max(bytes_min);
         if self.is_blocked_by_hold(lane) {
-            return Some(if self.space.has_space_for(bytes) {
-                bytes
-            } else {
-                settings.journal_bytes_first.max(bytes_min)
-            });
+            return Some(if self.space.has_space_for(bytes) { bytes } else { bytes_min });
         }
         let half_used = ring.bytes_used() * 2 >= ring.bytes_total() || buggify(Site::JournalAhead);
         let should_grow =

@@ -6,7 +6,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use base::io::{Disk, DiskResult};
+use base::io::{BLOCK, Disk, DiskResult, IO_BYTES_MAX};
 use base::record::BatchHeader;
 use base::{Bug, Instant, Now, Site, buggify, planted};
 use futures_util::future::join;
@@ -27,6 +27,12 @@ use crate::shard::context::table::state::PartitionTable;
 /// producers, because segment writes wait for a flush once too many files are unflushed, and producers wait for
 /// segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s, and for seconds on a busy disk.
 const INDIVIDUAL_FLUSHES_MAX: usize = 256;
+
+/// The smallest size to which [`RelaxedFlusher::file_bytes`] reduces a file.
+const FILE_BYTES_MIN: u64 = 16 << 20;
+
+/// The file size that each partition justifies, since a checkpoint stores up to one block for each of them.
+const FILE_BYTES_PER_PARTITION: u64 = 4 * BLOCK as u64;
 
 /// Flushes the journal's relaxed lane. It also delays the appends of a partition that must wait for a flush before it
 /// can change lanes.
@@ -64,6 +70,14 @@ impl<D: Disk> RelaxedFlusher<D> {
             unflushed: RefCell::default(),
             lane_change_waits: Cell::new(false),
         })
+    }
+
+    /// The size for a new file of the relaxed lane. The kernel periodically writes all of the lane's pages back at once,
+    /// and segment writes wait behind them, so the files are as small as the cost of more checkpoints allows.
+    pub(super) fn file_bytes(&self) -> u64 {
+        let full = self.env.settings().journal_bytes;
+        let wanted = (self.table.borrow().count() as u64 * FILE_BYTES_PER_PARTITION).max(full / 4);
+        wanted.max(FILE_BYTES_MIN).next_multiple_of(IO_BYTES_MAX as u64).min(full)
     }
 
     /// Returns the lane for a partition's next batch, or `None` while its entries in the other lane await a flush. The
