@@ -107,10 +107,11 @@ impl<D: Disk> JournalCapacity<D> {
     }
 
     async fn prepare(&self, lane: Lane, bytes: u64) -> DiskResult<()> {
-        let bytes = match lane {
-            Lane::Durable => bytes,
-            Lane::Relaxed => bytes.min(self.flusher.file_bytes().max(self.file_bytes_min(lane))),
-        };
+        let reduced = self.flusher.file_bytes().max(self.env.settings().journal_bytes_first);
+        // A frame that exceeds the reduced size gets a full file. With an exact fit, each slightly larger frame would
+        // add another file to the ring.
+        let is_reduced = lane == Lane::Relaxed && self.file_bytes_min(lane) <= reduced;
+        let bytes = if is_reduced { bytes.min(reduced) } else { bytes };
         let prepared = self.files.prepare_journal(lane, bytes).await;
         self.preallocation_failed[lane].set(prepared.is_err());
         if prepared.is_err() {
