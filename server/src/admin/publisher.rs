@@ -61,8 +61,8 @@ fn publish(core: &Rc<Core>, state: &AdminState, connections: usize) {
     }
 }
 
-/// Runs apart from the scrapes, because group lag can wait seconds for a busy disk, and the health check would then
-/// take the core for unresponsive.
+/// Runs apart from the scrapes, because group lag can wait seconds for a busy disk, and the metrics and health checks
+/// would then show an outdated report.
 async fn publish_periodically(core: &Core, state: &AdminState, publish: impl Fn()) {
     loop {
         publish();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::checked_producer::{Lane, Log, Shape};
 use crate::faulty_disk::{Fault, Rig};
-use crate::harness::{Client, Want, batch, until, values};
+use crate::harness::{Client, Want, batch, samples, until, until_within, values};
 use crate::process::Process;
 use rustix::process::Signal;
 use wire::{ApiKey, ErrorCode};
@@ -149,6 +149,44 @@ fn shutdown_on_a_hung_disk_completes_once_the_disk_recovers() {
     let process = Process::start(&rig.data(), "0", &SETTINGS);
     let log = Log::read(&mut process.client(), "t", 0);
     assert_eq!(log.len(), 20);
+    process.stop();
+}
+
+#[test]
+fn metrics_are_updated_while_group_lag_waits_for_a_hung_disk() {
+    let rig = Rig::with(Fault::Hang);
+    let settings = [&SETTINGS[..], &["offsets.topic.num.partitions=1"]].concat();
+    let process = Process::start(&rig.data(), "0", &settings);
+    let mut client = process.client();
+    assert_eq!(client.create_topic("t", 1, &[]), ErrorCode::None);
+    let value = vec![7_u8; 64_000];
+    for offset in 0..3 {
+        assert_eq!(client.produce("t", 0, -1, &batch(&[&value])), (ErrorCode::None, offset));
+    }
+    until("the coordinator is available", || client.committed("g", "t").is_some());
+    until("the offset is committed", || client.commit("g", "t", 1) == ErrorCode::None);
+    drop(client);
+    // After a restart the records are only on disk. A scrape before the disk hangs would cache their timestamp.
+    process.stop();
+    let process = Process::start(&rig.data(), "0", &settings);
+    let mut client = process.client();
+    until("the group is loaded", || client.committed("g", "t") == Some(1));
+    until("the partition is online", || client.list_offset("t", 0, -1).offset == 3);
+
+    let hang = rig.hang();
+    let has_lag = |page: &str| page.contains("ringlog_group_lag{");
+    assert!(!has_lag(&process.page("/metrics")), "group lag did not wait for the disk");
+    let second_client = process.client();
+    // Give up before the read times out, because that also ends the wait for group lag.
+    until_within(crate::harness::PATIENCE, "the second connection is counted", || {
+        let page = process.page("/metrics");
+        assert!(!has_lag(&page), "group lag no longer waits for the disk");
+        samples(&page, "ringlog_connections")[0] >= 2.0
+    });
+
+    drop(hang);
+    until("group lag is reported", || has_lag(&process.page("/metrics")));
+    drop((client, second_client));
     process.stop();
 }
 
