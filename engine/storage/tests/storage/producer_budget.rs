@@ -5,7 +5,7 @@ use std::time::Duration;
 use ::storage::log::producers::{PRODUCER_BYTES, ProducerError};
 use ::storage::shard::{AppendError, AppendPurpose, Shard, ShardSettings};
 use base::record::{BatchBuilder, Codec};
-use base::{Offset, ProducerEpoch, ProducerId};
+use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use metadata::config::TopicSettings;
 use sim_machine::script::{self, key};
 use sim_machine::{SimDisk, World};
@@ -172,6 +172,24 @@ fn new_producers_are_refused_until_others_are_idle() {
             (stats.producers_evicted, stats.producers_evicted_early, stats.producers_refused),
             (2, 0, 1)
         );
+    });
+}
+
+#[test]
+fn producers_that_reuse_truncated_offsets_are_not_idle() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        start_producers(&w, &shard, 0..PRODUCERS).await;
+        w.sleep(UNTIL_IDLE).await;
+        for index in [0, 1] {
+            shard.truncate(key(index), Offset::ZERO, LeaderEpoch(0)).await.expect("truncated");
+        }
+        start_producers(&w, &shard, 100..100 + PRODUCERS).await;
+        assert_eq!(send(&w, &shard, 200, 0).await, refused(200));
+        // Another high watermark from before the truncation becomes two minutes old.
+        w.sleep(Duration::from_secs(35)).await;
+        assert_eq!(send(&w, &shard, 200, 0).await, refused(200));
+        assert_eq!(shard.stats().producers_evicted, 0);
     });
 }
 

@@ -171,6 +171,19 @@ impl<D: Disk> Partitions<D> {
         budget.log_changes(now);
     }
 
+    /// Lowers the high watermarks noted for `slot` to its log end offset. A truncation frees offsets for new batches,
+    /// whose producers would otherwise count as idle.
+    pub(in crate::shard) fn lower_idle_marks(&mut self, slot: u32) {
+        let Some(log_end) = self.partition(slot).map(|p| p.log_end()) else { return };
+        let budget = &mut self.producer_budget;
+        let noted = budget.watermarks.iter_mut().map(|(_, marks)| marks);
+        for marks in noted.chain([&mut budget.idle_below]) {
+            if let Some(mark) = marks.get_mut(slot as usize) {
+                *mark = log_end.min(*mark);
+            }
+        }
+    }
+
     pub(in crate::shard) fn fill_producer_stats(&self, stats: &mut ShardStats) {
         let budget = &self.producer_budget;
         stats.producer_bytes = (budget.producers * PRODUCER_BYTES) as u64;

@@ -556,6 +556,7 @@ impl<D: Disk> Truncator<D> {
         self.segment_reader.invalidate_read_caches(state.key);
         let Some(partition) = table.partition(slot) else { return };
         partition.replace_log(state, now);
+        table.lower_idle_marks(slot);
         table.note_change(slot);
     }
 }
