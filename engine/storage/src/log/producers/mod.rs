@@ -11,6 +11,7 @@
 //! | `evictable` | which producers may be evicted |
 //! | `eviction` | removes producers early, to free memory |
 //! | `first_batches` | recognizes the retries of evicted one-time producers |
+//! | `refused` | keeps an unknown producer's later batches from overtaking a rejected one |
 //! | `error` | reasons for rejecting a batch or marker |
 //! | `entry`, `marker` | the state of one producer |
 //! | `displaced` | older batches that are needed to roll the state back to an earlier offset |
@@ -30,6 +31,7 @@ mod evictable;
 mod eviction;
 mod first_batches;
 mod marker;
+mod refused;
 mod snapshot;
 mod table;
 #[cfg(test)]

@@ -9,6 +9,7 @@ use super::entry::{BatchMetadata, ProducerEntry, in_sequence, last_sequence};
 use super::error::ProducerError;
 use super::first_batches::FirstBatches;
 use super::marker::CompletedTxn;
+use super::refused::{RefusedBatches, is_later};
 use super::transactions::Transactions;
 
 /// The maximum number of producers tracked per partition, which keeps a `.snapshot` file readable. Beyond it, the least
@@ -17,10 +18,6 @@ pub const PRODUCERS_MAX: usize = 360_000;
 
 /// The maximum number of open transactions per partition. Their producers cannot be evicted.
 pub const OPEN_MAX: usize = 8 * 1024;
-
-/// The maximum number of unknown producers whose rejected first batch is remembered. The list is cleared when it is
-/// full.
-const REFUSED_MAX: usize = 256;
 
 /// The result of checking a batch's sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,9 +45,8 @@ pub struct ProducerTable {
     pub(super) evicted_through: Option<Offset>,
     /// The batches of the producers that were evicted after writing only one.
     pub(super) first_batches: FirstBatches,
-    /// For each unknown producer whose batch was rejected, that batch's epoch and first sequence number. Its retry
-    /// must be appended before the producer's later batches.
-    refused: FxHashMap<i64, (i16, i32)>,
+    /// The rejected batches of unknown producers, whose retries must be appended before their later batches.
+    refused: RefusedBatches,
     /// The older batches that were evicted from the producers' entries. `None` until a producer has sent more batches
     /// than its entry holds.
     displaced: Option<Box<DisplacedBatches>>,
@@ -109,12 +105,10 @@ impl ProducerTable {
             if let Some(end) = self.end_of_evicted_batch(header) {
                 return Err(ProducerError::Old { producer, epoch, got: first, end });
             }
-            return match self.refused.get(&producer) {
-                Some(&(refused_in, refused)) if refused_in == epoch && is_later(first, refused) => {
-                    Err(ProducerError::OutOfOrder { producer, epoch, last: -1, got: first })
-                }
-                _ => Ok(SequenceVerdict::Append),
-            };
+            if producer >= 0 && self.refused.blocks(producer, epoch, first) {
+                return Err(ProducerError::OutOfOrder { producer, epoch, last: -1, got: first });
+            }
+            return Ok(SequenceVerdict::Append);
         };
         if epoch == entry.epoch {
             let last = last_sequence(header);
@@ -165,13 +159,7 @@ impl ProducerTable {
         if self.end_of_evicted_batch(header).is_some() {
             return;
         }
-        if self.refused.len() >= REFUSED_MAX {
-            self.refused.clear();
-        }
-        let known = self.refused.entry(producer).or_insert((epoch, first));
-        if epoch > known.0 || epoch == known.0 && is_later(known.1, first) {
-            *known = (epoch, first);
-        }
+        self.refused.insert(producer, epoch, first);
     }
 
     /// Updates the table for an appended batch, whose offsets must be assigned. A batch that is not newer than its
@@ -205,7 +193,7 @@ impl ProducerTable {
         }
         let mut entry = ProducerEntry::new(memo.epoch);
         entry.remember(memo);
-        self.refused.remove(&producer);
+        self.refused.remove(producer);
         self.insert(producer, entry);
     }
 
@@ -322,12 +310,6 @@ impl ProducerTable {
     }
 }
 
-/// Returns whether `sequence` comes after `other`, allowing for the wrap from 2^31 − 1 to 0.
-fn is_later(sequence: i32, other: i32) -> bool {
-    let ahead = sequence.wrapping_sub(other) & i32::MAX;
-    (1..1 << 30).contains(&ahead)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -408,6 +390,12 @@ mod tests {
             Ok(SequenceVerdict::Append),
             "the sequence restarts at zero"
         );
+    }
+
+    #[test]
+    fn retry_of_an_overtaken_first_batch_is_not_reported_as_a_duplicate() {
+        let mut table = appended(&[batch(1, 2, 2, 0)]);
+        assert_eq!(offer(&mut table, batch(1, 0, 2, 2)), out_of_order(1, 3, 0));
     }
 
     #[test]

@@ -1,0 +1,72 @@
+//! Remembers the rejected batches of unknown producers, so that their later batches cannot overtake the retries.
+
+use std::collections::VecDeque;
+
+/// The maximum number of producers to remember. Beyond it, the least recently rejected producer is forgotten, because
+/// it is the least likely to have more batches in flight.
+const REFUSED_MAX: usize = 256;
+
+/// The earliest rejected batch of a producer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct RefusedBatch {
+    producer: i64,
+    epoch: i16,
+    first_sequence: i32,
+}
+
+/// One rejected batch per producer. The most recently rejected producer is last.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct RefusedBatches(VecDeque<RefusedBatch>);
+
+impl RefusedBatches {
+    /// Records a rejection. If an earlier batch of the producer was rejected too, that batch is kept.
+    pub(super) fn insert(&mut self, producer: i64, epoch: i16, first_sequence: i32) {
+        let known = self.0.iter().copied().find(|known| known.producer == producer);
+        let earlier = known.filter(|known| {
+            known.epoch > epoch || (known.epoch == epoch && !is_later(known.first_sequence, first_sequence))
+        });
+        self.remove(producer);
+        if self.0.len() >= REFUSED_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(earlier.unwrap_or(RefusedBatch { producer, epoch, first_sequence }));
+    }
+
+    pub(super) fn remove(&mut self, producer: i64) {
+        self.0.retain(|known| known.producer != producer);
+    }
+
+    /// Returns whether a batch must wait for the retry of an earlier batch.
+    pub(super) fn blocks(&self, producer: i64, epoch: i16, first_sequence: i32) -> bool {
+        self.0.iter().any(|known| {
+            known.producer == producer
+                && known.epoch == epoch
+                && is_later(first_sequence, known.first_sequence)
+        })
+    }
+}
+
+/// Returns whether `sequence` comes after `other`, allowing for the wrap from 2^31 − 1 to 0.
+pub(super) fn is_later(sequence: i32, other: i32) -> bool {
+    let ahead = sequence.wrapping_sub(other) & i32::MAX;
+    (1..1 << 30).contains(&ahead)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_list_forgets_only_the_least_recently_rejected_producer() {
+        let (mut refused, full) = (RefusedBatches::default(), REFUSED_MAX as i64);
+        for producer in 0..full {
+            refused.insert(producer, 0, 0);
+        }
+        // The second batch of producer 0 must not take the place of its first batch.
+        refused.insert(0, 0, 2);
+        refused.insert(full, 0, 0);
+        let forgotten: Vec<i64> = (0..=full).filter(|&producer| !refused.blocks(producer, 0, 2)).collect();
+        assert_eq!(forgotten, [1]);
+        assert!(!refused.blocks(0, 0, 0), "the retry is accepted");
+    }
+}
