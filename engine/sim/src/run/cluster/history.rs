@@ -155,6 +155,18 @@ impl History {
         self.records.borrow().iter().filter(|sent| sent.txn == txn).find_map(|sent| sent.offset)
     }
 
+    /// Returns whether compaction may remove the record from a replica. It must keep only the latest committed record
+    /// of each key, and only if that record is not a tombstone.
+    pub(super) fn is_compactable(&self, id: usize) -> bool {
+        let (records, transactions) = (self.records.borrow(), self.transactions.borrow());
+        let is_committed = |sent: &SentRecord| transactions[&sent.txn].is_committed();
+        let sent = &records[id];
+        let is_superseded = records[id + 1..]
+            .iter()
+            .any(|later| later.partition == sent.partition && later.key == sent.key && is_committed(later));
+        self.is_compacted && (is_superseded || sent.is_tombstone || !is_committed(sent))
+    }
+
     /// Checks that a replica serves, in order, every committed record that compaction and DeleteRecords must keep.
     /// Also checks that the tailing consumer skipped none of those records below `tailed_to`. The records of all
     /// replicas must have been passed to `observe` first.
@@ -218,5 +230,34 @@ impl History {
             ));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_superseded_records_tombstones_and_aborted_records_are_compactable() {
+        // The partition, key, whether the record is a tombstone, its outcome, and whether it is compactable.
+        let cases = [
+            (0, "a", false, TxnOutcome::Committed, true),
+            (0, "a", false, TxnOutcome::Committed, false),
+            (0, "a", false, TxnOutcome::Aborted, true),
+            (1, "a", false, TxnOutcome::Committed, false),
+            (0, "b", true, TxnOutcome::Committed, true),
+        ];
+        for is_compacted in [false, true] {
+            let history = History::new(is_compacted);
+            for (id, (partition, key, is_tombstone, outcome, _)) in cases.into_iter().enumerate() {
+                let (txn, key) = ((0, id as u64), key.to_owned());
+                let sent = SentRecord { txn, partition, key, is_tombstone, offset: None, was_tailed: false };
+                history.records.borrow_mut().push(sent);
+                history.end(txn, outcome);
+            }
+            for (id, (.., is_compactable)) in cases.into_iter().enumerate() {
+                assert_eq!(history.is_compactable(id), is_compacted && is_compactable, "record {id}");
+            }
+        }
     }
 }

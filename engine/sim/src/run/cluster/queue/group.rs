@@ -15,7 +15,7 @@ use super::model::{DeliveryModel, SharePartition};
 use super::settings::{DEAD_LETTERS, EXPIRING, GROUP, ShareSettings};
 use crate::run::cluster::brokers::Brokers;
 use crate::run::cluster::features::Feature;
-use crate::run::cluster::fetch::split_batches;
+use crate::run::cluster::fetch::{ConsumedRecord, split_batches};
 use crate::run::cluster::history::History;
 use crate::run::cluster::ledger::Partition;
 use crate::run::cluster::members::current_coordinator;
@@ -23,6 +23,7 @@ use crate::run::cluster::memory_limits::first_sequence;
 use crate::run::cluster::plan::Plan;
 use crate::run::cluster::producer::Producer;
 use crate::run::cluster::read_back::read_leader;
+use crate::run::cluster::transactor;
 use crate::run::topic::CheckResult;
 
 const MEMBERS: usize = 3;
@@ -160,12 +161,31 @@ impl ShareGroup {
         let log =
             read_leader(brokers, &shared.partition, self.subscription.settings.isolation, random).await?;
         let model = shared.model.borrow();
-        log.records.iter().try_for_each(|record| model.check_finished(record, dead_letters))?;
+        for record in &log.records {
+            let may_be_compacted = self.may_be_compacted(brokers, &shared.partition, record)?;
+            model.check_finished(record, dead_letters, may_be_compacted)?;
+        }
         // After an unclean election, a dead letter may refer to an earlier record at the same offset.
         dead_letters
             .iter()
             .filter(|_| !shared.partition.may_lose)
             .try_for_each(|offset| model.check_dead_letter(*offset))
+    }
+
+    /// Returns whether a former leader may have lacked a record that the current leader still has, because each
+    /// replica compacts its log independently. A record of the current leader epoch has had no other leader.
+    fn may_be_compacted(
+        &self,
+        brokers: &Brokers,
+        partition: &Partition,
+        record: &ConsumedRecord,
+    ) -> Result<bool, String> {
+        let history = self.subscription.keyed_history.as_ref();
+        let Some(history) = history.filter(|_| partition.topic == transactor::TOPIC) else {
+            return Ok(false);
+        };
+        let id = history.observe(partition.index, record, self.subscription.settings.isolation)?;
+        Ok(record.leader_epoch < brokers.leader_epoch(partition) && history.is_compactable(id))
     }
 
     async fn check_lag(&self, brokers: &Brokers, random: &mut Random) -> CheckResult {

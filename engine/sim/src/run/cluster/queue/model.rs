@@ -70,6 +70,15 @@ struct RecordHistory {
     finished: Option<Confirmation>,
 }
 
+impl RecordHistory {
+    /// Returns whether the broker confirmed a rejection, or the release of the last delivery attempt. Such a record
+    /// needs a dead letter even if compaction removes it afterwards.
+    fn is_archived(&self, delivery_limit: i16) -> bool {
+        self.finished.is_some_and(|ack| ack.held_lock && ack.kind == REJECT)
+            || self.released.is_some_and(|ack| ack.held_lock && ack.delivery_count >= delivery_limit)
+    }
+}
+
 pub(super) struct SharePartition {
     pub(super) partition: Rc<Partition>,
     pub(super) model: RefCell<DeliveryModel>,
@@ -176,14 +185,19 @@ impl DeliveryModel {
     }
 
     /// Checks that the broker had a valid reason to stop delivering a record. `dead_letters` holds the source offsets
-    /// found in the dead-letter topic.
+    /// found in the dead-letter topic. `may_be_compacted` is whether compaction may have removed the record from the
+    /// log of a former leader, which then finished its offset without a delivery or a dead letter.
     pub(super) fn check_finished(
         &self,
         record: &ConsumedRecord,
         dead_letters: &BTreeSet<i64>,
+        may_be_compacted: bool,
     ) -> CheckResult {
         let (offset, undelivered) = (record.offset, RecordHistory::default());
         let history = self.records.get(&(offset, record.leader_epoch)).unwrap_or(&undelivered);
+        if may_be_compacted && !history.is_archived(self.settings.delivery_limit) {
+            return Ok(());
+        }
         let lost = self.lost_fetches_ms.iter().filter(|at_ms| **at_ms >= record.timestamp).count();
         let may_be_exhausted = lost >= (self.settings.delivery_limit - history.delivery_count_max) as usize;
         let may_be_accepted = history
