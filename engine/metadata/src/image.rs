@@ -10,8 +10,9 @@ use uuid::Uuid;
 use super::access::{Acl, Credentials, Quotas};
 use super::broker::{Broker, BrokerSession};
 use super::delegation::DelegationTokens;
+use super::deleted_topics::DeletedTopics;
 use super::directories::BrokerDirectory;
-use super::record::{ConfigResource, MetadataRecord};
+use super::record::{ConfigResource, DELETIONS_LEVEL, METADATA_VERSION, MetadataRecord};
 use super::topics::{BrokerPartitionCounts, Partition, Topic, Topics};
 use super::voters::VoterSet;
 
@@ -54,6 +55,7 @@ struct State {
     position: Position,
     cluster: Option<Uuid>,
     topics: Topics,
+    deleted_topics: Arc<DeletedTopics>,
     brokers: BTreeMap<NodeId, Broker>,
     sessions: BTreeMap<NodeId, BrokerSession>,
     addresses: BTreeMap<NodeId, Address>,
@@ -107,6 +109,13 @@ impl Image {
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.0.topics.by_id(id)
+    }
+
+    /// Returns whether the topic is known to have been deleted. A topic can also be missing because the metadata that
+    /// created it was lost.
+    #[must_use]
+    pub fn was_deleted(&self, id: TopicId) -> bool {
+        self.0.deleted_topics.contains(id)
     }
 
     /// Returns all topics, sorted by name.
@@ -320,7 +329,11 @@ impl Image {
             MetadataRecord::TopicCreated { id, name } => state.topics.create(*id, name),
             MetadataRecord::PartitionCreated { key, state: partition }
             | MetadataRecord::PartitionChanged { key, state: partition } => state.topics.set(*key, partition),
-            MetadataRecord::TopicDeleted { id } => state.topics.delete(*id),
+            MetadataRecord::TopicDeleted { id } => {
+                state.topics.delete(*id);
+                Arc::make_mut(&mut state.deleted_topics).insert(*id);
+            }
+            MetadataRecord::EarlierDeletion { id } => Arc::make_mut(&mut state.deleted_topics).insert(*id),
             MetadataRecord::ConfigSet { resource, name, value } => {
                 state.configs_mut(*resource).insert(name.clone(), value.clone());
             }
@@ -424,6 +437,9 @@ impl Image {
                 out.push(MetadataRecord::PartitionCreated { key, state: partition.clone() });
             }
             out.extend(topic.configs.iter().map(|kv| config(ConfigResource::Topic(topic.id), kv)));
+        }
+        if self.feature(METADATA_VERSION) >= Some(DELETIONS_LEVEL.into()) {
+            out.extend(state.deleted_topics.iter().map(|id| MetadataRecord::EarlierDeletion { id }));
         }
         for (&node, configs) in &state.node_configs {
             out.extend(configs.iter().map(|kv| config(ConfigResource::Broker(node), kv)));

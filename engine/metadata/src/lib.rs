@@ -6,6 +6,7 @@
 //! | [`security`] | logins, authorization and quotas, decided from the image |
 //! | `image` | topics, partitions, brokers, settings and producer IDs at one log position |
 //! | `topics` | the image's topics, with structural sharing and indexes of pending work |
+//! | `deleted_topics` | the IDs of recently deleted topics |
 //! | `broker` | broker registrations |
 //! | `partition_state` | a partition's replicas, leader and epochs |
 //! | `directories`, `replica_location` | the log directories of brokers and replicas |
@@ -46,6 +47,7 @@ mod broker;
 pub mod bytes;
 pub mod cluster_name;
 mod delegation;
+mod deleted_topics;
 mod directories;
 mod entry;
 mod image;
@@ -88,8 +90,8 @@ pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{
-    ConfigResource, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL,
-    SHARE_GROUPS_LEVEL,
+    ConfigResource, DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord,
+    RECOVERY_LEVEL, SHARE_GROUPS_LEVEL,
 };
 pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};

@@ -29,6 +29,7 @@
 //! | 25 | broker directories | i32 node, list of {uuid directory, path string, u16 cores, u8 health, u8 is metadata only} |
 //! | 26 | client metrics config set | subscription string, name string, value string |
 //! | 27 | client metrics config removed | subscription string, name string |
+//! | 28 | earlier topic deletion, only in snapshots | topic uuid |
 //!
 //! | Structure | Encoding |
 //! |---|---|
@@ -113,6 +114,9 @@ pub const SHARE_GROUPS_LEVEL: u8 = 7;
 /// The metadata version that introduces the records for recovery from replaced and restored directories.
 pub const RECOVERY_LEVEL: u8 = 8;
 
+/// The metadata version from which snapshots list recently deleted topics.
+pub const DELETIONS_LEVEL: u8 = 9;
+
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";
 
@@ -161,6 +165,7 @@ pub enum MetadataRecord {
     BrokerDirectories { node: NodeId, directories: Vec<BrokerDirectory> },
     ClientMetricsSet { subscription: String, name: String, value: String },
     ClientMetricsRemoved { subscription: String, name: String },
+    EarlierDeletion { id: TopicId },
 }
 
 impl MetadataRecord {
@@ -172,6 +177,7 @@ impl MetadataRecord {
                 u8::try_from(*level).unwrap_or(u8::MAX)
             }
             MetadataRecord::BrokerDirectories { .. } => DIRECTORIES_LEVEL,
+            MetadataRecord::EarlierDeletion { .. } => DELETIONS_LEVEL,
             MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
                 SHARE_GROUPS_LEVEL
             }
@@ -218,7 +224,9 @@ impl MetadataRecord {
                 out.extend_from_slice(&key.index.to_be_bytes());
                 put_state(out, state, self.version());
             }
-            MetadataRecord::TopicDeleted { id } => out.extend_from_slice(id.0.as_bytes()),
+            MetadataRecord::TopicDeleted { id } | MetadataRecord::EarlierDeletion { id } => {
+                out.extend_from_slice(id.0.as_bytes())
+            }
             MetadataRecord::ConfigSet { resource, name, value } => {
                 put_resource(out, *resource);
                 put_string(out, name);
@@ -361,6 +369,7 @@ impl MetadataRecord {
                 value: r.string()?,
             },
             27 => MetadataRecord::ClientMetricsRemoved { subscription: r.string()?, name: r.string()? },
+            28 => MetadataRecord::EarlierDeletion { id: TopicId(r.uuid()?) },
             _ => return Err(Malformed::UnknownRecord { kind, version }),
         };
         r.end()?;
@@ -412,6 +421,7 @@ impl MetadataRecord {
             MetadataRecord::BrokerDirectories { .. } => 25,
             MetadataRecord::ClientMetricsSet { .. } => 26,
             MetadataRecord::ClientMetricsRemoved { .. } => 27,
+            MetadataRecord::EarlierDeletion { .. } => 28,
         }
     }
 }

@@ -4,7 +4,6 @@ use std::rc::Rc;
 
 use base::io::Runtime;
 use base::{Bug, CoreId, PartitionKey, planted};
-use cluster::controller::is_quorum_recovery;
 use metadata::Image;
 use metadata::config::TopicSettings;
 
@@ -33,9 +32,9 @@ impl<R: Runtime> Core<R> {
             self.context.traffic.remove(entry.topic.id);
             entry.topic.keyed().for_each(|(key, _)| self.shard.host().forget_moved(key));
             for key in self.context.own_partitions(entry) {
-                // After a quorum recovery, the topic may be missing because its metadata was lost, not because it was
-                // deleted. So do not delete its files here.
-                if is_quorum_recovery(old.image().position().index, new.image().position().index) {
+                // A snapshot also lacks a topic if it comes from a quorum recovery or from another history, so
+                // absence alone must not delete files.
+                if !new.image().was_deleted(entry.topic.id) {
                     self.mover.retire_replica(key, old.image(), new.image());
                     continue;
                 }

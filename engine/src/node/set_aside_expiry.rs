@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::CoreId;
 use base::io::{DiskResult, Runtime};
-use base::{CoreId, TopicId};
-use cluster::controller::{LogReport, is_quorum_recovery, may_truncate_acknowledged};
+use cluster::controller::{LogReport, may_truncate_acknowledged};
 use metadata::{Image, PartitionState};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 
@@ -19,21 +19,12 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(10);
 
 impl<R: Runtime> Core<R> {
     /// Periodically counts the set-aside entries and deletes the redundant ones. Runs on one core of each log
-    /// directory until its task is cancelled. `previous` is the metadata from before the broker caught up with its
-    /// cluster.
-    pub(super) async fn expire_set_aside(self: Rc<Self>, mut previous: Image) {
+    /// directory until its task is cancelled.
+    pub(super) async fn expire_set_aside(self: Rc<Self>) {
         let mut has_warned = false;
         loop {
-            let current = self.catalog().image().clone();
-            // A topic counts as deleted only if this broker saw it disappear from the metadata. A topic that the
-            // broker never knew, or that a quorum recovery lost, is also absent but was not deleted.
-            let is_deleted = |topic| {
-                previous.topic_by_id(topic).is_some()
-                    && current.topic_by_id(topic).is_none()
-                    && !is_quorum_recovery(previous.position().index, current.position().index)
-            };
-            match self.expire_entries(is_deleted).await {
-                Ok(()) => (previous, has_warned) = (current, false),
+            match self.expire_entries().await {
+                Ok(()) => has_warned = false,
                 Err(error) if !std::mem::replace(&mut has_warned, true) => {
                     tracing::warn!(%error, "failed to check the records that were set aside; retrying");
                 }
@@ -43,7 +34,7 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    async fn expire_entries(self: &Rc<Self>, is_deleted: impl Fn(TopicId) -> bool) -> DiskResult<()> {
+    async fn expire_entries(self: &Rc<Self>) -> DiskResult<()> {
         let entries = self.shard.set_aside().scan().await?;
         if entries.is_empty() || self.node.read_only || self.context.is_stopping() {
             return Ok(());
@@ -63,7 +54,7 @@ impl<R: Runtime> Core<R> {
                 let log = state.leader.and_then(|leader| logs.get(&(manifest.key, leader)));
                 log.is_some_and(|log| leader_has_copy(&image, &manifest, state, log))
             });
-            if has_copy || is_deleted(manifest.key.topic) {
+            if has_copy || image.was_deleted(manifest.key.topic) {
                 self.shard.set_aside().remove(&directory).await?;
                 let cause = if has_copy { "the leader has them" } else { "their topic was deleted" };
                 tracing::info!(topic = manifest.topic, partition = %manifest.key, %directory, "deleted set-aside records: {cause}");

@@ -5,10 +5,12 @@
 //! broker to be reachable and to support the new version.
 
 use base::NodeId;
-use metadata::{ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, SHARE_GROUPS_LEVEL};
+use metadata::{
+    DELETIONS_LEVEL, ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, SHARE_GROUPS_LEVEL,
+};
 
 /// The latest metadata version that this build reads.
-pub const METADATA_VERSION_MAX: u8 = RECOVERY_LEVEL;
+pub const METADATA_VERSION_MAX: u8 = DELETIONS_LEVEL;
 
 /// The cluster's metadata version.
 #[must_use]

@@ -1,7 +1,10 @@
 //! All dedicated controllers are restored from backups or replaced, while the brokers stay intact.
 
+use std::time::Duration;
+
 use base::NodeId;
 use engine::node::StartupStatus;
+use metadata::Position;
 use sim::SimNode;
 use sim_machine::world::TaskHandle;
 
@@ -200,4 +203,26 @@ fn empty_controllers_join_the_recovered_cluster_or_go_offline_if_they_started_be
     assert_eq!(image(&cluster, 0).voters().map(|set| set.all().len()), Some(3));
     assert_eq!(offline, [false, false, false, true, true, true]);
     assert_eq!(values(&cluster, "orders"), ["first"]);
+}
+
+#[test]
+fn a_topic_that_another_history_lacks_is_set_aside_instead_of_deleted() {
+    let mut cluster = Cluster::found(1, 0, BROKERS + 1);
+    start_isolated(&mut cluster);
+    create_on(&cluster, "early", &[0, 1, 2]);
+    let mut other = image(&cluster, 2);
+    create_on(&cluster, "new", &[2]);
+    // The other history is slightly longer, so nothing suggests a quorum recovery.
+    let Position { index, term } = image(&cluster, 2).position();
+    other.advance(Position { index: index + 100, term: term + 1 });
+    let cores = cluster.nodes[2].as_ref().expect("the broker runs").cores.clone();
+    cluster
+        .universe
+        .run_until(2, async move { cores.iter().for_each(|core| core.apply_image(other.clone())) });
+    // Wait long enough for the expiry of set-aside entries to run too.
+    cluster.universe.pass(Duration::from_secs(25));
+
+    assert!(image(&cluster, 2).topic("new").is_none());
+    let is_set_aside = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
+    assert!(cluster.universe.machine(2).has_file(is_set_aside));
 }

@@ -25,7 +25,7 @@ impl<R: Runtime> Core<R> {
         tasks.push(self.runtime.start(self.group_coordinators.clone().run_timer()));
         tasks.push(self.runtime.start(self.txn_coordinators.clone().run_timer()));
         if self.node.log_dirs.local_core(self.id) == CoreId(0) {
-            tasks.push(self.runtime.start(self.clone().expire_set_aside(self.catalog().image().clone())));
+            tasks.push(self.runtime.start(self.clone().expire_set_aside()));
         }
         let audit_topic = self.node.settings.security.audit_topic.clone().filter(|_| !self.node.read_only);
         tasks.extend(audit_topic.map(|topic| self.runtime.start(self.clone().run_audit_writer(topic))));

@@ -1,0 +1,82 @@
+//! The IDs of recently deleted topics. They distinguish a deleted topic from one that is missing because metadata was
+//! lost or replaced by another history.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use base::TopicId;
+
+/// The number of deletions that are remembered. A broker that misses more sets the older topics aside.
+const DELETIONS_MAX: usize = 16_384;
+
+/// The most recent topic deletions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DeletedTopics {
+    oldest_first: VecDeque<TopicId>,
+    ids: BTreeSet<TopicId>,
+}
+
+impl DeletedTopics {
+    pub(crate) fn insert(&mut self, id: TopicId) {
+        if self.ids.insert(id) {
+            self.oldest_first.push_back(id);
+        }
+        if self.oldest_first.len() > DELETIONS_MAX
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            self.ids.remove(&oldest);
+        }
+    }
+
+    pub(crate) fn contains(&self, id: TopicId) -> bool {
+        self.ids.contains(&id)
+    }
+
+    /// Returns the IDs, oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = TopicId> {
+        self.oldest_first.iter().copied()
+    }
+}
+
+/// The deletions take no part in comparing images. Snapshots omit them below the metadata version that introduces
+/// them, so two nodes at the same position may remember different ones.
+impl PartialEq for DeletedTopics {
+    fn eq(&self, _: &DeletedTopics) -> bool {
+        true
+    }
+}
+
+impl Eq for DeletedTopics {}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::storage::{decode_snapshot, encode_snapshot};
+    use crate::{DELETIONS_LEVEL, Image, METADATA_VERSION, MetadataRecord};
+
+    fn id(number: usize) -> TopicId {
+        TopicId(Uuid::from_u128(number as u128 + 1))
+    }
+
+    #[test]
+    fn the_oldest_deletion_is_forgotten_first() {
+        let mut deleted = DeletedTopics::default();
+        (0..=DELETIONS_MAX).for_each(|number| deleted.insert(id(number)));
+        assert!(!deleted.contains(id(0)) && deleted.contains(id(1)) && deleted.contains(id(DELETIONS_MAX)));
+        assert_eq!(deleted.iter().count(), DELETIONS_MAX);
+    }
+
+    #[test]
+    fn snapshots_hold_deletions_only_once_every_broker_can_read_them() {
+        let mut image = Image::default();
+        image.apply(&MetadataRecord::TopicCreated { id: id(0), name: "orders".into() }).unwrap();
+        image.apply(&MetadataRecord::TopicDeleted { id: id(0) }).unwrap();
+        let reloaded = |image: &Image| decode_snapshot(&encode_snapshot(image)).unwrap();
+        assert!(image.was_deleted(id(0)) && !reloaded(&image).was_deleted(id(0)));
+
+        let (name, level) = (METADATA_VERSION.to_owned(), DELETIONS_LEVEL.into());
+        image.apply(&MetadataRecord::FeatureSet { name, level }).unwrap();
+        assert!(reloaded(&image).was_deleted(id(0)) && !reloaded(&image).was_deleted(id(1)));
+    }
+}
