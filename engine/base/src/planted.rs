@@ -286,6 +286,20 @@ bugs! {
     ForgetActiveTasks,
     /// A streams group accepts offset commits from any older member epoch.
     AcceptZombieCommit,
+    /// Local retention deletes segments that have not been uploaded.
+    ExpireBeforeUpload,
+    /// An upload that failed or timed out is committed as if it had been verified.
+    CommitUnverifiedUpload,
+    /// An uploaded object omits its aborted transactions.
+    UploadWithoutAborted,
+    /// Records above the last stable offset are uploaded.
+    UploadUnstable,
+    /// The object that holds the log start offset is deleted with the expired ones.
+    DeleteRetainedObject,
+    /// Objects are deleted although a copy of the cluster has claimed the store.
+    IgnoreForeignClaim,
+    /// Blocks read from the object store are not checked against their CRC.
+    RemoteReadUnchecked,
 }
 
 #[cfg(all(feature = "planted", debug_assertions))]

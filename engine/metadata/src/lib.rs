@@ -7,6 +7,7 @@
 //! | `image` | topics, partitions, brokers, settings and producer IDs at one log position |
 //! | `topics` | the image's topics, with structural sharing and indexes of pending work |
 //! | `deleted_topics` | the IDs of recently deleted topics |
+//! | `remote_storage`, `remote_log` | the tiered topics, and the uploaded part of each partition |
 //! | `broker` | broker registrations |
 //! | `partition_state` | a partition's replicas, leader and epochs |
 //! | `directories`, `replica_location` | the log directories of brokers and replicas |
@@ -58,6 +59,8 @@ mod partition_state;
 mod paths;
 mod progress;
 mod record;
+mod remote_log;
+mod remote_storage;
 mod replica_location;
 mod starts;
 pub mod storage;
@@ -91,8 +94,10 @@ pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{
     ConfigResource, DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord,
-    RECOVERY_LEVEL, SHARE_GROUPS_LEVEL,
+    RECOVERY_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
 };
+pub use remote_log::{RemoteLog, RemoteObject};
+pub use remote_storage::{RemotePartition, RemoteRecord, RemoteStorage, RemoteStore, TopicGeneration};
 pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};
 pub use unflushed::{read_unflushed, write_unflushed};

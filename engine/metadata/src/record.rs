@@ -30,6 +30,7 @@
 //! | 26 | client metrics config set | subscription string, name string, value string |
 //! | 27 | client metrics config removed | subscription string, name string |
 //! | 28 | earlier topic deletion, only in snapshots | topic uuid |
+//! | 29 to 33 | tiered storage | see `remote_storage` |
 //!
 //! | Structure | Encoding |
 //! |---|---|
@@ -74,6 +75,7 @@ use super::directories::{
     take_replica_directories,
 };
 use super::partition_state::{PartitionState, Reassignment};
+use super::remote_storage::RemoteRecord;
 use super::voters::{VoterSet, put_replicas, take_replicas};
 
 /// The base version of every record kind.
@@ -116,6 +118,9 @@ pub const RECOVERY_LEVEL: u8 = 8;
 
 /// The metadata version from which snapshots list recently deleted topics.
 pub const DELETIONS_LEVEL: u8 = 9;
+
+/// The metadata version that introduces tiered storage.
+pub const TIERING_LEVEL: u8 = 10;
 
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";
@@ -166,6 +171,7 @@ pub enum MetadataRecord {
     ClientMetricsSet { subscription: String, name: String, value: String },
     ClientMetricsRemoved { subscription: String, name: String },
     EarlierDeletion { id: TopicId },
+    Remote(RemoteRecord),
 }
 
 impl MetadataRecord {
@@ -178,6 +184,7 @@ impl MetadataRecord {
             }
             MetadataRecord::BrokerDirectories { .. } => DIRECTORIES_LEVEL,
             MetadataRecord::EarlierDeletion { .. } => DELETIONS_LEVEL,
+            MetadataRecord::Remote(_) => TIERING_LEVEL,
             MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
                 SHARE_GROUPS_LEVEL
             }
@@ -285,6 +292,7 @@ impl MetadataRecord {
                 out.extend_from_slice(&node.0.to_be_bytes());
                 put_broker_directories(out, directories);
             }
+            MetadataRecord::Remote(record) => record.encode(out),
             MetadataRecord::TokenSet { token } => put_token(out, token),
             MetadataRecord::TokenRemoved { id } => put_string(out, id),
             MetadataRecord::QuotaRemoved { entity, name } => {
@@ -370,7 +378,7 @@ impl MetadataRecord {
             },
             27 => MetadataRecord::ClientMetricsRemoved { subscription: r.string()?, name: r.string()? },
             28 => MetadataRecord::EarlierDeletion { id: TopicId(r.uuid()?) },
-            _ => return Err(Malformed::UnknownRecord { kind, version }),
+            _ => MetadataRecord::Remote(RemoteRecord::decode(kind, &mut r)?.ok_or(Malformed::UnknownRecord { kind, version })?),
         };
         r.end()?;
         Ok(record)
@@ -422,6 +430,7 @@ impl MetadataRecord {
             MetadataRecord::ClientMetricsSet { .. } => 26,
             MetadataRecord::ClientMetricsRemoved { .. } => 27,
             MetadataRecord::EarlierDeletion { .. } => 28,
+            MetadataRecord::Remote(record) => record.kind(),
         }
     }
 }

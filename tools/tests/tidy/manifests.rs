@@ -17,6 +17,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&[&str], &[&str])] = &[
             "engine/base",
             "engine/metadata",
             "engine/storage",
+            "engine/tiering",
             "engine/coordinator",
             "engine/cluster",
             "engine",

@@ -11,6 +11,7 @@ const DETERMINISTIC_FOLDERS: &[&str] = &[
     "engine/base/src/",
     "engine/metadata/src/",
     "engine/storage/src/",
+    "engine/tiering/src/",
     "engine/coordinator/src/",
     "engine/cluster/src/",
     "engine/src/",
@@ -45,6 +46,7 @@ const ASYNC_FOLDERS: &[&str] = &[
     "engine/base/src/io/",
     "engine/metadata/src/",
     "engine/storage/src/shard/",
+    "engine/tiering/src/",
     "engine/cluster/src/quorum/",
     "engine/src/node/",
 ];

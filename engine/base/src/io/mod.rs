@@ -3,7 +3,7 @@
 //! All file access goes through [`Disk`]. The `runtime` crate implements it with direct I/O, and `sim` with a
 //! simulated disk that can lose unflushed writes. Both must pass the tests in `sim_machine::contract`, so that simulation
 //! results apply to production. [`Runtime`] and [`Network`] abstract the executor and inter-broker connections in
-//! the same way.
+//! the same way, and [`ObjectStore`] the bucket of tiered storage.
 //!
 //! Sequential tasks, such as the commit loop, segment writing and recovery, are `async` and use [`Disk`]. State
 //! machines are synchronous and never use it.
@@ -11,6 +11,7 @@
 mod cache_frames;
 mod credit;
 mod network;
+mod object_store;
 mod path_loss;
 mod rewrite;
 mod runtime;
@@ -22,6 +23,7 @@ use std::time::Duration;
 pub use cache_frames::FramePacker;
 pub use credit::{Credit, Credits};
 pub use network::{Address, Link, LinkError, Network, Pieces};
+pub use object_store::{ObjectStore, StoreError, StoreFuture};
 pub use path_loss::{FileId, PathLoss, PathState, loss};
 pub use rewrite::rewrite_and_flush;
 pub use runtime::{Chunk, Loan, Runtime};

@@ -1,5 +1,7 @@
 //! The metadata image: the cluster's state as of one position in the metadata log.
 
+mod to_records;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -12,7 +14,8 @@ use super::broker::{Broker, BrokerSession};
 use super::delegation::DelegationTokens;
 use super::deleted_topics::DeletedTopics;
 use super::directories::BrokerDirectory;
-use super::record::{ConfigResource, DELETIONS_LEVEL, METADATA_VERSION, MetadataRecord};
+use super::record::{ConfigResource, MetadataRecord};
+use super::remote_storage::{RemotePartition, RemoteRecord, RemoteStorage, TopicGeneration};
 use super::topics::{BrokerPartitionCounts, Partition, Topic, Topics};
 use super::voters::VoterSet;
 
@@ -48,6 +51,8 @@ pub enum ApplyError {
     ProducerIds { first: i64, next: i64, expected: i64 },
     #[error("the voter set does not match the previous voter change")]
     Voters,
+    #[error("the record does not match the state of tiered storage")]
+    Remote,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -56,6 +61,7 @@ struct State {
     cluster: Option<Uuid>,
     topics: Topics,
     deleted_topics: Arc<DeletedTopics>,
+    remote: Arc<RemoteStorage>,
     brokers: BTreeMap<NodeId, Broker>,
     sessions: BTreeMap<NodeId, BrokerSession>,
     addresses: BTreeMap<NodeId, Address>,
@@ -167,6 +173,22 @@ impl Image {
     #[must_use]
     pub fn partition(&self, key: PartitionKey) -> Option<&Partition> {
         self.topic_by_id(key.topic)?.partitions.get(usize::try_from(key.index).ok()?)
+    }
+
+    /// Returns the state of tiered storage.
+    #[must_use]
+    pub fn remote(&self) -> &RemoteStorage {
+        &self.0.remote
+    }
+
+    /// Looks up the uploaded part of a partition. Returns `None` if the topic is not tiered, and before the first
+    /// upload.
+    #[must_use]
+    pub fn remote_partition(&self, key: PartitionKey) -> Option<RemotePartition> {
+        let remote = self.remote();
+        let log = *remote.log(key)?;
+        let (store, generation) = (remote.store()?.id, remote.generation(key.topic)?);
+        Some(RemotePartition { store, key, generation, log, deleted_below: self.partition(key)?.log_start })
     }
 
     /// Looks up a registered broker.
@@ -330,9 +352,13 @@ impl Image {
             MetadataRecord::PartitionCreated { key, state: partition }
             | MetadataRecord::PartitionChanged { key, state: partition } => state.topics.set(*key, partition),
             MetadataRecord::TopicDeleted { id } => {
+                if let Some(generation) = state.remote.generation(*id) {
+                    state.apply_remote(&RemoteRecord::TopicRetired(TopicGeneration { topic: *id, generation }));
+                }
                 state.topics.delete(*id);
                 Arc::make_mut(&mut state.deleted_topics).insert(*id);
             }
+            MetadataRecord::Remote(record) => state.apply_remote(record),
             MetadataRecord::EarlierDeletion { id } => Arc::make_mut(&mut state.deleted_topics).insert(*id),
             MetadataRecord::ConfigSet { resource, name, value } => {
                 state.configs_mut(*resource).insert(name.clone(), value.clone());
@@ -408,86 +434,6 @@ impl Image {
         Arc::make_mut(&mut self.0).position = position;
     }
 
-    /// Returns the records that rebuild this image from an empty one.
-    #[must_use]
-    pub fn to_records(&self) -> Vec<MetadataRecord> {
-        let state = &*self.0;
-        let mut out: Vec<MetadataRecord> =
-            state.cluster.iter().map(|&cluster| MetadataRecord::ClusterCreated { cluster }).collect();
-        out.extend(state.voters.iter().map(|set| MetadataRecord::VotersChanged { set: set.clone() }));
-        for (&node, broker) in &state.brokers {
-            out.push(MetadataRecord::BrokerRegistered { node, broker: broker.clone() });
-        }
-        let sessions = state.sessions.iter();
-        out.extend(sessions.map(|(&node, &session)| MetadataRecord::BrokerSession { node, session }));
-        for (&node, address) in &state.addresses {
-            out.push(MetadataRecord::BrokerAddress { node, address: address.clone() });
-        }
-        for (&node, directories) in &state.directories {
-            out.push(MetadataRecord::BrokerDirectories { node, directories: directories.to_vec() });
-        }
-        let config = |resource, (name, value): (&String, &String)| MetadataRecord::ConfigSet {
-            resource,
-            name: name.clone(),
-            value: value.clone(),
-        };
-        for topic in self.topics() {
-            out.push(MetadataRecord::TopicCreated { id: topic.id, name: topic.name.clone() });
-            for (key, partition) in topic.keyed() {
-                out.push(MetadataRecord::PartitionCreated { key, state: partition.clone() });
-            }
-            out.extend(topic.configs.iter().map(|kv| config(ConfigResource::Topic(topic.id), kv)));
-        }
-        if self.feature(METADATA_VERSION) >= Some(DELETIONS_LEVEL.into()) {
-            out.extend(state.deleted_topics.iter().map(|id| MetadataRecord::EarlierDeletion { id }));
-        }
-        for (&node, configs) in &state.node_configs {
-            out.extend(configs.iter().map(|kv| config(ConfigResource::Broker(node), kv)));
-        }
-        out.extend(state.cluster_configs.iter().map(|kv| config(ConfigResource::AllBrokers, kv)));
-        for (group, configs) in &*state.group_configs {
-            out.extend(configs.iter().map(|(name, value)| MetadataRecord::GroupConfigSet {
-                group: group.clone(),
-                name: name.clone(),
-                value: value.clone(),
-            }));
-        }
-        out.extend(
-            state
-                .features
-                .iter()
-                .map(|(name, &level)| MetadataRecord::FeatureSet { name: name.clone(), level }),
-        );
-        for (subscription, configs) in &*state.client_metrics {
-            out.extend(configs.iter().map(|(name, value)| MetadataRecord::ClientMetricsSet {
-                subscription: subscription.clone(),
-                name: name.clone(),
-                value: value.clone(),
-            }));
-        }
-        out.extend(state.acls.iter().map(|acl| MetadataRecord::AclAdded { acl: acl.clone() }));
-        out.extend(state.credentials.iter().map(|(key, credential)| MetadataRecord::CredentialSet {
-            key: key.clone(),
-            credential: credential.clone(),
-        }));
-        out.extend(state.tokens.values().map(|token| MetadataRecord::TokenSet { token: token.clone() }));
-        for (entity, amounts) in &*state.quotas {
-            out.extend(amounts.iter().map(|(name, &amount)| MetadataRecord::QuotaSet {
-                entity: entity.clone(),
-                name: name.clone(),
-                amount,
-            }));
-        }
-        if state.next_producer_id > 0 {
-            out.push(MetadataRecord::ProducerIdsAllocated {
-                node: NodeId(-1),
-                first: ProducerId(0),
-                next: ProducerId(state.next_producer_id),
-            });
-        }
-        out
-    }
-
     fn check(&self, record: &MetadataRecord) -> Result<(), ApplyError> {
         let topic = |id: TopicId| self.topic_by_id(id).ok_or(ApplyError::NoTopic { id });
         match record {
@@ -533,6 +479,11 @@ impl Image {
                 }
             }
             MetadataRecord::VotersChanged { set } if !set.follows(self.voters()) => Err(ApplyError::Voters),
+            MetadataRecord::Remote(record) if !self.remote().accepts(record) => Err(ApplyError::Remote),
+            MetadataRecord::Remote(RemoteRecord::TopicEnabled(id)) => topic(id.topic).map(|_| ()),
+            MetadataRecord::Remote(RemoteRecord::LogSet(key, _)) => {
+                self.partition(*key).map(|_| ()).ok_or(ApplyError::NoPartition { key: *key })
+            }
             _ => Ok(()),
         }
     }
@@ -553,6 +504,11 @@ fn remove_named(all: &mut Arc<NamedConfigs>, resource: &str, name: &str) {
 }
 
 impl State {
+    fn apply_remote(&mut self, record: &RemoteRecord) {
+        let partitions = |id| self.topics.by_id(id).map_or(0, |topic| topic.partitions.len());
+        Arc::make_mut(&mut self.remote).apply(record, partitions);
+    }
+
     fn configs_mut(&mut self, resource: ConfigResource) -> &mut BTreeMap<String, String> {
         match resource {
             ConfigResource::Topic(id) => self.topics.configs_mut(id),
