@@ -9,6 +9,7 @@ use metadata::{ConfigResource, Image, MetadataRecord};
 use super::cordon::CORDONED;
 use super::maintenance::is_in_maintenance;
 use super::membership::{PARTITIONS_AT_ONCE, preferred_leader_changes};
+use super::tiering::{check_tiering, tiering_record};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 
 /// The resource whose configuration a client alters.
@@ -216,7 +217,12 @@ fn alter_one(
         return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
     }
     let set = |name, value| MetadataRecord::ConfigSet { resource, name, value };
-    Ok(difference(old, &new, set, |name| MetadataRecord::ConfigRemoved { resource, name }))
+    let mut records = difference(old, &new, set, |name| MetadataRecord::ConfigRemoved { resource, name });
+    if let ConfigResource::Topic(id) = resource {
+        check_tiering(cx, id, &new)?;
+        records.extend(tiering_record(cx, id, &new));
+    }
+    Ok(records)
 }
 
 fn alter_group(

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::names::check_topic_name;
 use super::replica_placer::{ReplicaPlacer, TopicSpread};
+use super::tiering::{check_tiering, tiering_record};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 
 /// One topic of a CreateTopics request.
@@ -145,6 +146,7 @@ impl CreateBatch<'_> {
             configs.insert(key.clone(), value.trim().to_owned());
         }
         topic::parse(&configs, self.cx.settings)?;
+        check_tiering(self.cx, TopicId::ZERO, &configs)?;
         Ok((size, configs))
     }
 
@@ -214,5 +216,6 @@ impl CreateBatch<'_> {
                 value: value.clone(),
             });
         }
+        self.records.extend(tiering_record(self.cx, id, configs));
     }
 }

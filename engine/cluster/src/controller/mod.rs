@@ -17,6 +17,7 @@
 //! | `elect`, `successors`, `longest_log`, `unclean` | partition leader elections |
 //! | `bootstrap_users` | SCRAM users that are created at startup |
 //! | `maintenance` | brokers that avoid leadership |
+//! | `tiering` | enabling and disabling tiered storage for a topic |
 //! | `data_loss`, `quarantine`, `rebuild` | replicas that are incomplete or corrupt |
 //! | `last_copy` | whether a log may be the last copy of acknowledged records |
 //! | `voters`, `lost_quorum`, `version` | the voter set, quorum recovery and the metadata version |
@@ -56,6 +57,7 @@ mod start;
 mod successors;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod unclean;
 mod unregister;
 mod version;

@@ -25,6 +25,7 @@ use super::security::SecuritySettings;
 use super::share::ShareSettings;
 use super::streams::StreamsSettings;
 pub use super::tables::{check_of_listener, def, defs, ringlog_specific_defs};
+use super::tiering::{SYSTEM_ENABLE, TieringSettings};
 use super::topic::{self, TopicSettings};
 use super::transaction::TransactionSettings;
 use super::{interbroker_security, security_values, store_reload, tables};
@@ -116,6 +117,8 @@ pub struct BrokerSettings {
     pub backlog_limit: BacklogLimit,
     /// Settings of log compaction, for all cores together.
     pub cleaner: CleanerSettings,
+    /// Settings of tiered storage.
+    pub tiering: TieringSettings,
     /// Settings of consumer groups.
     pub groups: GroupSettings,
     /// Settings of transactions.
@@ -506,6 +509,7 @@ impl BrokerSettings {
                 io_bytes_per_second: double("log.cleaner.io.max.bytes.per.second") as u64,
                 backoff: ms("log.cleaner.backoff.ms"),
             },
+            tiering: TieringSettings::parse(text)?,
             groups: GroupSettings {
                 initial_rebalance_delay: ms("group.initial.rebalance.delay.ms"),
                 session_timeout_min: ms("group.min.session.timeout.ms"),
@@ -554,6 +558,8 @@ impl BrokerSettings {
             host_name: host_name.to_owned(),
         };
         topic::parse(&BTreeMap::new(), &settings)?;
+        let switch = settings.given.get(SYSTEM_ENABLE).and_then(|list| list.first());
+        settings.tiering.check_switch(switch.map(|given| given.value.as_str()))?;
         roles::check_maintenance(&settings)?;
         if settings.peers.is_some() {
             interbroker_security::check(&settings, &settings.security)?;

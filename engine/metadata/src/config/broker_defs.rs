@@ -8,7 +8,6 @@ const LONG: Kind = Kind::Long(0, i64::MAX);
 const HOURS: Kind = Kind::Int(-1, i32::MAX);
 
 const NO_REPLICATION: Support = Support::NoEffect("this aspect of replication is not configurable");
-const NO_TIERING: Support = Support::NoEffect("tiered storage is not supported");
 const KERNEL_BUFFERS: Support = Support::NoEffect("the kernel sizes socket buffers automatically");
 const OWN_THREADS: Support =
     Support::NoEffect("the broker runs one thread per core, as selected by server.cores");
@@ -314,10 +313,8 @@ pub(super) const DEFS: &[Def] = &[
     Def::new("log.flush.interval.ms", LONG, None, "Default for the topic setting flush.ms."),
     Def::new("log.index.interval.bytes", Kind::Int(0, i32::MAX), Some("4096"), "Default for the topic setting index.interval.bytes."),
     Def::new("log.index.size.max.bytes", Kind::Int(4, i32::MAX), Some("10485760"), "Default for the topic setting segment.index.bytes."),
-    Def::new("log.local.retention.bytes", Kind::Long(-2, i64::MAX), Some("-2"), "Default for the topic setting local.retention.bytes.")
-        .support(NO_TIERING),
-    Def::new("log.local.retention.ms", Kind::Long(-2, i64::MAX), Some("-2"), "Default for the topic setting local.retention.ms.")
-        .support(NO_TIERING),
+    Def::new("log.local.retention.bytes", Kind::Long(-2, i64::MAX), Some("-2"), "Default for the topic setting local.retention.bytes."),
+    Def::new("log.local.retention.ms", Kind::Long(-2, i64::MAX), Some("-2"), "Default for the topic setting local.retention.ms."),
     Def::new(
         "log.message.timestamp.after.max.ms",
         LONG,

@@ -27,7 +27,9 @@ const SHARE_ASSIGNOR: Support = Support::NoEffect("share groups always use the s
 const SHARE_COORDINATOR: Support =
     Support::NoEffect("the group coordinator stores share group state in __consumer_offsets");
 const TASKS_ASSIGNED_AT_ONCE: Support = Support::NoEffect("task assignments are recomputed immediately");
-const TIERING: Support = Support::NoEffect("tiered storage is not supported");
+const TIERING: Support = Support::NoEffect(
+    "tiered storage is built in, and is configured with tiering.url and memory.tiering_bytes",
+);
 const TWO_PHASES: Support =
     Support::NoEffect("two-phase commit with an external transaction coordinator is not supported");
 
@@ -121,7 +123,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("quota.window.num", int(1), Some("11"), QUOTAS),
     kept("quota.window.size.seconds", int(1), Some("1"), QUOTAS),
     kept("remote.fetch.max.wait.ms", int(1), Some("500"), TIERING).dynamic(),
-    kept("remote.list.offsets.request.timeout.ms", long(1), Some("30000"), TIERING).dynamic(),
     kept("remote.log.index.file.cache.total.size.bytes", long(1), Some("1073741824"), TIERING).dynamic(),
     kept("remote.log.manager.copier.thread.pool.size", int(1), Some("10"), TIERING).dynamic(),
     kept("remote.log.manager.copy.max.bytes.per.second", long(1), Some("9223372036854775807"), TIERING).dynamic(),
@@ -132,7 +133,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("remote.log.manager.fetch.quota.window.num", int(1), Some("11"), TIERING),
     kept("remote.log.manager.fetch.quota.window.size.seconds", int(1), Some("1"), TIERING),
     kept("remote.log.manager.follower.thread.pool.size", int(1), Some("2"), TIERING).dynamic(),
-    kept("remote.log.manager.task.interval.ms", long(1), Some("30000"), TIERING),
     kept("remote.log.manager.thread.pool.size", int(1), Some("2"), TIERING),
     kept("remote.log.metadata.custom.metadata.max.bytes", int(0), Some("128"), TIERING),
     kept("remote.log.metadata.manager.class.name", Kind::Text, Some("org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager"), TIERING),
@@ -144,7 +144,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("remote.log.storage.manager.class.name", Kind::Text, None, TIERING),
     kept("remote.log.storage.manager.class.path", Kind::Text, None, TIERING),
     kept("remote.log.storage.manager.impl.prefix", Kind::Text, Some("rsm.config."), TIERING),
-    kept("remote.log.storage.system.enable", Kind::Bool, Some("false"), TIERING),
     kept("replica.fetch.backoff.ms", int(0), Some("1000"), REPLICATION),
     kept("replica.fetch.min.bytes", int(i32::MIN), Some("1"), REPLICATION),
     kept("replica.fetch.response.max.bytes", int(0), Some("10485760"), REPLICATION),

@@ -52,6 +52,9 @@ mod suggest;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod tiered_topic;
+mod tiering;
+mod tiering_defs;
 pub mod topic;
 mod topic_defs;
 mod transaction;
@@ -77,6 +80,8 @@ pub use security::{
 pub use security_values::listener_protocol;
 pub use share::{ShareGroupConfig, ShareOffsetReset, ShareSettings};
 pub use streams::{StreamsGroupConfig, StreamsSettings};
+pub use tiered_topic::TieredSettings;
+pub use tiering::TieringSettings;
 pub use topic::{Cleanup, TopicSettings};
 pub use transaction::TransactionSettings;
 

@@ -152,6 +152,13 @@ pub(super) const DEFS: &[Def] = &[
     )
     .fixed(),
     Def::new(
+        "memory.tiering_bytes",
+        Kind::Long(0, BYTES_MAX),
+        Some("0"),
+        "Memory for uploads to and reads from the object store, across all cores. 0 selects a share of the memory limit.",
+    )
+    .fixed(),
+    Def::new(
         "net.core_direct",
         Kind::Text,
         Some(""),
@@ -283,4 +290,19 @@ pub(super) const DEFS: &[Def] = &[
         "How often time-based limits such as flush.ms, segment.ms and producer expiry are checked.",
     )
     .fixed(),
+    text("tiering.access_key_id", None, "The access key for the bucket. Without it, the broker uses the AWS_* environment variables, or the role of \
+        its pod, container or instance."),
+    Def::new(
+        "tiering.delete_delay_ms",
+        Kind::Long(1000, 30 * 86_400_000),
+        Some("300000"),
+        "How long expired objects stay in the object store. A copy of the cluster that uses the same store must be \
+         detected within this time.",
+    )
+    .fixed(),
+    text("tiering.endpoint", None, "The URL of an S3-compatible server, such as https://s3.example.com. The default is Amazon S3."),
+    text("tiering.region", None, "The bucket's region. The default is the variable AWS_REGION, or us-east-1."),
+    secret("tiering.secret_access_key", "The secret of tiering.access_key_id."),
+    text("tiering.url", None, "Enables tiered storage, and names the object store: s3://BUCKET, s3://BUCKET/PREFIX or file:///PATH. All \
+        brokers must use the same store."),
 ];

@@ -5,15 +5,16 @@ use std::sync::LazyLock;
 use super::def::{self, ConfigError, Def};
 use super::{
     broker_defs, connection_limits, ignored_defs, plugin_defs, ringlog_defs, security_defs, security_values,
-    share_defs, streams, suggest,
+    share_defs, streams, suggest, tiering_defs,
 };
 
 /// The tables of Kafka's supported, ignored and rejected settings, followed by the Ringlog-specific ones.
-const TABLES: [&[Def]; 7] = [
+const TABLES: [&[Def]; 8] = [
     broker_defs::DEFS,
     security_defs::DEFS,
     share_defs::DEFS,
     streams::DEFS,
+    tiering_defs::DEFS,
     ignored_defs::DEFS,
     plugin_defs::DEFS,
     ringlog_defs::DEFS,

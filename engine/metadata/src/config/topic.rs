@@ -10,6 +10,7 @@ use super::def::{self, ConfigError, Def, Kind, Support, list_items};
 use super::describe::{DescribedSetting, Source};
 use super::inherit::{describe_one, inherited};
 use super::layers::Defaults;
+use super::tiered_topic::{self, TieredSettings};
 pub use super::topic_defs::DEFS;
 use super::{INFLATED_BYTES_MAX, PLAIN_BYTES_MAX};
 
@@ -90,6 +91,8 @@ pub struct TopicSettings {
     pub max_compaction_lag_ms: u64,
     /// The dirty ratio above which a log is compacted, in parts per million.
     pub min_cleanable_dirty_ppm: u32,
+    /// The settings of tiered storage, if `remote.storage.enable` is true.
+    pub tiered: Option<TieredSettings>,
 }
 
 /// The lower bound applied to `segment.index.bytes`: one 4 KiB block. Without this bound, a tiny value would roll a
@@ -218,6 +221,31 @@ pub fn stored(
     (settings, ignored)
 }
 
+/// Returns whether the overrides enable tiered storage, which has no broker default.
+#[must_use]
+pub fn is_tiered(overrides: &BTreeMap<String, String>) -> bool {
+    overrides.get("remote.storage.enable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Validates the combination of a topic's tiering settings. `was_tiered` is false for a new topic, and `has_store` is
+/// whether this broker has an object store.
+///
+/// # Errors
+/// The first setting that conflicts with another one.
+pub fn check_tiering(
+    overrides: &BTreeMap<String, String>,
+    broker: &dyn Defaults,
+    was_tiered: bool,
+    has_store: bool,
+) -> Result<(), ConfigError> {
+    let values = |name: &str| match overrides.get(name).map(|value| value.trim()) {
+        Some(value) if def(name).check(value).is_ok() => value.to_owned(),
+        Some(_) if RETENTION.contains(&name) => KEEP_ALL.to_owned(),
+        _ => inherited(def(name), broker).0,
+    };
+    tiered_topic::check(&values, was_tiered, has_store)
+}
+
 /// The retention settings, which cause records to be deleted. The value `KEEP_ALL` disables them.
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
 const KEEP_ALL: &str = "-1";
@@ -298,7 +326,9 @@ fn resolve(raw: &dyn Fn(&str) -> String) -> TopicSettings {
     };
     let policies = raw("cleanup.policy");
     let names = |policy: &str| list_items(&policies).any(|word| word == policy);
-    let cleanup = match (names("compact"), names("delete")) {
+    let tiered = TieredSettings::resolve(raw, names("delete"));
+    // A tiered topic can still inherit compaction from a changed broker default. Its uploads must stay complete.
+    let cleanup = match (names("compact") && tiered.is_none(), names("delete")) {
         (true, true) => Cleanup::CompactAndDelete,
         (true, false) => Cleanup::Compact,
         (false, true) => Cleanup::Delete,
@@ -343,5 +373,6 @@ fn resolve(raw: &dyn Fn(&str) -> String) -> TopicSettings {
         min_compaction_lag_ms: unsigned("min.compaction.lag.ms"),
         max_compaction_lag_ms: limit("max.compaction.lag.ms"),
         min_cleanable_dirty_ppm: (ratio * 1e6) as u32,
+        tiered,
     }
 }

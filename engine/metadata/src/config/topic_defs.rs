@@ -5,7 +5,7 @@ use super::def::{Def, Kind, Support, Synonym, list_items};
 const HOUR: i64 = 3_600_000;
 const LONG_MAX: &str = "9223372036854775807";
 const LONG: Kind = Kind::Long(0, i64::MAX);
-const NO_TIERING: Support = Support::NoEffect("tiered storage is not supported");
+const NO_COPY_LAG: Support = Support::NoEffect("closed segments are uploaded without delay");
 pub(super) const COMPRESSION_TYPES: Kind =
     Kind::Choice(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]);
 pub(super) const COMPRESSION_TYPE_DOC: &str = "Compression codec for stored batches. `producer` keeps the producer's codec. With any other value, a \
@@ -14,12 +14,6 @@ pub(super) const COMPRESSION_TYPE_DOC: &str = "Compression codec for stored batc
 
 const fn named(name: &'static str) -> Synonym {
     Synonym { name, scale: 1 }
-}
-
-fn refuse_tiering(value: &str) -> Option<&'static str> {
-    value
-        .eq_ignore_ascii_case("true")
-        .then_some("tiered storage is not supported, so the value must be false")
 }
 
 /// Rejects a malformed list of throttled replicas, which would otherwise silently throttle nothing.
@@ -138,18 +132,18 @@ pub const DEFS: &[Def] = &[
         "local.retention.bytes",
         Kind::Long(-2, i64::MAX),
         Some("-2"),
-        "Local retention size of a tiered topic.",
+        "Local partition size of a tiered topic above which the oldest uploaded segments are deleted from the disk. -2 \
+         selects retention.bytes, and -1 means no limit.",
     )
-    .synonyms(&[named("log.local.retention.bytes")])
-    .support(NO_TIERING),
+    .synonyms(&[named("log.local.retention.bytes")]),
     Def::new(
         "local.retention.ms",
         Kind::Long(-2, i64::MAX),
         Some("-2"),
-        "Local retention time of a tiered topic.",
+        "Age at which the uploaded segments of a tiered topic are deleted from the disk. -2 selects retention.ms, and -1 \
+         means no limit.",
     )
-    .synonyms(&[named("log.local.retention.ms")])
-    .support(NO_TIERING),
+    .synonyms(&[named("log.local.retention.ms")]),
     Def::new(
         "max.compaction.lag.ms",
         Kind::Long(1, i64::MAX),
@@ -224,7 +218,7 @@ pub const DEFS: &[Def] = &[
         "How many bytes may accumulate before they are copied to remote storage.",
     )
     .synonyms(&[named("log.remote.copy.lag.bytes")])
-    .support(NO_TIERING),
+    .support(NO_COPY_LAG),
     Def::new(
         "remote.copy.lag.ms",
         Kind::Long(-1, i64::MAX),
@@ -232,23 +226,20 @@ pub const DEFS: &[Def] = &[
         "How long a segment waits before it is copied to remote storage.",
     )
     .synonyms(&[named("log.remote.copy.lag.ms")])
-    .support(NO_TIERING),
+    .support(NO_COPY_LAG),
     Def::new(
         "remote.log.copy.disable",
         Kind::Bool,
         Some("false"),
-        "Stops copying a tiered topic to remote storage.",
-    )
-    .support(NO_TIERING),
+        "Stops uploading a tiered topic. The uploaded records stay readable until they expire.",
+    ),
     Def::new(
         "remote.log.delete.on.disable",
         Kind::Bool,
         Some("false"),
-        "Deletes remote data when tiering is disabled.",
-    )
-    .support(NO_TIERING),
-    Def::new("remote.storage.enable", Kind::Bool, Some("false"), "Must be false, because tiered storage is not supported.")
-        .refuse(refuse_tiering),
+        "Permits setting remote.storage.enable back to false, which deletes the uploaded records.",
+    ),
+    Def::new("remote.storage.enable", Kind::Bool, Some("false"), "Uploads closed segments to the object store at tiering.url, so that local.retention.* can delete them from the disk."),
     Def::new(
         "retention.bytes",
         Kind::Long(-1, i64::MAX),

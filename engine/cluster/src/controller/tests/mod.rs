@@ -10,6 +10,7 @@ mod move_to_core;
 mod racks;
 mod reassign;
 mod start;
+mod tiering;
 mod topics;
 mod unclean;
 mod voters;

@@ -129,7 +129,7 @@ fn invalid_topic_settings_are_rejected_with_a_reason() {
         ("flush.messages", "0", "at least 1"),
         ("compression.type", "brotli", "one of"),
         ("cleanup.policy", "compacted", "a list of delete, compact"),
-        ("remote.storage.enable", "true", "tiered storage is not supported"),
+        ("local.retention.ms", "-3", "at least -2"),
         ("min.insync.replicas", "0", "1 to 32767"),
         ("message.timestamp.type", "Whenever", "one of CreateTime, LogAppendTime"),
         ("min.cleanable.dirty.ratio", "NaN", "from 0 to 1"),
