@@ -77,6 +77,40 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is saturated and its journal backlog is at the limit"
           description: "Records are written twice, which slows producers. Add disk bandwidth or free space, or raise journal.backlog_bytes if it is set."
+      - alert: RinglogUploadsBehind
+        expr: max by (instance) (ringlog_tiering_upload_lag_seconds) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Uploads from {{ $labels.instance }} to the bucket lag by {{ $value | humanizeDuration }}"
+          description: "Tiered topics accumulate on the disk until they are uploaded. See the broker log for errors from the bucket, and watch the free disk space."
+      - alert: RinglogBucketErrors
+        expr: sum by (instance) (rate(ringlog_tiering_failed_requests_total[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests from {{ $labels.instance }} to the bucket keep failing"
+          description: "Uploads, deletions and consumers of old records are delayed. See the broker log, and run ringlog doctor to check the bucket."
+      - alert: RinglogBucketUnusable
+        expr: max by (instance) (ringlog_tiering_store_unusable) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Broker {{ $labels.instance }} has no bucket, or cannot find the cluster's marker in it"
+          description: "It uploads nothing and keeps all local segments of tiered topics. Give every broker the same tiering.url, and see the broker log."
+      - alert: RinglogRemoteObjectUnreadable
+        expr: sum by (instance) (increase(ringlog_tiering_unreadable_objects_total[15m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Broker {{ $labels.instance }} found a missing or corrupt object in the bucket"
+          description: "Consumers cannot read past it. The broker log names the object: restore it, and check that no lifecycle rule deletes objects."
+      - alert: RinglogRemoteDeletionBlocked
+        expr: max by (job) (ringlog_tiering_deletion_blocked) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "No objects are deleted from the bucket, because a copy of the cluster has written to it"
+          description: "The broker log names the claim object of the copy. Delete that object only if no other copy of the cluster runs."
       - alert: RinglogDamage
         expr: sum by (instance) (ringlog_damaged_ranges) > 0
         labels: { severity: warning }

@@ -123,6 +123,11 @@ class Image(Case):
             )
 
 
+class Alerts(unittest.TestCase):
+    def test_rules_fire_only_for_their_problem(self):
+        execute("promtool", "test", "rules", PACKAGING / "tests/alerts.yml")
+
+
 class Compose(Case):
     def test_three_brokers_use_io_uring_and_prometheus_scrapes_them(self):
         project = ComposeProject(self.engine, PACKAGING / "compose/compose.yaml")

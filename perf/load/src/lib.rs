@@ -198,6 +198,11 @@ pub enum LoadError {
     /// The broker stopped responding while the run was being prepared, such as during the preload.
     #[error("the broker stopped responding before the load began")]
     Silent,
+    /// The preload did not move to remote storage.
+    #[error(
+        "the preload is still on the brokers' disks; check their bucket and the topic's local.retention.ms"
+    )]
+    PreloadStillLocal,
     /// The broker sent an unexpected response.
     #[error("the broker sent {what}")]
     Unexpected {

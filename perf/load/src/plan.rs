@@ -404,6 +404,8 @@ pub struct Plan {
     pub bytes_max: u64,
     /// Bytes to write before the load starts, as data for the fetch modes or as a consumer backlog.
     pub preload_bytes: u64,
+    /// Whether the load starts only when the preload is in remote storage and has left the leaders' disks.
+    pub preload_remote: bool,
     /// The consumers' `fetch.max.bytes`.
     pub fetch_bytes: usize,
     /// Simulated network latency added to each round trip, half in each direction.

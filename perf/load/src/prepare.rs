@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use client::Client;
+
 use super::LoadError;
 use super::barrier::BarrierState;
 use super::clock::now_ns;
@@ -9,10 +11,18 @@ use super::event_loop::EventLoop;
 use super::first_write::touch;
 use super::plan::Pace;
 use super::progress::Phase;
+use super::provision;
 use super::totals::SetupTimes;
 
 /// The duration of the closed-loop load that measures the maximum rate. Only its second half is measured.
 pub const CALIBRATION: Duration = Duration::from_secs(6);
+
+/// How long the local logs may stay unchanged while the preload moves to remote storage. It exceeds the 5 minutes
+/// between Kafka's retention checks.
+const LOCAL_UNCHANGED_MAX: Duration = Duration::from_secs(360);
+
+/// The pause between two requests for the local start offsets.
+const LOCAL_POLL: Duration = Duration::from_millis(250);
 
 impl EventLoop<'_> {
     /// Prepares the topics, whose creation began at `began_ns`. Afterwards every thread and worker knows the topics'
@@ -27,6 +37,9 @@ impl EventLoop<'_> {
         }
         if self.run.plan.preload_bytes > 0 {
             self.preload()?;
+        }
+        if self.run.plan.preload_remote {
+            self.await_remote_preload()?;
         }
         let one_way = self.run.plan.rtt / 2;
         self.producers.iter_mut().for_each(|producer| producer.way.delay(one_way));
@@ -57,6 +70,31 @@ impl EventLoop<'_> {
         let written = self.until_quiet(Duration::MAX, |this| this.stopped() || is_written(this))?;
         self.send_until(0);
         if written { Ok(()) } else { Err(LoadError::Silent) }
+    }
+
+    /// Waits until the leaders have deleted the preload from their disks. One thread polls, and the others wait for it
+    /// at the next barrier.
+    fn await_remote_preload(&mut self) -> Result<(), LoadError> {
+        self.barrier(BarrierState { ends: self.tally.ends.clone(), ..BarrierState::default() })?;
+        if !self.slice.owns(0) {
+            return Ok(());
+        }
+        let mut client = Client::connect_any(&self.run.plan.brokers, &self.run.plan.access)?;
+        let view = provision::refresh(&mut client, &self.run.topics)?;
+        let (mut previous, mut changed_ns) = (Vec::new(), now_ns());
+        while !self.stopped() {
+            let starts = provision::local_start_offsets(&view, &self.run.plan.access)?;
+            if starts.iter().zip(&self.tally.ends).all(|(start, end)| start >= end) {
+                break;
+            }
+            if starts != previous {
+                (previous, changed_ns) = (starts, now_ns());
+            } else if Duration::from_nanos(now_ns() - changed_ns) > LOCAL_UNCHANGED_MAX {
+                return Err(LoadError::PreloadStillLocal);
+            }
+            self.run_until(now_ns() + LOCAL_POLL.as_nanos() as u64)?;
+        }
+        Ok(())
     }
 
     /// Measures this thread's records per second while all threads and workers run a closed loop.

@@ -239,45 +239,57 @@ fn flatten(topics: Topics, described: Vec<TopicMetadata>, nodes: HashMap<i32, St
 /// Returns the high watermark of each partition, indexed across all topics. Follows leader changes and waits for
 /// leaders that are not ready.
 pub fn end_offsets(view: &TopicsView, access: &ConnectionConfig) -> Result<Vec<i64>, ClientError> {
+    offsets(view, access, list_offsets::LATEST)
+}
+
+/// Like [`end_offsets`], but returns the first offset on each leader's disk.
+pub(super) fn local_start_offsets(
+    view: &TopicsView,
+    access: &ConnectionConfig,
+) -> Result<Vec<i64>, ClientError> {
+    offsets(view, access, list_offsets::EARLIEST_LOCAL)
+}
+
+fn offsets(view: &TopicsView, access: &ConnectionConfig, timestamp: i64) -> Result<Vec<i64>, ClientError> {
     let retry = leader_retry();
     let brokers: Vec<String> = view.nodes.values().cloned().collect();
     let mut view = view.clone();
-    let mut ends = vec![None; view.leaders.len()];
+    let mut found = vec![None; view.leaders.len()];
     loop {
         for node in view.nodes.keys() {
-            match list_ends(&view, *node, access, &mut ends) {
+            match list_from_leader(&view, *node, access, timestamp, &mut found) {
                 Err(error) if error.is_connection() && !retry.is_expired() => {}
                 listed => listed?,
             }
         }
-        let Some(missing) = ends.iter().position(Option::is_none) else {
-            return Ok(ends.into_iter().flatten().collect());
+        let Some(missing) = found.iter().position(Option::is_none) else {
+            return Ok(found.into_iter().flatten().collect());
         };
         if !retry.wait() {
-            return Err(no_end_offset(&view.topics, missing, ErrorCode::LeaderNotAvailable));
+            return Err(no_offset(&view.topics, missing, ErrorCode::LeaderNotAvailable));
         }
         view = refresh(&mut Client::connect_any(&brokers, access)?, &view.topics)?;
     }
 }
 
-fn no_end_offset(topics: &Topics, flat: usize, code: ErrorCode) -> ClientError {
+fn no_offset(topics: &Topics, flat: usize, code: ErrorCode) -> ClientError {
     let (topic, partition) = topics.locate(flat);
-    let what = format!("cannot get the end offset of partition {partition} of topic {}", topics.name(topic));
+    let what = format!("cannot list the offsets of partition {partition} of topic {}", topics.name(topic));
     refused(what, code, None)
 }
 
-/// Fills in the missing end offsets of the partitions that one broker leads.
-fn list_ends(
+/// Fills in the missing offsets of the partitions that one broker leads.
+fn list_from_leader(
     view: &TopicsView,
     node: i32,
     access: &ConnectionConfig,
-    ends: &mut [Option<i64>],
+    timestamp: i64,
+    found: &mut [Option<i64>],
 ) -> Result<(), ClientError> {
-    let missing = (0..ends.len()).filter(|flat| view.leaders[*flat] == node && ends[*flat].is_none());
-    let grouped =
-        view.topics.group(missing.map(|flat| (flat, list_offsets::LATEST)), |partition_index, timestamp| {
-            list_offsets::Partition { partition_index, timestamp, ..Default::default() }
-        });
+    let missing = (0..found.len()).filter(|flat| view.leaders[*flat] == node && found[*flat].is_none());
+    let grouped = view.topics.group(missing.map(|flat| (flat, timestamp)), |partition_index, timestamp| {
+        list_offsets::Partition { partition_index, timestamp, ..Default::default() }
+    });
     if grouped.is_empty() {
         return Ok(());
     }
@@ -294,9 +306,9 @@ fn list_ends(
                 continue;
             };
             match partition.error_code {
-                ErrorCode::None => ends[flat] = Some(partition.offset),
+                ErrorCode::None => found[flat] = Some(partition.offset),
                 code if code.is_retriable() => {}
-                code => return Err(no_end_offset(&view.topics, flat, code)),
+                code => return Err(no_offset(&view.topics, flat, code)),
             }
         }
     }

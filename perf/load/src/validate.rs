@@ -44,6 +44,8 @@ pub enum PlanError {
     PreparedWithoutAcks,
     #[error("preloaded records are not consumed in --mode produce; use --mode both")]
     PreloadUnread,
+    #[error("--preload-remote needs --preload and a tiered topic; see the workload fetch-remote")]
+    PreloadNotTiered,
     #[error("--rtt must be at most {} s", RTT_MAX.as_secs())]
     Rtt,
     #[error("--duration must be at least 1 ms")]
@@ -132,6 +134,13 @@ impl Plan {
         }
         if self.mode == Mode::Produce && self.preload_bytes > 0 {
             return Err(PlanError::PreloadUnread);
+        }
+        let is_tiered = |(name, value): &(String, String)| {
+            name == "remote.storage.enable" && value.eq_ignore_ascii_case("true")
+        };
+        let may_be_tiered = self.existing_topic || self.topic_configs.iter().any(is_tiered);
+        if self.preload_remote && (self.preload_bytes == 0 || !may_be_tiered) {
+            return Err(PlanError::PreloadNotTiered);
         }
         if self.rtt > RTT_MAX {
             return Err(PlanError::Rtt);

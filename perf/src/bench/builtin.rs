@@ -36,6 +36,7 @@ const FILES: &[(&str, &str)] = files! {
     "workloads/fan-out.toml"
     "workloads/fetch-cold.toml"
     "workloads/fetch-hot.toml"
+    "workloads/fetch-remote.toml"
     "workloads/first-touch.toml"
     "workloads/half-max.toml"
     "workloads/keyed-100p.toml"

@@ -206,6 +206,10 @@ pub struct LoadOptions {
     /// otherwise 0]
     #[arg(long, value_name = "SIZE")]
     pub preload: Option<Bytes>,
+    /// Start the run only when tiered storage has removed the preload from the leaders' disks. Local brokers get a
+    /// temporary directory as their bucket, unless --set gives a tiering.url
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub preload_remote: Option<bool>,
     /// Stop early after writing this many bytes of keys and values [default: no limit]
     #[arg(long, value_name = "SIZE", visible_alias = "disk-budget")]
     #[serde(alias = "disk-budget")]

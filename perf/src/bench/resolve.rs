@@ -81,9 +81,10 @@ impl ResolvedLoad {
     }
 
     /// Returns the maximum number of copies of the data on disk. The previous run's data may still exist when the
-    /// next run starts.
+    /// next run starts, and a bucket may be on the same disk.
     pub(super) fn copies(&self) -> u64 {
-        if self.replicates() { u64::from(self.plan.replication.unsigned_abs()) + 1 } else { 1 }
+        let in_logs = if self.replicates() { u64::from(self.plan.replication.unsigned_abs()) + 1 } else { 1 };
+        in_logs + u64::from(self.plan.preload_remote)
     }
 }
 
@@ -227,6 +228,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         interval: Duration::from_secs(1),
         bytes_max: p.maybe("bytes", |k| &k.bytes).map_or(u64::MAX, |bytes| bytes.0),
         preload_bytes: preload_bytes(p, mode),
+        preload_remote: p.maybe("preload-remote", |k| &k.preload_remote).unwrap_or(false),
         fetch_bytes: p.pick("fetch-max-bytes", |k| &k.fetch_max_bytes, || Bytes(1 << 20)).0 as usize,
         rtt: p.maybe("rtt", |k| &k.rtt).map_or(Duration::ZERO, |rtt| rtt.0),
         answers_max: RESPONSE_WAIT_MAX,

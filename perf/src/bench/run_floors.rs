@@ -161,6 +161,7 @@ fn ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
         interval: CEILING_WINDOW,
         bytes_max: u64::MAX,
         preload_bytes: if plan.mode.produces() { 0 } else { plan.preload_bytes.min(KEEP_BYTES_MAX / 2) },
+        preload_remote: false,
         read_back: false,
         ..plan.clone()
     };

@@ -132,6 +132,7 @@ impl BenchSession {
             // Disable the read-back, catch-up consumers and groups, because the null broker keeps only recent records
             // and has no group coordinator.
             (plan.read_back, plan.catch_up) = (false, 0);
+            plan.preload_remote = false;
             if plan.membership.take().is_some() || plan.queue.take().is_some() {
                 terminal::note("note    consumers do not join groups or commit on the null broker");
             }

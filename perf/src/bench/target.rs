@@ -59,6 +59,9 @@ struct DataDir {
 /// The subdirectory for temporary data, so that a later run can remove the data that a killed run left behind.
 const SCRATCH_DIR: &str = "bench";
 
+/// The broker setting that names the bucket of tiered storage.
+const BUCKET_SETTING: &str = "tiering.url";
+
 impl DataDir {
     /// Creates a directory in `parent`. It is temporary unless it has a `kept_name`.
     fn create(parent: &Path, kept_name: Option<&str>, suffix: &str) -> anyhow::Result<DataDir> {
@@ -69,6 +72,13 @@ impl DataDir {
                 .map(|scratch| DataDir { path: scratch.path().to_path_buf(), scratch: Some(scratch) }),
         };
         created.with_context(|| format!("cannot create a directory in {}", parent.display()))
+    }
+
+    /// Returns the broker setting that makes this directory the bucket.
+    fn as_bucket_setting(&self) -> anyhow::Result<String> {
+        let path =
+            self.path.canonicalize().with_context(|| format!("cannot resolve {}", self.path.display()))?;
+        Ok(format!("{BUCKET_SETTING}=file://{}", path.display()))
     }
 }
 
@@ -125,6 +135,12 @@ impl Target {
             .copied()
             .cycle()
             .chain(std::iter::repeat(usable_cpus().first().copied().unwrap_or(0)));
+        let has_bucket =
+            args.set.iter().any(|set| set.split('=').next().map(str::trim) == Some(BUCKET_SETTING));
+        let bucket = (plan.preload_remote && !has_bucket)
+            .then(|| DataDir::create(parents[0], args.keep_data.then_some(run_id), "-bucket"))
+            .transpose()?;
+        let bucket_setting = bucket.as_ref().map(DataDir::as_bucket_setting).transpose()?;
         // Declared in this order so that, if a later broker fails to start, the running brokers are dropped before
         // their data directories.
         let (mut places, mut starting) = (Vec::new(), Vec::new());
@@ -143,7 +159,7 @@ impl Target {
                 None if args.unpinned => "auto".to_string(),
                 None => cpu.to_string(),
             };
-            let sets = [&more[..], &args.set[..]].concat();
+            let sets = [&more[..], bucket_setting.as_slice(), &args.set[..]].concat();
             let log = folder::claim(out, &format!("broker{number}.log")).map_err(UsageError::because)?;
             let paths: Vec<&OsStr> = data.iter().map(|dir| dir.path.as_os_str()).collect();
             let log_dirs = PathBuf::from(paths.join(OsStr::new(",")));
@@ -151,6 +167,10 @@ impl Target {
             places.push(data);
         }
         let brokers = all_ready(starting)?;
+        if let Some(data) = places.last_mut() {
+            // The last broker's directories are removed after all brokers have stopped.
+            data.extend(bucket);
+        }
         if cpus.is_empty() && args.broker_cores.is_none() && !args.unpinned {
             brokers.iter().for_each(BrokerProcess::unpin);
         }

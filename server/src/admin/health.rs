@@ -9,6 +9,7 @@ use engine::node::LogDir;
 
 use super::log_dirs::with_cores;
 use super::state::CoreReport;
+use super::tiering;
 use crate::runtime::DirectoryStatus;
 
 /// The result of a health check.
@@ -107,6 +108,7 @@ fn warnings(cores: &[CoreReport]) -> String {
     if cores.iter().any(|core| core.clock.held) {
         out.push_str("warning: the wall clock jumped; time-based retention ignores the jump until it is accepted: see /clock\n");
     }
+    tiering::write_warnings(&mut out, cores);
     out
 }
 
@@ -213,6 +215,21 @@ mod tests {
         cores[0].shard.offline = 1;
         let said = of(&[dir("/a", 2)], &cores).text();
         assert!(!said.contains("ok\n") && said.lines().count() == 3, "{said}");
+    }
+
+    #[test]
+    fn problems_of_the_bucket_fail_no_check() {
+        let (dirs, mut cores) = ([dir("/a", 2)], vec![CoreReport::default(); 2]);
+        cores[1].tiering.upload_lag_seconds = 300;
+        assert_eq!(of(&dirs, &cores).text(), "ok\n");
+        cores[1].tiering.upload_lag_seconds = 301;
+        cores[1].tiering.upload_lag_bytes = 3 << 20;
+        cores[1].tiering.is_store_unusable = true;
+        cores[1].tiering.bucket.unreadable_objects = 2;
+        cores[0].tiering.is_deletion_blocked = true;
+        let text = in_sync(&dirs, &cores).text();
+        assert!(text.starts_with("ok\n") && text.matches("\nwarning: ").count() == 4, "{text}");
+        assert!(text.contains("lag by 301 s and 3 MiB"), "{text}");
     }
 
     #[test]

@@ -38,6 +38,7 @@ mod scrape;
 mod stages;
 mod state;
 mod status;
+mod tiering;
 mod topics;
 
 pub use host::HostPage;

@@ -10,7 +10,7 @@ use super::memory::MemoryMetrics;
 use super::state::AdminState;
 use super::{
     client_metrics, clock, core_metrics, corruption, group_metrics, health, histograms, log_dirs, pages,
-    process, stages, topics,
+    process, stages, tiering, topics,
 };
 use crate::runtime::clock::now;
 
@@ -86,7 +86,9 @@ fn metrics(state: &AdminState, memory: &MemoryMetrics) -> String {
     let (reports, scrapes) = state.refresh();
     let mut page = core_metrics::render(&reports);
     group_metrics::render(&mut page, scrapes.iter().map(|scrape| &scrape.lag), now().wall.0);
-    topics::render(&mut page, &topics::joined(scrapes.iter().flat_map(|scrape| &scrape.logs)));
+    let logs = topics::joined(scrapes.iter().flat_map(|scrape| &scrape.logs));
+    topics::render(&mut page, &logs);
+    tiering::render(&mut page, &reports, &logs);
     log_dirs::render(&mut page, state.log_dirs(), &reports);
     memory.render(&mut page, &reports);
     process::render_io_backend(&mut page, reports.iter().find_map(|report| report.io_backend));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::{ClockReport, Instant};
 use coordinator::budget::StateBudget;
-use engine::node::{LogDir, MembershipFault, PartitionCounts};
+use engine::node::{LogDir, MembershipFault, PartitionCounts, TieringStatus};
 use engine::telemetry::{ClientTelemetry, TelemetrySnapshot};
 use metadata::Position;
 use storage::shard::{ScrubReport, ShardStats};
@@ -73,6 +73,8 @@ pub struct CoreReport {
     pub mails_waiting: usize,
     /// The shard's counters and gauges.
     pub shard: ShardStats,
+    /// The state of tiered storage.
+    pub tiering: TieringStatus,
     /// Partition counts by leadership and replication state.
     pub partitions: PartitionCounts,
     /// The metadata log position at which `partitions` was computed.
@@ -178,6 +180,7 @@ impl AdminState {
         report.commit_waiters = core.purgatory.waiting_for_commit();
         report.mails_waiting = core.context.mailbox.queued();
         report.shard = core.shard.stats();
+        report.tiering = core.tiering.status();
         let known = core.catalog().image().position();
         if report.metadata != known {
             (report.partitions, report.metadata) = (core.replicas.partition_counts(), known);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use engine::node::limits::{PARTITION_SERIES_MAX, TOPIC_SERIES_MAX};
-use engine::node::{ClientTraffic, TopicLogs};
+use engine::node::{ClientTraffic, TierStats, TopicLogs};
 use engine::telemetry::escape_label;
 use storage::shard::LogStats;
 
@@ -15,6 +15,8 @@ use super::core_metrics::family;
 pub(super) struct TopicStats {
     /// The statistics of each partition, by index.
     pub(super) logs: BTreeMap<i32, LogStats>,
+    /// The tiers of the partitions that this broker leads, if the topic is tiered.
+    pub(super) tiers: Vec<TierStats>,
     pub(super) traffic: ClientTraffic,
 }
 
@@ -31,6 +33,7 @@ pub(super) fn joined<'a>(cores: impl IntoIterator<Item = &'a TopicLogs>) -> BTre
     for part in cores {
         let topic = topics.entry(&part.topic).or_default();
         topic.logs.extend(part.logs.iter().cloned());
+        topic.tiers.extend(part.tiers.iter().map(|(_, tier)| tier.clone()));
         topic.traffic += part.traffic;
     }
     topics
@@ -66,7 +69,9 @@ const TOPIC: [TopicMetric; 7] = [
 type PartitionMetric = (&'static str, &'static str, fn(&LogStats) -> i64);
 
 const PARTITION: [PartitionMetric; 2] = [
-    ("partition_start_offset", "Log start offset of the partition.", |log| log.start.0),
+    ("partition_start_offset", "Log start offset of the partition, including tiered storage.", |log| {
+        log.start.0
+    }),
     ("partition_end_offset", "High watermark of the partition.", |log| log.end.0),
 ];
 
@@ -111,6 +116,7 @@ mod tests {
         TopicLogs {
             topic: topic.to_owned(),
             logs: vec![(index, log)],
+            tiers: Vec::new(),
             traffic: ClientTraffic { produced_records: 1, ..ClientTraffic::default() },
         }
     }

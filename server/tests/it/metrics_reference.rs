@@ -9,16 +9,19 @@ use engine::node::limits::{
 };
 use wire::ErrorCode;
 
-use crate::harness::{Broker, batch, until};
+use crate::harness::{Broker, batch, directory, until};
 
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test it metrics_reference";
 
-/// Returns the metrics page of a broker that has a relaxed topic and a committed offset. This gives every metric at
-/// least one sample, from which its labels are taken.
+/// Returns the metrics page of a broker that has a relaxed topic, a tiered topic and a committed offset. This gives
+/// every metric at least one sample, from which its labels are taken.
 fn scrape() -> String {
-    let broker = Broker::start(&["admin.listen=127.0.0.1:0"]);
+    let bucket = directory();
+    let url = format!("tiering.url=file://{}", bucket.path().display());
+    let broker = Broker::start(&["admin.listen=127.0.0.1:0", &url]);
     let mut client = broker.client();
     assert_eq!(client.create_topic("orders", 1, &[("flush.messages", "1000")]), ErrorCode::None);
+    assert_eq!(client.create_topic("history", 1, &[("remote.storage.enable", "true")]), ErrorCode::None);
     client.produce("orders", 0, -1, &batch(&[b"one"]));
     until("the group coordinator", || client.committed("readers", "orders").is_some());
     assert_eq!(client.commit("readers", "orders", 1), ErrorCode::None);

@@ -70,6 +70,38 @@ fn pages_show_a_standalone_broker_and_escape_names() {
 }
 
 #[test]
+fn pages_and_metrics_cover_both_tiers() {
+    let bucket = harness::directory();
+    let url = format!("tiering.url=file://{}", bucket.path().display());
+    let settings = ["admin.listen=127.0.0.1:0", "remote.log.manager.task.interval.ms=20", &url];
+    let (broker, mut client) = Broker::with_topic(&settings, "plain", 1);
+    let page = |path: &str| ask(&broker, &[&format!("GET {path} HTTP/1.1\r\n\r\n")]);
+    assert!(!page("/topics").contains("Size in bucket"));
+    let tiered = [("remote.storage.enable", "true"), ("retention.ms", "-1"), ("local.retention.ms", "1")];
+    assert_eq!(client.create_topic("history", 1, &tiered), ErrorCode::None);
+    assert_eq!(
+        client.produce("history", 0, -1, &harness::batch_at(1000, &[b"one", b"two"])).0,
+        ErrorCode::None
+    );
+    until("the local log is deleted", || page("/topic?name=history").contains("\"Local start offset\">2<"));
+    for (path, content) in [
+        ("/topic?name=history", "\"Offsets in bucket\">0 to 1<"),
+        ("/topic?name=history", "\"Start offset\">0<"),
+        ("/topics?q=history", "\"Records\">2<"),
+        ("/topics?q=history", "\"Upload lag\">None<"),
+        ("/metrics", "ringlog_partition_start_offset{topic=\"history\",partition=\"0\"} 0\n"),
+    ] {
+        let page = page(path);
+        assert!(page.contains(content), "{content} is not in {page}");
+    }
+    let metrics = broker.metrics();
+    for name in ["ringlog_tiering_remote_bytes", "ringlog_tiering_uploaded_bytes_total"] {
+        assert!(harness::samples(&metrics, name)[0] > 0.0, "{name}");
+    }
+    assert!(!page("/topic?name=plain").contains("Size in bucket"));
+}
+
+#[test]
 fn metrics_include_topic_partition_and_process_series() {
     let broker = broker();
     assert_eq!(broker.counted("records_appended_total"), 2);

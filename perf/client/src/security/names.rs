@@ -121,8 +121,17 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
 /// Returns whether a client or broker setting holds a secret. Matches by suffix, because settings can have a listener
 /// prefix.
 pub(super) fn is_secret(name: &str) -> bool {
-    let endings =
-        ["pass", "password", "secret", "secret.key", "token", "jaas.config", "keystore.key", "key.pem"];
+    let endings = [
+        "pass",
+        "password",
+        "secret",
+        "secret.key",
+        "secret_access_key",
+        "token",
+        "jaas.config",
+        "keystore.key",
+        "key.pem",
+    ];
     let name = name.trim().to_ascii_lowercase();
     endings.iter().any(|ending| name.ends_with(ending))
 }

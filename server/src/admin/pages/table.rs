@@ -19,14 +19,28 @@ pub(super) struct Table<const N: usize> {
 
 impl<const N: usize> Table<N> {
     pub(super) fn render<T>(&self, params: &Params, items: &[T], cells: impl Fn(&T) -> [Html; N]) -> Html {
+        self.render_first(N, params, items, cells)
+    }
+
+    /// Renders only the first `shown` columns.
+    pub(super) fn render_first<T>(
+        &self,
+        shown: usize,
+        params: &Params,
+        items: &[T],
+        cells: impl Fn(&T) -> [Html; N],
+    ) -> Html {
         let id = self.title.to_lowercase().replace(' ', "-");
         let pages = items.len().div_ceil(self.page_rows).max(1);
         let page = params.get(&id).parse().unwrap_or(1).clamp(1, pages);
         let visible = items.iter().skip((page - 1) * self.page_rows).take(self.page_rows);
-        let rows: Html = visible.map(|item| self.row("td", cells(item))).collect();
+        let rows: Html = visible.map(|item| self.row("td", &cells(item)[..shown])).collect();
         let body = match items {
             [] => "<p class=\"empty\">None</p>".to_owned(),
-            _ => format!("<table><thead>{}<tbody>\n{rows}</table>", self.row("th", self.columns.map(text))),
+            _ => format!(
+                "<table><thead>{}<tbody>\n{rows}</table>",
+                self.row("th", &self.columns.map(text)[..shown])
+            ),
         };
         let (title, count, pager) = (self.title, number(items.len()), pager(params, &id, page, pages));
         Html(format!(
@@ -35,7 +49,7 @@ impl<const N: usize> Table<N> {
     }
 
     /// Renders one row. On a phone, the row becomes a card in which each cell shows its `data-label`.
-    fn row(&self, tag: &str, cells: [Html; N]) -> Html {
+    fn row(&self, tag: &str, cells: &[Html]) -> Html {
         let cells = cells.iter().zip(self.columns).enumerate().map(|(index, (cell, label))| {
             let class = if index < self.text_columns { "" } else { " class=\"num\"" };
             Html(format!("<{tag}{class} data-label=\"{label}\">{cell}</{tag}>"))

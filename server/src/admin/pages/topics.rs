@@ -3,7 +3,7 @@
 use base::NodeId;
 
 use super::groups;
-use super::html::{Html, bytes, known, link, number, sum, text, tiles};
+use super::html::{Html, age, bytes, known, link, number, sum, text, tiles};
 use super::layout::{Page, TOPICS};
 use super::params::Params;
 use super::problems::health_badge;
@@ -24,8 +24,7 @@ pub(super) fn table(cluster: &ClusterStatus, params: &Params, page_rows: usize) 
     let mut topics: Vec<&TopicView> =
         cluster.topics.iter().filter(|view| params.matches_search(&view.topic.name)).collect();
     topics.sort_by_cached_key(|&view| (view.worst_health(), view.is_internal, &view.topic.name));
-    let columns = ["Topic", "Status", "Partitions", "Unhealthy", "Replicas", "Records", "Size on disk"];
-    Table { title: "Topics", columns, text_columns: 2, page_rows }.render(params, &topics, |view| {
+    let cells = |view: &&TopicView| {
         let (totals, partitions) = (cluster.topic_totals(&view.topic.name), view.topic.partitions.len());
         [
             link("topic", &view.topic.name),
@@ -35,14 +34,33 @@ pub(super) fn table(cluster: &ClusterStatus, params: &Params, page_rows: usize) 
             replication_factor(view),
             sum(totals.records, totals.led >= partitions),
             bytes(totals.bytes),
+            known(view.is_tiered.then(|| bytes(totals.remote_bytes))),
+            known(view.is_tiered.then(|| upload_lag(totals.upload_lag_bytes, totals.upload_lag_seconds))),
         ]
-    })
+    };
+    let columns = [
+        "Topic",
+        "Status",
+        "Partitions",
+        "Unhealthy",
+        "Replicas",
+        "Records",
+        "Size on disk",
+        "Size in bucket",
+        "Upload lag",
+    ];
+    let table = Table { title: "Topics", columns, text_columns: 2, page_rows };
+    if topics.iter().any(|view| view.is_tiered) {
+        table.render(params, &topics, cells)
+    } else {
+        table.render_first(columns.len() - 2, params, &topics, cells)
+    }
 }
 
 pub(super) fn detail(cluster: &ClusterStatus, params: &Params) -> Option<Page> {
     let view = cluster.topics.iter().find(|view| view.topic.name == params.get("name"))?;
     let (totals, count) = (cluster.topic_totals(&view.topic.name), view.topic.partitions.len());
-    let summary = tiles([
+    let mut summary = tiles([
         ("Status", health_badge(view.worst_health())),
         ("Partitions", number(count)),
         ("Replication factor", replication_factor(view)),
@@ -51,12 +69,22 @@ pub(super) fn detail(cluster: &ClusterStatus, params: &Params) -> Option<Page> {
         ("Size on disk", bytes(totals.bytes)),
     ]);
     let consumers = groups::table(cluster, params, SHORT, |group| group.partitions > 0);
+    let mut tables = vec![consumers, partitions(cluster, params, view)];
+    if view.is_tiered {
+        let remote = tiles([
+            ("Size in bucket", bytes(totals.remote_bytes)),
+            ("Upload lag", upload_lag(totals.upload_lag_bytes, totals.upload_lag_seconds)),
+        ]);
+        summary.0.push_str(&remote.0);
+        tables.push(tiers(cluster, params, view));
+    }
+    tables.push(settings(params, view));
     Some(Page {
         tab: Some(TOPICS),
         title: format!("Topic {}", view.topic.name),
         summary,
         charts: &["clientThroughput", "records"],
-        tables: vec![consumers, partitions(cluster, params, view), settings(params, view)],
+        tables,
         ..Page::default()
     })
 }
@@ -84,6 +112,35 @@ fn partitions(cluster: &ClusterStatus, params: &Params, view: &TopicView) -> Htm
             ]
         },
     )
+}
+
+fn tiers(cluster: &ClusterStatus, params: &Params, view: &TopicView) -> Html {
+    let partitions: Vec<_> = view.topic.keyed().collect();
+    let columns = ["Partition", "Offsets in bucket", "Size in bucket", "Local start offset", "Upload lag"];
+    Table { title: "Tiers", columns, text_columns: 1, page_rows: LONG }.render(
+        params,
+        &partitions,
+        |(key, state)| {
+            let tiers = state.leader.and_then(|leader| cluster.reports.get(&leader)?.tiers.get(&key.index));
+            [
+                text(key.index),
+                known(tiers.map(|tiers| offset_range(tiers.remote))),
+                known(tiers.map(|tiers| bytes(tiers.remote_bytes))),
+                known(tiers.map(|tiers| number(tiers.local_start))),
+                known(tiers.map(|tiers| upload_lag(tiers.upload_lag_bytes, tiers.upload_lag_seconds))),
+            ]
+        },
+    )
+}
+
+fn offset_range(offsets: Option<(i64, i64)>) -> Html {
+    offsets
+        .map_or_else(|| text("None"), |(first, last)| Html(format!("{} to {}", number(first), number(last))))
+}
+
+fn upload_lag(size: u64, seconds: u64) -> Html {
+    let ms = i64::try_from(seconds.saturating_mul(1000)).unwrap_or(i64::MAX);
+    if size == 0 { text("None") } else { Html(format!("{}, {}", bytes(size), age(ms))) }
 }
 
 fn settings(params: &Params, view: &TopicView) -> Html {

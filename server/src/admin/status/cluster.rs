@@ -27,6 +27,7 @@ pub(crate) struct TopicView {
     pub(crate) min_isr: usize,
     pub(crate) is_internal: bool,
     pub(crate) is_relaxed: bool,
+    pub(crate) is_tiered: bool,
 }
 
 /// The state of a partition's replication, worst first.
@@ -69,6 +70,9 @@ impl ClusterStatus {
             led: sum.led + part.led,
             records: sum.records + part.records,
             bytes: sum.bytes + part.bytes,
+            remote_bytes: sum.remote_bytes + part.remote_bytes,
+            upload_lag_bytes: sum.upload_lag_bytes + part.upload_lag_bytes,
+            upload_lag_seconds: sum.upload_lag_seconds.max(part.upload_lag_seconds),
         })
     }
 

@@ -16,7 +16,9 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use metadata::Image;
 
-use super::report::{BrokerReport, LatencyBuckets, MemberReport, OffsetReport, PartitionLog, StatusQuery};
+use super::report::{
+    BrokerReport, LatencyBuckets, MemberReport, OffsetReport, PartitionLog, PartitionTiers, StatusQuery,
+};
 use crate::admin::health;
 use crate::admin::state::{AdminState, CoreReport};
 use crate::runtime::{Core, Stage, clock};
@@ -167,6 +169,21 @@ impl ReportBuilder {
             if self.query.topic.is_some() {
                 let log = PartitionLog { start: log.start.0, high_watermark: log.end.0, bytes: log.bytes };
                 self.report.partitions.insert(index, log);
+            }
+        }
+        for (index, tier) in logs.tiers {
+            totals.remote_bytes += tier.remote_bytes;
+            totals.upload_lag_bytes += tier.upload_lag.bytes;
+            totals.upload_lag_seconds = totals.upload_lag_seconds.max(tier.upload_lag.seconds);
+            if self.query.topic.is_some() {
+                let tiers = PartitionTiers {
+                    local_start: tier.local_start.0,
+                    remote: (!tier.remote.is_empty()).then(|| (tier.remote.start.0, tier.remote.end.0 - 1)),
+                    remote_bytes: tier.remote_bytes,
+                    upload_lag_bytes: tier.upload_lag.bytes,
+                    upload_lag_seconds: tier.upload_lag.seconds,
+                };
+                self.report.tiers.insert(index, tiers);
             }
         }
     }

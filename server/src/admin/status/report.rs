@@ -37,6 +37,8 @@ pub(crate) struct BrokerReport {
     pub(crate) topics: BTreeMap<String, TopicTotals>,
     /// The partitions that belong to the queried topic and that the broker leads.
     pub(crate) partitions: BTreeMap<i32, PartitionLog>,
+    /// The tiers of those partitions, if the topic is tiered.
+    pub(crate) tiers: BTreeMap<i32, PartitionTiers>,
     /// The groups that the broker coordinates.
     pub(crate) groups: BTreeMap<String, GroupReport>,
     /// Whether groups or offsets are missing, because of a limit or a coordinator that is loading.
@@ -70,6 +72,11 @@ pub(crate) struct TopicTotals {
     pub(crate) records: u64,
     /// The size of all local replicas.
     pub(crate) bytes: u64,
+    /// The size in the bucket of the partitions that the broker leads.
+    pub(crate) remote_bytes: u64,
+    /// The size of the closed segments that await their upload, and the longest wait.
+    pub(crate) upload_lag_bytes: u64,
+    pub(crate) upload_lag_seconds: u64,
 }
 
 #[derive(Default, Debug, Serialize, Deserialize)]
@@ -78,6 +85,17 @@ pub(crate) struct PartitionLog {
     pub(crate) start: i64,
     pub(crate) high_watermark: i64,
     pub(crate) bytes: u64,
+}
+
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct PartitionTiers {
+    pub(crate) local_start: i64,
+    /// The first and last offset in the bucket, unless it has none.
+    pub(crate) remote: Option<(i64, i64)>,
+    pub(crate) remote_bytes: u64,
+    pub(crate) upload_lag_bytes: u64,
+    pub(crate) upload_lag_seconds: u64,
 }
 
 #[derive(Default, Debug, Serialize, Deserialize)]

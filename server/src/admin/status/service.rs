@@ -60,6 +60,7 @@ fn metadata_view(core: &Core) -> ClusterStatus {
         min_isr: entry.settings.min_insync_replicas.into(),
         is_internal: entry.internal,
         is_relaxed: entry.settings.is_relaxed(),
+        is_tiered: catalog.image().remote().generation(entry.topic.id).is_some(),
     });
     ClusterStatus {
         cluster_id: core.cluster_name(),

@@ -1,13 +1,13 @@
-//! Describes a topic's partitions, leaders, offsets and setting overrides.
+//! Describes a topic's partitions, leaders, offsets, tiers and setting overrides.
 
 use client::metadata::NamedPartition;
 use serde_json::{Map, json};
 use wire::describe_configs::{RESOURCE_TOPIC, SOURCE_TOPIC};
 use wire::list_offsets::{EARLIEST, LATEST};
 
-use super::size_word;
+use super::{size_word, tiers};
 use crate::cli::cluster::Cluster;
-use crate::cli::config::settings::{Resource, settings};
+use crate::cli::config::settings::{Resource, Setting, settings};
 use crate::cli::offsets::Offsets;
 use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;
@@ -28,15 +28,21 @@ pub(super) fn run(cluster: &mut Cluster, names: &[String], look: OutputFormat) -
         let resource = Resource { kind: RESOURCE_TOPIC, name: topic.name.clone() };
         let settings = settings(cluster, &[resource], None, false)?;
         let settings: Vec<_> = settings.into_iter().flat_map(|(_, settings)| settings).collect();
+        let is_tiered = settings.iter().any(enables_tiering);
+        let tiers = is_tiered.then(|| tiers::list(cluster, topic, &starts, &ends)).transpose()?;
         let offset = |told: &Offsets, partition: i32| told.known(&(topic.name.clone(), partition));
         if look.is_json() {
             let partitions: Vec<_> = topic
                 .partitions
                 .iter()
                 .map(|p| {
-                    json!({"partition": p.index, "leader": p.leader, "epoch": p.epoch, "replicas": p.replicas,
+                    let mut object = json!({"partition": p.index, "leader": p.leader, "epoch": p.epoch, "replicas": p.replicas,
                         "isr": p.isr, "start_offset": offset(&starts, p.index), "end_offset": offset(&ends, p.index),
-                        "bytes": sizes.get(&(topic.name.clone(), p.index))})
+                        "bytes": sizes.get(&(topic.name.clone(), p.index))});
+                    if let Some(tiers) = tiers.as_ref().and_then(|tiers| tiers.get(&p.index)) {
+                        tiers.add_to(&mut object);
+                    }
+                    object
                 })
                 .collect();
             let configs: Map<_, _> = settings
@@ -64,6 +70,9 @@ pub(super) fn run(cluster: &mut Cluster, names: &[String], look: OutputFormat) -
             .collect();
         let heads = ["PARTITION", "LEADER", "EPOCH", "START", "END", "REPLICAS", "ISR", "SIZE"];
         print!("{}", table(&heads, &rows));
+        if let Some(tiers) = &tiers {
+            print!("{}", tiers::text(tiers));
+        }
         let set: Vec<Vec<String>> = settings
             .into_iter()
             .filter(|s| s.source == SOURCE_TOPIC)
@@ -77,4 +86,9 @@ pub(super) fn run(cluster: &mut Cluster, names: &[String], look: OutputFormat) -
         print_json([("topics", described.into())]);
     }
     Ok(())
+}
+
+fn enables_tiering(setting: &Setting) -> bool {
+    setting.name == "remote.storage.enable"
+        && setting.value.as_deref().is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `describe`, `offsets`, `alter` | The subcommands of the same names |
 //! | `replicas` | Chooses the replicas to add or remove when the replication factor changes |
+//! | `tiers` | The local and remote offsets of a tiered topic, for `describe` |
 
 mod alter;
 mod describe;
 mod offsets;
 mod replicas;
+mod tiers;
 
 use clap::{Args, Subcommand};
 use client::ClientError;
@@ -67,7 +69,7 @@ enum TopicCommand {
         #[arg(long)]
         size: bool,
     },
-    /// Show partitions, leaders, offsets, size on disk and settings
+    /// Show partitions, leaders, offsets, size on disk and settings, and both tiers of a tiered topic
     Describe {
         #[command(flatten)]
         topics: Topics,

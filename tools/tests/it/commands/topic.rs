@@ -1,6 +1,7 @@
 //! Tests `ringlog topic alter` and `describe`.
 
 use crate::commands::World;
+use crate::harness::{directory, until};
 
 #[test]
 fn topic_settings_are_altered_and_described() {
@@ -19,6 +20,30 @@ fn topic_settings_are_altered_and_described() {
     assert!(!table.contains("retention.ms") && table.contains("segment.ms"), "{table}");
     world.refused(&["topic", "alter", "orders"], 2, "--partitions");
     world.refused(&["topic", "alter", "none", "-c", "retention.ms=1"], 1, "UNKNOWN_TOPIC_OR_PARTITION");
+}
+
+#[test]
+fn only_a_tiered_topic_is_described_with_its_tiers() {
+    let bucket = directory();
+    let url = format!("tiering.url=file://{}", bucket.path().display());
+    let world = World::with("0", &[&url, "remote.log.manager.task.interval.ms=20"]);
+    world.topic("orders", &[5]);
+    let partition = || world.json(&["topic", "describe", "orders"])["topics"][0]["partitions"][0].take();
+    assert_eq!(partition().get("upload_lag"), None);
+    assert!(!world.ok(&["topic", "describe", "orders"]).contains("UPLOAD LAG"));
+
+    world.ok(&["topic", "alter", "orders", "-c", "remote.storage.enable=true"]);
+    let local = partition();
+    assert!(local["last_tiered_offset"].is_null() && local["upload_lag"] == 5, "{local}");
+
+    world.ok(&["topic", "alter", "orders", "-c", "local.retention.ms=1"]);
+    until("the local log is deleted", || partition()["local_start_offset"] == 5);
+    let remote = partition();
+    assert!(
+        remote["start_offset"] == 0 && remote["last_tiered_offset"] == 4 && remote["upload_lag"] == 0,
+        "{remote}"
+    );
+    assert!(world.ok(&["topic", "describe", "orders"]).contains("UPLOAD LAG"));
 }
 
 #[test]

@@ -103,6 +103,7 @@ fn plan(broker: &NullBroker) -> Plan {
         interval: Duration::from_millis(100),
         bytes_max: u64::MAX,
         preload_bytes: 0,
+        preload_remote: false,
         fetch_bytes: 1 << 20,
         rtt: Duration::ZERO,
         // A generous timeout for busy machines. The run still ends as soon as all responses arrive.

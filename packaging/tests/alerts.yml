@@ -1,0 +1,79 @@
+# Unit tests of the alerts for tiered storage, for `promtool test rules`.
+rule_files: [../monitoring/alerts.yml]
+tests:
+  - name: a growing upload lag fires until uploads catch up, and a steady small one does not
+    interval: 1m
+    input_series:
+      - series: ringlog_tiering_upload_lag_seconds{job="ringlog",instance="a",core="0"}
+        values: 0+60x15 0x5
+      - series: ringlog_tiering_upload_lag_seconds{job="ringlog",instance="b",core="0"}
+        values: 120x20
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{ labels: '{alertname="RinglogUploadsBehind",instance="a"}', value: 1 }]
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 17m
+        exp_samples: []
+  - name: continuing request failures fire, and a short outage does not
+    interval: 1m
+    input_series:
+      - series: ringlog_tiering_failed_requests_total{job="ringlog",instance="a",core="0"}
+        values: 0+5x20
+      - series: ringlog_tiering_failed_requests_total{job="ringlog",instance="b",core="0"}
+        values: 0 0 50x18
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{ labels: '{alertname="RinglogBucketErrors",instance="a"}', value: 1 }]
+  - name: a bucket that stays unusable fires, and the check at startup does not
+    interval: 1m
+    input_series:
+      - series: ringlog_tiering_store_unusable{job="ringlog",instance="a",core="0"}
+        values: 1x10
+      - series: ringlog_tiering_store_unusable{job="ringlog",instance="b",core="0"}
+        values: 1 0x9
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{ labels: '{alertname="RinglogBucketUnusable",instance="a"}', value: 1 }]
+  - name: one unreadable object fires at once
+    interval: 1m
+    input_series:
+      - series: ringlog_tiering_unreadable_objects_total{job="ringlog",instance="a",core="0"}
+        values: 0 0 0 1x20
+      - series: ringlog_tiering_unreadable_objects_total{job="ringlog",instance="b",core="0"}
+        values: 0x23
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{ labels: '{alertname="RinglogRemoteObjectUnreadable",instance="a"}', value: 1 }]
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+  - name: blocked deletion keeps firing when another broker takes over
+    interval: 1m
+    input_series:
+      - series: ringlog_tiering_deletion_blocked{job="ringlog",instance="a",core="0"}
+        values: 1x6 0x5
+      - series: ringlog_tiering_deletion_blocked{job="ringlog",instance="b",core="0"}
+        values: 0x6 1x5
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{ labels: '{alertname="RinglogRemoteDeletionBlocked"}', value: 1 }]
