@@ -96,7 +96,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "Broker {{ $labels.instance }} has no bucket, or cannot find the cluster's marker in it"
+          summary: "Broker {{ $labels.instance }} has no bucket, or cannot read the cluster's marker in it"
           description: "It uploads nothing and keeps all local segments of tiered topics. Give every broker the same tiering.url, and see the broker log."
       - alert: RinglogRemoteObjectUnreadable
         expr: sum by (instance) (increase(ringlog_tiering_unreadable_objects_total[15m])) > 0

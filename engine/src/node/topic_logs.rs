@@ -10,7 +10,7 @@ use storage::shard::LogStats;
 
 use super::core::Core;
 use super::measure::topic_traffic::ClientTraffic;
-use super::tiering::UploadLag;
+use super::tiering::status::UploadLag;
 
 /// Log statistics for the partitions of one topic on one core.
 #[derive(Clone, Debug)]

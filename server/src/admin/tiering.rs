@@ -45,7 +45,7 @@ const CORE: &[CoreMetric] = &[
     (
         "tiering_unreadable_objects_total",
         "counter",
-        "Remote reads that failed because an object was missing or corrupt.",
+        "Remote reads that failed because of a missing or corrupt object, or a gap between objects.",
         |s| s.bucket.unreadable_objects,
     ),
     (
@@ -57,7 +57,7 @@ const CORE: &[CoreMetric] = &[
     (
         "tiering_store_unusable",
         "gauge",
-        "1 while tiered storage is in use but the broker has no bucket, or cannot find the cluster's marker in it.",
+        "1 while tiered storage is in use but the broker has no bucket, or cannot read the cluster's marker in it.",
         |s| s.is_store_unusable.into(),
     ),
 ];
