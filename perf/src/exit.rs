@@ -160,6 +160,7 @@ pub fn of_load(error: &LoadError) -> u8 {
         | LoadError::Fetch { .. }
         | LoadError::Transaction { .. }
         | LoadError::NoVersion { .. }
+        | LoadError::PreloadStillLocal
         | LoadError::Unexpected { .. } => FAILED,
     }
 }
