@@ -30,6 +30,7 @@ mod slow_readers;
 mod sockets;
 mod start_stop;
 mod telemetry;
+mod tiering;
 mod timestamps;
 mod topic_administration;
 mod transactions;

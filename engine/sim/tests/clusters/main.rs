@@ -38,6 +38,8 @@ mod short_logs;
 mod slow_links;
 mod stale_coordinator;
 mod streams_groups;
+mod tiered_replicas;
+mod tiering;
 mod transactions;
 mod txn_client;
 mod unclean;

@@ -1,0 +1,149 @@
+//! Enabling, pausing and disabling a topic's tiering (KIP-950), deleting the topic, and the metadata version.
+
+use ::cluster::controller::metadata_version;
+use base::NodeId;
+use metadata::{Broker, Endpoint, MetadataRecord, TIERING_LEVEL};
+use sim::bucket::BucketCounters;
+use wire::ErrorCode;
+use wire::create_topics::{Topic, TopicConfig};
+use wire::list_offsets::{EARLIEST, LATEST_TIERED};
+
+use super::fixture::*;
+use crate::cluster::{BROKERS, Cluster, SETTLED};
+use crate::txn_client::create;
+
+const ENABLE: (&str, &str) = ("remote.storage.enable", "true");
+const DISABLE: (&str, &str) = ("remote.storage.enable", "false");
+const DELETE_ON_DISABLE: (&str, &str) = ("remote.log.delete.on.disable", "true");
+
+#[track_caller]
+fn configure(cluster: &Cluster, configs: &[(&str, &str)]) {
+    assert_eq!(set_configs(cluster, TOPIC, configs), ErrorCode::None);
+}
+
+#[test]
+fn the_bucket_is_unused_until_a_topic_enables_tiering_and_then_gets_the_existing_records() {
+    let (cluster, bucket) = start(1, (BROKERS, BROKERS), &[]);
+    // Kafka ignores local retention on a topic that is not tiered.
+    create(&cluster, TOPIC, &[0, 1, 2], &[("local.retention.ms", "1000")]);
+    let records = produce(&cluster, TOPIC, 40);
+    assert_eq!(delete_records(&cluster, TOPIC, 5), (ErrorCode::None, 5));
+    cluster.universe.pass(QUIET);
+    assert_eq!((bucket.counters(), local_start(&cluster, 0, TOPIC)), (BucketCounters::default(), 5));
+
+    configure(&cluster, &[ENABLE]);
+    wait_until_tiered(&cluster, TOPIC);
+    assert_eq!(read_all(&cluster, TOPIC), records[5..]);
+}
+
+#[test]
+fn copy_disable_stops_uploads_but_keeps_both_tiers_readable() {
+    let (cluster, bucket) = start_with_topic(BROKERS, &[("segment.bytes", "1048576")]);
+    let remote = produce_tiered(&cluster, TOPIC, 40);
+    let objects = bucket.segments();
+    configure(&cluster, &[("remote.log.copy.disable", "true"), ("local.retention.ms", "-2")]);
+    let records = [remote, roll(&cluster, TOPIC)].concat();
+    cluster.universe.pass(QUIET);
+    assert_eq!(bucket.segments(), objects);
+    assert_eq!(read_all(&cluster, TOPIC), records);
+
+    configure(&cluster, &[("remote.log.copy.disable", "false"), ("local.retention.ms", "1000")]);
+    wait_until_tiered(&cluster, TOPIC);
+    assert_eq!(read_all(&cluster, TOPIC), records);
+}
+
+#[test]
+fn retention_still_empties_both_tiers_with_copy_disable() {
+    let (cluster, bucket) = start_with_topic(BROKERS, &[]);
+    produce_tiered(&cluster, TOPIC, 40);
+    configure(&cluster, &[("remote.log.copy.disable", "true"), ("local.retention.ms", "-2")]);
+    produce(&cluster, TOPIC, 10);
+    configure(&cluster, &[("retention.ms", "2000")]);
+    wait_for(&cluster, "the deletion of all objects", || bucket.segments().is_empty());
+    wait_for(&cluster, "the deletion of all segments", || {
+        (0..BROKERS).all(|machine| local_start(&cluster, machine, TOPIC) == 50)
+    });
+    assert_eq!((offset_of(&cluster, TOPIC, EARLIEST), read_all(&cluster, TOPIC)), (50, Vec::new()));
+}
+
+#[test]
+fn disabling_deletes_the_old_objects_but_not_those_of_a_later_enabling() {
+    let (cluster, bucket) = start_with_topic(BROKERS, &[]);
+    produce_tiered(&cluster, TOPIC, 40);
+    let old_objects = bucket.segments();
+    configure(&cluster, &[("local.retention.ms", "-1")]);
+    let local = produce(&cluster, TOPIC, 20);
+    assert_eq!(set_configs(&cluster, TOPIC, &[DISABLE]), ErrorCode::InvalidConfig);
+    assert_eq!(offset_of(&cluster, TOPIC, EARLIEST), 0);
+
+    configure(&cluster, &[DISABLE, DELETE_ON_DISABLE]);
+    assert_eq!([EARLIEST, LATEST_TIERED].map(|timestamp| offset_of(&cluster, TOPIC, timestamp)), [40, -1]);
+    assert_eq!(fetch(&cluster, 0, TOPIC, 39, Isolation::Uncommitted).error, ErrorCode::OffsetOutOfRange);
+
+    configure(&cluster, &[ENABLE, ("local.retention.ms", "1000")]);
+    wait_until_tiered(&cluster, TOPIC);
+    let mut new_objects = bucket.segments();
+    new_objects.retain(|name| !old_objects.contains(name));
+    assert!(bucket.object(&old_objects[0]).is_some(), "the new uploads must precede the deletion");
+    cluster.universe.pass(QUIET);
+    assert_eq!(bucket.segments(), new_objects);
+    assert_eq!(read_all(&cluster, TOPIC), local);
+}
+
+#[test]
+fn a_deleted_topics_objects_are_removed_after_an_outage_by_another_broker() {
+    let (mut cluster, bucket) = start(1, (BROKERS, BROKERS), &[]);
+    create_tiered(&cluster, "other", &[1, 2], &[]);
+    let of_other = produce_tiered(&cluster, "other", 20);
+    let other_objects = bucket.segments();
+    create_tiered(&cluster, TOPIC, &[1, 2], &[]);
+    produce_tiered(&cluster, TOPIC, 40);
+    let mut released = bucket.segments();
+    released.retain(|name| !other_objects.contains(name));
+
+    bucket.faults(|faults| faults.is_down = true);
+    cluster.delete(0, TOPIC);
+    create_tiered(&cluster, TOPIC, &[1, 2], &[]);
+    let of_successor = produce(&cluster, TOPIC, 20);
+    cluster.universe.pass(QUIET);
+    cluster.kill(0);
+    cluster.universe.pass(SETTLED);
+    bucket.heal();
+    wait_until_tiered(&cluster, TOPIC);
+    wait_for(&cluster, "the end of the deletion", || image(&cluster).remote().retired().len() == 0);
+    assert!(released.iter().all(|name| bucket.object(name).is_none()));
+    assert_eq!(bucket.counters().segments_deleted, released.len() as u64);
+    assert_eq!((read_all(&cluster, TOPIC), read_all(&cluster, "other")), (of_successor, of_other));
+}
+
+#[test]
+fn tiering_is_refused_while_a_broker_may_not_support_its_metadata_version() {
+    let (cluster, bucket) = start(1, (1, 1), &[]);
+    let version = || metadata_version(&image(&cluster));
+    // Register a broker that never connects, so that its version stays unknown.
+    let core = cluster.nodes[0].as_ref().expect("the broker is running").cores[0].clone();
+    let registered = cluster.universe.run_until(0, async move {
+        let register = core.metadata.change_metadata(|_| {
+            let endpoints = vec![Endpoint { name: "PLAINTEXT".into(), host: "absent".into(), port: 9092 }];
+            let broker = Broker { rack: None, endpoints };
+            (vec![MetadataRecord::BrokerRegistered { node: NodeId(2), broker }], ())
+        });
+        register.await
+    });
+    registered.expect("the record is committed");
+    let configs = vec![TopicConfig { name: ENABLE.0, value: Some(ENABLE.1) }];
+    let topic =
+        Topic { name: "new", num_partitions: 1, replication_factor: 1, configs, ..Default::default() };
+    assert_ne!(cluster.create_as(0, topic), ErrorCode::None);
+    create(&cluster, TOPIC, &[0], &[("local.retention.ms", "1000")]);
+    assert_ne!(set_configs(&cluster, TOPIC, &[ENABLE]), ErrorCode::None);
+    let records = produce(&cluster, TOPIC, 20);
+    cluster.universe.pass(QUIET);
+    assert!(version() < u16::from(TIERING_LEVEL) && bucket.names().is_empty());
+
+    assert_eq!(cluster.remove(0, 2).0, ErrorCode::None);
+    configure(&cluster, &[ENABLE]);
+    assert_eq!(version(), u16::from(TIERING_LEVEL));
+    wait_until_tiered(&cluster, TOPIC);
+    assert_eq!(read_all(&cluster, TOPIC), records);
+}

@@ -1,0 +1,19 @@
+//! Tiered storage on simulated clusters. The simulated brokers cut objects at 32 KiB, so about 16 records fill one.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `fixture` | clusters with a bucket, and a client that reads across the tiers |
+//! | `reads` | consumers, share groups and ListOffsets |
+//! | `uploads` | which records are uploaded, and when |
+//! | `retention` | local retention, total retention and DeleteRecords |
+//! | `lifecycle` | enabling and disabling tiering, and deleting topics |
+//! | `bucket_faults` | unreachable, hung and wrong buckets, and lost or corrupt objects |
+//! | `fencing` | old leaders, restored backups and other clusters on the same bucket |
+
+mod bucket_faults;
+mod fencing;
+pub(crate) mod fixture;
+mod lifecycle;
+mod reads;
+mod retention;
+mod uploads;
