@@ -66,6 +66,7 @@ pub(crate) fn from_fetch_error(error: &FetchError) -> ErrorCode {
         FetchError::OutOfRange(_) => ErrorCode::OffsetOutOfRange,
         FetchError::HighWatermarkUnknown => ErrorCode::OffsetNotAvailable,
         FetchError::Disk(_) | FetchError::Repairing(_) => ErrorCode::KafkaStorageError,
+        FetchError::Remote(_) | FetchError::RemoteTimeout => ErrorCode::KafkaStorageError,
         FetchError::Quarantined(range) if !range.cause.is_lasting() => ErrorCode::KafkaStorageError,
         FetchError::Corrupt(_) | FetchError::Quarantined(_) => ErrorCode::CorruptMessage,
     }

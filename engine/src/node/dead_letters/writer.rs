@@ -11,7 +11,7 @@ use bytes::Bytes;
 use coordinator::group::partition_of;
 use coordinator::share::{DeadLetterBatch, DeadLetterContext, DeadLetterRange};
 use metadata::config::BATCH_BYTES_MAX;
-use storage::shard::{AppendError, FetchError, Shard};
+use storage::shard::{AppendError, FetchError, Isolation, Shard};
 use wire::ErrorCode;
 
 use super::topic::{DeadLetterError, find_or_create};
@@ -20,6 +20,7 @@ use crate::node::errors;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::client::QuorumClient;
+use crate::node::remote_reads::state::RemoteReads;
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::sync::local_lock::LocalLock;
@@ -30,6 +31,9 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How much of the source partition one attempt reads.
 const READ_BYTES: usize = 256 << 10;
+
+/// How long one attempt waits for original records that are only in the bucket.
+const REMOTE_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most writes in flight per core, each of which holds one batch in memory.
 const WRITES_MAX: usize = 8;
@@ -42,6 +46,7 @@ pub(in crate::node) struct DeadLetterWriter<R: Runtime> {
     metadata: Rc<QuorumClient<R>>,
     replicas: Rc<ReplicaManager<R>>,
     repair: Rc<ReplicaRepair<R>>,
+    remote_reads: Rc<RemoteReads<R>>,
     /// Locks that limit the number of concurrent writes. Each dead-letter topic always uses the same lock, so that a
     /// stalled topic cannot block all of them.
     writing: [LocalLock; WRITES_MAX],
@@ -58,6 +63,7 @@ impl<R: Runtime> DeadLetterWriter<R> {
         metadata: &Rc<QuorumClient<R>>,
         replicas: &Rc<ReplicaManager<R>>,
         repair: &Rc<ReplicaRepair<R>>,
+        remote_reads: &Rc<RemoteReads<R>>,
     ) -> Rc<Self> {
         context.register(DeadLetterWriter {
             context: context.clone(),
@@ -66,6 +72,7 @@ impl<R: Runtime> DeadLetterWriter<R> {
             metadata: metadata.clone(),
             replicas: replicas.clone(),
             repair: repair.clone(),
+            remote_reads: remote_reads.clone(),
             writing: Default::default(),
             copying: LocalLock::default(),
         })
@@ -82,6 +89,10 @@ impl<R: Runtime> DeadLetterWriter<R> {
         let all: Vec<_> = pending.iter().map(|range| range.offsets.clone()).collect();
         let dead_letter_topic = self.context.catalog().share_config(group).dead_letter_topic;
         let Some(dead_letter_topic) = dead_letter_topic.filter(|_| !all.is_empty()) else { return all };
+        // Wait for the bucket before taking the locks, which the dead letters of other partitions need too.
+        if self.context.catalog().share_config(group).dead_letter_copies {
+            Box::pin(self.remote_reads.prefetch(source, all[0].start, REMOTE_READ_TIMEOUT)).await;
+        }
         let _writing =
             self.writing[partition_of(&dead_letter_topic, WRITES_MAX as i32) as usize].lock().await;
         let error = match Box::pin(self.write_batch(group, source, pending, &dead_letter_topic)).await {
@@ -173,7 +184,17 @@ impl<R: Runtime> DeadLetterWriter<R> {
             Ok(fetched) if fetched.bytes == 0 => keep_below(&mut pending, fetched.next),
             Ok(fetched) => fetched.slices.iter().for_each(|slice| originals.extend_from_slice(slice)),
             Err(FetchError::OutOfRange(bounds)) if first < bounds.log_start => {
-                keep_below(&mut pending, bounds.log_start)
+                match self.remote_reads.try_read(
+                    (source, first),
+                    bounds,
+                    Isolation::ReadUncommitted,
+                    (READ_BYTES, true),
+                ) {
+                    Ok(Some(fetched)) if fetched.bytes > 0 => originals.extend_from_slice(&fetched.slices[0]),
+                    Ok(_) => return Err(FetchError::RemoteTimeout),
+                    Err(FetchError::OutOfRange(both_tiers)) => keep_below(&mut pending, both_tiers.log_start),
+                    Err(error) => return Err(error),
+                }
             }
             Err(FetchError::Quarantined(range))
                 if first < range.end && !self.repair.expects_repair(source, &range) =>

@@ -6,12 +6,14 @@
 //! | the record cache | slices of the cache's memory within the cache's limit for responses, otherwise as for the disk |
 //! | disk, one partition | the read buffers, up to [`STEP_BYTES`], otherwise copies |
 //! | disk, several partitions | copies |
+//! | the bucket | copies of the blocks that are in memory |
 //!
 //! Disk reads wait for buffers that all readers on the core share. Fetches that held some buffers while waiting for
 //! more could deadlock, so a read of several partitions copies the records and releases each buffer. The core that
 //! serves the fetch reserves memory for those copies before the first read.
 
 use std::cell::{Cell, RefCell};
+use std::ops::Deref;
 
 use base::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
 use futures_util::future::join_all;
@@ -101,7 +103,53 @@ impl<R: Runtime> FetchPlanner<R> {
             };
             join_all((0..CONCURRENT_READS_MAX.min(cold.len())).map(|_| worker())).await;
         }
-        results.into_iter().map(|read| read.expect("every partition was read")).collect()
+        let mut results: Vec<_> =
+            results.into_iter().map(|read| read.expect("every partition was read")).collect();
+        for (index, (request, result)) in requests.iter().zip(&mut results).enumerate() {
+            // This includes a read that local retention has overtaken.
+            if let Err(FetchError::OutOfRange(bounds)) = *result
+                && request.from < bounds.log_start
+            {
+                let at_least_one = options.at_least_one && index == 0;
+                *result = Box::pin(self.collect_from_bucket(request, bounds, at_least_one)).await;
+            }
+        }
+        results
+    }
+
+    /// Reads a partition below its local log start, up to its size limit or the first block that is not in memory.
+    async fn collect_from_bucket(
+        &self,
+        request: &PartitionReadRequest,
+        bounds: LogBounds,
+        at_least_one: bool,
+    ) -> Result<CollectedPartition<R>, FetchError> {
+        let (mut next, mut remaining) = (request.from, request.bytes_max);
+        let (mut copies, mut aborted) = (Vec::new(), Vec::new());
+        while next < bounds.log_start {
+            let is_first = copies.is_empty();
+            let limits = (remaining, at_least_one && is_first);
+            let fetched =
+                match self.remote_reads.try_read((request.key, next), bounds, request.isolation, limits) {
+                    Ok(Some(fetched)) if fetched.next > next => fetched,
+                    Err(error) if is_first => return Err(error),
+                    // Return the records read so far. The next fetch starts at a failing offset and gets the error.
+                    _ => break,
+                };
+            next = fetched.next;
+            // An abort marker that was not uploaded may have been lost with the local log. If the response continued,
+            // the consumer would then also discard that producer's later, committed records.
+            let awaits_marker = fetched.aborted.iter().any(|txn| txn.last >= next);
+            aborted.extend(fetched.aborted);
+            remaining = remaining.saturating_sub(fetched.bytes);
+            if fetched.bytes > 0 {
+                copies.push(self.copy_slices(&fetched.slices).await);
+            }
+            if fetched.full || awaits_marker {
+                break;
+            }
+        }
+        Ok(CollectedPartition { bounds, records: CollectedRecords::Copied(copies), aborted })
     }
 
     /// Converts a read error into a retriable one if another replica may have the records. The original error would
@@ -240,7 +288,7 @@ impl<R: Runtime> FetchPlanner<R> {
         Ok(CollectedPartition { bounds, records, aborted })
     }
 
-    pub(super) async fn copy_slices(&self, slices: &[Slice<Chunk<R>>]) -> Vec<u8> {
+    pub(super) async fn copy_slices<C: Deref<Target = [u8]>>(&self, slices: &[Slice<C>]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
         for slice in slices {
             let work = self.context.begin_work();

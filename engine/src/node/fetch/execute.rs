@@ -22,6 +22,7 @@ use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::limits::{FETCH_MEMORY_WAIT_MAX, WATCHED_PARTITIONS_MAX};
 use crate::node::purgatory::fetch::DelayedFetch;
+use crate::node::remote_reads::read::TieredPeek;
 
 /// The upper limit on a request's `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -293,8 +294,12 @@ impl<R: Runtime> FetchPlanner<R> {
     /// Refreshes the offsets and available bytes of this core's partitions, without reading records.
     fn peek_local(&self, targets: &mut [FetchTarget]) {
         for target in targets.iter_mut().filter(|t| t.error.is_none() && t.core == self.context.id) {
-            target.apply_peek(self.replicas.peek_for_consumer(target.position()));
+            target.apply_peek(self.peek_partition(target.position()));
         }
+    }
+
+    fn peek_partition(&self, position: PeekPosition) -> Result<TieredPeek, FetchError> {
+        self.remote_reads.peek(position, |position| self.replicas.peek_for_consumer(position))
     }
 
     /// Refreshes the offsets and available bytes of the partitions on the selected cores, concurrently.
@@ -309,7 +314,7 @@ impl<R: Runtime> FetchPlanner<R> {
             }
         }
         let peek = |planner: Rc<Self>, positions: Vec<(usize, PeekPosition)>| async move {
-            let peek = |(index, position)| (index, planner.replicas.peek_for_consumer(position));
+            let peek = |(index, position)| (index, planner.peek_partition(position));
             positions.into_iter().map(peek).collect::<Vec<_>>()
         };
         for (index, peeked) in self.context.call_each(self, remote, peek).await.into_iter().flatten() {
@@ -322,7 +327,8 @@ impl<R: Runtime> FetchPlanner<R> {
         let mut delayed = self.purgatory.delay_fetch();
         for owner in std::iter::once(self.context.id).chain(self.other_cores(targets)) {
             let owned = targets.iter().filter(|t| t.error.is_none() && t.core == owner);
-            delayed.watch(owner, owned.map(|t| (t.key, t.bounds)));
+            // A load from the bucket may have ended since the peek. The bounds would not reveal that.
+            delayed.watch(owner, owned.map(|t| (t.key, t.bounds.filter(|_| !t.is_loading))));
         }
         delayed
     }

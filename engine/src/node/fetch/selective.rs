@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use base::CoreId;
 use base::io::{Chunk, Loan, Runtime, Slice};
+use bytes::Bytes;
 
 use super::collect::{SLICE_BYTES_MIN, pinned_bytes};
 use super::read::LentSlice;
@@ -64,6 +65,15 @@ impl<R: Runtime> FetchPlanner<R> {
         } else {
             selected.pieces.push(RecordBytes::Copied(Rc::new(self.copy_slices(&slices).await)));
         }
+    }
+
+    /// Adds batches from the bucket to a response. They are copied, so that the response does not keep their block.
+    pub(in crate::node) async fn select_remote(
+        &self,
+        slices: &[Slice<Bytes>],
+        selected: &mut SelectedRecords<R>,
+    ) {
+        selected.pieces.push(RecordBytes::Copied(Rc::new(self.copy_slices(slices).await)));
     }
 
     /// Lends records to another core, which must pass the result to [`Self::borrow_records`].

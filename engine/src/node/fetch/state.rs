@@ -14,6 +14,7 @@ use crate::node::connection::copy_budget::CopyBudget;
 use crate::node::connection::leases::LeaseBudget;
 use crate::node::context::CoreContext;
 use crate::node::purgatory::state::Purgatory;
+use crate::node::remote_reads::state::RemoteReads;
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 
@@ -24,6 +25,7 @@ pub(in crate::node) struct FetchPlanner<R: Runtime> {
     pub(super) purgatory: Rc<Purgatory<R>>,
     pub(super) replicas: Rc<ReplicaManager<R>>,
     pub(super) repair: Rc<ReplicaRepair<R>>,
+    pub(super) remote_reads: Rc<RemoteReads<R>>,
     pub(super) leases: Rc<LeaseBudget>,
     pub(super) copy_budget: Rc<CopyBudget>,
     /// Fetched records whose buffers are lent to other cores.
@@ -31,6 +33,7 @@ pub(in crate::node) struct FetchPlanner<R: Runtime> {
 }
 
 impl<R: Runtime> FetchPlanner<R> {
+    #[expect(clippy::too_many_arguments, reason = "one argument per component that the planner calls")]
     pub(in crate::node) fn new(
         context: &Rc<CoreContext<R>>,
         shard: &Shard<R::Disk>,
@@ -39,6 +42,7 @@ impl<R: Runtime> FetchPlanner<R> {
         repair: &Rc<ReplicaRepair<R>>,
         leases: &Rc<LeaseBudget>,
         copy_budget: &Rc<CopyBudget>,
+        remote_reads: &Rc<RemoteReads<R>>,
     ) -> Rc<Self> {
         context.register(FetchPlanner {
             context: context.clone(),
@@ -46,6 +50,7 @@ impl<R: Runtime> FetchPlanner<R> {
             purgatory: purgatory.clone(),
             replicas: replicas.clone(),
             repair: repair.clone(),
+            remote_reads: remote_reads.clone(),
             leases: leases.clone(),
             copy_budget: copy_budget.clone(),
             loans: RefCell::default(),
@@ -64,6 +69,11 @@ impl<R: Runtime> FetchPlanner<R> {
     /// records.
     pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &CorruptRange) -> bool {
         self.repair.expects_repair(key, range)
+    }
+
+    /// The component that reads offsets below the local log start.
+    pub(in crate::node) fn remote_reads(&self) -> &Rc<RemoteReads<R>> {
+        &self.remote_reads
     }
 
     /// Frees the buffers that another core has returned.

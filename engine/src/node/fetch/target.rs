@@ -12,6 +12,7 @@ use wire::{ErrorCode, LeaderIdAndEpoch};
 use super::types::{LocalMemoryRead, PartitionReadRequest, PartitionReadResult};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::errors;
+use crate::node::remote_reads::read::TieredPeek;
 
 /// One partition of a fetch: the requested position, the partition's state and the result of the read.
 pub(crate) struct FetchTarget {
@@ -29,7 +30,12 @@ pub(crate) struct FetchTarget {
     pub(crate) is_skipped: bool,
     /// The current leader, returned as a hint to a client with stale metadata.
     pub(crate) leader: LeaderIdAndEpoch,
+    /// The bounds of the local log.
     pub(crate) bounds: Option<LogBounds>,
+    /// The log start offset of both tiers, if the topic is tiered.
+    pub(crate) tiered_log_start: Option<Offset>,
+    /// Whether the records at the fetch offset were being loaded from the bucket when the fetch last checked.
+    pub(crate) is_loading: bool,
     /// The point at which the consumer's history diverges from this log. If it is set, no records are returned.
     pub(crate) diverging: Option<EpochEnd>,
     /// Whether this broker is a follower of the partition.
@@ -62,8 +68,11 @@ impl FetchTarget {
         FetchTarget { is_skipped: true, error: Some(ErrorCode::TopicAuthorizationFailed), ..self }
     }
 
-    pub(super) fn apply_peek(&mut self, found: Result<PeekResult, FetchError>) {
-        match found {
+    pub(super) fn apply_peek(&mut self, found: Result<TieredPeek, FetchError>) {
+        if let Ok(found) = &found {
+            (self.tiered_log_start, self.is_loading) = (found.log_start, found.is_loading);
+        }
+        match found.map(|found| found.result) {
             Ok(PeekResult { bounds, diverging: Some(_), .. }) if self.is_follower => {
                 self.fail(&FetchError::OutOfRange(bounds));
             }
@@ -74,6 +83,11 @@ impl FetchTarget {
             }
             Err(error) => self.fail(&error),
         }
+    }
+
+    /// The log start offset that the client sees, given the bounds of the local log.
+    pub(crate) fn log_start(&self, bounds: &LogBounds) -> Offset {
+        self.tiered_log_start.unwrap_or(bounds.log_start)
     }
 
     /// Returns whether the client's leader metadata is stale, so that it should get a leader hint (KIP-951).

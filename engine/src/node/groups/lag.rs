@@ -5,6 +5,7 @@
 //!
 //! The age of the first unread record comes from its batch header. Headers that are not in memory are read from disk
 //! for at most [`LAG_COLD_READS_MAX`] partitions per request, and cached until the committed offset changes.
+//! A header in the bucket is loaded in the background, so the age may be missing until a later request.
 //! Records below the log start offset can no longer be consumed, so they count towards neither lag nor age.
 
 use std::collections::{BTreeMap, HashMap};
@@ -206,11 +207,14 @@ impl<R: Runtime> Groups<R> {
                 results.push(LagResult::default());
                 continue;
             };
-            let from = Offset(query.committed).max(bounds.log_start);
+            let tiers = self.remote_reads.tiers(query.key, bounds.log_start);
+            let from = Offset(query.committed).max(tiers.reported_log_start());
             let lag = bounds.high_watermark.0.saturating_sub(from.0).max(0);
             let cached = query.cached.filter(|cached| lag > 0 && cached.offset == from);
             let mut timestamp_ms = cached.map(|cached| cached.timestamp_ms);
-            if lag > 0 && cached.is_none() {
+            if lag > 0 && cached.is_none() && from < bounds.log_start {
+                timestamp_ms = self.remote_reads.time_at(&tiers, from);
+            } else if lag > 0 && cached.is_none() {
                 let is_hot = self.shard.reader().is_in_memory(query.key, from);
                 if is_hot || cold_left > 0 {
                     cold_left -= usize::from(!is_hot);

@@ -15,6 +15,7 @@ use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::coordinators::state::CoordinatorRuntime;
 use crate::node::errors;
 use crate::node::peers::queues::PeerRpc;
+use crate::node::remote_reads::state::RemoteReads;
 
 /// Queries and maintains the consumer groups that this core coordinates.
 pub struct Groups<R: Runtime> {
@@ -22,6 +23,7 @@ pub struct Groups<R: Runtime> {
     pub(super) shard: Shard<R::Disk>,
     pub(super) peers: Rc<PeerRpc<R>>,
     pub(super) coordinators: Rc<CoordinatorRuntime<R, Coordinator>>,
+    pub(super) remote_reads: Rc<RemoteReads<R>>,
 }
 
 impl<R: Runtime> Groups<R> {
@@ -30,12 +32,14 @@ impl<R: Runtime> Groups<R> {
         shard: &Shard<R::Disk>,
         peers: &Rc<PeerRpc<R>>,
         coordinators: &Rc<CoordinatorRuntime<R, Coordinator>>,
+        remote_reads: &Rc<RemoteReads<R>>,
     ) -> Rc<Self> {
         context.register(Groups {
             context: context.clone(),
             shard: shard.clone(),
             peers: peers.clone(),
             coordinators: coordinators.clone(),
+            remote_reads: remote_reads.clone(),
         })
     }
 

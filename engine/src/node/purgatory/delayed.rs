@@ -182,6 +182,13 @@ impl<P> WatchLists<P> {
         }
     }
 
+    /// Wakes the fetches that watch a partition, although its offsets have not changed.
+    pub(crate) fn wake_fetches_of(&mut self, key: PartitionKey) {
+        if let Some(watchers) = self.partitions.get(&key) {
+            self.partition_changed(key, Some(watchers.high_watermark));
+        }
+    }
+
     /// Sorts the completed produces into arrival order. Call this after [`WatchLists::partition_changed`].
     pub(crate) fn sort_completed(&mut self) {
         self.completed.make_contiguous().sort_unstable();
@@ -392,6 +399,19 @@ mod tests {
         purgatory.partition_changed(key(1), Some(Offset(6)));
         purgatory.partition_changed(key(0), Some(Offset(3)));
         assert_eq!(succeeded(&mut purgatory), [0, 1, 2, 3, 5]);
+    }
+
+    #[test]
+    fn a_load_from_the_bucket_wakes_the_fetches_of_its_partition_and_completes_no_produce() {
+        let mut purgatory = WatchLists::default();
+        assert_eq!(delay(&mut purgatory, &[(key(0), Offset(5))], 1, at_zero), None);
+        for index in 0..2 {
+            purgatory.delay_fetch((CoreId(1), index as u64), vec![key(index)], |_| Some(Offset::ZERO));
+        }
+        purgatory.wake_fetches_of(key(0));
+        purgatory.wake_fetches_of(key(2));
+        assert_eq!([purgatory.next_woken(), purgatory.next_woken()], [Some((CoreId(1), 0)), None]);
+        assert!(completed(&mut purgatory).is_empty());
     }
 
     #[test]

@@ -97,6 +97,13 @@ impl<R: Runtime> Purgatory<R> {
         }
     }
 
+    /// Wakes the fetches, on any core, that watch a partition of this core, because records have arrived from the
+    /// bucket.
+    pub(in crate::node) fn wake_fetches_of(self: &Rc<Self>, key: PartitionKey) {
+        self.watchers.borrow_mut().wake_fetches_of(key);
+        self.wake_fetches();
+    }
+
     /// Wakes a delayed fetch, which may be on any core, and notifies it that a partition on this core has changed.
     pub(in crate::node) fn wake_fetch(self: &Rc<Self>, (at, sequence): FetchId) {
         let changed = self.context.id;

@@ -38,7 +38,10 @@ impl<R: Runtime> ReplicaManager<R> {
                     Err(AppendError::Producer(ProducerError::Unverified { producer }))
                 }
             };
-        let appended = appended.map_err(|error| self.client_append_error(key, error))?;
+        let mut appended = appended.map_err(|error| self.client_append_error(key, error))?;
+        if let Some(remote) = self.context.catalog().image().remote_partition(key) {
+            appended.log_start = remote.log_start(appended.log_start);
+        }
         let is_duplicate = appended.original_timestamp.is_some();
         if !is_duplicate {
             let records = appended.end.0.abs_diff(appended.base_offset.0);

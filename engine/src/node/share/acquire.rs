@@ -2,6 +2,7 @@
 
 use base::io::{Chunk, Runtime, Slice};
 use base::{Offset, PartitionKey};
+use bytes::Bytes;
 use coordinator::share::{AcquireRequest, AcquiredRange, LockOwner};
 use metadata::config::ShareGroupConfig;
 use storage::shard::{FetchError, FetchedBatches, Isolation};
@@ -58,10 +59,17 @@ pub(crate) struct Acquired {
 /// were selected.
 pub(crate) type PartitionResults = Vec<(PartitionKey, Result<Acquired, ErrorCode>)>;
 
-/// Newly locked records and their batches.
+/// The result of a read from either tier.
+enum ReadBatches<C> {
+    Local(FetchedBatches<C>),
+    Remote(FetchedBatches<Bytes>),
+}
+
+/// Newly locked records and their batches, which are all from one tier.
 struct LockedBatches<C> {
     ranges: Vec<AcquiredRange>,
     slices: Vec<Slice<C>>,
+    remote_slices: Vec<Slice<Bytes>>,
     is_from_disk: bool,
     /// Whether a single record was locked for its last delivery attempt. No other record may be sent in the same
     /// response.
@@ -112,14 +120,20 @@ impl<R: Runtime> ShareLeader<R> {
         budget: &mut AcquireBudget,
         selected: &mut SelectedRecords<R>,
     ) -> Acquired {
-        let LockedBatches { ranges, slices, is_from_disk, is_last_attempt } = locked;
-        let (records, bytes) = (record_count(ranges.iter()), slices.iter().map(|slice| slice.len()).sum());
+        let LockedBatches { ranges, slices, remote_slices, is_from_disk, is_last_attempt } = locked;
+        let sizes =
+            slices.iter().map(|slice| slice.len()).chain(remote_slices.iter().map(|slice| slice.len()));
+        let (records, bytes) = (record_count(ranges.iter()), sizes.sum());
         let redelivered = record_count(ranges.iter().filter(|range| range.delivery_count > 1));
         self.context.counters.share_records_acquired.add(records);
         self.context.counters.share_records_redelivered.add(redelivered);
         budget.records = if is_last_attempt { 0 } else { budget.records.saturating_sub(records as usize) };
         budget.bytes = budget.bytes.saturating_sub(bytes);
         budget.is_first = false;
+        if !remote_slices.is_empty() {
+            self.planner.select_remote(&remote_slices, selected).await;
+            return Acquired { ranges, bytes, pieces: 1 };
+        }
         let source = if budget.is_slow {
             BatchSource::Transient
         } else if !is_from_disk {
@@ -166,17 +180,23 @@ impl<R: Runtime> ShareLeader<R> {
                 Err(FetchError::OutOfRange(_)) => return Err(FetchError::Moved),
                 read => read?,
             };
+            // The records are being loaded from the bucket.
+            let Some(fetched) = fetched else { break };
+            let (next, bytes) = match &fetched {
+                ReadBatches::Local(fetched) => (fetched.next, fetched.bytes),
+                ReadBatches::Remote(fetched) => (fetched.next, fetched.bytes),
+            };
             let is_leader = self.is_current(partition) && !self.replicas.may_be_stale_leader(partition.key);
             if !is_leader || session.is_closed() || !partition.serves(session.id) {
                 break;
             }
-            if fetched.next <= from {
+            if next <= from {
                 // The read made no progress. If the response has no records yet, return an error, because the fetch
                 // would otherwise repeat this read until its deadline.
                 return if budget.is_first { Err(FetchError::HighWatermarkUnknown) } else { Ok(None) };
             }
-            if fetched.bytes > budget.reserved {
-                budget.refused_batch = Some(fetched.bytes);
+            if bytes > budget.reserved {
+                budget.refused_batch = Some(bytes);
                 break;
             }
             let work = self.context.begin_work();
@@ -188,7 +208,22 @@ impl<R: Runtime> ShareLeader<R> {
                 is_first: budget.is_first,
                 now: self.context.monotonic(),
             };
-            let locked = lock_records(partition, &request, budget.batch_size, fetched, config)?;
+            let locked = match fetched {
+                ReadBatches::Local(fetched) => {
+                    lock_records(partition, &request, budget.batch_size, fetched, config)?
+                }
+                ReadBatches::Remote(fetched) => {
+                    let LockedBatches { ranges, slices, is_from_disk, is_last_attempt, .. } =
+                        lock_records(partition, &request, budget.batch_size, fetched, config)?;
+                    LockedBatches {
+                        ranges,
+                        slices: Vec::new(),
+                        remote_slices: slices,
+                        is_from_disk,
+                        is_last_attempt,
+                    }
+                }
+            };
             self.context.end_work(work).await;
             if !locked.ranges.is_empty() {
                 return Ok(Some(LockedBatches { is_from_disk: in_memory.is_none(), ..locked }));
@@ -197,11 +232,12 @@ impl<R: Runtime> ShareLeader<R> {
         Ok(None)
     }
 
+    /// Reads from the tier that holds the offset. Returns `None` while records are being loaded from the bucket.
     async fn read(
         &self,
         request: PartitionReadRequest,
         at_least_one: bool,
-    ) -> Result<FetchedBatches<Chunk<R>>, FetchError> {
+    ) -> Result<Option<ReadBatches<Chunk<R>>>, FetchError> {
         let PartitionReadRequest { key, from, bytes_max, isolation } = request;
         // Box the read futures. They are large, and would otherwise be copied with the state of every request.
         let read = match isolation {
@@ -210,7 +246,15 @@ impl<R: Runtime> ShareLeader<R> {
                 Box::pin(self.shard.read_committed(key, from, bytes_max, at_least_one)).await
             }
         };
-        read.map_err(|error| self.planner.consumer_error(&request, error))
+        match read {
+            Ok(fetched) => Ok(Some(ReadBatches::Local(fetched))),
+            Err(FetchError::OutOfRange(bounds)) if from < bounds.log_start => {
+                let read =
+                    self.remote_reads.try_read((key, from), bounds, isolation, (bytes_max, at_least_one));
+                Ok(read?.map(ReadBatches::Remote))
+            }
+            Err(error) => Err(self.planner.consumer_error(&request, error)),
+        }
     }
 }
 
@@ -236,6 +280,7 @@ fn lock_records<C: Clone + std::ops::Deref<Target = [u8]>>(
         is_last_attempt: ranges.iter().any(|range| range.delivery_count >= config.delivery_limit),
         ranges: batches::split_ranges(ranges, &batches, batch_size),
         slices,
+        remote_slices: Vec::new(),
         is_from_disk: false,
     })
 }

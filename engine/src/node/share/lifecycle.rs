@@ -33,6 +33,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a share partition stays loaded without requests. Loading it again costs two writes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long loading a share partition waits for the bucket. It is short, because a share fetch waits for all its
+/// partitions to load. Downloads continue in the background, so the consumer's retry gets further.
+const REMOTE_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
 impl<R: Runtime> ShareLeader<R> {
     /// Returns a share partition, and starts loading it if necessary.
     pub(super) fn find_or_load(
@@ -109,7 +113,7 @@ impl<R: Runtime> ShareLeader<R> {
     async fn load(&self, partition: &LoadedPartition) -> Result<Uuid, ErrorCode> {
         let (owner, stored) = self.claim(partition).await?;
         let snapshot = match stored {
-            Some(stored) => self.without_truncated_records(partition.key, stored),
+            Some(stored) => self.without_truncated_records(partition.key, stored).await,
             None => self.initial_offset(partition).await.map(ShareSnapshot::starting_at),
         };
         if !self.is_current(partition) {
@@ -150,7 +154,7 @@ impl<R: Runtime> ShareLeader<R> {
     }
 
     /// Discards the state of records that a truncation has removed, because other records reuse their offsets.
-    fn without_truncated_records(
+    async fn without_truncated_records(
         &self,
         key: PartitionKey,
         stored: StoredShareState,
@@ -160,13 +164,18 @@ impl<R: Runtime> ShareLeader<R> {
         // After a restore from a backup, the stored leader epoch can be newer than the log's. The share state is then
         // truncated to the log end offset.
         let epoch = leader_epoch.map_or(current, |epoch| epoch.min(current));
-        if let Some(epoch_end) = self.shard.reader().epoch_end(key, epoch)? {
+        let deadline = self.context.monotonic().after(REMOTE_LOOKUP_TIMEOUT);
+        let dropped = self.remote_reads.dropped_epoch_end(key, epoch, deadline).await?;
+        if let Some(epoch_end) = dropped.or(self.shard.reader().epoch_end(key, epoch)?) {
             snapshot.truncate(epoch_end.end);
         }
         let unclean_epoch =
             self.context.catalog().image().partition(key).and_then(|state| state.unclean_epoch);
         if let Some(writer_epoch) = leader_epoch.filter(|epoch| Some(*epoch) < unclean_epoch) {
-            snapshot.truncate_diverged(writer_epoch, &|epoch| self.epoch_end(key, epoch));
+            snapshot.truncate_diverged(writer_epoch, &|epoch| match dropped {
+                Some(dropped) if dropped.epoch <= epoch => Some((dropped.epoch, dropped.end)),
+                _ => self.epoch_end(key, epoch),
+            });
         }
         Ok(snapshot)
     }
@@ -185,12 +194,13 @@ impl<R: Runtime> ShareLeader<R> {
         }
         let bounds = self.shard.bounds(key)?;
         let age = match partition.config().offset_reset {
-            ShareOffsetReset::Earliest => return Ok(bounds.log_start),
+            ShareOffsetReset::Earliest => return Ok(self.remote_reads.known_tiers(key)?.1),
             ShareOffsetReset::Latest => return Ok(bounds.high_watermark),
             ShareOffsetReset::ByDuration(age) => i64::try_from(age.as_millis()).unwrap_or(i64::MAX),
         };
         let since = self.context.now().wall.0.saturating_sub(age).max(0);
-        let found = self.shard.reader().offset_for_time(key, since).await?;
+        let deadline = self.context.monotonic().after(REMOTE_LOOKUP_TIMEOUT);
+        let found = self.remote_reads.offset_for_time(key, since, deadline).await?;
         let offset = found.map_or(bounds.high_watermark, |found| found.offset);
         // The search skips corrupt ranges, which may hold matching records once they are repaired.
         let repair = self

@@ -18,6 +18,7 @@ use crate::node::context::CoreContext;
 use crate::node::dead_letters::writer::DeadLetterWriter;
 use crate::node::fetch::state::FetchPlanner;
 use crate::node::purgatory::state::Purgatory;
+use crate::node::remote_reads::state::RemoteReads;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::share_state::client::ShareStateClient;
 
@@ -30,6 +31,7 @@ pub(in crate::node) struct ShareLeader<R: Runtime> {
     pub(super) purgatory: Rc<Purgatory<R>>,
     pub(super) replicas: Rc<ReplicaManager<R>>,
     pub(super) planner: Rc<FetchPlanner<R>>,
+    pub(super) remote_reads: Rc<RemoteReads<R>>,
     pub(super) store: Rc<ShareStateClient<R>>,
     pub(super) dead_letters: Rc<DeadLetterWriter<R>>,
     pub(super) groups: RefCell<BTreeMap<Arc<str>, GroupPartitions>>,
@@ -64,6 +66,7 @@ impl<R: Runtime> ShareLeader<R> {
             purgatory: purgatory.clone(),
             replicas: replicas.clone(),
             planner: planner.clone(),
+            remote_reads: planner.remote_reads().clone(),
             store: store.clone(),
             dead_letters: dead_letters.clone(),
             groups: RefCell::default(),
@@ -122,7 +125,7 @@ impl<R: Runtime> ShareLeader<R> {
     }
 
     /// Returns the offset from which records can be acquired now, if any. First discards the delivery state of
-    /// records that were deleted from the log.
+    /// records that were deleted from both tiers of the log.
     pub(super) fn next_offset(
         &self,
         partition: &LoadedPartition,
@@ -130,7 +133,9 @@ impl<R: Runtime> ShareLeader<R> {
     ) -> Option<Offset> {
         let bounds = self.shard.bounds(partition.key).ok()?;
         let mut records = partition.records.borrow_mut();
-        records.advance_log_start(bounds.log_start);
+        if let Some(log_start) = self.remote_reads.tiers(partition.key, bounds.log_start).log_start() {
+            records.advance_log_start(log_start);
+        }
         let from = records.next_fetch_offset(config)?;
         let is_readable = from < bounds.end_for(isolation(config));
         (is_readable && !self.replicas.may_be_stale_leader(partition.key)).then_some(from)
@@ -147,8 +152,9 @@ impl<R: Runtime> ShareLeader<R> {
             isolation: isolation(config),
         };
         // Report at least one byte, so that the fetch attempts a read. That read reports any error, and skips offsets
-        // that have no batches.
-        self.shard.reader().peek(position).map_or(1, |peeked| peeked.bytes.max(1))
+        // that have no batches. A load from the bucket wakes the share partition's task when it ends.
+        let peeked = self.remote_reads.peek(position, |position| self.shard.reader().peek(position));
+        peeked.map_or(1, |peeked| if peeked.is_loading { 0 } else { peeked.result.bytes.max(1) })
     }
 
     /// Wakes the next waiting fetch if records are available, and starts writing the state to the coordinator if

@@ -132,6 +132,8 @@ fn resolve_partition<R: Runtime>(
         is_skipped: false,
         leader: LeaderIdAndEpoch::default(),
         bounds: None,
+        tiered_log_start: None,
+        is_loading: false,
         diverging: None,
         is_follower: false,
         preferred_replica: None,

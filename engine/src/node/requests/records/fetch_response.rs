@@ -255,7 +255,7 @@ fn partition_data(target: &FetchTarget, format: ResponseFormat) -> PartitionData
         partition_index: target.key.index,
         high_watermark: bounds.high_watermark.0,
         last_stable_offset: bounds.last_stable.0,
-        log_start_offset: bounds.log_start.0,
+        log_start_offset: target.log_start(&bounds).0,
         aborted_transactions: aborted,
         preferred_read_replica: target
             .preferred_replica

@@ -115,7 +115,7 @@ fn outcome(target: &FetchTarget) -> PartitionFetchStatus {
         None => PartitionFetchStatus { high_watermark: -1, log_start: -1, bytes: 0, special: true },
         Some(bounds) => PartitionFetchStatus {
             high_watermark: bounds.high_watermark.0,
-            log_start: bounds.log_start.0,
+            log_start: target.log_start(&bounds).0,
             bytes: target.bytes,
             special: target.diverging.is_some() || target.preferred_replica.is_some(),
         },

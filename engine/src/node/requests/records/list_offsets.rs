@@ -1,12 +1,17 @@
 //! ListOffsets (2): finds the earliest or latest offset, the record with the largest timestamp, or the first record
 //! at or after a timestamp. Replication does not use this API, so the request's replica ID is ignored.
+//!
+//! For a tiered topic, the earliest offset and the searches cover both tiers, and three more special timestamps report
+//! the boundaries between them (KIP-405, KIP-1005, KIP-1023).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, PartitionKey};
+use base::{CoreId, Instant, LeaderEpoch, Offset, PartitionKey};
+use futures_util::{StreamExt, stream};
 use metadata::Operation;
 use storage::shard::{FetchError, TimedOffset};
 use wire::ErrorCode;
@@ -21,6 +26,22 @@ use crate::node::core::Core;
 use crate::node::errors;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::partition_lookup;
+
+/// The number of tiered partitions that one request searches concurrently on one core.
+const CONCURRENT_SEARCHES_MAX: usize = 8;
+
+/// How long a request waits for the leader epochs of log start offsets that are in the bucket. The offsets themselves
+/// are in the metadata, so they are returned without an epoch after that.
+const EPOCH_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// The options that apply to all partitions of a request.
+#[derive(Clone, Copy)]
+struct QueryOptions {
+    committed: bool,
+    /// When searches of the bucket time out.
+    search_deadline: Instant,
+    epoch_deadline: Instant,
+}
 
 /// One partition's offset lookup, to be run on the core that owns the partition.
 struct OffsetQuery {
@@ -59,7 +80,15 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         }
         topics.push(TopicResponse { name: Cow::Borrowed(topic.name), partitions });
     }
-    let run = move |core, queries| run_queries(core, queries, committed);
+    let requested = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+    let timeout = requested.unwrap_or(catalog.broker().tiering.list_offsets_timeout);
+    let now = call.core.monotonic();
+    let options = QueryOptions {
+        committed,
+        search_deadline: now.after(timeout),
+        epoch_deadline: now.after(timeout.min(EPOCH_WAIT_MAX)),
+    };
+    let run = move |core, queries| run_queries(core, queries, options);
     for ((topic, partition), result) in
         call.core.context.call_each(call.core, per_core, run).await.into_iter().flatten()
     {
@@ -96,25 +125,46 @@ fn resolve<R: Runtime>(
 async fn run_queries<R: Runtime>(
     core: Rc<Core<R>>,
     queries: Vec<OffsetQuery>,
-    committed: bool,
+    options: QueryOptions,
 ) -> Vec<((usize, usize), PartitionResponse)> {
     let (mut results, mut pacer) = (Vec::with_capacity(queries.len()), RequestPacer::begin(&core));
-    for OffsetQuery { position, key, timestamp } in queries {
-        let result = match look_up(&core, key, timestamp, committed).await {
-            Ok(Some(found)) => PartitionResponse {
-                partition_index: key.index,
-                timestamp: found.timestamp,
-                offset: found.offset.0,
-                leader_epoch: found.leader_epoch.0,
-                ..Default::default()
-            },
-            Ok(None) => without_offset(key.index, ErrorCode::None),
-            Err(error) => without_offset(key.index, errors::from_fetch_error(&error)),
-        };
-        results.push((position, result));
+    let mut tiered = Vec::new();
+    for query in queries {
+        if core.remote_reads.is_tiered(query.key) {
+            tiered.push(query);
+        } else {
+            results.push(run_query(&core, query, options).await);
+        }
+        pacer.step().await;
+    }
+    // Each of these may take several round trips to the bucket.
+    let searches = stream::iter(tiered).map(|query| run_query(&core, query, options));
+    let mut searches = searches.buffer_unordered(CONCURRENT_SEARCHES_MAX);
+    while let Some(result) = searches.next().await {
+        results.push(result);
         pacer.step().await;
     }
     results
+}
+
+async fn run_query<R: Runtime>(
+    core: &Core<R>,
+    OffsetQuery { position, key, timestamp }: OffsetQuery,
+    options: QueryOptions,
+) -> ((usize, usize), PartitionResponse) {
+    let result = match look_up(core, key, timestamp, options).await {
+        Ok(Some(found)) => PartitionResponse {
+            partition_index: key.index,
+            timestamp: found.timestamp,
+            offset: found.offset.0,
+            leader_epoch: found.leader_epoch.0,
+            ..Default::default()
+        },
+        Ok(None) => without_offset(key.index, ErrorCode::None),
+        Err(FetchError::RemoteTimeout) => without_offset(key.index, ErrorCode::RequestTimedOut),
+        Err(error) => without_offset(key.index, errors::from_fetch_error(&error)),
+    };
+    (position, result)
 }
 
 /// Returns whether `timestamp` is a real timestamp or a special value that this version supports.
@@ -133,8 +183,9 @@ async fn look_up<R: Runtime>(
     core: &Core<R>,
     key: PartitionKey,
     time: i64,
-    committed: bool,
+    options: QueryOptions,
 ) -> Result<Option<TimedOffset>, FetchError> {
+    let committed = options.committed;
     if !core.shard.replica_log().high_watermark_reached_epoch_start(key) {
         return Err(FetchError::HighWatermarkUnknown);
     }
@@ -143,17 +194,18 @@ async fn look_up<R: Runtime>(
     match time {
         LATEST if committed => at(bounds.last_stable),
         LATEST => at(bounds.high_watermark),
-        EARLIEST | EARLIEST_LOCAL => {
-            let leader_epoch =
-                core.shard.reader().epoch_at(key, bounds.log_start).unwrap_or(bounds.leader_epoch);
-            Ok(Some(TimedOffset { offset: bounds.log_start, timestamp: -1, leader_epoch }))
+        EARLIEST | EARLIEST_LOCAL | LATEST_TIERED | EARLIEST_PENDING_UPLOAD => {
+            let found = look_up_boundary(core, key, time, options.epoch_deadline).await?;
+            Ok(found.map(|(offset, leader_epoch)| TimedOffset { offset, timestamp: -1, leader_epoch }))
         }
-        // There is no tiered storage, so no offset is uploaded or pending upload.
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(None),
         time => {
             let found = match time {
-                MAX_TIMESTAMP => core.shard.reader().max_timestamp(key).await?,
-                time => core.shard.reader().offset_for_time(key, time).await?,
+                MAX_TIMESTAMP => {
+                    Box::pin(core.remote_reads.max_timestamp(key, options.search_deadline)).await?
+                }
+                time => {
+                    Box::pin(core.remote_reads.offset_for_time(key, time, options.search_deadline)).await?
+                }
             };
             // Fail if a corrupt range that awaits repair may hold a better match. The search skips such ranges, so a
             // consumer that seeks to the result would miss their records.
@@ -167,4 +219,29 @@ async fn look_up<R: Runtime>(
             Ok(found.filter(|found| !committed || found.offset < bounds.last_stable))
         }
     }
+}
+
+/// Returns the boundary of a tier that a special timestamp names, with the leader epoch of the record there.
+async fn look_up_boundary<R: Runtime>(
+    core: &Core<R>,
+    key: PartitionKey,
+    boundary: i64,
+    epoch_deadline: Instant,
+) -> Result<Option<(Offset, LeaderEpoch)>, FetchError> {
+    let (tiers, log_start) = core.remote_reads.known_tiers(key)?;
+    let uploaded = tiers.remote.map(|remote| remote.log);
+    let offset = match boundary {
+        EARLIEST => log_start,
+        EARLIEST_LOCAL => tiers.local_start,
+        LATEST_TIERED => return Ok(uploaded.map(|log| (log.end().plus(-1), log.last_epoch))),
+        _ if tiers.is_tiered => uploaded.map_or(log_start, |log| log.end().max(log_start)),
+        _ => return Ok(None),
+    };
+    let epoch = if offset < tiers.local_start {
+        // A guessed epoch could make the consumer detect a truncation that did not happen.
+        Box::pin(core.remote_reads.epoch_at(&tiers, offset, epoch_deadline)).await.unwrap_or(LeaderEpoch(-1))
+    } else {
+        core.shard.reader().epoch_at(key, offset).unwrap_or(core.shard.bounds(key)?.leader_epoch)
+    };
+    Ok(Some((offset, epoch)))
 }

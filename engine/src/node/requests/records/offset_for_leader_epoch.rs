@@ -4,10 +4,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use base::io::Runtime;
-use base::{CoreId, LeaderEpoch, PartitionKey};
+use base::{CoreId, Instant, LeaderEpoch, PartitionKey};
 use metadata::{CLUSTER_NAME, Operation, ResourceType};
+use storage::log::EpochEnd;
+use storage::shard::FetchError;
 use wire::offset_for_leader_epoch::{EpochEndOffset, Request, Response, TopicResult};
 
 use super::fetch_resolve::check_epoch;
@@ -15,6 +18,9 @@ use crate::node::core::Core;
 use crate::node::errors;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::partition_lookup;
+
+/// How long a request may search the bucket. The request has no timeout field, and clients give up after 30 s.
+const REMOTE_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -55,10 +61,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             results.push(result);
         }
     }
+    let deadline = core.monotonic().after(REMOTE_SEARCH_TIMEOUT);
     for (owner, queries) in per_core {
         let lookup = move |core: Rc<Core<R>>| async move {
-            let lookup = |(index, key, epoch)| (index, core.replicas.epoch_end(key, epoch));
-            queries.into_iter().map(lookup).collect::<Vec<_>>()
+            let mut ends = Vec::with_capacity(queries.len());
+            for (index, key, epoch) in queries {
+                ends.push((index, epoch_end(&core, key, epoch, deadline).await));
+            }
+            ends
         };
         for (index, end) in core.call(owner, lookup).await {
             match end {
@@ -79,4 +89,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     });
     call.respond(&Response { topics: topics.collect(), ..Response::default() });
     Ok(())
+}
+
+async fn epoch_end<R: Runtime>(
+    core: &Core<R>,
+    key: PartitionKey,
+    epoch: LeaderEpoch,
+    deadline: Instant,
+) -> Result<Option<EpochEnd>, FetchError> {
+    match core.remote_reads.dropped_epoch_end(key, epoch, deadline).await? {
+        Some(end) => Ok(Some(end)),
+        None => core.replicas.epoch_end(key, epoch),
+    }
 }

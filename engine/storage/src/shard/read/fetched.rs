@@ -132,6 +132,12 @@ pub enum FetchError {
     /// The offset lies in a corrupt range that another replica is expected to supply, so the reader should retry.
     #[error("offsets {} to {} are corrupt and await repair from another replica", .0.first, .0.end.plus(-1))]
     Repairing(CorruptRange),
+    /// The records are only in the bucket of tiered storage, and could not be read from there.
+    #[error("{0}")]
+    Remote(String),
+    /// The records are only in the bucket of tiered storage, which did not return them in time.
+    #[error("timed out reading from the bucket")]
+    RemoteTimeout,
 }
 
 impl FetchError {

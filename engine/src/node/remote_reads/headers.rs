@@ -1,0 +1,149 @@
+//! Finds the leader epoch and the timestamp at an offset in the bucket, for ListOffsets and consumer lag.
+//!
+//! Monitoring tools ask for these regularly and for all partitions, and can do without them. A core therefore runs the
+//! lookups in the background, drops those that exceed a short queue, and remembers the results.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use base::io::Runtime;
+use base::record::{BatchHeader, TimestampType};
+use base::{Instant, LeaderEpoch, Offset, PartitionKey, Signal};
+use futures_util::FutureExt;
+use metadata::RemotePartition;
+use rustc_hash::FxHashMap;
+
+use super::state::RemoteReads;
+use super::tiers::{OffsetLocation, Tiers};
+
+/// The most lookups that wait on one core. Each downloads one block.
+const QUEUED_MAX: usize = 16;
+
+/// The most results that one core remembers. They are all forgotten when there are more.
+const RESULTS_MAX: usize = 4096;
+
+/// The fields of a batch header that lookups need.
+#[derive(Clone, Copy, Debug)]
+struct BatchSummary {
+    leader_epoch: LeaderEpoch,
+    /// The timestamp of the first record, or −1.
+    timestamp: i64,
+}
+
+impl BatchSummary {
+    fn of(header: &BatchHeader) -> BatchSummary {
+        // Compaction may have replaced the base timestamp before the topic was tiered.
+        let has_base = header.attributes().timestamp_type() == TimestampType::CreateTime
+            && header.delete_horizon().is_none()
+            && header.record_count() > 0;
+        let timestamp = if has_base { header.base_timestamp() } else { header.max_timestamp() };
+        BatchSummary { leader_epoch: header.leader_epoch(), timestamp }
+    }
+}
+
+/// A partition, its topic's generation and an offset. The batch there never changes.
+type LookupKey = (PartitionKey, u64, Offset);
+
+fn lookup_key(remote: &RemotePartition, offset: Offset) -> LookupKey {
+    (remote.key, remote.generation, offset)
+}
+
+/// The header lookups of one core.
+#[derive(Default)]
+pub(super) struct HeaderLookups {
+    /// The first entry is in flight.
+    queue: RefCell<VecDeque<LookupKey>>,
+    results: RefCell<FxHashMap<LookupKey, BatchSummary>>,
+    /// Notified when a lookup ends.
+    ended: Signal,
+}
+
+impl<R: Runtime> RemoteReads<R> {
+    /// Returns the timestamp of the batch at `offset` in the bucket if it is known, and otherwise looks it up for a
+    /// later call.
+    pub(in crate::node) fn time_at(self: &Rc<Self>, tiers: &Tiers, offset: Offset) -> Option<i64> {
+        let OffsetLocation::Remote(remote) = tiers.locate(offset) else { return None };
+        Some(self.summary_at(remote, offset)?.timestamp).filter(|timestamp| *timestamp >= 0)
+    }
+
+    /// Returns the leader epoch of the batch at `offset` in the bucket, or `None` if it is not known by `deadline`.
+    pub(in crate::node) async fn epoch_at(
+        self: &Rc<Self>,
+        tiers: &Tiers,
+        offset: Offset,
+        deadline: Instant,
+    ) -> Option<LeaderEpoch> {
+        let OffsetLocation::Remote(remote) = tiers.locate(offset) else { return None };
+        if remote.log.last_epoch == LeaderEpoch(0) {
+            return Some(remote.log.last_epoch);
+        }
+        if let Some(summary) = self.summary_at(remote, offset) {
+            return Some(summary.leader_epoch);
+        }
+        let key = lookup_key(remote, offset);
+        let ended = async {
+            while self.headers.queue.borrow().contains(&key) {
+                self.headers.ended.wait().await;
+            }
+            Ok(())
+        };
+        self.run_until(deadline, ended).await.ok()?;
+        self.headers.results.borrow().get(&key).map(|summary| summary.leader_epoch)
+    }
+
+    /// Returns a result that needs no download, or queues its lookup if there is capacity.
+    fn summary_at(self: &Rc<Self>, remote: &RemotePartition, offset: Offset) -> Option<BatchSummary> {
+        let key = lookup_key(remote, offset);
+        if let Some(summary) = self.headers.results.borrow().get(&key) {
+            return Some(*summary);
+        }
+        let queue = &self.headers.queue;
+        if queue.borrow().len() >= QUEUED_MAX || queue.borrow().contains(&key) {
+            return None;
+        }
+        // The committed offset of an active consumer differs in every request, but its block is usually in memory.
+        if let Some(summary) = self.read_header(remote, offset).now_or_never() {
+            return summary;
+        }
+        queue.borrow_mut().push_back(key);
+        if queue.borrow().len() == 1 {
+            self.context.runtime.spawn(self.clone().run_header_lookups());
+        }
+        None
+    }
+
+    async fn run_header_lookups(self: Rc<Self>) {
+        let lookups = &self.headers;
+        loop {
+            let Some(key) = lookups.queue.borrow().front().copied() else { return };
+            if let Some(summary) = self.look_up_header(key).await {
+                let mut results = lookups.results.borrow_mut();
+                if results.len() >= RESULTS_MAX {
+                    results.clear();
+                }
+                results.insert(key, summary);
+            }
+            lookups.queue.borrow_mut().pop_front();
+            lookups.ended.notify();
+        }
+    }
+
+    async fn look_up_header(&self, (key, generation, offset): LookupKey) -> Option<BatchSummary> {
+        // Check the metadata again, because the object may have expired while the lookup was queued.
+        let remote = self.context.catalog().image().remote_partition(key)?;
+        if remote.generation != generation
+            || !remote.offsets().contains(&offset)
+            || self.context.is_stopping()
+        {
+            return None;
+        }
+        self.read_header(&remote, offset).await
+    }
+
+    async fn read_header(&self, remote: &RemotePartition, offset: Offset) -> Option<BatchSummary> {
+        // Read only one batch, because reaching the end of a block starts the read-ahead.
+        let first = self.reader()?.read(remote, offset, 0, true).await.ok()?;
+        BatchHeader::peek(&first.bytes).map(BatchSummary::of)
+    }
+}
