@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::CoreId;
 use base::io::{DiskResult, Runtime};
-use cluster::controller::{LogReport, may_truncate_acknowledged};
+use cluster::controller::{LogReport, may_truncate_acknowledged, spans_quorum_recovery};
 use metadata::{Image, PartitionState};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
 
@@ -70,6 +70,11 @@ fn leader_has_copy(
     state: &PartitionState,
     leader: &LogReport,
 ) -> bool {
+    // A quorum recovery can lose the metadata of uploads, which leaves a gap below the leader's local log.
+    let is_tiered = image.remote().generation(manifest.key.topic).is_some();
+    if is_tiered && spans_quorum_recovery(manifest.last_epoch, state.leader_epoch) {
+        return false;
+    }
     // If the set-aside log and the leader's log end in the same leader epoch, they cannot have diverged. Both are
     // prefixes of the log of that epoch's leader.
     let is_same_epoch = leader.last_epoch == manifest.last_epoch;

@@ -4,6 +4,7 @@ use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use metadata::{Image, MetadataRecord};
 
 use super::eligible::exclude;
+use super::last_copy::mark_doubtful;
 use super::membership::next_state;
 use super::version::{has_elr, has_recovery_records};
 
@@ -40,12 +41,28 @@ pub fn accept_loss_record(image: &Image, key: PartitionKey, epoch: LeaderEpoch) 
     Some(MetadataRecord::PartitionChanged { key, state })
 }
 
+/// Starts a new, doubtful epoch for the leader of `epoch`, whose log lacks uploaded records. Consumers then detect the
+/// truncation, and followers set aside the records that the leader may lack.
+#[must_use]
+pub fn doubtful_leader_record(
+    image: &Image,
+    key: PartitionKey,
+    epoch: LeaderEpoch,
+) -> Option<MetadataRecord> {
+    let old = image.partition(key).filter(|old| old.leader_epoch == epoch)?;
+    let mut state = next_state(old, old.isr.clone(), old.leader);
+    state.leader_epoch = LeaderEpoch(epoch.0.checked_add(1)?);
+    mark_doubtful(image, &mut state);
+    Some(MetadataRecord::PartitionChanged { key, state })
+}
+
 /// Returns the record, if any, that must be committed before a DeleteRecords request is acknowledged. The record
 /// stores `log_start` for later leaders. It also moves the ELR members to the last known ELR, because they have
-/// missed the deletion.
+/// missed the deletion. A tiered partition needs the record even with one replica, because it hides uploaded records.
 #[must_use]
 pub fn deletion_record(image: &Image, key: PartitionKey, log_start: Offset) -> Option<MetadataRecord> {
-    let old = image.partition(key).filter(|old| old.replicas.len() > 1)?;
+    let is_tiered = image.remote().generation(key.topic).is_some();
+    let old = image.partition(key).filter(|old| old.replicas.len() > 1 || is_tiered)?;
     let mut state = next_state(old, old.isr.clone(), old.leader);
     state.last_known_elr.append(&mut state.elr);
     if has_recovery_records(image) {

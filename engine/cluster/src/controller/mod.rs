@@ -72,7 +72,7 @@ pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use cordon::{LocalCordon, is_cordoned, is_directory_cordoned};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use create_partitions::{NewPartitions, add_partitions};
-pub use data_loss::{accept_loss_record, deletion_record, resign_record};
+pub use data_loss::{accept_loss_record, deletion_record, doubtful_leader_record, resign_record};
 pub use delete::{DeleteTopic, DeletedTopic, delete_topics, split_duplicates};
 pub use directories::{DirectoryReport, directory_records, move_to_directory};
 pub use directory_placer::assign_directories;

@@ -101,6 +101,7 @@ mod tests {
                 high_watermark: Offset(20),
                 log_start: Offset(5),
                 tombstones,
+                producers: None,
                 records: batches.concat().into(),
             };
             assert_eq!(Continuity::of(&request, || is_copied), expected, "case {case}");

@@ -76,7 +76,10 @@ pub struct LeaderState {
     is_proposing: bool,
     /// The outcome of the last ISR proposal is unknown, so joining followers may already be in the ISR.
     is_in_doubt: bool,
+    /// The offset below which every ISR member must delete its records.
     log_start: Offset,
+    /// The upper bound of `log_start`. See [`LeaderState::limit_log_start`].
+    log_start_limit: Option<Offset>,
     /// The value of `durable_end` at the previous tick.
     last_tick_end: Offset,
     /// The log start offset and high watermark to send to caught-up followers in a request without batches. Lagging
@@ -120,6 +123,7 @@ impl LeaderState {
             is_proposing: false,
             is_in_doubt: false,
             log_start: Offset::ZERO,
+            log_start_limit: None,
             last_tick_end: Offset::ZERO,
             announcement: (Offset::ZERO, Offset::ZERO),
             proposal_backoff_until: None,
@@ -243,7 +247,14 @@ impl LeaderState {
 
     /// Records the leader's log start offset.
     pub fn set_log_start(&mut self, log_start: Offset) {
-        self.log_start = log_start;
+        self.log_start = self.log_start_limit.map_or(log_start, |limit| limit.min(log_start));
+    }
+
+    /// Sets the offset of a tiered partition's latest DeleteRecords, or `None` if the partition is not tiered.
+    /// Followers need not confirm any higher log start offset, because consumers can still read those records. Local
+    /// retention may raise that offset faster than a follower can respond, which would keep it out of the ISR.
+    pub fn limit_log_start(&mut self, deleted_below: Option<Offset>) {
+        self.log_start_limit = deleted_below;
     }
 
     /// Whether every follower that is in the ISR or joining it has deleted the records below `log_start`.

@@ -5,10 +5,11 @@
 //!
 //! | message | fields |
 //! |---|---|
-//! | request | u64 request ID · list of {topic uuid, i32 partition, i32 leader epoch, u32 attempt, u8 mode, i64 segment end (mode 3 only), i64 start offset, i32 previous epoch, i64 high watermark, i64 log start, u32 length, batches} |
+//! | request | u64 request ID · list of {topic uuid, i32 partition, i32 leader epoch, u32 attempt, u8 mode, i64 segment end (mode 3 only), i64 start offset, i32 previous epoch, i64 high watermark, i64 log start, u32 length and producer state (if flagged), u32 length, batches} |
 //! | response | u64 request ID · list of {topic uuid, i32 partition, u32 attempt, u8 result, i32 epoch, i64 offset} |
 //!
-//! From protocol version 4 on, the top two bits of the mode byte hold [`Tombstones`].
+//! From protocol version 4 on, the top two bits of the mode byte hold [`Tombstones`]. From version 10 on, the next
+//! bit flags the producer state.
 
 use base::Tombstones;
 use base::{LeaderEpoch, Offset, PartitionKey, TopicId};
@@ -31,6 +32,9 @@ pub enum ReplicateMode {
 
 /// The bit position of [`Tombstones`] in the mode byte.
 const TOMBSTONES_SHIFT: u32 = 6;
+
+/// The bit of the mode byte that is set if the entry has producer state. The mode is in the bits below it.
+const HAS_PRODUCERS: u8 = 1 << 5;
 
 /// One partition's entry in a [`ReplicateRequest`]. An entry without batches either probes where the follower's log
 /// ends, or only updates its high watermark and log start offset.
@@ -55,6 +59,10 @@ pub struct ReplicatePartition<Records = Bytes> {
     pub log_start: Offset,
     /// Whether compaction may have removed tombstones or transaction markers from the replicated range.
     pub tombstones: Tombstones,
+    /// The encoded producer state at `from`, which is the local log start offset of a tiered partition. The follower
+    /// restarts its log there with this state, because it never receives the earlier batches. Present only in the
+    /// modes `Truncate` and `Reset`.
+    pub producers: Option<Bytes>,
     /// Complete record batches, in offset order.
     pub records: Records,
 }
@@ -104,7 +112,8 @@ pub struct ReplicateResponse {
 
 /// The minimum encoded size of a [`ReplicatePartition`], excluding its batches.
 const ENTRY_HEADER_BYTES_MIN: usize = 16 + 4 + 4 + 4 + 1 + 8 + 4 + 8 + 8 + 4;
-/// The maximum encoded size of a [`ReplicatePartition`], excluding its batches. Includes the optional segment end.
+/// The maximum encoded size of a [`ReplicatePartition`], excluding its batches and producer state. Includes the
+/// optional segment end.
 pub const ENTRY_HEADER_BYTES_MAX: usize = ENTRY_HEADER_BYTES_MIN + 8;
 const RESPONSE_ENTRY_BYTES: usize = 16 + 4 + 4 + 1 + 4 + 8;
 
@@ -129,7 +138,14 @@ impl<Records> ReplicatePartition<Records> {
         out.extend_from_slice(&self.previous_epoch.0.to_be_bytes());
         out.extend_from_slice(&self.high_watermark.0.to_be_bytes());
         out.extend_from_slice(&self.log_start.0.to_be_bytes());
-        out.extend_from_slice(&u32::try_from(length).expect("a message is far below 4 GiB").to_be_bytes());
+        let length_bytes =
+            |length| u32::try_from(length).expect("a message is far below 4 GiB").to_be_bytes();
+        if let Some(producers) = &self.producers {
+            out[mode_at] |= HAS_PRODUCERS;
+            out.extend_from_slice(&length_bytes(producers.len()));
+            out.extend_from_slice(producers);
+        }
+        out.extend_from_slice(&length_bytes(length));
     }
 }
 
@@ -161,7 +177,7 @@ impl ReplicateRequest {
                     1 => Tombstones::MayBeMissing,
                     _ => return Err(Malformed::Range),
                 },
-                mode: match mode & ((1 << TOMBSTONES_SHIFT) - 1) {
+                mode: match mode & (HAS_PRODUCERS - 1) {
                     0 => ReplicateMode::Append,
                     1 => ReplicateMode::Truncate,
                     2 => ReplicateMode::Reset,
@@ -172,10 +188,8 @@ impl ReplicateRequest {
                 previous_epoch: LeaderEpoch(r.i32()?),
                 high_watermark: take_offset(r)?,
                 log_start: take_offset(r)?,
-                records: {
-                    let length = r.u32()? as usize;
-                    bytes.slice_ref(r.bytes(length)?)
-                },
+                producers: if mode & HAS_PRODUCERS == 0 { None } else { Some(take_bytes(r, bytes)?) },
+                records: take_bytes(r, bytes)?,
             })
         })?;
         r.end()?;
@@ -226,6 +240,12 @@ impl ReplicateResponse {
     }
 }
 
+/// Reads a length and that many bytes, without copying them out of `message`.
+fn take_bytes(r: &mut Reader<'_>, message: &Bytes) -> Result<Bytes, Malformed> {
+    let length = r.u32()? as usize;
+    Ok(message.slice_ref(r.bytes(length)?))
+}
+
 /// Appends a topic ID and partition index to `out`.
 pub fn put_key(out: &mut Vec<u8>, key: PartitionKey) {
     out.extend_from_slice(key.topic.0.as_bytes());
@@ -265,6 +285,7 @@ mod tests {
                 ReplicateMode::Append | ReplicateMode::ClosedSegment(_) => Tombstones::MayBeMissing,
                 _ => Tombstones::Complete,
             },
+            producers: (mode == ReplicateMode::Reset).then(|| Bytes::from_static(b"producers")),
             records: Bytes::from_static(b"batches"),
         };
         let modes = [

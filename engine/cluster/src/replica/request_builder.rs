@@ -174,6 +174,7 @@ mod tests {
             high_watermark: Offset(60),
             log_start: Offset(10),
             tombstones: base::Tombstones::Complete,
+            producers: None,
             records: vec![Slice::new(buffer.clone(), 0, 2900), Slice::new(buffer.clone(), 2900, 100)],
         };
         let mut builder = ReplicateRequestBuilder::new(Vec::new(), 9, (core, follower), POOL);

@@ -402,3 +402,24 @@ fn an_unclean_leader_commits_its_existing_records_below_min_isr() {
     leader.set_isr(&[LEADER, NodeId(2)], 2, at(2));
     assert_eq!(leader.advance_high_watermark(), Some(Offset(20)));
 }
+
+#[test]
+fn a_follower_of_a_tiered_partition_joins_the_isr_while_the_local_start_moves() {
+    for (limit, joins) in [(None, false), (Some(Offset(2)), true)] {
+        let mut leader = new_leader();
+        leader.limit_log_start(limit);
+        leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
+        probe(&mut leader, 2, 10, 1);
+        probe(&mut leader, 3, 10, 1);
+        let has_joined = (2..10).any(|start| {
+            leader.set_log_start(Offset(start));
+            let ms = 50 * start.unsigned_abs();
+            let proposal = leader.tick(at(ms), LAG_MAX, |_| false);
+            if leader.next_request(NodeId(3)).is_some() {
+                probe(&mut leader, 3, 10, ms);
+            }
+            proposal.is_some_and(|isr| isr.contains(&NodeId(3)))
+        });
+        assert_eq!(has_joined, joins, "{limit:?}");
+    }
+}

@@ -14,7 +14,7 @@ const TOPIC: &str = "orders";
 
 /// Returns the values of the records that a machine has saved in its `set-aside/` directory instead of discarding
 /// them.
-fn set_aside(cluster: &Cluster, machine: usize) -> Vec<String> {
+pub(crate) fn set_aside(cluster: &Cluster, machine: usize) -> Vec<String> {
     let mut values = Vec::new();
     let is_segment = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
     for (name, bytes) in cluster.universe.machine(machine).visible_files(is_segment) {

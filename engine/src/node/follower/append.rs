@@ -217,7 +217,9 @@ impl<R: Runtime> Follower<R> {
         // of earlier records.
         let is_compared =
             ends.log_start < ends.log_end && from > request.log_start && !planted(Bug::CompareEndsAlone);
-        let is_same = ends.log_end == from && (!is_compared || ends.last_epoch == request.previous_epoch);
+        let is_same = ends.log_end == from
+            && (!is_compared || ends.last_epoch == request.previous_epoch)
+            && !self.ends_unchecked(request, &ends);
         if !(is_same || continues_segment) || self.shard.replica_log().is_quarantined(key) {
             return (ReplicateResult::Diverged(ends.last_epoch, ends.log_end), None);
         }
@@ -305,6 +307,9 @@ impl<R: Runtime> Follower<R> {
     /// Truncates or resets the local log as the request's mode demands.
     async fn align_with_leader(&self, request: &ReplicatePartition) -> Result<(), TruncateError> {
         let ReplicatePartition { key, epoch, previous_epoch, .. } = *request;
+        if let Some(producers) = &request.producers {
+            return self.shard.truncator().restart_with_producers(key, request.from, epoch, producers).await;
+        }
         let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return Ok(()) };
         let to = match request.mode {
             ReplicateMode::Truncate => {

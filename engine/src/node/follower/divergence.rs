@@ -33,6 +33,26 @@ impl<R: Runtime> Follower<R> {
         (to < committed && !is_resent).then_some(to)
     }
 
+    /// Returns whether to report a divergence although the log ends at the probe's offset, so that the leader restarts
+    /// this replica with its producer state. If that offset is a tiered partition's local log start, the leader has no
+    /// epoch to compare, and the follower would delete records that may differ from the uploaded ones.
+    pub(super) fn ends_unchecked(&self, request: &ReplicatePartition, ends: &ReplicaOffsets) -> bool {
+        let ReplicatePartition { key, epoch, from, .. } = *request;
+        if from > request.log_start || request.mode != ReplicateMode::Append || !request.records.is_empty() {
+            return false;
+        }
+        let (catalog, node, log) = (self.context.catalog(), &self.context.node, self.shard.replica_log());
+        let image = catalog.image();
+        let is_in_sync = image.incarnation(node.id) == Some(node.incarnation)
+            && image.partition(key).is_some_and(|state| state.isr.contains(&node.id));
+        if image.remote().generation(key.topic).is_none() || is_in_sync || log.is_copied_from(key, epoch) {
+            return false;
+        }
+        // A leader that restarted its log at the remote end never writes the marker of an open transaction.
+        log.has_open_transaction(key)
+            || ends.log_start < ends.log_end && self.replicas.known_uploaded_end(image, key) < ends.log_end
+    }
+
     /// Logs an error if this follower has truncated records that were written before an unclean election. All such
     /// records count as committed, because the follower's high watermark lags behind the acknowledgements. `before`
     /// holds the replica's offsets before the truncation.
@@ -112,6 +132,7 @@ mod tests {
                 high_watermark: Offset(high_watermark),
                 log_start: Offset::ZERO,
                 tombstones,
+                producers: None,
                 records: bytes::Bytes::new(),
             };
             assert_eq!(is_resent(&request, Offset(20), is_compacted), expected, "{request:?}");

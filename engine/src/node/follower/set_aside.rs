@@ -41,7 +41,14 @@ impl<R: Runtime> Follower<R> {
         {
             return None;
         }
+        let is_tiered =
+            catalog.image().remote().generation(key.topic).is_some() || request.producers.is_some();
+        // A follower that is catching up starts again whenever local retention overtakes it.
+        if is_tiered && self.shard.replica_log().is_copied_from(key, request.epoch) {
+            return None;
+        }
         let kept_end = match request.mode {
+            _ if request.producers.is_some() => log.first,
             ReplicateMode::Reset if from == log.end => log.end,
             ReplicateMode::Reset => log.first,
             _ => self.shard.replica_log().follower_truncation_offset(key, previous_epoch, from),
@@ -49,7 +56,13 @@ impl<R: Runtime> Follower<R> {
         // After an unclean election, ignore the leader's log start offset. The leader's retention may have deleted
         // different records at the same offsets.
         let is_unclean = state.unclean_epoch > Some(log.last_epoch);
-        let first = kept_end.max(if is_unclean { state.log_start } else { request.log_start });
+        let redundant_end = match (is_tiered, is_unclean) {
+            // Local retention moves the leader's log start offset, so only the uploaded records are redundant.
+            (true, _) => state.log_start.max(self.replicas.known_uploaded_end(catalog.image(), key)),
+            (false, true) => state.log_start,
+            (false, false) => request.log_start,
+        };
+        let first = kept_end.max(redundant_end);
         let has_unrecovered = is_unclean && self.shard.replica_log().is_quarantined(key);
         let records = SetAsideManifest { first, ..log };
         (first < records.end || has_unrecovered).then_some(TailAtRisk { records, has_unrecovered })

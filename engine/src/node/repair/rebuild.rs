@@ -22,7 +22,7 @@ use cluster::replica::{
 };
 use metadata::MetadataRecord;
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
-use storage::shard::{FetchError, ReplicaOffsets};
+use storage::shard::{FetchError, ReplicaOffsets, TruncateError};
 
 use super::state::ReplicaRepair;
 use crate::node::catalog::Catalog;
@@ -56,7 +56,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             Continuity::RestartAt(base) => {
                 // Box the future of this rare path. Its state would otherwise be copied for every replication
                 // message.
-                if let Err(error) = Box::pin(self.shard.truncator().reset_log(key, base, epoch)).await {
+                if let Err(error) = Box::pin(self.restart_at_batch(request, base)).await {
                     tracing::warn!(
                         topic = self.context.topic_name(key),
                         partition = %key,
@@ -79,6 +79,25 @@ impl<R: Runtime> ReplicaRepair<R> {
                 Err(ReplicateResult::Refused)
             }
         }
+    }
+
+    /// Restarts a follower's log at `base`, where the batch that holds the leader's log start offset begins. A tiered
+    /// partition keeps the producer state that the leader sent.
+    async fn restart_at_batch(
+        &self,
+        request: &ReplicatePartition,
+        base: Offset,
+    ) -> Result<(), TruncateError> {
+        let (ReplicatePartition { key, epoch, from, .. }, truncator) = (request, self.shard.truncator());
+        if !self.is_tiered(*key) {
+            return truncator.reset_log(*key, base, *epoch).await;
+        }
+        let producers = truncator.encode_producers_at(*key, *from).await?;
+        truncator.restart_with_producers(*key, base, *epoch, &producers).await
+    }
+
+    fn is_tiered(&self, key: PartitionKey) -> bool {
+        self.context.catalog().image().remote().generation(key.topic).is_some()
     }
 
     /// Starts rebuilding a replica that lacks files, once the replica can no longer be elected leader and the
@@ -296,6 +315,8 @@ impl<R: Runtime> ReplicaRepair<R> {
                 (Offset::ZERO, "it is corrupt and could not be repaired in place")
             }
         };
+        // The leader sends its producer state only to a follower whose log does not reach its own.
+        let start = if self.is_tiered(key) { Offset::ZERO } else { start };
         self.shard.truncator().discard_log(key, start, epoch).await.map_err(|error| error.to_string())?;
         tracing::warn!(
             topic = self.context.topic_name(key),

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
+use base::{Bug, Instant, LeaderEpoch, Offset, PartitionKey, planted};
 use cluster::controller::deletion_record;
 use storage::shard::{DeleteRecords, DeleteRecordsError};
 
@@ -19,13 +19,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The maximum number of DeleteRecords operations in one metadata change. It keeps the change well below the size
 /// limit of a metadata log entry.
-const DELETIONS_PER_CHANGE: usize = 1000;
+pub(super) const DELETIONS_PER_CHANGE: usize = 1000;
 
 /// A partition's new log start offset, and the leader epoch in which the deletion began.
-type Deletion = (PartitionKey, (Offset, Option<LeaderEpoch>));
+pub(super) type Deletion = (PartitionKey, (Offset, Option<LeaderEpoch>));
 
 /// The new log start offset, an error, or `None` on timeout.
-type DeletionOutcome = Option<Result<Offset, DeleteRecordsError>>;
+pub(super) type DeletionOutcome = Option<Result<Offset, DeleteRecordsError>>;
 
 impl<R: Runtime> ReplicaManager<R> {
     /// Deletes records on the leader and waits up to `timeout` for the ISR to do the same. Followers
@@ -35,24 +35,37 @@ impl<R: Runtime> ReplicaManager<R> {
         deletions: &[DeleteRecords],
         timeout: Duration,
     ) -> Vec<DeletionOutcome> {
+        let catalog = self.context.catalog();
+        let (tiered, local): (Vec<DeleteRecords>, Vec<DeleteRecords>) =
+            deletions.iter().partition(|deletion| is_tiered(&catalog, deletion.key));
+        let deadline = self.context.monotonic().after(timeout);
+        let mut local = self.delete_local_records(&local, timeout).await.into_iter();
+        let mut tiered = self.delete_tiered_records(&tiered, deadline).await.into_iter();
+        let outcome = |deletion: &DeleteRecords| {
+            if is_tiered(&catalog, deletion.key) { tiered.next() } else { local.next() }.flatten()
+        };
+        deletions.iter().map(outcome).collect()
+    }
+
+    async fn delete_local_records(
+        self: &Rc<Self>,
+        deletions: &[DeleteRecords],
+        timeout: Duration,
+    ) -> Vec<DeletionOutcome> {
         let before = self.context.catalog();
         let outcomes = self.shard.retention().delete_records(deletions).await;
         let client_outcome = |(deletion, outcome): (&DeleteRecords, Result<_, _>)| {
+            // If tiering was enabled meanwhile, the deleted records may be uploaded too. The client's retry hides them.
+            if is_tiered(&self.context.catalog(), deletion.key) {
+                return Some(Err(DeleteRecordsError::Moved));
+            }
             Some(outcome.map_err(|error| self.client_delete_error(deletion.key, error)))
         };
         let mut outcomes: Vec<_> = deletions.iter().zip(outcomes).map(client_outcome).collect();
         let deadline = self.context.monotonic().after(timeout);
         for (deletion, outcome) in deletions.iter().zip(&mut outcomes) {
             let Some(Ok(log_start)) = *outcome else { continue };
-            self.wake_partition(deletion.key, self.context.monotonic());
-            *outcome = loop {
-                match self.isr_has_deleted(deletion.key, log_start) {
-                    None => break Some(Err(DeleteRecordsError::Moved)),
-                    Some(true) => break Some(Ok(log_start)),
-                    Some(false) if self.context.monotonic() >= deadline => break None,
-                    Some(false) => self.context.runtime.sleep(POLL_INTERVAL).await,
-                }
-            };
+            *outcome = self.until_isr_has_deleted(deletion.key, log_start, deadline).await;
         }
         let mut unrecorded = BTreeMap::new();
         for (&DeleteRecords { key, .. }, outcome) in deletions.iter().zip(&outcomes) {
@@ -71,8 +84,26 @@ impl<R: Runtime> ReplicaManager<R> {
         outcomes.map(|(deletion, outcome)| failures.get(&deletion.key).copied().unwrap_or(outcome)).collect()
     }
 
+    /// Waits until the whole ISR has deleted the records below `log_start`.
+    pub(super) async fn until_isr_has_deleted(
+        &self,
+        key: PartitionKey,
+        log_start: Offset,
+        deadline: Instant,
+    ) -> DeletionOutcome {
+        self.wake_partition(key, self.context.monotonic());
+        loop {
+            match self.isr_has_deleted(key, log_start) {
+                None => return Some(Err(DeleteRecordsError::Moved)),
+                Some(true) => return Some(Ok(log_start)),
+                Some(false) if self.context.monotonic() >= deadline => return None,
+                Some(false) => self.context.runtime.sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
     /// Commits deletions to the metadata, and returns the outcomes of those that failed.
-    async fn record_deletions(
+    pub(super) async fn record_deletions(
         &self,
         deletions: &[Deletion],
         timeout: Duration,
@@ -109,6 +140,10 @@ impl<R: Runtime> ReplicaManager<R> {
             Some(true)
         }
     }
+}
+
+fn is_tiered(catalog: &Catalog, key: PartitionKey) -> bool {
+    catalog.image().remote().generation(key.topic).is_some()
 }
 
 fn leader_epoch(catalog: &Catalog, key: PartitionKey) -> Option<LeaderEpoch> {

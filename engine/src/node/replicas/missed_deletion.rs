@@ -5,35 +5,47 @@ use std::time::Duration;
 
 use base::PartitionKey;
 use base::io::Runtime;
-use metadata::Partition;
-use storage::partition::Role;
+use metadata::{Image, Partition};
 
 use super::state::ReplicaManager;
 
-const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl<R: Runtime> ReplicaManager<R> {
     /// Returns whether this newly elected leader missed a DeleteRecords. If so, hides the log from consumers and
     /// starts the deletion.
-    pub(super) fn awaits_deletion(self: &Rc<Self>, key: PartitionKey, state: &Partition) -> bool {
+    ///
+    /// A DeleteRecords on a tiered partition is recorded before it is applied. A leader that `is_serving` such a
+    /// partition therefore continues to serve it during the deletion.
+    pub(super) fn awaits_deletion(
+        self: &Rc<Self>,
+        image: &Image,
+        key: PartitionKey,
+        state: &Partition,
+        is_serving: bool,
+    ) -> bool {
         let log = self.shard.replica_log();
-        let has_missed = log.replica_offsets(key).is_some_and(|ends| ends.log_start < state.log_start);
+        let Some(ends) = log.replica_offsets(key) else { return false };
         // A quarantined replica can be skipped, because this check runs again when its quarantine ends.
-        if !has_missed || !self.context.node.leads(state) || log.is_quarantined(key) {
+        if ends.log_start >= state.log_start || !self.context.node.leads(state) || log.is_quarantined(key) {
             return false;
         }
-        log.set_role(key, Role::Follower, state.leader_epoch);
-        log.reset_high_watermark(key);
-        self.stop_leading(key);
-        if self.missed_deletions.borrow_mut().insert(key) {
-            self.context.runtime.spawn(self.clone().delete_then_lead(key, state.clone()));
+        let keeps_serving = is_serving
+            && state.log_start <= ends.high_watermark
+            && image.remote().generation(key.topic).is_some();
+        if !keeps_serving {
+            self.suspend_leader(key, state.leader_epoch);
         }
-        true
+        if self.adjusting.borrow_mut().insert(key) {
+            self.context.runtime.spawn(self.clone().delete_then_lead(key, state.clone(), keeps_serving));
+        }
+        !keeps_serving
     }
 
-    async fn delete_then_lead(self: Rc<Self>, key: PartitionKey, state: Partition) {
+    async fn delete_then_lead(self: Rc<Self>, key: PartitionKey, state: Partition, is_serving: bool) {
         let (topic, log_start) = (self.context.topic_name(key), state.log_start.0);
         match self.apply_missed_deletion(key, &state).await {
+            Ok(()) if is_serving => {}
             Ok(()) => {
                 tracing::info!(topic, partition = %key, log_start, "applied a DeleteRecords that the new leader had missed")
             }
@@ -44,14 +56,8 @@ impl<R: Runtime> ReplicaManager<R> {
                 self.context.runtime.sleep(RETRY_BACKOFF).await;
             }
         }
-        self.missed_deletions.borrow_mut().remove(&key);
-        let catalog = self.context.catalog();
-        if let Some(entry) = catalog.topic_by_id(key.topic)
-            && self.context.own_partitions(entry).any(|own| own == key)
-            && !self.context.is_stopping()
-        {
-            self.apply_replica_role(catalog.image(), entry, key);
-        }
+        self.adjusting.borrow_mut().remove(&key);
+        self.reapply_replica_role(key);
     }
 
     async fn apply_missed_deletion(&self, key: PartitionKey, state: &Partition) -> Result<(), String> {

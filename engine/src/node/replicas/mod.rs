@@ -8,9 +8,12 @@
 //! | `role` | leader and follower transitions, and ISR maintenance |
 //! | `stream` | the leader's requests to one core of another broker |
 //! | `missed_deletion` | how a new leader applies a DeleteRecords that it missed |
+//! | `remote_end` | what a new leader does if its log lacks or contradicts uploaded records |
+//! | `local_start` | how a leader starts a follower at a tiered partition's local log start offset |
 //! | `data_loss` | what the leader does when it lacks committed records |
 //! | `stale_leader` | which client errors become retriable while the leader may have been replaced |
 //! | `delete` | DeleteRecords across the ISR |
+//! | `tiered_delete` | DeleteRecords on a tiered partition |
 //! | `counts` | the counts of under-replicated and offline partitions |
 //! | `status` | partition counts and log reports |
 //! | `produce` | appending produced batches, including those from other cores |
@@ -22,11 +25,14 @@
 pub(crate) mod counts;
 pub(crate) mod data_loss;
 mod delete;
+mod local_start;
 mod missed_deletion;
 mod produce;
+mod remote_end;
 mod role;
 mod stale_leader;
 pub(crate) mod state;
 mod status;
 mod stream;
 mod throttle;
+mod tiered_delete;

@@ -43,6 +43,8 @@ impl<R: Runtime> ReplicaManager<R> {
                     if let Some(unclean) = state.unclean_epoch {
                         self.shard.replica_log().discard_stored_high_watermark(key, unclean);
                     }
+                } else if self.lags_remote_log(catalog.image(), key, state) {
+                    self.suspend_leader(key, state.leader_epoch);
                 }
             }
         }
@@ -55,7 +57,7 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 
     /// Whether this incarnation of the broker is registered and unfenced. Until then it leads no replicated partition.
-    fn is_registered(&self, image: &Image) -> bool {
+    pub(super) fn is_registered(&self, image: &Image) -> bool {
         let session = image.session(self.context.node.id);
         session
             .is_some_and(|session| session.incarnation == self.context.node.incarnation && !session.is_fenced)
@@ -79,8 +81,12 @@ impl<R: Runtime> ReplicaManager<R> {
         if self.is_held_offline(key) {
             return self.step_down(key, epoch);
         }
+        let is_serving = !self.has_stepped_down(key, epoch);
+        let awaits_log = || {
+            self.awaits_remote_end(image, key, state) || self.awaits_deletion(image, key, state, is_serving)
+        };
         if state.replicas.len() == 1 {
-            if self.awaits_deletion(key, state) {
+            if awaits_log() {
                 return;
             }
             self.leaders.borrow_mut().remove(&key);
@@ -106,7 +112,7 @@ impl<R: Runtime> ReplicaManager<R> {
             // A newer leader has already contacted this replica, so the metadata is stale.
             return;
         }
-        if self.awaits_deletion(key, state) {
+        if awaits_log() {
             return;
         }
         let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
@@ -132,6 +138,7 @@ impl<R: Runtime> ReplicaManager<R> {
             self.wake(key, leader, || now);
             leader.set_followers(followers, now);
             leader.set_incarnations(|node| image.incarnation(node));
+            leader.limit_log_start(image.remote().generation(key.topic).map(|_| state.log_start));
             leader.set_has_elr(state.holds_high_watermark());
             let min_isr = usize::from(entry.settings.min_insync_replicas).min(state.replication_factor());
             leader.set_isr(&state.isr, min_isr, now);
@@ -140,6 +147,24 @@ impl<R: Runtime> ReplicaManager<R> {
             self.purgatory.fail_delayed_produces(key, AckError::NotEnoughReplicas);
         }
         self.drive_replication(key);
+    }
+
+    /// Applies the current metadata again, after a task has changed the replica's log.
+    pub(super) fn reapply_replica_role(self: &Rc<Self>, key: PartitionKey) {
+        let catalog = self.context.catalog();
+        if let Some(entry) = catalog.topic_by_id(key.topic)
+            && self.context.own_partitions(entry).any(|own| own == key)
+            && !self.context.is_stopping()
+        {
+            self.apply_replica_role(catalog.image(), entry, key);
+        }
+    }
+
+    /// Keeps an elected leader from serving a partition, and hides its log from consumers.
+    pub(super) fn suspend_leader(&self, key: PartitionKey, epoch: LeaderEpoch) {
+        self.shard.replica_log().set_role(key, Role::Follower, epoch);
+        self.shard.replica_log().reset_high_watermark(key);
+        self.stop_leading(key);
     }
 
     /// Drops the leader state and fails waiting produce requests when this broker stops leading or hosting a partition.

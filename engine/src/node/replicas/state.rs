@@ -58,8 +58,9 @@ pub struct ReplicaManager<R: Runtime> {
     slow_brokers: RefCell<BTreeMap<NodeId, Instant>>,
     /// Cached partition counts, or `None` until they are first requested.
     pub(super) counts: Cell<Option<PartitionCounts>>,
-    /// Partitions that this broker was elected to lead, but that must first apply a DeleteRecords that they missed.
-    pub(super) missed_deletions: RefCell<FxHashSet<PartitionKey>>,
+    /// Partitions that this broker leads, and whose log a task is adjusting to a recorded DeleteRecords or to the
+    /// uploaded records.
+    pub(super) adjusting: RefCell<FxHashSet<PartitionKey>>,
     /// Replicas whose files are being set aside. They act as neither leader nor follower, even if the metadata
     /// assigns them to this broker again.
     pub(super) retiring: RefCell<FxHashSet<PartitionKey>>,
@@ -91,7 +92,7 @@ impl<R: Runtime> ReplicaManager<R> {
             may_have_lost_records: Cell::default(),
             slow_brokers: RefCell::default(),
             counts: Cell::default(),
-            missed_deletions: RefCell::default(),
+            adjusting: RefCell::default(),
             retiring: RefCell::default(),
             throttles: Throttles::default(),
             blocked_appends: (0..context.node.cores).map(|_| BlockedAppends::default()).collect(),

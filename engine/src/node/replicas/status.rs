@@ -67,9 +67,14 @@ impl<R: Runtime> ReplicaManager<R> {
             return self.report_incomplete_log(key);
         }
         let ends = self.shard.replica_log().replica_offsets(key).filter(|_| !self.is_retiring(key))?;
+        // Local retention often empties a tiered log. Without the epoch of its last uploaded record, it would lose an
+        // election to any log that has records, however stale.
+        let catalog = self.context.catalog();
+        let uploaded = catalog.image().remote().log(key);
+        let uploaded = uploaded.filter(|remote| [ends.log_start, ends.log_end] == [remote.end(); 2]);
         Some(LogReport {
             leader_epoch: self.shard.table().leader_epoch(key)?,
-            last_epoch: ends.last_epoch,
+            last_epoch: uploaded.map_or(ends.last_epoch, |remote| remote.last_epoch),
             log_end: ends.log_end,
             high_watermark: self.shard.replica_log().committed_end(key),
             is_writable: !self.shard.replica_log().is_quarantined(key)

@@ -212,6 +212,10 @@ impl<R: Runtime> ReplicaManager<R> {
         plan: ReplicatePlan,
         capacity: usize,
     ) -> Option<PooledEntry<R>> {
+        let (plan, producers) = match self.start_of_follower(key, &plan) {
+            Some(start) => (start, Some(Box::pin(self.producers_for_follower(peer, key, start.from)).await?)),
+            None => (plan, None),
+        };
         let (mut next, mut records) = (plan.from, SmallVec::new());
         let mut mode = plan.mode;
         if plan.has_batches {
@@ -278,6 +282,7 @@ impl<R: Runtime> ReplicaManager<R> {
             high_watermark: ends.high_watermark,
             log_start: ends.log_start,
             tombstones,
+            producers,
             records,
         })
     }

@@ -22,6 +22,7 @@ impl<R: Runtime> Core<R> {
         let mut tasks =
             self.shard.start_tasks(&self.runtime, setup.tick, on_tick(self.clone(), setup.clone()));
         tasks.push(self.runtime.start(self.clone().run_commit_notifications()));
+        self.replicas.adjust_tiered_logs();
         tasks.push(self.runtime.start(self.group_coordinators.clone().run_timer()));
         tasks.push(self.runtime.start(self.txn_coordinators.clone().run_timer()));
         if self.node.log_dirs.local_core(self.id) == CoreId(0) {

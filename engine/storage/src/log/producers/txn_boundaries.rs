@@ -141,6 +141,18 @@ impl ProducerTable {
         self.transactions.clone_from(&known.transactions);
     }
 
+    /// Adds the producers of `later` that this table lacks, if they have written nothing from `offset` on and have no
+    /// open transaction. Their state at `offset` is then the same as in `later`.
+    pub(crate) fn keep_idle(&mut self, later: &ProducerTable, offset: Offset) {
+        for (producer, entry) in later.sorted() {
+            let last = entry.batches.last().map(|batch| batch.last_offset).max(entry.last_marker());
+            let is_idle = entry.txn_first_offset.is_none() && last.is_some_and(|last| last < offset);
+            if is_idle && !self.entries.contains_key(&producer) {
+                self.insert(producer, entry.clone());
+            }
+        }
+    }
+
     /// Discards all open transactions.
     pub(crate) fn forget_open(&mut self) {
         self.entries.values_mut().for_each(|entry| entry.txn_first_offset = None);

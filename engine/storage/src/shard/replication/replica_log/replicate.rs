@@ -131,6 +131,12 @@ impl<D: Disk> ReplicaLog<D> {
         self.table.borrow().by_key(key).is_some_and(|partition| partition.health().is_quarantined())
     }
 
+    /// Whether a transaction is open at the log end. It may have begun below the log start offset.
+    #[must_use]
+    pub fn has_open_transaction(&self, key: PartitionKey) -> bool {
+        self.table.borrow().by_key(key).is_some_and(|partition| partition.producers().open_len() > 0)
+    }
+
     /// Whether files of the replica were missing or too short at startup. Such a replica neither leads nor replicates.
     #[must_use]
     pub fn is_incomplete(&self, key: PartitionKey) -> bool {

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `state` | The `Truncator` type and its dependencies |
 //! | `truncate` | Log truncation, which a leader requests when a follower's log has diverged from its own |
+//! | `start_state` | The producer state with which a replica of a tiered partition starts |
 
+mod start_state;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod truncate;

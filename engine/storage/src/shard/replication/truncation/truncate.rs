@@ -61,6 +61,9 @@ pub enum TruncateError {
     /// again or has been repaired.
     #[error("truncation must read offsets {} to {}, which are quarantined: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
     Quarantined(CorruptRange),
+    /// The producer state that the leader sent cannot be decoded.
+    #[error("the leader sent a malformed producer state")]
+    MalformedProducers,
     /// The partition cannot be written, or the shard is shutting down. If the truncation had already begun, its outcome
     /// is known only after a restart.
     #[error("the partition is offline")]
@@ -81,7 +84,7 @@ impl From<QuiesceError> for TruncateError {
 }
 
 /// Converts an error from reading the log up to the truncation offset `to`.
-fn map_read_error(error: FetchError, to: Offset) -> TruncateError {
+pub(super) fn map_read_error(error: FetchError, to: Offset) -> TruncateError {
     match error {
         FetchError::Disk(error) => TruncateError::Disk(error),
         FetchError::UnknownPartition => TruncateError::UnknownPartition,
@@ -191,7 +194,7 @@ impl<D: Disk> Truncator<D> {
         at: Offset,
         epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
-        self.restart_log(key, at, epoch, |log| !log.contains(&at)).await
+        self.restart_log(key, (at, None), epoch, |log| !log.contains(&at)).await
     }
 
     /// Discards a partition's log and restarts it empty at `at`, which may be any offset. The result is durable on
@@ -205,13 +208,14 @@ impl<D: Disk> Truncator<D> {
         at: Offset,
         epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
-        self.restart_log(key, at, epoch, |_| true).await
+        self.restart_log(key, (at, None), epoch, |_| true).await
     }
 
-    async fn restart_log(
+    /// Restarts the log at `at`, with the `producers` at that offset if they are known.
+    pub(super) async fn restart_log(
         &self,
         key: PartitionKey,
-        at: Offset,
+        (at, producers): (Offset, Option<ProducerTable>),
         epoch: LeaderEpoch,
         may_discard: impl Fn(Range<Offset>) -> bool,
     ) -> Result<(), TruncateError> {
@@ -246,10 +250,14 @@ impl<D: Disk> Truncator<D> {
             state.aborted = Default::default();
             (state.index, state.open, state.sealed, state.cleaned) =
                 (IndexTail::new(at), Vec::new(), true, at);
-            self.install_partition_state(slot, state, epoch, |base| {
-                base < at || moves_backward || has_unlisted_files
-            })
-            .await
+            let is_obsolete = |base| base < at || moves_backward || has_unlisted_files;
+            match producers {
+                Some(producers) => {
+                    let state = PartitionState { producers, ..state };
+                    Box::pin(self.install_start_state(slot, state, epoch, is_obsolete)).await
+                }
+                None => self.install_partition_state(slot, state, epoch, is_obsolete).await,
+            }
         };
         let result = result.await;
         quiesced.end();
@@ -336,6 +344,10 @@ impl<D: Disk> Truncator<D> {
             producers.adopt_transactions(&read);
         }
         lost.into_iter().for_each(|producer| producers.recall(producer, &read, current));
+        // The replay misses the producers of deleted segments if a crash lost the first segment's snapshot.
+        if self.table.borrow().by_key(state.key).is_some_and(|p| p.settings().tiered.is_some()) {
+            producers.keep_idle(current, to);
+        }
         Ok(producers)
     }
 

@@ -348,10 +348,16 @@ impl<D: Disk> SegmentWriter<D> {
             None => return Ok(()),
         }
         self.finish_segment(slot).await.inspect_err(|error| self.recycler.record_if_timed_out(error))?;
-        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+        // The earlier segments of a tiered partition are about to be deleted, so only a snapshot can rebuild its
+        // producer state.
+        let snapshot_at = self.table.borrow_mut().partition(slot).and_then(|partition| {
             partition.roll_written(now);
+            partition.settings().tiered.is_some().then(|| partition.written().end())
+        });
+        match snapshot_at {
+            Some(offset) => self.write_snapshot(slot, offset).await,
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Writes the producer state as of `offset` to `<offset>.snapshot`, unless it is empty.

@@ -1,0 +1,57 @@
+//! Starts a follower of a tiered partition at the leader's local log start offset.
+//!
+//! The leader cannot compare the follower's records below that offset with its own, and never sends them. The follower
+//! therefore replaces its whole log with an empty one that has the leader's producer state at that offset.
+
+use base::io::Runtime;
+use base::{Offset, PartitionKey};
+use bytes::Bytes;
+use cluster::peer::ProtocolVersions;
+use cluster::replica::{ReplicateMode, ReplicatePlan};
+
+use super::state::ReplicaManager;
+use crate::node::peers::queues::PeerCore;
+
+impl<R: Runtime> ReplicaManager<R> {
+    /// Returns the request that replaces `plan`, if the follower must start at the local log start offset.
+    pub(super) fn start_of_follower(&self, key: PartitionKey, plan: &ReplicatePlan) -> Option<ReplicatePlan> {
+        if !matches!(plan.mode, ReplicateMode::Truncate | ReplicateMode::Reset) {
+            return None;
+        }
+        self.context.catalog().image().remote().generation(key.topic)?;
+        let from = self.shard.replica_log().replica_offsets(key)?.log_start;
+        // Local retention may have passed the planned offset.
+        let mode = if plan.from < from { ReplicateMode::Reset } else { plan.mode };
+        (from > Offset::ZERO && plan.from <= from).then_some(ReplicatePlan { mode, from, ..*plan })
+    }
+
+    /// Returns the encoded producer state at offset `at`, or `None` if the request must be tried again later.
+    pub(super) async fn producers_for_follower(
+        &self,
+        peer: PeerCore,
+        key: PartitionKey,
+        at: Offset,
+    ) -> Option<Bytes> {
+        // A cluster has tiered topics only if all its brokers support this version, so the connection is down.
+        if self.peers.protocol_to(peer) < ProtocolVersions::TIERED_STORAGE {
+            return None;
+        }
+        let producers = self.shard.truncator().encode_producers_at(key, at).await;
+        // If local retention has deleted the segment meanwhile, the state is incomplete or the read failed.
+        if self.shard.replica_log().replica_offsets(key)?.log_start != at {
+            return None;
+        }
+        if let Err(error) = &producers
+            && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+        {
+            tracing::error!(
+                suppressed,
+                topic = self.context.topic_name(key),
+                partition = %key,
+                %error,
+                "failed to read the producer state for a follower; it cannot catch up until the leader's log is readable"
+            );
+        }
+        producers.ok().map(Bytes::from)
+    }
+}
