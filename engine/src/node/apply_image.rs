@@ -111,6 +111,7 @@ impl<R: Runtime> Core<R> {
         self.replicas.forward_queued_rejections();
         self.reconcile_coordinators();
         self.share.reconcile();
+        self.tiering.reconcile();
         self.context.metadata_applied.notify();
     }
 

@@ -11,6 +11,7 @@ use base::{CoreId, Instant, Now};
 use coordinator::{group, txn};
 use metadata::security::Audit;
 use storage::shard::Shard;
+use tiering::Bucket;
 
 use super::catalog::Catalog;
 use super::connection::buffers::Buffers;
@@ -38,6 +39,7 @@ use super::purgatory::state::Purgatory;
 use super::quorum::client::QuorumClient;
 use super::quorum::publisher::MetadataPublisher;
 use super::quorum::state::MetadataQuorum;
+use super::remote_reads::state::RemoteReads;
 use super::repair::state::ReplicaRepair;
 use super::replicas::state::ReplicaManager;
 use super::share::state::ShareLeader;
@@ -48,6 +50,7 @@ use super::start_counter::StartCounterWriter;
 use super::status::StatusExchange;
 use super::sync::local_lock::LocalLock;
 use super::sync::offload::OffloadLimiter;
+use super::tiering::state::RemoteLogManager;
 use super::transactions::markers::MarkerWriter;
 use super::transactions::run::Transactions;
 use crate::fetch::{SessionCache, SessionLimits};
@@ -77,6 +80,9 @@ pub struct Core<R: Runtime> {
     pub metadata: Rc<QuorumClient<R>>,
     /// Delayed produce and fetch requests.
     pub purgatory: Rc<Purgatory<R>>,
+    pub(super) remote_reads: Rc<RemoteReads<R>>,
+    /// Uploads, retention and deletion for tiered topics.
+    pub tiering: Rc<RemoteLogManager<R>>,
     /// Replica roles and the leader side of replication.
     pub replicas: Rc<ReplicaManager<R>>,
     pub(super) repair: Rc<ReplicaRepair<R>>,
@@ -137,7 +143,7 @@ impl<R: Runtime> Core<R> {
         catalog: Catalog,
         shard: Shard<R::Disk>,
     ) -> Rc<Core<R>> {
-        let CoreArgs { runtime, disk, member, apply } = args;
+        let CoreArgs { runtime, disk, member, apply, store } = args;
         let (sizes, tight) = (&setup.sizes, &setup.tight_cores);
         apply(catalog.broker());
         let leases = LeaseBudget::new(disk.pool_size() / READERS_SHARE, tight.clone());
@@ -150,17 +156,30 @@ impl<R: Runtime> Core<R> {
         let quorum = member.map(|member| MetadataQuorum::new(&context, &disk, &peers, &publisher, member));
         let metadata = QuorumClient::new(&context, quorum.clone());
         let purgatory = Purgatory::new(&context, &shard);
+        let bucket = store.map(Bucket::new);
+        let remote_reads = RemoteReads::new(&context, &shard, &purgatory, bucket.clone(), sizes.tiering);
+        let reader = remote_reads.reader().cloned();
+        let tiering = RemoteLogManager::new(&context, &shard, &metadata, bucket, reader, sizes.tiering);
         let replicas = ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory);
         let repair = ReplicaRepair::new(&context, &shard, &peers, &metadata, &large_requests);
         let follower = Follower::new(&context, &shard, &peers, &replicas, &repair);
         let mover = PartitionMover::new(&context, &shard, &metadata, &replicas);
-        let fetch =
-            FetchPlanner::new(&context, &shard, &purgatory, &replicas, &repair, &leases, &copy_budget);
+        let fetch = FetchPlanner::new(
+            &context,
+            &shard,
+            &purgatory,
+            &replicas,
+            &repair,
+            &leases,
+            &copy_budget,
+            &remote_reads,
+        );
         let no_tasks: TaskSpawner<group::Coordinator> = Rc::new(|_, task| match task {});
         let group_coordinators = CoordinatorRuntime::new(&context, &shard, &replicas, &repair, &no_tasks);
-        let groups = Groups::new(&context, &shard, &peers, &group_coordinators);
+        let groups = Groups::new(&context, &shard, &peers, &group_coordinators, &remote_reads);
         let share_state = ShareStateClient::new(&context, &peers, &group_coordinators);
-        let dead_letters = DeadLetterWriter::new(&context, &shard, &peers, &metadata, &replicas, &repair);
+        let dead_letters =
+            DeadLetterWriter::new(&context, &shard, &peers, &metadata, &replicas, &repair, &remote_reads);
         let share =
             ShareLeader::new(&context, &shard, &purgatory, &replicas, &fetch, &share_state, &dead_letters);
         let markers = MarkerWriter::new(&context, &shard, &peers, &groups);
@@ -192,6 +211,8 @@ impl<R: Runtime> Core<R> {
             peers,
             metadata,
             purgatory,
+            remote_reads,
+            tiering,
             replicas,
             repair,
             follower,

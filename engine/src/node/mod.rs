@@ -16,6 +16,8 @@
 //! | `status` | `StatusExchange` | status reports for the admin pages of other brokers |
 //! | `quorum` | `MetadataQuorum`*, `QuorumClient` | Raft voter or observer; metadata changes |
 //! | `purgatory` | `Purgatory` | delayed produce and fetch requests |
+//! | `remote_reads` | `RemoteReads` | reading offsets below the local log start from the bucket |
+//! | `tiering` | `RemoteLogManager` | uploads, retention in both tiers, and deleting objects |
 //! | `replicas` | `ReplicaManager` | replica roles, leader appends, replication streams and the ISR |
 //! | `repair` | `ReplicaRepair` | repairing and rebuilding replicas |
 //! | `follower` | `Follower` | appending batches from leaders |
@@ -101,6 +103,7 @@ mod process;
 mod purgatory;
 mod quarantine;
 mod quorum;
+mod remote_reads;
 mod repair;
 mod replicas;
 mod requests;
@@ -113,10 +116,12 @@ mod start;
 mod start_counter;
 mod status;
 mod sync;
+mod tiering;
 mod topic_logs;
 mod transactions;
 mod view;
 
+pub use ::tiering::{BucketStats, TieringSizes};
 pub use bootstrap::membership::MembershipError;
 pub use catalog::{Catalog, OFFSETS_TOPIC, TopicEntry};
 pub use clients::ClientSecurity;
@@ -167,4 +172,6 @@ pub use start::lifecycle::{CoreError, open_core};
 pub use start::sequence::{ClusterArgs, StartupError, boot_broker, start_cores};
 pub use start::setup::{CoreSizes, Setup, space_limits};
 pub use status::StatusExchange;
-pub use topic_logs::TopicLogs;
+pub use tiering::state::RemoteLogManager;
+pub use tiering::status::{TieringStatus, UploadLag};
+pub use topic_logs::{TierStats, TopicLogs};

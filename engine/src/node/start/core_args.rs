@@ -1,9 +1,10 @@
 //! The arguments for opening one core.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use base::CoreId;
-use base::io::Runtime;
+use base::io::{ObjectStore, Runtime};
 use cluster::quorum::QuorumMember;
 use metadata::Image;
 use metadata::config::BrokerSettings;
@@ -24,6 +25,8 @@ pub struct CoreArgs<R: Runtime> {
     pub member: Option<QuorumMember<R::Disk>>,
     /// Applies the dynamic settings that belong to the process rather than to a core.
     pub apply: ApplySettings,
+    /// The core's access to the bucket of tiered storage, if `tiering.url` is set.
+    pub store: Option<Rc<dyn ObjectStore>>,
 }
 
 /// The part of the boot result that one core needs. It can be sent to that core's thread.

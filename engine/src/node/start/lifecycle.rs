@@ -113,6 +113,7 @@ impl<R: Runtime> Core<R> {
     /// Returns the I/O error if closing the shard fails. Acknowledged records remain safe in the journal.
     pub async fn shut_down(&self, tasks: Vec<R::Job>) -> DiskResult<()> {
         self.peers.shut_down();
+        self.tiering.stop();
         let deadline = self.monotonic().after(LOANS_WAIT);
         while self.fetch.has_loans() && self.monotonic() < deadline {
             self.runtime.sleep(Duration::from_millis(1)).await;

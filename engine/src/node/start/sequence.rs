@@ -158,6 +158,7 @@ pub async fn start_cores<R: Runtime, N: Network>(
             core.runtime.spawn(core.directory_mover().clone().run());
         }
     }
+    cores.iter().for_each(|core| core.tiering.start());
     if let Some(core) = first.filter(|_| !users.is_empty()) {
         core.metadata.add_bootstrap_users(users.clone()).await?;
     }

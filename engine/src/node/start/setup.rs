@@ -8,6 +8,7 @@ use metadata::{Endpoint, METADATA_DIRECTORY};
 use storage::shard::{
     BACKLOG_FILES_MAX, DiskScheduler, ScrubLimits, ShardSettings, ShutdownBudget, SpaceLimits, SpaceTurns,
 };
+use tiering::TieringSizes;
 use uuid::Uuid;
 
 use crate::node::clients::ClientSecurity;
@@ -89,6 +90,8 @@ pub struct CoreSizes {
     /// The size from which a follower writes a closed segment from the leader directly to segment files. Smaller
     /// segments go through the follower's journal.
     pub adopted_bytes_min: u32,
+    /// The size of uploaded objects, and the memory for uploads and remote reads.
+    pub tiering: TieringSizes,
 }
 
 impl Setup {

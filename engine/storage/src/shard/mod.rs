@@ -83,6 +83,7 @@ pub use disk::space::turns::SpaceTurns;
 pub use maintenance::cleaner::state::Cleaner;
 pub use maintenance::retention::delete_records::{DeleteRecords, DeleteRecordsError};
 pub use maintenance::retention::state::Retention;
+pub use maintenance::retention::tiered::UploadBacklog;
 pub use maintenance::scrubber::repair::RepairError;
 pub use maintenance::scrubber::scrub::ScrubReport;
 pub use maintenance::scrubber::state::{ScrubLimits, Scrubber};

@@ -185,6 +185,12 @@ impl Segments {
         self.list.back().expect("there is always an active segment")
     }
 
+    /// Returns when the active segment was started.
+    #[must_use]
+    pub fn active_created(&self) -> WallMs {
+        self.active_created
+    }
+
     /// Returns all segments, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Segment> + ExactSizeIterator {
         self.list.iter()

@@ -4,6 +4,7 @@ mod cached;
 mod fixture;
 mod large;
 mod limit;
+mod local_retention;
 mod recovery;
 
 use std::time::Duration;

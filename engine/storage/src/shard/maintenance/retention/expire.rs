@@ -52,7 +52,11 @@ impl<D: Disk> Retention<D> {
             let idle_ms = self.producer_expiration_ms.get();
             let idle_ms = if planted(Bug::ExpireProducersTooSoon) { 0 } else { idle_ms };
             partition.expire_producers(trusted_time, idle_ms);
-            let limits = RetentionLimits::from(partition.settings());
+            // The limits of a tiered topic depend on its uploads, so only `apply_local_retention` applies them.
+            let limits = match partition.settings().tiered {
+                Some(_) => RetentionLimits::default(),
+                None => RetentionLimits::from(partition.settings()),
+            };
             let (start, high_watermark) =
                 (partition.offsets().log_start(), partition.offsets().high_watermark());
             let fast_ms = if planted(Bug::RetainByFastClock) { 7_200_000 } else { 0 };
@@ -106,7 +110,7 @@ impl<D: Disk> Retention<D> {
 
     /// Rolls an active segment whose records have all expired. Returns false if the partition has pending writes; the
     /// next retention pass tries again.
-    async fn roll_expired_segment(&self, slot: u32, now: Now) -> DiskResult<bool> {
+    pub(super) async fn roll_expired_segment(&self, slot: u32, now: Now) -> DiskResult<bool> {
         let guard = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(false) };
@@ -122,7 +126,7 @@ impl<D: Disk> Retention<D> {
         rolled.map(|()| true)
     }
 
-    async fn drop_segments(&self, slot: u32, key: PartitionKey, below: Offset) -> DiskResult<()> {
+    pub(super) async fn drop_segments(&self, slot: u32, key: PartitionKey, below: Offset) -> DiskResult<()> {
         let (dropped, incomplete) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };

@@ -5,7 +5,9 @@
 //! | `state` | The `Retention` type and its settings |
 //! | `delete_records` | DeleteRecords: advances the log start offset at a client's request |
 //! | `expire` | Retention: advances the log start offset and deletes expired segments |
+//! | `tiered` | Local retention of tiered topics, and the segments that await their upload |
 
 pub(in crate::shard) mod delete_records;
 pub(in crate::shard) mod expire;
 pub(in crate::shard) mod state;
+pub(in crate::shard) mod tiered;
