@@ -15,6 +15,9 @@
 //! | Groups | 3/32 | 3/16 |
 //! | Transactional IDs | 1/32 | 1/16 |
 //!
+//! With tiered storage, uploads and remote reads first get 1/8 of the limit, up to 256 MiB per shard. The other budgets
+//! then divide a limit that is lower by that much.
+//!
 //! Only the pool is allocated at startup, and the other budgets are rarely full. The record cache therefore has no
 //! share of its own. It borrows the memory that is not in use, and returns it under pressure.
 
@@ -44,6 +47,10 @@ const PRODUCER_BYTES_MAX: u64 = 128 * MIB;
 // A leader must refuse new producers before a partition's own limit evicts active ones.
 const _: () = assert!(PRODUCER_BYTES_MAX < (PRODUCERS_MAX * PRODUCER_BYTES) as u64);
 
+/// The most memory per shard that tiered storage gets by default. It holds several objects in flight, and the
+/// read-ahead of several consumers.
+const TIERING_BYTES_MAX: u64 = 256 * MIB;
+
 /// With `memory.pool_bytes` set, the copied records of a shard are limited to this multiple of its pool.
 const COPIES_PER_POOL: u64 = 4;
 
@@ -68,6 +75,10 @@ pub struct MemorySettings {
     pub request_bytes_max: u64,
     /// `log.cleaner.dedupe.buffer.size`.
     pub dedupe_bytes: u64,
+    /// Whether the broker uses tiered storage.
+    pub has_tiering: bool,
+    /// `memory.tiering_bytes`.
+    pub tiering_bytes: Option<u64>,
 }
 
 /// `memory.pool_bytes` is set to more than half of the memory limit.
@@ -109,6 +120,8 @@ pub struct MemoryPlan {
     pub transactions: u64,
     /// The state of idempotent and transactional producers.
     pub producers: u64,
+    /// Uploads to the bucket and reads from it. Zero without tiered storage.
+    pub tiering: u64,
     /// The size limit of one request.
     pub request_bytes_max: u64,
     /// A message for each setting that had to be reduced.
@@ -133,24 +146,31 @@ impl MemoryPlan {
             }
             wanted.min(most)
         };
+        let tiering = match settings.tiering_bytes {
+            _ if !settings.has_tiering => 0,
+            Some(bytes) => reduce("memory.tiering_bytes", bytes, limit / 2),
+            None => (limit / 8).min(TIERING_BYTES_MAX * shards),
+        };
+        // The other shares total seven eighths of this, so an eighth of the real limit still stays free.
+        let rest = limit.saturating_sub(tiering.div_ceil(7) * 8);
         let pool = settings.pool_bytes.unwrap_or_else(|| {
-            reduce("memory.pool_bytes", 32 * MIB * shards.max(2), (limit / 4).max(POOL_BYTES_MIN * shards))
+            reduce("memory.pool_bytes", 32 * MIB * shards.max(2), (rest / 4).max(POOL_BYTES_MIN * shards))
         });
-        let compaction = reduce("log.cleaner.dedupe.buffer.size", settings.dedupe_bytes, limit / 8);
-        let large_per_shard = (limit / 8 / shards).max(REQUEST_BYTES_MIN);
+        let compaction = reduce("log.cleaner.dedupe.buffer.size", settings.dedupe_bytes, rest / 8);
+        let large_per_shard = (rest / 8 / shards).max(REQUEST_BYTES_MIN);
         let request_bytes_max =
             reduce("socket.request.max.bytes", settings.request_bytes_max, large_per_shard);
         let large_requests = large_per_shard.min(REQUESTS_AT_ONCE * request_bytes_max) * shards;
-        let receive = settings.receive_bytes.unwrap_or((8 * MIB * shards.max(2)).min(limit / 16));
-        let (copies, producers, groups, transactions) = (limit / 16, limit / 16, limit / 32 * 3, limit / 32);
+        let receive = settings.receive_bytes.unwrap_or((8 * MIB * shards.max(2)).min(rest / 16));
+        let (copies, producers, groups, transactions) = (rest / 16, rest / 16, rest / 32 * 3, rest / 32);
 
         let base =
             pool + compaction + large_requests + 2 * receive + copies + producers + groups + transactions;
-        let freed = (limit / 8 * 7).saturating_sub(base);
+        let freed = (rest / 8 * 7).saturating_sub(base);
         let network_max = NETWORK_BYTES_MAX * shards;
         let copies_max =
             settings.pool_bytes.map_or(network_max, |pool| network_max.min(COPIES_PER_POOL * pool));
-        let automatic_cache = CacheSize::Automatic(limit.saturating_sub(pool + UNCACHED_BYTES) / 2);
+        let automatic_cache = CacheSize::Automatic(limit.saturating_sub(pool + tiering + UNCACHED_BYTES) / 2);
         Ok(MemoryPlan {
             limit,
             shards,
@@ -160,10 +180,11 @@ impl MemoryPlan {
             large_requests,
             copies: (copies + freed / 8).min(copies_max),
             compaction,
-            compaction_max: limit / 8,
+            compaction_max: rest / 8,
             groups: groups + freed / 16 * 3,
             transactions: transactions + freed / 16,
             producers: (producers + freed / 8).min(PRODUCER_BYTES_MAX * shards),
+            tiering,
             request_bytes_max,
             reductions,
         })
@@ -181,10 +202,11 @@ impl MemoryPlan {
         self.limit >= ROOMY_BYTES
     }
 
-    /// Returns the name and size of each share other than the cache, as the log and the metrics show them.
+    /// Returns the name and size of each share other than the cache, as the log and the metrics show them. The last
+    /// share is omitted without tiered storage.
     #[must_use]
-    pub fn shares(&self) -> [(&'static str, u64); 7] {
-        [
+    pub fn shares(&self) -> Vec<(&'static str, u64)> {
+        let mut shares = vec![
             ("pool", self.pool),
             ("requests", self.receive + self.large_requests),
             ("responses", self.receive + self.copies),
@@ -192,7 +214,9 @@ impl MemoryPlan {
             ("groups", self.groups),
             ("transactions", self.transactions),
             ("producers", self.producers),
-        ]
+        ];
+        shares.extend((self.tiering > 0).then_some(("tiering", self.tiering)));
+        shares
     }
 }
 
@@ -214,6 +238,8 @@ mod tests {
         receive_bytes: None,
         request_bytes_max: 100 * MIB,
         dedupe_bytes: 128 * MIB,
+        has_tiering: false,
+        tiering_bytes: None,
     };
 
     fn plan(limit_mib: u64, shards: u64) -> MemoryPlan {
@@ -241,6 +267,23 @@ mod tests {
         assert_eq!(mib(plan(2048, 2)), [64, 896, 216, 228, 342, 228]);
         assert_eq!(mib(plan(24 << 10, 2))[..4], [64, 12_160, 512, 512]);
         assert_eq!([1, 4].map(|shards| plan(24 << 10, shards).pool / MIB), [64, 128]);
+    }
+
+    #[test]
+    fn tiered_storage_has_a_share_only_if_it_is_on() {
+        let tiering_mib = |limit_mib: u64, shards, has_tiering, mib: Option<u64>| {
+            let settings =
+                MemorySettings { has_tiering, tiering_bytes: mib.map(|mib| mib * MIB), ..DEFAULTS };
+            let plan = MemoryPlan::new(limit_mib * MIB, shards, settings).unwrap();
+            let total: u64 = plan.shares().iter().map(|(_, bytes)| bytes).sum();
+            assert!(total <= plan.limit / 8 * 7, "{plan}");
+            plan.shares().iter().find(|(name, _)| *name == "tiering").map(|(_, bytes)| bytes / MIB)
+        };
+        assert_eq!(tiering_mib(2048, 2, false, Some(64)), None);
+        let defaults = [256, 2048, 24 << 10].map(|limit_mib| tiering_mib(limit_mib, 2, true, None));
+        assert_eq!(defaults, [Some(32), Some(256), Some(512)]);
+        assert_eq!(tiering_mib(2048, 2, true, Some(64)), Some(64));
+        assert_eq!(tiering_mib(256, 2, true, Some(1024)), Some(128));
     }
 
     #[test]

@@ -73,6 +73,9 @@ podMonitor:
   # How Prometheus verifies the admin port if `config` sets admin.ssl.keystore.location.
   tlsConfig: {}
 
+# An existing ServiceAccount, such as one whose IAM role grants access to the bucket of tiered storage.
+serviceAccountName: ""
+
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

@@ -17,7 +17,7 @@ pub struct MemoryMetrics {
 }
 
 /// A core's use of the memory plan's shares, in the order of [`MemoryPlan::shares`].
-fn used(report: &CoreReport) -> [u64; 7] {
+fn used(report: &CoreReport) -> [u64; 8] {
     [
         report.shard.pool_bytes.saturating_sub(report.shard.pool_bytes_free),
         report.receive_bytes as u64,
@@ -26,6 +26,7 @@ fn used(report: &CoreReport) -> [u64; 7] {
         report.groups.used_bytes,
         report.transactions.used_bytes,
         report.shard.producer_bytes,
+        report.tiering.memory_bytes,
     ]
 }
 
@@ -38,7 +39,7 @@ impl MemoryMetrics {
                 let _ = writeln!(out, "{name}{{share=\"{share}\"}} {value}");
             }
         };
-        let mut limits = self.plan.shares().to_vec();
+        let mut limits = self.plan.shares();
         let of_share =
             |(index, (share, _)): (usize, &(&'static str, u64))| (*share, sum(&|r| used(r)[index]));
         let mut uses: Vec<_> = limits.iter().enumerate().map(of_share).collect();

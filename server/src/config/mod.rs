@@ -274,6 +274,8 @@ impl Config {
             receive_bytes: unless_default(self.receive_bytes),
             request_bytes_max: self.broker.socket_request_bytes_max as u64,
             dedupe_bytes: self.broker.cleaner.dedupe_bytes,
+            has_tiering: self.broker.tiering.url.is_some() && self.broker.roles.is_broker(),
+            tiering_bytes: self.broker.tiering.memory_bytes,
         }
     }
 }
@@ -317,6 +319,13 @@ fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
     }
     if !unknown.is_empty() {
         parts.push(format!("ignored unknown settings: {}", unknown.join(", ")));
+    }
+    let switch = broker.given("remote.log.storage.system.enable");
+    if broker.tiering.url.is_none() && switch.is_some_and(|given| given.value.eq_ignore_ascii_case("true")) {
+        parts.push(
+            "remote.log.storage.system.enable is true, but tiered storage stays off until tiering.url is set"
+                .to_owned(),
+        );
     }
     let brokers = broker.peers.as_ref().map_or(1, |peers| peers.voters.len().max(peers.bootstrap.len() + 1));
     // The voter count is an estimate of the broker count only if there are no dedicated controllers.
@@ -468,6 +477,26 @@ mod tests {
         assert_eq!(warned(&[three, voters, "interbroker.listen=9094"]), "");
         let four = warned(&["default.replication.factor=4", voters, "interbroker.listen=9094"]);
         assert!(four.contains("is 4, but there are 3 brokers"), "{four}");
+    }
+
+    #[test]
+    fn warns_if_tiered_storage_is_enabled_without_a_url() {
+        let warned = |set: &[&str]| load("", set, &[], &[]).unwrap().warning.unwrap_or_default();
+        let enable = "remote.log.storage.system.enable=true";
+        assert!(warned(&[enable]).contains("until tiering.url is set"));
+        assert_eq!(warned(&[enable, "tiering.url=s3://bucket"]), "");
+    }
+
+    #[test]
+    fn tiering_settings_come_from_the_environment() {
+        let env = [
+            ("RINGLOG_TIERING_URL", "s3://bucket"),
+            ("RINGLOG_TIERING_ACCESS_KEY_ID", "id"),
+            ("RINGLOG_TIERING_SECRET_ACCESS_KEY", "hunter2"),
+        ];
+        let config = load("", &[], &env, &[]).unwrap();
+        assert_eq!(config.broker.tiering.secret_access_key.as_ref().unwrap().0, "hunter2");
+        assert!(config.memory_settings().has_tiering);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | The process: standard streams, the lock file, signals and the admin endpoint | [`OF_PROCESS`] |
 //! | Each core: rings, journal, checkpoint, metadata, listeners, a spare for `accept`, and temporary files | [`OF_CORE`] |
+//! | The bucket client, with tiered storage | [`bucket::BucketClient::descriptors`] |
 //! | Segment files | Half of the remainder, up to [`FILES_MAX`], split evenly between the cores |
 //! | Connections | The rest |
 //!
@@ -43,13 +44,15 @@ pub(super) struct DescriptorBudget {
 }
 
 impl DescriptorBudget {
-    /// Raises the process's descriptor limit as far as allowed, and divides it.
+    /// Raises the process's descriptor limit as far as allowed, and divides it. `of_bucket` descriptors are reserved for
+    /// the bucket client.
     ///
     /// # Errors
     /// If the limit is too low to run a broker.
-    pub(super) fn of_process(cores: usize) -> Result<DescriptorBudget, StartError> {
+    pub(super) fn of_process(cores: usize, of_bucket: usize) -> Result<DescriptorBudget, StartError> {
         let limit = raise_limit(Resource::Nofile).unwrap_or(u64::MAX);
-        DescriptorBudget::share(limit, cores as u64).map_err(|needed| {
+        DescriptorBudget::share(limit.saturating_sub(of_bucket as u64), cores as u64).map_err(|needed| {
+            let needed = needed + of_bucket as u64;
             StartError::precondition(format!(
                 "the open file limit is {limit}, but the broker needs {needed} to run on {cores} cores: raise the \
                  limit with `ulimit -n 65536` (systemd: LimitNOFILE=65536)"

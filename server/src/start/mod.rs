@@ -12,6 +12,7 @@
 //! | `first_users` | SCRAM users that `ringlog cluster init` stores for the next startup |
 //! | `node_file` | `node.json` and the clean shutdown marker |
 //! | `memory` | Detects the memory limit and memory pressure |
+//! | `object_store` | Starts the client for the bucket of tiered storage |
 //! | `shards` | Chooses the number of shards and their CPUs |
 //! | `io_backend` | Logs a fallback to a slower I/O backend |
 //! | `mailboxes` | The channels between cores |
@@ -37,6 +38,7 @@ mod log_dirs;
 mod mailboxes;
 mod memory;
 mod node_file;
+mod object_store;
 mod ports;
 mod recover;
 mod salvage;
@@ -52,10 +54,11 @@ use std::time::{Duration, Instant};
 
 use base::CoreId;
 use base::io::Address;
+use bucket::BucketClient;
 use cluster::peer::Secret;
 use descriptors::DescriptorBudget;
 use directory::DataDirMonitor;
-use engine::node::{CoreSizes, LogDirs, PeerSetup, Setup};
+use engine::node::{CoreSizes, LogDirs, PeerSetup, Setup, TieringSizes};
 pub use error::StartError;
 pub use first_users::leave_first_users;
 use log_dirs::LockedDirs;
@@ -63,6 +66,7 @@ pub use log_dirs::StoredDirs;
 use mailboxes::Mailboxes;
 use memory::PressureMonitor;
 use metadata::config::{BrokerSettings, Listener};
+pub use object_store::open_bucket;
 use ports::{BoundPorts, CoreSockets};
 pub use recover::PendingRecovery;
 use runtime::executor::{Cpu, Executor, ExecutorSettings};
@@ -189,7 +193,9 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
     let cores = cpus.len();
     let memory = memory::plan(&config, cores, memory_limit)?;
     let pressure = PressureMonitor::start(&memory)?;
-    let descriptors = DescriptorBudget::of_process(cores)?;
+    let bucket = open_bucket(&config, cores)?;
+    let of_bucket = bucket.as_ref().map_or(0, |_| BucketClient::descriptors(cores));
+    let descriptors = DescriptorBudget::of_process(cores, of_bucket)?;
     let BoundPorts { bound, advertised, direct, peers, per_core } = ports::open(&config, cores as u16)?;
     first_users::seed(&data, &config.initial_users)?;
     let origin = dirs.open_metadata(config.broker.node_id)?;
@@ -237,6 +243,7 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
             transaction_bytes_max: memory.transactions as usize,
             producer_bytes: memory.per_shard(memory.producers),
             adopted_bytes_min: storage::shard::ADOPTED_BYTES_MIN,
+            tiering: TieringSizes::for_memory(memory.tiering / memory.shards),
         },
         clients,
         directory_status: Arc::default(),
@@ -259,6 +266,7 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
         keys,
         first_users,
         descriptors,
+        bucket,
         stages: stages.clone(),
         board: board.clone(),
     });

@@ -4,8 +4,9 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use base::io::{DiskError, DiskFault};
+use base::io::{DiskError, DiskFault, ObjectStore};
 use base::{CoreId, TopicId};
+use bucket::BucketClient;
 use cluster::controller::BrokerRegistration;
 use cluster::quorum::QuorumMember;
 use engine::memory::MemoryPlan;
@@ -46,6 +47,8 @@ pub(super) struct BrokerContext {
     pub(super) first_users: cluster::controller::BootstrapUsers,
     /// The file descriptor budget for connections and files.
     pub(super) descriptors: DescriptorBudget,
+    /// The client for the bucket of tiered storage, if `tiering.url` is set.
+    pub(super) bucket: Option<BucketClient>,
     pub(super) stages: Arc<Lifecycle>,
     pub(super) board: Arc<AdminState>,
     /// The inter-broker settings, unless the broker runs standalone.
@@ -230,7 +233,8 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
     let apply = Box::new(move |settings: &BrokerSettings| {
         admission.limit(connection_limits(settings, descriptors));
     });
-    let args = CoreArgs { runtime: CoreRuntime, disk, member, apply };
+    let store = shared.bucket.clone().map(|client| Rc::new(client) as Rc<dyn ObjectStore>);
+    let args = CoreArgs { runtime: CoreRuntime, disk, member, apply, store };
     let dir = shared.log_dirs.of_core(parts.id);
     let core = open_core(&shared.setup, args, seed).await.map_err(|error| match error {
         CoreError::LogDir(failure) => failure.into(),

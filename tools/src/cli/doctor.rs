@@ -4,6 +4,7 @@ use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
+use bucket::{BucketLocation, ProbeStep};
 use clap::Args;
 use metadata::config::exposure::exposures;
 use perf::color::{VerdictStyle, paint};
@@ -82,8 +83,16 @@ const DISK_BYTES_MIN: u64 = 4 << 30;
 /// Runs `ringlog doctor`. Returns exit code 3 if a broker would not start.
 pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
     let sources = server::ConfigSources { file: args.config.clone(), ..server::ConfigSources::default() };
-    let config = server::Config::load(&sources).map_err(server::StartError::from)?;
+    // In a container, the environment names the bucket and holds the keys, or the file refers to it for them.
+    let env = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let with_env =
+        server::Config::load(&server::ConfigSources { env: env.collect(), ..sources.clone() }).ok();
+    let config = server::Config::load(&sources)
+        .or_else(|error| with_env.clone().ok_or(error))
+        .map_err(server::StartError::from)?;
     let mut findings = findings(args, &config);
+    findings.extend(bucket(with_env.as_ref().unwrap_or(&config)));
     findings.extend(exposures(&config.broker).into_iter().map(|found| Finding {
         condition: "open port",
         required: found.lacks.to_owned(),
@@ -221,6 +230,56 @@ fn stored_files(mut dirs: Vec<PathBuf>) -> Option<Finding> {
         passed,
         fix,
     })
+}
+
+/// Checks the bucket of tiered storage with a probe object. A broker starts without its bucket, so only invalid settings
+/// are fatal.
+fn bucket(config: &server::Config) -> Vec<Finding> {
+    let finding = |current: String, severity, fix: &'static str| Finding {
+        condition: "bucket",
+        required: "write, read, list and delete".to_owned(),
+        current,
+        severity,
+        passed: fix.is_empty(),
+        fix,
+    };
+    let client = match server::open_bucket(config, 1) {
+        Ok(Some(client)) => client,
+        Ok(None) => return Vec::new(),
+        Err(error) => {
+            return vec![finding(error.to_string(), Severity::Fatal, "correct the tiering settings")];
+        }
+    };
+    let is_directory = matches!(client.location(), BucketLocation::Directory(_));
+    let (current, fix) = match client.probe() {
+        Ok(()) => (config.broker.tiering.url.clone().unwrap_or_default(), ""),
+        Err(failure) => {
+            let (action, fix) = match failure.step {
+                ProbeStep::Write => (
+                    "write",
+                    "check tiering.url, tiering.endpoint and the credentials, and allow s3:PutObject",
+                ),
+                ProbeStep::RangedRead => {
+                    ("read", "allow s3:GetObject; the store must support range requests")
+                }
+                ProbeStep::List => ("list", "allow s3:ListBucket; listings must include new objects at once"),
+                ProbeStep::Delete => ("delete", "allow s3:DeleteObject and s3:ListBucket"),
+            };
+            let for_directory =
+                "create or mount the directory of tiering.url, and let the broker's user write to it";
+            (format!("cannot {action}: {}", failure.reason), if is_directory { for_directory } else { fix })
+        }
+    };
+    let mut all = vec![finding(current, Severity::Warning, fix)];
+    all.extend((is_directory && config.broker.peers.is_some()).then(|| Finding {
+        condition: "bucket in a cluster",
+        required: "shared by all brokers".to_owned(),
+        current: "a directory".to_owned(),
+        severity: Severity::Warning,
+        passed: false,
+        fix: "use an s3:// URL, unless every broker mounts the same file system at this path",
+    }));
+    all
 }
 
 fn kernel(release: &str) -> Finding {
@@ -407,6 +466,23 @@ mod tests {
         let shown = text(&[nofile(Some(1_024)), kernel("6.1")]);
         assert!(shown.contains("NO") && shown.contains("open files: ulimit -n 65536"), "{shown}");
         assert!(!shown.contains("install a newer kernel"), "{shown}");
+    }
+
+    #[test]
+    fn the_bucket_is_checked_only_if_one_is_configured() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let passed = |set: &[&str]| {
+            let set =
+                set.iter().map(|setting| setting.replace("DIR", &dir.path().to_string_lossy())).collect();
+            let config = server::Config::load(&server::ConfigSources { set, ..Default::default() });
+            bucket(&config.expect("valid settings")).iter().map(|f| f.passed).collect::<Vec<_>>()
+        };
+        assert!(passed(&[]).is_empty());
+        assert_eq!(passed(&["tiering.url=file://DIR"]), [true]);
+        assert_eq!(passed(&["tiering.url=file://DIR/missing"]), [false]);
+        let cluster = ["controller.quorum.voters=1@a:1,2@b:1,3@c:1", "interbroker.listen=9094"];
+        assert_eq!(passed(&["tiering.url=file://DIR", cluster[0], cluster[1]]), [true, false]);
+        assert_eq!(fs::read_dir(dir.path()).expect("readable").count(), 0);
     }
 
     #[test]

@@ -45,9 +45,16 @@ const GROUPED_MODULES: [(&str, &str, &[&str]); 11] = [
     ("engine::node::requests::", "topics", &["metadata"]),
 ];
 
+/// `object_store` logs every retry, which would flood the log while the bucket is down. The broker reports the failures
+/// itself. A later directive for the same target overrides this one.
+const QUIET_LIBRARIES: &str = "object_store=off,";
+
 /// Returns the filter from `RINGLOG_LOG`, else from `RUST_LOG`, else `info`.
 pub(super) fn filter() -> Result<EnvFilter, UsageError> {
-    let parse = |directives: &str| EnvFilter::try_new(with_moved_targets(directives));
+    let parse = |directives: &str| {
+        let quiet = if directives.is_empty() { "" } else { QUIET_LIBRARIES };
+        EnvFilter::try_new(format!("{quiet}{}", with_moved_targets(directives)))
+    };
     match std::env::var("RINGLOG_LOG") {
         Ok(chosen) if !chosen.is_empty() => parse(&chosen).map_err(|e| {
             UsageError::new(format!(
@@ -57,7 +64,9 @@ pub(super) fn filter() -> Result<EnvFilter, UsageError> {
         }),
         _ => {
             let general = std::env::var(EnvFilter::DEFAULT_ENV).ok();
-            Ok(general.and_then(|chosen| parse(&chosen).ok()).unwrap_or_else(|| EnvFilter::new("info")))
+            Ok(general
+                .and_then(|chosen| parse(&chosen).ok())
+                .unwrap_or_else(|| EnvFilter::new(format!("{QUIET_LIBRARIES}info"))))
         }
     }
 }

@@ -25,6 +25,9 @@ spec:
       labels: {{- include "ringlog.selector" . | nindent 8 }}
       annotations: {{- toYaml .Values.podAnnotations | nindent 8 }}
     spec:
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       # Services named ringlog or kafka would add variables that look like settings.
       enableServiceLinks: false

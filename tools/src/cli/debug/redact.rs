@@ -34,7 +34,10 @@ static PATTERNS: LazyLock<[(Regex, &str); 7]> = LazyLock::new(|| {
         (r"eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_.-]+", HIDDEN),
         (r"(LoginModule\s+(?i-u:required|requisite|sufficient|optional)).*", "$1 [hidden]"),
         // Hide the rest of the line, because the end of the secret depends on quoting, which varies.
-        (r#"((?i-u:pass(words?|phrase)?|secret([._]key)?|token)(\\?"\s*:| ?=)).*"#, "${1}[hidden]"),
+        (
+            r#"((?i-u:pass(words?|phrase)?|secret([._]access)?([._]key)?|token)(\\?"\s*:| ?=)).*"#,
+            "${1}[hidden]",
+        ),
     ]
     .map(|(pattern, replacement)| (Regex::new(pattern).expect("the pattern is valid"), replacement))
 });
@@ -156,6 +159,8 @@ mod tests {
             r#"PlainLoginModule required user_bob="hunter2";"#,
             r#"{"Password": "a b hunter2"}"#,
             "-Dssl.key.password=hunter2",
+            "AWS_SECRET_ACCESS_KEY=hunter2",
+            "--set tiering.secret_access_key=hunter2",
         ] {
             let redacted = text(&format!("before\n{line}\nafter"));
             assert!(!redacted.contains("hunter2"), "{redacted}");

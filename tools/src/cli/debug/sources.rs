@@ -20,7 +20,8 @@ const LISTING_BYTES_MAX: usize = 32 << 20;
 pub(super) fn environment() -> Vec<(String, String)> {
     let all =
         std::env::vars_os().map(|(name, value)| (name.display().to_string(), value.display().to_string()));
-    all.filter(|(name, _)| name.starts_with("KAFKA_") || name.starts_with("RINGLOG_")).collect()
+    all.filter(|(name, _)| ["KAFKA_", "RINGLOG_", "AWS_"].iter().any(|prefix| name.starts_with(prefix)))
+        .collect()
 }
 
 /// The settings of a configuration file, without its comments.

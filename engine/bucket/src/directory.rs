@@ -1,0 +1,191 @@
+//! A directory that stands in for a bucket. All calls block.
+//!
+//! `object_store` has such a store too, but it recreates a root that has disappeared and reports that root's objects
+//! as not found. A broker would then upload to the disk beneath an unmounted file system.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirEntry, File};
+use std::io::{self, ErrorKind, Write};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use base::io::StoreError;
+use bytes::Bytes;
+use uuid::Uuid;
+
+/// The start of the name of a file that is still being written.
+const TEMPORARY_PREFIX: &str = ".upload-";
+
+/// A temporary file that has not changed for this long was left by a crash.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+
+/// How often an upload creates its directories, which a concurrent deletion removes while they are empty.
+const CREATE_ATTEMPTS: usize = 8;
+
+/// Stores each object as a file below a root directory.
+#[derive(Debug)]
+pub(crate) struct DirectoryStore {
+    root: PathBuf,
+    /// The device on which an object was last written or read.
+    used_device: Mutex<Option<u64>>,
+}
+
+impl DirectoryStore {
+    pub(crate) fn new(root: PathBuf) -> DirectoryStore {
+        DirectoryStore { root, used_device: Mutex::new(None) }
+    }
+
+    /// Writes an object atomically and durably. Creates the root, unless it has been in use before.
+    pub(crate) fn put(&self, name: &str, parts: &[Bytes]) -> Result<(), StoreError> {
+        if self.used_device().is_none() && !self.root.exists() {
+            self.create_root().map_err(|e| failure("create", &self.root, &e))?;
+        }
+        let device = self.check_root()?;
+        let path = self.root.join(name);
+        let temporary = path.with_file_name(format!("{TEMPORARY_PREFIX}{}", Uuid::new_v4().simple()));
+        let write = || {
+            let mut file = self.create_file(&temporary)?;
+            parts.iter().try_for_each(|part| file.write_all(part))?;
+            file.sync_all()?;
+            fs::rename(&temporary, &path)?;
+            // Another upload may have created a directory without having flushed its entry yet.
+            self.parents(&path).chain([self.root.as_path()]).try_for_each(sync_directory)
+        };
+        write().map_err(|e| {
+            let _ = fs::remove_file(&temporary);
+            failure("write", &path, &e)
+        })?;
+        *self.used_device() = Some(device);
+        Ok(())
+    }
+
+    pub(crate) fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        let path = self.root.join(name);
+        let read = || {
+            let file = File::open(&path)?;
+            let metadata = file.metadata()?;
+            if metadata.len() < range.end {
+                return Err(io::Error::from(ErrorKind::UnexpectedEof));
+            }
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            file.read_exact_at(&mut bytes, range.start)?;
+            *self.used_device() = Some(metadata.dev());
+            Ok(Bytes::from(bytes))
+        };
+        read().map_err(|e| match e.kind() {
+            ErrorKind::NotFound => self.check_root().err().unwrap_or(StoreError::NotFound),
+            ErrorKind::UnexpectedEof => StoreError::TooShort,
+            _ => failure("read", &path, &e),
+        })
+    }
+
+    /// Returns the first `limit` names below `directory`, and removes the abandoned temporary files there.
+    pub(crate) fn list(&self, directory: &str, limit: usize) -> Result<Vec<String>, StoreError> {
+        let (mut names, mut pending) = (BTreeSet::new(), vec![directory.to_owned()]);
+        while let Some(directory) = pending.pop() {
+            let path = self.root.join(&directory);
+            let mut visit = |entry: io::Result<DirEntry>| {
+                let entry = entry?;
+                let Ok(file_name) = entry.file_name().into_string() else { return Ok(()) };
+                if file_name.starts_with(TEMPORARY_PREFIX) {
+                    remove_if_abandoned(&entry);
+                } else if entry.file_type()?.is_dir() {
+                    pending.push(format!("{directory}/{file_name}"));
+                } else if names.insert(format!("{directory}/{file_name}")) && names.len() > limit {
+                    names.pop_last();
+                }
+                Ok(())
+            };
+            let listed = fs::read_dir(&path)
+                .and_then(|mut entries| entries.try_for_each(|entry| ignore_missing(visit(entry))));
+            ignore_missing(listed).map_err(|e| failure("list", &path, &e))?;
+        }
+        self.check_root()?;
+        Ok(names.into_iter().collect())
+    }
+
+    /// Deletes objects, and the directories that this leaves empty.
+    pub(crate) fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        let paths: Vec<PathBuf> = names.iter().map(|name| self.root.join(name)).collect();
+        for path in &paths {
+            ignore_missing(fs::remove_file(path)).map_err(|e| failure("delete", path, &e))?;
+        }
+        let directories: BTreeSet<&Path> = paths.iter().flat_map(|path| self.parents(path)).collect();
+        // The reverse order visits each directory before its parent.
+        for directory in directories.into_iter().rev() {
+            ignore_missing(sync_directory(directory)).map_err(|e| failure("flush", directory, &e))?;
+            let _ = fs::remove_dir(directory);
+        }
+        self.check_root().map(drop)
+    }
+
+    /// Returns the root's device, or an error if the root is missing or has been unmounted.
+    fn check_root(&self) -> Result<u64, StoreError> {
+        let root = self.root.display();
+        let device = fs::metadata(&self.root)
+            .map_err(|e| StoreError::Unavailable(format!("cannot access {root}: {e}; create or mount it")))?
+            .dev();
+        // Mounting a file system again can change its device number, so a new number alone proves nothing.
+        let has_moved = self.used_device().is_some_and(|used| used != device);
+        if has_moved && !fs::read_dir(&self.root).is_ok_and(|mut entries| entries.next().is_some()) {
+            return Err(StoreError::Unavailable(format!("{root} has been unmounted; mount it again")));
+        }
+        Ok(device)
+    }
+
+    fn used_device(&self) -> MutexGuard<'_, Option<u64>> {
+        self.used_device.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The directories between `path` and the root, innermost first.
+    fn parents<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Path> {
+        path.ancestors().skip(1).take_while(|directory| *directory != self.root)
+    }
+
+    fn create_root(&self) -> io::Result<()> {
+        let missing = self.root.ancestors().take_while(|directory| !directory.exists()).count();
+        fs::create_dir_all(&self.root)?;
+        self.root.ancestors().skip(1).take(missing).try_for_each(sync_directory)
+    }
+
+    /// Creates a file and its directories, but never the root.
+    fn create_file(&self, path: &Path) -> io::Result<File> {
+        for _ in 0..CREATE_ATTEMPTS {
+            match File::create_new(path) {
+                Err(e) if e.kind() == ErrorKind::NotFound => {}
+                created => return created,
+            }
+            for directory in self.parents(path).collect::<Vec<_>>().into_iter().rev() {
+                match fs::create_dir(directory) {
+                    Err(e) if !matches!(e.kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound) => {
+                        return Err(e);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        File::create_new(path)
+    }
+}
+
+fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+fn remove_if_abandoned(entry: &DirEntry) {
+    let modified = entry.metadata().and_then(|metadata| metadata.modified());
+    if modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > ABANDONED_AFTER)) {
+        let _ = fs::remove_file(entry.path());
+    }
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|e| if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(e) })
+}
+
+fn failure(action: &str, path: &Path, error: &io::Error) -> StoreError {
+    StoreError::Unavailable(format!("failed to {action} {}: {error}", path.display()))
+}

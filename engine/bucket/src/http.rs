@@ -1,0 +1,257 @@
+//! The HTTP transport of `object_store`, for S3 and for credential lookups.
+//!
+//! It differs from the library's own transport in three ways. Timeouts measure progress, so they suit both a fast and
+//! a slow link. Responses have a size limit. An error response is reduced to its error code, because S3 quotes the
+//! access key ID and the session token in the rest.
+
+use std::error::Error;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use auth::rustls::{ClientConfig, RootCertStore};
+use auth::tls::Ciphers;
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use http_body_util::BodyExt;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::{HeaderValue, RANGE, USER_AGENT};
+use hyper::{HeaderMap, Response, Uri};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::{Client, connect};
+use hyper_util::client::proxy::matcher::Matcher;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
+    HttpService,
+};
+use object_store::{ClientConfigKey, ClientOptions};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An attempt fails if it neither sends nor receives anything for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The additional wait for the response to an upload, during which the socket's send buffer drains.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// S3 closes a connection that has been idle for about 20 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The size limit of a response, unless the request asks for a longer range. It fits a page of 1,000 long keys.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+
+/// The unit in which an upload reports progress, and the size of a connection's buffers.
+const CHUNK_BYTES: usize = 128 << 10;
+
+/// Returns a TLS configuration that trusts the system's CAs, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+pub(crate) fn tls_config() -> Result<Arc<ClientConfig>, Box<dyn Error>> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let builder = ClientConfig::builder_with_provider(Ciphers::default().provider()?);
+    Ok(Arc::new(
+        builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth(),
+    ))
+}
+
+/// A pool of HTTP/1.1 connections.
+#[derive(Clone, Debug)]
+pub(crate) struct Transport {
+    direct: Client<HttpsConnector<connect::HttpConnector>, RequestBody>,
+    proxy: Option<Proxy>,
+    allows_http: bool,
+}
+
+/// The connections through `HTTPS_PROXY`.
+#[derive(Clone, Debug)]
+struct Proxy {
+    matcher: Arc<Matcher>,
+    client: Client<HttpsConnector<Tunnel<connect::HttpConnector>>, RequestBody>,
+}
+
+impl Transport {
+    pub(crate) fn new(tls: &Arc<ClientConfig>, env: &[(String, String)], idle_max: usize) -> Transport {
+        let mut tcp = connect::HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        // Closes the socket of an abandoned upload whose peer has stopped reading.
+        tcp.set_tcp_user_timeout(Some(STALL_TIMEOUT));
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(idle_max);
+        builder.http1_max_buf_size(CHUNK_BYTES);
+
+        let variable = |wanted: &str| {
+            let found = env.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
+            found.map(|(_, value)| value.clone()).unwrap_or_default()
+        };
+        let matcher = || Matcher::builder().https(variable("HTTPS_PROXY"));
+        let proxy =
+            matcher().build_lossy().intercept(&Uri::from_static("https://any.invalid")).map(|proxy| {
+                let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp.clone());
+                if let Some(login) = proxy.basic_auth() {
+                    tunnel = tunnel.with_auth(login.clone());
+                }
+                Proxy {
+                    matcher: Arc::new(matcher().no(variable("NO_PROXY")).build_lossy()),
+                    client: builder.build(HttpsConnector::from((tunnel, tls.clone()))),
+                }
+            });
+        Transport {
+            direct: builder.build(HttpsConnector::from((tcp, tls.clone()))),
+            proxy,
+            allows_http: false,
+        }
+    }
+
+    /// Sends a request, and returns the head of the response.
+    async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, HttpError> {
+        let limit = match request.body().content_length() > CHUNK_BYTES {
+            true => STALL_TIMEOUT + DRAIN_TIMEOUT,
+            false => STALL_TIMEOUT,
+        };
+        let progress = Arc::new(Notify::new());
+        let mut request =
+            request.map(|rest| RequestBody { part: Bytes::new(), rest, progress: progress.clone() });
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("ringlog"));
+        let mut response = match &self.proxy {
+            Some(proxy) if proxy.matcher.intercept(request.uri()).is_some() => proxy.client.request(request),
+            _ => self.direct.request(request),
+        };
+        loop {
+            let progressed = pin!(progress.notified());
+            let event =
+                timeout(limit, select(&mut response, progressed)).await.map_err(|_| stalled(limit))?;
+            if let Either::Left((response, _)) = event {
+                return response.map_err(|e| {
+                    let kind = if e.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
+                    failure(kind, with_causes(&e))
+                });
+            }
+        }
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let allows_http = options.get_config_value(&ClientConfigKey::AllowHttp).is_some_and(|v| v == "true");
+        Ok(HttpClient::new(Transport { allows_http, ..self.clone() }))
+    }
+}
+
+#[async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if !self.allows_http && request.uri().scheme_str() != Some("https") {
+            return Err(failure(HttpErrorKind::InvalidRequest, "the endpoint must use https".to_owned()));
+        }
+        let bytes_max = range_length(request.headers()).unwrap_or(0).max(RESPONSE_BYTES_MAX);
+        let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        let (head, body) = self.send(request).await.map_err(|e| name_server(&server, &e))?.into_parts();
+        if head.status.is_redirection() {
+            let region = head.headers.get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
+            let region = region.filter(|region| is_identifier(region)).unwrap_or("the bucket's region");
+            let text = format!("{server} responded with {}: set tiering.region to {region}", head.status);
+            return Err(failure(HttpErrorKind::Unknown, text));
+        }
+        let mut body = receive(body, bytes_max).await.map_err(|e| name_server(&server, &e))?;
+        if !head.status.is_success() {
+            body = error_code(&String::from_utf8_lossy(&body)).unwrap_or_default().as_bytes().to_vec();
+        }
+        Ok(HttpResponse::from_parts(head, body.into()))
+    }
+}
+
+/// A request body that reports when the connection takes more of it.
+#[derive(Debug)]
+struct RequestBody {
+    /// The unsent bytes of the current part.
+    part: Bytes,
+    rest: HttpRequestBody,
+    progress: Arc<Notify>,
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = HttpError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
+        while self.part.is_empty() {
+            match ready!(Pin::new(&mut self.rest).poll_frame(cx)) {
+                Some(Ok(frame)) => self.part = frame.into_data().unwrap_or_default(),
+                end => return Poll::Ready(end),
+            }
+        }
+        self.progress.notify_one();
+        let length = self.part.len().min(CHUNK_BYTES);
+        Poll::Ready(Some(Ok(Frame::data(self.part.split_to(length)))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.part.is_empty() && self.rest.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.part.len() as u64 + self.rest.size_hint().lower())
+    }
+}
+
+/// Reads a whole response body into one allocation.
+async fn receive(mut body: Incoming, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
+    let too_long = || failure(HttpErrorKind::Decode, format!("the response exceeds {bytes_max} bytes"));
+    let announced = usize::try_from(body.size_hint().lower()).ok().filter(|bytes| *bytes <= bytes_max);
+    let mut bytes = Vec::with_capacity(announced.ok_or_else(too_long)?);
+    while let Some(frame) = timeout(STALL_TIMEOUT, body.frame()).await.map_err(|_| stalled(STALL_TIMEOUT))? {
+        let frame = frame.map_err(|e| failure(HttpErrorKind::Interrupted, with_causes(&e)))?;
+        let data = frame.into_data().unwrap_or_default();
+        if bytes.len() + data.len() > bytes_max {
+            return Err(too_long());
+        }
+        bytes.extend_from_slice(&data);
+    }
+    Ok(bytes)
+}
+
+fn range_length(headers: &HeaderMap) -> Option<usize> {
+    let (first, last) = headers.get(RANGE)?.to_str().ok()?.strip_prefix("bytes=")?.split_once('-')?;
+    last.parse::<usize>().ok()?.checked_sub(first.parse().ok()?)?.checked_add(1)
+}
+
+/// Returns the code of an S3 error document, such as `AccessDenied`.
+fn error_code(body: &str) -> Option<&str> {
+    let (code, _) = body.split_once("<Code>")?.1.split_once("</Code>")?;
+    is_identifier(code).then_some(code)
+}
+
+fn is_identifier(text: &str) -> bool {
+    text.len() <= 64 && text.bytes().all(|c| c.is_ascii_alphanumeric() || b".-".contains(&c))
+}
+
+fn with_causes(error: &(dyn Error + 'static)) -> String {
+    let chain = std::iter::successors(Some(error), |&error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+fn failure(kind: HttpErrorKind, text: String) -> HttpError {
+    HttpError::new_boxed(kind, text.into())
+}
+
+fn stalled(limit: Duration) -> HttpError {
+    failure(HttpErrorKind::Timeout, format!("no progress for {} s", limit.as_secs()))
+}
+
+fn name_server(server: &str, error: &HttpError) -> HttpError {
+    let cause = error.source().map(ToString::to_string).unwrap_or_default();
+    failure(error.kind(), format!("the request to {server} failed: {cause}"))
+}

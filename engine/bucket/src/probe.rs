@@ -1,0 +1,78 @@
+//! The blocking check of `ringlog doctor`.
+
+use base::io::{ObjectStore, StoreError};
+use bytes::Bytes;
+use uuid::Uuid;
+
+use crate::client::BucketClient;
+use crate::location::BucketLocation;
+
+const CONTENTS: &[u8] = b"ringlog doctor wrote this object, and it can be deleted";
+
+/// An operation that tiered storage needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProbeStep {
+    /// Writing an object.
+    Write,
+    /// Reading a part of an object.
+    RangedRead,
+    /// Listing objects.
+    List,
+    /// Deleting an object.
+    Delete,
+}
+
+/// The first operation of a probe that failed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ProbeFailure {
+    /// The operation.
+    pub step: ProbeStep,
+    /// The cause. It holds no secrets.
+    pub reason: String,
+}
+
+impl BucketClient {
+    /// Writes, reads, lists and deletes an object with a random name. This call blocks.
+    ///
+    /// # Errors
+    /// The first operation that failed or gave a wrong result.
+    pub fn probe(&self) -> Result<(), ProbeFailure> {
+        // An upload would create the directory, but with this user as its owner instead of the broker's.
+        if let BucketLocation::Directory(root) = self.location()
+            && let Err(error) = root.metadata()
+        {
+            let reason = format!("cannot access {}: {error}", root.display());
+            return Err(ProbeFailure { step: ProbeStep::Write, reason });
+        }
+        let directory = format!("doctor-{}", Uuid::new_v4().simple());
+        let name = format!("{directory}/probe");
+        self.read_pool.block_on(async {
+            let written = self.put(&name, vec![Bytes::from_static(CONTENTS)]).await;
+            expect(ProbeStep::Write, written, (), "")?;
+            let (read, listed) = (self.get(&name, 8..14).await, self.list(&directory, 2).await);
+            let deleted = self.delete(vec![name.clone()]).await;
+            let part = Bytes::from_static(&CONTENTS[8..14]);
+            expect(ProbeStep::RangedRead, read, part, "the store returned the wrong bytes")?;
+            expect(ProbeStep::List, listed, vec![name.clone()], "the listing lacks the new object")?;
+            expect(ProbeStep::Delete, deleted, (), "")?;
+            let is_missing = match self.get(&name, 0..1).await {
+                Err(StoreError::NotFound) => Ok(true),
+                other => other.map(|_| false),
+            };
+            expect(ProbeStep::Delete, is_missing, true, "the deleted object is still readable")
+        })
+    }
+}
+
+fn expect<T: PartialEq>(
+    step: ProbeStep,
+    result: Result<T, StoreError>,
+    expected: T,
+    mismatch: &str,
+) -> Result<(), ProbeFailure> {
+    match result {
+        Ok(actual) if actual == expected => Ok(()),
+        Ok(_) => Err(ProbeFailure { step, reason: mismatch.to_owned() }),
+        Err(error) => Err(ProbeFailure { step, reason: error.to_string() }),
+    }
+}

@@ -1,0 +1,209 @@
+//! S3 requests. `object_store` signs them, finds and refreshes the credentials, and retries.
+
+use std::error::Error;
+use std::ops::Range;
+use std::time::Duration;
+
+use base::io::StoreError;
+use bytes::Bytes;
+use hyper::{StatusCode, Uri};
+use metadata::config::TieringSettings;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::client::HttpError;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::path::Path;
+use object_store::{BackoffConfig, ObjectStoreExt, RetryConfig, RetryError};
+
+use crate::http::Transport;
+
+/// A few quick retries hide a closed connection or a throttled request. Callers wait out longer outages, which they
+/// must see in order to report them.
+const RETRIES: RetryConfig = RetryConfig {
+    backoff: BackoffConfig {
+        init_backoff: Duration::from_millis(100),
+        max_backoff: Duration::from_secs(2),
+        base: 2.0,
+    },
+    max_retries: 3,
+    retry_timeout: Duration::from_secs(30),
+};
+
+/// The most keys that S3 returns for one request.
+const PAGE_KEYS_MAX: usize = 1000;
+
+/// The objects below one prefix of a bucket.
+pub(crate) struct S3Store {
+    s3: AmazonS3,
+    prefix: String,
+}
+
+impl S3Store {
+    /// Configures a client from the settings and the `AWS_*` variables of `env`. It makes no request.
+    pub(crate) fn new(
+        bucket: &str,
+        prefix: &str,
+        settings: &TieringSettings,
+        env: &[(String, String)],
+        transport: Transport,
+    ) -> Result<S3Store, String> {
+        let mut builder = AmazonS3Builder::new();
+        for (name, value) in env.iter().filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty())
+        {
+            match name.to_ascii_lowercase().parse() {
+                // A session token is valid only with the key for which it was issued.
+                Ok(AmazonS3ConfigKey::Token) if settings.access_key_id.is_some() => {}
+                Ok(key) => builder = builder.with_config(key, value.trim()),
+                Err(_) => {}
+            }
+        }
+        for (key, value) in [
+            (AmazonS3ConfigKey::S3Endpoint, settings.endpoint.as_ref()),
+            (AmazonS3ConfigKey::Region, settings.region.as_ref()),
+            (AmazonS3ConfigKey::AccessKeyId, settings.access_key_id.as_ref()),
+            (AmazonS3ConfigKey::SecretAccessKey, settings.secret_access_key.as_ref().map(|secret| &secret.0)),
+        ] {
+            if let Some(value) = value {
+                builder = builder.with_config(key, value);
+            }
+        }
+        let endpoint = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint]
+            .iter()
+            .find_map(|key| builder.get_config_value(key));
+        if endpoint.is_some_and(|endpoint| !is_valid_endpoint(&endpoint)) {
+            return Err(
+                "tiering.endpoint or AWS_ENDPOINT_URL must have the form http[s]://HOST[:PORT]".to_owned()
+            );
+        }
+        let built = builder
+            .with_bucket_name(bucket)
+            .with_allow_http(true)
+            // The signature covers the SHA-256 of the payload, so the store rejects an upload that arrives corrupt.
+            .with_skip_signature(false)
+            .with_unsigned_payload(false)
+            // Some S3-compatible stores lack DeleteObjects, and the library panics on an unexpected key in its response.
+            .with_disable_bulk_delete(true)
+            .with_retry(RETRIES)
+            .with_http_connector(transport)
+            .build();
+        let s3 = built.map_err(|e| format!("check the tiering settings and the AWS_ variables: {e}"))?;
+        Ok(S3Store { s3, prefix: prefix.to_owned() })
+    }
+
+    pub(crate) async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
+        self.check_credentials().await?;
+        self.s3
+            .put(&self.path(name)?, parts.into_iter().collect())
+            .await
+            .map(drop)
+            .map_err(|e| unavailable(&e))
+    }
+
+    pub(crate) async fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        self.check_credentials().await?;
+        let options = object_store::GetOptions { range: Some(range.clone().into()), ..Default::default() };
+        let found = object_store::ObjectStore::get_opts(&self.s3, &self.path(name)?, options).await;
+        let found = found.map_err(|e| match refusal(&e) {
+            Some((StatusCode::RANGE_NOT_SATISFIABLE, _)) => StoreError::TooShort,
+            _ if is_missing_key(&e) => StoreError::NotFound,
+            _ => unavailable(&e),
+        })?;
+        if found.range != range {
+            return Err(StoreError::TooShort);
+        }
+        let bytes = found.bytes().await.map_err(|e| unavailable(&e))?;
+        if bytes.len() as u64 != range.end - range.start {
+            return Err(StoreError::Unavailable("the response's length contradicts its range".to_owned()));
+        }
+        Ok(bytes)
+    }
+
+    pub(crate) async fn list(&self, directory: &str, limit: usize) -> Result<Vec<String>, StoreError> {
+        self.check_credentials().await?;
+        let start = format!("{}{directory}/", self.prefix);
+        let (mut names, mut page_token) = (Vec::new(), None);
+        while names.len() < limit {
+            let max_keys = Some(PAGE_KEYS_MAX.min(limit - names.len()));
+            let options = PaginatedListOptions { max_keys, page_token, ..Default::default() };
+            let page = self.s3.list_paginated(Some(&start), options).await.map_err(|e| unavailable(&e))?;
+            let keys =
+                page.result.objects.iter().filter_map(|object| object.location.as_ref().strip_prefix(&start));
+            names.extend(keys.map(|rest| format!("{directory}/{rest}")));
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if page_token.is_none() {
+                break;
+            }
+        }
+        names.sort_unstable();
+        names.truncate(limit);
+        Ok(names)
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), StoreError> {
+        self.check_credentials().await?;
+        match self.s3.delete(&self.path(name)?).await {
+            Err(e) if !is_missing_key(&e) => Err(unavailable(&e)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Loads the credentials into the library's cache, so that a failed lookup is not blamed on the bucket.
+    async fn check_credentials(&self) -> Result<(), StoreError> {
+        self.s3.credentials().get_credential().await.map(drop).map_err(|e| {
+            StoreError::Unavailable(format!(
+                "found no AWS credentials ({}): set tiering.access_key_id and tiering.secret_access_key, or give \
+                 the broker an IAM role",
+                unavailable(&e)
+            ))
+        })
+    }
+
+    fn path(&self, name: &str) -> Result<Path, StoreError> {
+        Path::parse(format!("{}{name}", self.prefix)).map_err(|e| StoreError::Unavailable(e.to_string()))
+    }
+}
+
+/// Error messages name the endpoint, so it must not hold a password.
+fn is_valid_endpoint(endpoint: &str) -> bool {
+    !endpoint.contains(['@', '?', '#'])
+        && endpoint.parse::<Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
+}
+
+fn find_cause<T: Error + 'static>(error: &object_store::Error) -> Option<&T> {
+    let mut chain = std::iter::successors(Some(error as &(dyn Error + 'static)), |&error| error.source());
+    chain.find_map(|cause| cause.downcast_ref())
+}
+
+/// Returns the status and the S3 error code of an error response. The code may be empty.
+fn refusal(error: &object_store::Error) -> Option<(StatusCode, &str)> {
+    let response = find_cause::<RetryError>(error)?;
+    Some((response.status()?, response.body().unwrap_or_default()))
+}
+
+/// A missing bucket, or a load balancer without a back end, also gives 404. Neither says anything about the object.
+fn is_missing_key(error: &object_store::Error) -> bool {
+    refusal(error) == Some((StatusCode::NOT_FOUND, "NoSuchKey"))
+}
+
+/// Describes an error without the request's URL, whose path is a secret for some credential endpoints.
+fn unavailable(error: &object_store::Error) -> StoreError {
+    StoreError::Unavailable(match (refusal(error), find_cause::<HttpError>(error).and_then(Error::source)) {
+        (Some((status, "")), _) => format!("the server responded with {status}"),
+        (Some((status, code)), _) => format!("the server responded with {status} ({code}){}", remedy(code)),
+        (None, Some(cause)) => cause.to_string(),
+        (None, None) => error.to_string(),
+    })
+}
+
+fn remedy(code: &str) -> &'static str {
+    match code {
+        "NoSuchBucket" => ": create the bucket, or correct tiering.url",
+        "InvalidAccessKeyId" | "SignatureDoesNotMatch" => {
+            ": check the access key ID and the secret access key"
+        }
+        "AccessDenied" => ": allow s3:PutObject, s3:GetObject, s3:DeleteObject and s3:ListBucket",
+        "AuthorizationHeaderMalformed" => ": set tiering.region to the bucket's region",
+        "ExpiredToken" => ": restart the broker with a new AWS_SESSION_TOKEN, or give it an IAM role",
+        "RequestTimeTooSkewed" => ": correct this machine's clock",
+        _ => "",
+    }
+}
