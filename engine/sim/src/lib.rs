@@ -4,6 +4,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`node`] | [`SimNode`]: a complete broker on a simulated machine, with Kafka client connections |
+//! | [`bucket`] | the object store of tiered storage |
 //! | [`client_link`] | a slow link that client connections share |
 //! | [`share_session`] | the client side of a share session |
 //! | [`quorum`] | simulation of the metadata quorum alone |
@@ -12,6 +13,7 @@
 //!
 //! The same seed always produces the same run, including its crashes and lost writes.
 
+pub mod bucket;
 pub mod client_link;
 pub mod crowd;
 pub mod node;

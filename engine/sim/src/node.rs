@@ -27,6 +27,7 @@ use storage::shard::{DiskScheduler, ShutdownBudget, SpaceTurns};
 use uuid::Uuid;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
 
+use crate::bucket::{SimBucket, TIERING_SIZES};
 use crate::client_link::{ClientLink, LinkSocket};
 
 /// The maximum delay of a cross-core message in microseconds.
@@ -90,6 +91,7 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
             transaction_bytes_max: 1 << 30,
             producer_bytes: 128 << 20,
             adopted_bytes_min: 0,
+            tiering: TIERING_SIZES,
         },
         clients: Arc::new(ClientSecurity::new(Uuid::from_u128(13))),
         directory_status: Arc::new(DirectoryStatus::default()),
@@ -133,7 +135,7 @@ impl SimNode {
     /// # Errors
     /// Returns the message of the startup error.
     pub async fn start(world: &World, setup: Setup) -> Result<SimNode, String> {
-        SimNode::launch(world, setup, None).await
+        SimNode::launch(world, setup, None, None).await
     }
 
     /// Starts a cluster member on the given machine, and returns once it has registered.
@@ -146,18 +148,23 @@ impl SimNode {
         setup: Setup,
         peers: PeerSetup,
     ) -> Result<SimNode, String> {
-        SimNode::launch(world, setup, Some((net, machine, &peers))).await
+        SimNode::launch(world, setup, Some((net, machine, &peers)), None).await
     }
 
-    async fn launch(
+    /// Starts a standalone broker or a cluster member. With a bucket, the settings must include `tiering.url`.
+    ///
+    /// # Errors
+    /// Returns the message of the startup error.
+    pub async fn launch(
         world: &World,
         mut setup: Setup,
         cluster: Option<(&Net, usize, &PeerSetup)>,
+        bucket: Option<&SimBucket>,
     ) -> Result<SimNode, String> {
         let mut peers = cluster.map(|(.., peers)| peers.clone());
         loop {
             let cluster = cluster.zip(peers.as_ref()).map(|((net, machine, _), peers)| (net, machine, peers));
-            let failure = match SimNode::try_launch(world, setup.clone(), cluster).await? {
+            let failure = match SimNode::try_launch(world, setup.clone(), cluster, bucket).await? {
                 Ok(node) => return Ok(node),
                 Err(failure) => failure,
             };
@@ -177,6 +184,7 @@ impl SimNode {
         world: &World,
         setup: Setup,
         cluster: Option<(&Net, usize, &PeerSetup)>,
+        bucket: Option<&SimBucket>,
     ) -> Result<Result<SimNode, LogDirFailure>, String> {
         let runtime = SimRuntime::new(world.clone(), true);
         let setup = Arc::new(setup);
@@ -198,6 +206,7 @@ impl SimNode {
                 disk: disk.take().unwrap_or_else(|| open_disk(world, dirs.of_core(core))),
                 member: member.take(),
                 apply: Box::new(|_| {}),
+                store: bucket.map(|bucket| bucket.store(world)),
             };
             let setup = setup.clone();
             opening.push(world.start(async move { open_core(&setup, args, seed).await }));

@@ -30,7 +30,7 @@ struct Found {
 }
 
 /// The bugs that short seed searches miss. `clusters/planted_bugs.rs` has a scripted test for each of them.
-const SCRIPTED: [Bug; 8] = [
+const SCRIPTED: [Bug; 9] = [
     Bug::MoveWithoutIntent,
     Bug::DenyUnsettled,
     Bug::AcceptStaleIsrChange,
@@ -39,6 +39,7 @@ const SCRIPTED: [Bug; 8] = [
     Bug::SendUncommittedMetadata,
     Bug::IgnoreReplacedDisk,
     Bug::RelaxTransactionLog,
+    Bug::IgnoreForeignClaim,
 ];
 
 /// Returns the simulation features that are needed to trigger a cluster bug. With only these enabled, the search
@@ -89,6 +90,9 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
         Bug::SkipAddedPartition => &[GroupOperations],
         Bug::ReassignRevokingTask | Bug::AcceptZombieCommit => &[StreamsGroups],
         Bug::ForgetActiveTasks => &[StreamsGroups, Elections, Restarts],
+        Bug::ExpireBeforeUpload | Bug::CommitUnverifiedUpload | Bug::RemoteReadUnchecked => &[Tiering],
+        Bug::UploadWithoutAborted | Bug::UploadUnstable => &[Tiering, Transactions],
+        Bug::DeleteRetainedObject => &[Tiering, DeleteRecords],
         _ => return None,
     })
 }

@@ -210,6 +210,18 @@ story! {
     groups_refused,
     /// Producers that were evicted to stay within the memory budget.
     producers_evicted,
+    /// Objects that were uploaded and committed.
+    uploads,
+    /// Fetches that returned records which only the bucket held.
+    remote_reads,
+    /// Objects that total retention released.
+    remote_expiries,
+    /// Objects with records that brokers deleted from the bucket.
+    objects_deleted,
+    /// Bucket requests that failed, took effect late or returned corrupt data.
+    bucket_faults,
+    /// Changes of a topic's tiering settings during the faults.
+    tiering_changes,
 }
 
 /// The events of deferred segment writes and of the relaxed journal, which every simulation mode with partitions must
@@ -249,7 +261,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// The events that occur only in `--cluster` runs.
-const BY_CLUSTER: [&str; 23] = [
+const BY_CLUSTER: [&str; 29] = [
     "failovers",
     "joined",
     "isolated",
@@ -273,6 +285,12 @@ const BY_CLUSTER: [&str; 23] = [
     "slow_requests",
     "groups_refused",
     "producers_evicted",
+    "uploads",
+    "remote_reads",
+    "remote_expiries",
+    "objects_deleted",
+    "bucket_faults",
+    "tiering_changes",
 ];
 
 /// The other events that `--cluster` runs must produce.
@@ -290,9 +308,9 @@ const TOO_BY_CLUSTER: [&str; 11] = [
     "damages",
 ];
 
-/// The events that occur only in runs with a share group, a streams group, group operations, telemetry, slow links or
-/// memory limits.
-const BY_OPTIONAL_CLIENTS: [&str; 13] = [
+/// The events that occur only in runs with a share group, a streams group, group operations, telemetry, slow links,
+/// memory limits or tiered storage.
+const BY_OPTIONAL_CLIENTS: [&str; 19] = [
     "share_acks",
     "redeliveries",
     "dead_letters",
@@ -306,6 +324,12 @@ const BY_OPTIONAL_CLIENTS: [&str; 13] = [
     "slow_requests",
     "groups_refused",
     "producers_evicted",
+    "uploads",
+    "remote_reads",
+    "remote_expiries",
+    "objects_deleted",
+    "bucket_faults",
+    "tiering_changes",
 ];
 
 /// The events that occur only in runs with transactions.

@@ -196,6 +196,11 @@ fn the_transaction_log_is_durable_on_a_relaxed_broker() {
 }
 
 #[test]
+fn a_copy_of_the_cluster_deletes_no_objects() {
+    holds_only_without(Bug::IgnoreForeignClaim, crate::mistakes::survives_a_copy_that_deletes_a_topic);
+}
+
+#[test]
 fn directory_moves_that_commit_during_a_crash_are_reverted() {
     holds_only_without(
         Bug::MoveWithoutIntent,

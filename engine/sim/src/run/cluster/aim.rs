@@ -45,6 +45,8 @@ fn features_for(event: &str) -> Option<&'static [Feature]> {
         "telemetry_pushes" => &[Telemetry],
         "slow_requests" => &[SlowLinks],
         "groups_refused" | "producers_evicted" => &[MemoryLimits],
+        "uploads" | "remote_reads" | "remote_expiries" | "objects_deleted" | "bucket_faults"
+        | "tiering_changes" => &[Tiering],
         _ => return None,
     })
 }

@@ -18,6 +18,7 @@ use wire::Message;
 
 use super::ledger::Partition;
 use super::slow_links::FAST;
+use crate::bucket::SimBucket;
 use crate::client_link::ClientLink;
 use crate::node::{Connection, SimNode};
 use crate::run::event_counts::EventCounts;
@@ -53,6 +54,8 @@ pub(super) struct Brokers {
     pub(super) transaction_ended: Signal,
     /// The link that the producers and consumers share while it is slow.
     pub(super) client_link: Rc<ClientLink>,
+    /// The bucket of all brokers, in a run with tiered storage.
+    pub(super) bucket: Option<SimBucket>,
     is_traced: bool,
 }
 
@@ -62,7 +65,7 @@ pub(super) fn id(broker: usize) -> NodeId {
 }
 
 impl Brokers {
-    pub(super) fn new(world: World, count: usize, is_traced: bool) -> Brokers {
+    pub(super) fn new(world: World, count: usize, bucket: Option<SimBucket>, is_traced: bool) -> Brokers {
         Brokers {
             nodes: RefCell::default(),
             remembered: RefCell::default(),
@@ -75,6 +78,7 @@ impl Brokers {
             requests_in_flight: Cell::new(0),
             transaction_ended: Signal::new(),
             client_link: ClientLink::new(FAST),
+            bucket,
             is_traced,
         }
     }
@@ -225,6 +229,19 @@ impl Brokers {
         state: &PartitionState,
     ) -> Option<ReplicaOffsets> {
         self.shard(broker, state)?.replica_log().replica_offsets(key)
+    }
+
+    /// Returns the first offset that a broker's replica serves from either tier.
+    pub(super) fn log_start(&self, broker: usize, key: PartitionKey, state: &PartitionState) -> Option<i64> {
+        let local = self.ends(broker, key, state)?.log_start;
+        let remote = self.replica_image(broker, state)?.remote_partition(key);
+        Some(remote.map_or(local, |remote| remote.log_start(local)).0)
+    }
+
+    /// Returns whether a broker needs the bucket to serve an offset.
+    pub(super) fn is_remote(&self, broker: usize, partition: &Partition, offset: i64) -> bool {
+        let ends = || self.partition(partition).and_then(|(key, state)| self.ends(broker, key, &state));
+        self.bucket.is_some() && ends().is_some_and(|ends| offset < ends.log_start.0)
     }
 
     /// Opens a connection to a random core of a broker.

@@ -82,6 +82,8 @@ pub enum Feature {
     RecordCache,
     /// Abandoned groups and one-time producers exhaust small memory budgets
     MemoryLimits,
+    /// Topics are tiered with a short local retention, their tiering settings change, and the bucket has faults
+    Tiering,
 }
 
 impl Feature {
@@ -145,7 +147,8 @@ impl FeatureOverrides {
                 | Feature::IopsLimits
                 | Feature::SlowLinks
                 | Feature::RecordCache
-                | Feature::MemoryLimits => feature.random(seed).index(4) == 0,
+                | Feature::MemoryLimits
+                | Feature::Tiering => feature.random(seed).index(4) == 0,
                 Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {
                     feature.random(seed).coin()
                 }

@@ -51,6 +51,8 @@ pub(super) struct FetchedRange {
     pub(super) markers: Vec<i64>,
     /// The offset to fetch next.
     pub(super) next: i64,
+    /// The log start offset that a single response reported.
+    pub(super) log_start: i64,
 }
 
 /// Sends one Fetch. The inner error is the broker's error code; the outer one is a protocol violation.
@@ -80,6 +82,7 @@ pub(super) async fn fetch(
         topics: List::of(&topics),
         ..Default::default()
     };
+    let is_remote = brokers.is_remote(position.broker, partition, position.offset);
     let body = brokers.call(&mut connection, VERSION, &request).await;
     connection.close();
     let Some(body) = body else { return Ok(Err(ErrorCode::RequestTimedOut)) };
@@ -96,7 +99,9 @@ pub(super) async fn fetch(
         last_stable: Offset::ZERO,
     });
     let aborted: Vec<AbortedTxn> = aborted.collect();
-    let range = decode(data.records.as_bytes().unwrap_or_default(), &aborted, position.offset)?;
+    let mut range = decode(data.records.as_bytes().unwrap_or_default(), &aborted, position.offset)?;
+    range.log_start = data.log_start_offset;
+    brokers.story.borrow_mut().remote_reads += u64::from(is_remote && !range.bytes.is_empty());
     let limit = match position.isolation {
         IsolationLevel::ReadUncommitted => data.high_watermark,
         IsolationLevel::ReadCommitted => data.last_stable_offset,

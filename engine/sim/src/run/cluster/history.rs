@@ -150,6 +150,11 @@ impl History {
         Ok(())
     }
 
+    /// Returns whether the record belongs to a transaction that its producer has not tried to end.
+    pub(super) fn is_open(&self, id: usize) -> bool {
+        self.transactions.borrow()[&self.records.borrow()[id].txn].fate == TxnOutcome::Open
+    }
+
     /// The lowest offset at which a record of the transaction was read.
     pub(super) fn first_offset(&self, txn: Txn) -> Option<i64> {
         self.records.borrow().iter().filter(|sent| sent.txn == txn).find_map(|sent| sent.offset)

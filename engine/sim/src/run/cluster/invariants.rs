@@ -53,11 +53,13 @@ pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
     let Some(shard) = brokers.shard(leader.0 as usize - 1, &state) else { return 0 };
     let before = LeaderEpoch(epoch.0 - 1);
     let Ok(Some(ended)) = shard.reader().epoch_end(key, before) else { return 0 };
-    let losses = &mut partition.ledger.borrow_mut().losses;
-    if losses.contains_key(&epoch.0) {
+    let mut ledger = partition.ledger.borrow_mut();
+    if ledger.losses.contains_key(&epoch.0) {
         return 0;
     }
-    losses.insert(epoch.0, (ended.epoch.0, ended.end.0));
+    // Local retention may already have removed the start of the epoch from the leader's log.
+    let survived = ledger.uploaded_before(epoch.0).unwrap_or((ended.epoch.0, ended.end.0));
+    ledger.losses.insert(epoch.0, survived);
     1
 }
 

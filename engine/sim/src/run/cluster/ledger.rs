@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
+use std::ops::Range;
 
 use base::record::BatchHeader;
 
@@ -72,6 +73,10 @@ pub(super) struct Ledger {
     pub(super) deleted: i64,
     /// The highest offset below which deletion was acknowledged.
     pub(super) gone: i64,
+    /// The total size of the batches sent, without retries.
+    pub(super) sent_bytes: u64,
+    /// The batches in the committed objects of the topic's current generation, by base offset.
+    pub(super) uploaded: BTreeMap<i64, Batch>,
 }
 
 /// Returns a hash of the bytes of a batch that the leader does not modify.
@@ -101,6 +106,12 @@ pub(super) fn batches(mut bytes: &[u8]) -> Vec<Batch> {
 impl Ledger {
     pub(super) fn send(&mut self, batch: &[u8], producer: usize, number: u64, is_idempotent: bool) {
         self.sent.insert(content(batch), BatchOrigin { producer, number, is_idempotent });
+        self.sent_bytes += batch.len() as u64;
+    }
+
+    /// Returns whether retention may delete any offset.
+    pub(super) fn expires(&self) -> bool {
+        self.deleted == i64::MAX
     }
 
     /// Records an `acks=all` acknowledgement of a batch at offset `first`. Returns whether it was acknowledged
@@ -189,6 +200,25 @@ impl Ledger {
             }
         }
         Ok(())
+    }
+
+    /// Checks that a log with these offsets has every uploaded batch. Not even an unclean election may lose one.
+    pub(super) fn check_uploaded(&self, offsets: Range<i64>, log: &[Batch]) -> CheckResult {
+        let is_served = |batch: &Batch| {
+            log.binary_search_by_key(&batch.first, |served| served.first).is_ok_and(|at| log[at] == *batch)
+        };
+        let mut due = self.uploaded.values().filter(|batch| offsets.contains(&(batch.next - 1)));
+        match due.find(|batch| !is_served(batch)) {
+            Some(batch) => Err(format!("an uploaded batch is not served: {batch:?}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the last epoch and the end offset that preceded an unclean election's leader epoch, if the uploaded
+    /// batches reach that epoch.
+    pub(super) fn uploaded_before(&self, epoch: i32) -> Option<(i32, i64)> {
+        let first = self.uploaded.values().find(|batch| batch.epoch >= epoch)?.first;
+        Some((self.uploaded.range(..first).next_back().map_or(-1, |(_, batch)| batch.epoch), first))
     }
 
     fn check_sent(&self, batch: &Batch) -> CheckResult {

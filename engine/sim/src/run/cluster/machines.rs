@@ -143,6 +143,9 @@ impl<'a> Machines<'a> {
         if plan.has(Feature::MemoryLimits) {
             memory_limits::shrink_budgets(&mut setup.sizes);
         }
+        if let Some(tiering) = &plan.tiering {
+            setup.sizes.tiering = tiering.sizes;
+        }
         for &number in &machine.disks {
             let disk = self.universe.machine(broker).log_dir(number);
             disk.faults(|faults| faults.write_cap = plan.backlog.write_cap);
@@ -181,7 +184,8 @@ impl<'a> Machines<'a> {
         let (brokers, net) = (self.brokers.clone(), self.universe.net().clone());
         let world = self.universe.machine(broker).clone();
         self.universe.machine(broker).spawn(async move {
-            match SimNode::join(&world, (&net, broker), setup, peers).await {
+            match SimNode::launch(&world, setup, Some((&net, broker, &peers)), brokers.bucket.as_ref()).await
+            {
                 Ok(node) => brokers.put(broker, node),
                 Err(error) => brokers.fail(format!("broker {} does not start: {error}", id(broker).0)),
             }

@@ -17,6 +17,7 @@
 //! | `group_operations` | added partitions, offset resets and member expiry, in a group of any type |
 //! | `slow_links` | limited bandwidth for clients and between brokers |
 //! | `telemetry` | a client metrics subscription and its client |
+//! | [`tiering`] | tiered storage, bucket faults and their invariants |
 //! | `transactor`, `keyed_writer` | the keyed topic's transactional and non-transactional producers |
 //! | `auditor` | the keyed topic's consumer |
 //! | `history` | the records that the keyed topic must serve after transactions and compaction |
@@ -64,6 +65,7 @@ mod slow_links;
 mod streams;
 mod streams_commit;
 mod telemetry;
+pub mod tiering;
 mod transactor;
 mod workload;
 

@@ -13,7 +13,9 @@ use super::features::{Feature, FeatureOverrides};
 use super::group_operations::{HEARTBEAT_MS, SESSION_MS};
 use super::members::MEMBERS;
 use super::slow_links::SlowLinksPlan;
+use super::tiering::{TieringAct, TieringPlan};
 use super::transactor;
+use crate::bucket::BUCKET_SETTINGS;
 use crate::run::Op;
 use crate::run::backlog::BacklogPlan;
 
@@ -121,6 +123,8 @@ pub enum Act {
     /// The broker stops, its disk is changed, and it restarts. With `outage`, all other brokers stop at the same
     /// time.
     Tamper { broker: usize, tampering: Tampering, how: Shutdown, outage: bool, down_ms: u64 },
+    /// The bucket has a fault, or a tiered topic is changed.
+    Tiering(TieringAct),
 }
 
 /// How a broker's process ends.
@@ -189,6 +193,7 @@ pub struct Plan {
     pub(super) backlog: BacklogPlan,
     pub(super) faults: NetFaults,
     pub(super) slow_links: Option<SlowLinksPlan>,
+    pub(super) tiering: Option<TieringPlan>,
     /// The number of initial brokers.
     pub(super) first: usize,
     /// The number of initial voters: 1, 3 or 5. The other initial brokers join immediately.
@@ -253,6 +258,7 @@ impl Plan {
             uptime: if has(Feature::Overflow) { before_wrap } else { Duration::ZERO },
             faults: if has(Feature::FlakyNetwork) { FLAKY_NETWORK } else { NetFaults::default() },
             slow_links: has(Feature::SlowLinks).then(|| SlowLinksPlan::draw(seed, first)),
+            tiering: None,
             first,
             founders: if random.coin() { 1 } else { (first - 1) / 2 * 2 + 1 },
             absent: (has_quorum && random.coin()).then(|| random.index(brokers)),
@@ -276,6 +282,7 @@ impl Plan {
         plan.joins_at = joins.then(|| random.index(plan.ops.len()));
         // Never pick the first broker, because it may be the only voter.
         plan.unmounted = (first > 1 && random.index(4) == 0).then(|| 1 + random.index(first - 1));
+        plan.tiering = plan.has(Feature::Tiering).then(|| TieringPlan::draw(seed, &mut plan.ops));
         plan
     }
 
@@ -323,13 +330,17 @@ impl Plan {
         let compaction = compaction.into_iter().filter(|_| self.has(Feature::Compaction));
         // Check retention often, so that segments below a new log start offset are removed, some of them before their
         // deferred records are copied.
-        let retention = (self.has(Feature::Backlog) || self.has(Feature::ShareGroups))
+        let retention = [Feature::Backlog, Feature::ShareGroups, Feature::Tiering]
+            .into_iter()
+            .any(|feature| self.has(feature))
             .then_some(("log.retention.check.interval.ms", 500));
+        let bucket = BUCKET_SETTINGS.into_iter().filter(|_| self.has(Feature::Tiering));
         settings
             .into_iter()
             .chain(compaction)
             .chain(retention)
             .map(|(name, value)| (name, value.to_string()))
+            .chain(bucket.map(|(name, value)| (name, value.to_owned())))
             .collect()
     }
 

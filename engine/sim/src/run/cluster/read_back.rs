@@ -14,6 +14,9 @@ use crate::run::topic::CheckResult;
 const READABLE_WITHIN: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
+/// The number of consecutive empty responses that a reader accepts while the broker loads a block from the bucket.
+const LOADING_RESPONSES_MAX: u32 = 100;
+
 /// One replica's log at one isolation level.
 pub(super) struct ReplicaLog {
     broker: usize,
@@ -49,11 +52,14 @@ pub(super) async fn read_replicas(
         let deadline = brokers.world.now().mono.after(READABLE_WITHIN);
         logs.push(loop {
             // Restart each attempt from the log start, because compaction may remove a tombstone between attempts.
-            let log_start = brokers.ends(broker, key, &state).map_or(0, |ends| ends.log_start.0);
+            let log_start = brokers.log_start(broker, key, &state).unwrap_or(0);
             let range = FetchedRange { next: log_start, ..Default::default() };
             let mut log = ReplicaLog { broker, isolation, log_start, range };
             let code = read_to(brokers, partition, &mut log, end, random).await?;
             if log.range.next >= end {
+                let served = batches(&log.range.bytes);
+                let uploaded = partition.ledger.borrow().check_uploaded(log_start..log.range.next, &served);
+                uploaded.map_err(|error| log.failure(&error))?;
                 break log;
             }
             if brokers.world.now().mono >= deadline {
@@ -78,8 +84,9 @@ pub(super) async fn read_leader(
     let (key, state) = brokers.partition(partition).ok_or("the topic is gone")?;
     let broker = state.leader.ok_or("the partition has no leader")?.0 as usize - 1;
     let ends = brokers.ends(broker, key, &state).ok_or("the leader has no replica")?;
-    let range = FetchedRange { next: ends.log_start.0, ..Default::default() };
-    let mut log = ReplicaLog { broker, isolation, log_start: range.next, range };
+    let log_start = brokers.log_start(broker, key, &state).ok_or("the leader has no replica")?;
+    let range = FetchedRange { next: log_start, ..Default::default() };
+    let mut log = ReplicaLog { broker, isolation, log_start, range };
     let code = read_to(brokers, partition, &mut log, ends.log_end.0, random).await?;
     if log.range.next < ends.log_end.0 {
         return Err(log.failure(&format!("stuck at offset {} with error {code:?}", log.range.next)));
@@ -95,11 +102,18 @@ async fn read_to(
     end: i64,
     random: &mut Random,
 ) -> Result<ErrorCode, String> {
+    let mut loading = 0;
     while log.range.next < end {
         let (leader_epoch, offset) = (brokers.leader_epoch(partition), log.range.next);
         let position = FetchPosition { broker: log.broker, leader_epoch, offset, isolation: log.isolation };
         match fetch(brokers, partition, position, random).await? {
-            Ok(range) if range.next > offset => log.range.extend(range),
+            Ok(range) if range.next > offset => {
+                log.range.extend(range);
+                loading = 0;
+            }
+            Ok(_) if loading < LOADING_RESPONSES_MAX && brokers.is_remote(log.broker, partition, offset) => {
+                loading += 1;
+            }
             Ok(_) => break,
             Err(code) => return Ok(code),
         }

@@ -23,6 +23,7 @@ use super::read_back::check_last_copies;
 use super::reassigner::{diverge, maintain_leader, reassign, rotate_leader};
 use super::slow_links::FAST;
 use super::workload::Workload;
+use crate::bucket::SimBucket;
 use crate::run::Outcome;
 use crate::run::act_selection::ActSelection;
 use crate::run::topic::CheckResult;
@@ -46,7 +47,8 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
     let universe = Universe::new(plan.seed ^ 0xc1, BROKERS + 1);
     universe.pass(plan.uptime);
     let count = plan.first + usize::from(plan.joins_at.is_some());
-    let brokers = Rc::new(Brokers::new(universe.machine(CLIENTS).clone(), count, printed));
+    let bucket = plan.tiering.map(|tiering| SimBucket::new(tiering.seed, universe.machine(CLIENTS)));
+    let brokers = Rc::new(Brokers::new(universe.machine(CLIENTS).clone(), count, bucket, printed));
     brokers.trace(|| format!("{:?}", Plan { ops: Vec::new(), ..plan.clone() }));
     let mut run = Run {
         plan,
@@ -62,6 +64,10 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
     let mut story = *brokers.story.borrow();
     story.adopted += brokers.adopted();
     story.slow_requests += brokers.client_link.requests.get();
+    if let Some(counters) = brokers.bucket.as_ref().map(SimBucket::counters) {
+        story.objects_deleted += counters.segments_deleted;
+        story.bucket_faults += counters.failed + counters.late + counters.corrupted;
+    }
     let hash = universe.trace_hash() ^ story.acknowledged.rotate_left(20) ^ story.read.rotate_left(40);
     Outcome { failure: brokers.failure().or(result.err()), story, hash }
 }
@@ -96,6 +102,9 @@ impl Run<'_> {
             workload.configure_groups().await?;
             create_first(brokers, &owned, &topics, random.split()).await
         })?;
+        if let Some(tiering) = self.workload.tiering.clone() {
+            self.call(async move |_, _| tiering.configure().await)?;
+        }
         let (brokers, workload, random) =
             (self.brokers.clone(), self.workload.clone(), self.universe.random(Random::split));
         self.brokers
@@ -144,6 +153,9 @@ impl Run<'_> {
                 .try_for_each(|partition| check_directories_online(&run.brokers, partition))?;
             run.check_voters()
         })?;
+        if let Some(tiering) = self.workload.tiering.clone() {
+            self.call(async move |_, _| tiering.finish().await)?;
+        }
         if let Some(absent) = plan.absent {
             self.brokers.trace(|| format!("all is healed, but machine {absent} is down"));
             self.machines.stop(absent, Shutdown::Kill);
@@ -171,6 +183,9 @@ impl Run<'_> {
         // record.
         if plan.victim.is_none() {
             self.verify_last_copies()?;
+        }
+        if let Some(tiering) = self.workload.tiering.clone() {
+            self.until("tiered storage did not catch up", |_| tiering.check_settled())?;
         }
         if let Some(exchange) = plan.exchange {
             self.exchange(exchange);
@@ -342,6 +357,7 @@ impl Run<'_> {
             Act::Part { a, b } => self.machines.cut_link(a, b),
             Act::ClosePort { broker } => self.universe.net().close_port(broker, true),
             Act::Isolate { broker } => self.machines.isolate(broker),
+            Act::Tiering(act) => workload.tiering.iter().for_each(|tiering| tiering.act(act)),
             Act::Heal => self.machines.heal(),
             Act::Freeze { broker, ms } => self.universe.freeze(broker, Duration::from_millis(ms)),
             // Ignore disk faults on a stopped broker, because the single-machine simulations already test starting on
@@ -442,6 +458,7 @@ impl Run<'_> {
         self.brokers.client_link.bytes_per_second.set(FAST);
         self.machines.heal();
         self.universe.net().heal();
+        self.brokers.bucket.iter().for_each(SimBucket::heal);
         self.start_all_within(0);
     }
 
@@ -458,6 +475,7 @@ impl Run<'_> {
                 return Err(format!("broker {} knows other metadata than others did", id(broker).0));
             }
         }
+        self.workload.tiering.iter().try_for_each(|tiering| tiering.check())?;
         for (number, partition) in self.workload.partitions().enumerate() {
             let Some((key, state)) = self.brokers.partition(partition) else { continue };
             let before = self.states.insert(number, state.clone());

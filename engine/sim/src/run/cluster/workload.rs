@@ -22,6 +22,7 @@ use super::queue::ShareGroup;
 use super::read_back::{check_identical, check_ledger, read_replicas};
 use super::streams::StreamsGroup;
 use super::telemetry::TelemetryWorkload;
+use super::tiering::TieringWorkload;
 use super::transactor::TOPIC;
 use crate::run::topic::CheckResult;
 
@@ -49,6 +50,7 @@ pub(super) struct Workload {
     group_operations: Option<GroupOperations>,
     memory_load: Option<Rc<MemoryLoad>>,
     telemetry: Option<Rc<TelemetryWorkload>>,
+    pub(super) tiering: Option<Rc<TieringWorkload>>,
 }
 
 fn partitions_of(topic: &str, count: i32, in_sync_min: u16) -> Vec<Rc<Partition>> {
@@ -111,7 +113,18 @@ impl Workload {
         let streams_group = plan.has(Feature::StreamsGroups).then(|| Rc::new(StreamsGroup::new(plan)));
         let memory_load =
             plan.has(Feature::MemoryLimits).then(|| Rc::new(MemoryLoad::new(plan, plain[0].clone())));
+        let tiering = plan.tiering.as_ref().map(|tiering| {
+            let shared = plain.iter().chain(&keyed).chain(share_group.iter().map(ShareGroup::expiring));
+            let history = auditor.as_ref().map(|auditor| auditor.history.clone());
+            Rc::new(TieringWorkload::new(
+                (plan, tiering),
+                brokers.clone(),
+                shared.cloned().collect(),
+                history,
+            ))
+        });
         Workload {
+            tiering,
             memory_load,
             brokers,
             plain,
@@ -150,6 +163,7 @@ impl Workload {
         self.group_operations.iter().for_each(|operations| operations.start(brokers));
         self.memory_load.iter().for_each(|load| load.start(brokers));
         self.telemetry.iter().for_each(|telemetry| telemetry.start(brokers));
+        self.tiering.iter().for_each(|tiering| tiering.start());
         if let Some((committer, members)) = self.groups.clone() {
             for number in 0..MEMBERS {
                 world.spawn(members.clone().run(number, brokers.clone(), random.split()));
@@ -163,6 +177,12 @@ impl Workload {
         self.user_partitions()
             .chain(&self.internal)
             .chain(self.share_group.iter().flat_map(ShareGroup::own_partitions))
+            .chain(self.archive())
+    }
+
+    /// The tiered partition whose records expire.
+    fn archive(&self) -> Option<&Rc<Partition>> {
+        self.tiering.as_ref().map(|tiering| tiering.archive())
     }
 
     pub(super) fn user_partitions(&self) -> impl Iterator<Item = &Rc<Partition>> {
@@ -187,6 +207,9 @@ impl Workload {
 
     /// Picks a random partition of any topic, including the internal topics.
     pub(super) fn draw_partition(&self, random: &mut Random) -> Rc<Partition> {
+        if let Some(archive) = self.archive().filter(|_| random.index(6) == 0) {
+            return archive.clone();
+        }
         if self.internal.is_empty() || random.index(4) > 0 {
             return self.draw_user_partition(random);
         }
@@ -205,6 +228,7 @@ impl Workload {
     pub(super) fn send(&self, producer: usize, batches: u64) {
         self.producers[producer].ask(batches);
         self.share_group.iter().for_each(|group| group.send(batches));
+        self.tiering.iter().for_each(|tiering| tiering.send(batches));
         self.auditor.iter().for_each(|auditor| auditor.ask());
     }
 
@@ -212,6 +236,7 @@ impl Workload {
     pub(super) fn send_everywhere(&self, batches: u64) {
         self.producers.iter().for_each(|producer| producer.ask(batches));
         self.probes.iter().for_each(|probe| probe.ask(1));
+        self.tiering.iter().for_each(|tiering| tiering.send(batches));
         self.auditor.iter().for_each(|auditor| auditor.ask());
     }
 
@@ -247,13 +272,14 @@ impl Workload {
         let behind = behind.or_else(|| self.group_operations.as_ref()?.is_behind());
         let behind = behind.or_else(|| self.memory_load.as_ref()?.is_behind());
         let behind = behind.or_else(|| self.telemetry.as_ref()?.is_behind(&self.brokers));
+        let behind = behind.or_else(|| self.tiering.as_ref()?.is_behind());
         behind.or_else(|| self.groups.as_ref()?.1.is_behind(&self.brokers)).map_or(Ok(()), Err)
     }
 
     /// Compares every replica and the committed offsets with the responses that clients received.
     pub(super) async fn verify(&self, random: &mut Random) -> CheckResult {
         let brokers = &*self.brokers;
-        for partition in &self.plain {
+        for partition in self.plain.iter().chain(self.archive()) {
             let logs = read_replicas(brokers, partition, random).await;
             logs.and_then(|logs| check_ledger(partition, &logs).and_then(|()| check_identical(&logs)))
                 .map_err(|error| partition.told(&error))?;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use base::io::DiskOp;
-use sim_machine::Universe;
 use wire::ErrorCode;
 
 use super::{BROKERS, Cluster, SETTLED, WHOLE, id};
@@ -12,18 +11,7 @@ use super::{BROKERS, Cluster, SETTLED, WHOLE, id};
 fn initial_voter_killed_during_bootstrap_votes_after_restart() {
     let mut counted = 0;
     for step in 0..40 {
-        let universe = Universe::new(step, BROKERS);
-        let (nodes, directories) = ((0..BROKERS).map(|_| None).collect(), vec![None; BROKERS]);
-        let mut cluster = Cluster {
-            log_dirs: vec![vec![0]; BROKERS],
-            universe,
-            nodes,
-            directories,
-            founders: BROKERS,
-            settings: Vec::new(),
-            cores: vec![2; BROKERS],
-        };
-        (0..BROKERS).for_each(|machine| cluster.give_directory(machine));
+        let mut cluster = Cluster::unstarted(step, BROKERS, vec![2; BROKERS], 1, &[]);
         let others = [0, 1].map(|machine| cluster.starts_as(machine, id(machine)));
         let dies = cluster.starts_as(2, id(2));
         cluster.universe.pass(Duration::from_micros(500 * step));
@@ -47,18 +35,7 @@ fn initial_voter_killed_during_bootstrap_votes_after_restart() {
 
 #[test]
 fn a_failed_write_of_the_bootstrap_marker_is_retried() {
-    let universe = Universe::new(1, BROKERS);
-    let (nodes, directories) = ((0..BROKERS).map(|_| None).collect(), vec![None; BROKERS]);
-    let mut cluster = Cluster {
-        log_dirs: vec![vec![0]; BROKERS],
-        universe,
-        nodes,
-        directories,
-        founders: BROKERS,
-        settings: Vec::new(),
-        cores: vec![2; BROKERS],
-    };
-    (0..BROKERS).for_each(|machine| cluster.give_directory(machine));
+    let cluster = Cluster::unstarted(1, BROKERS, vec![2; BROKERS], 1, &[]);
     let world = cluster.universe.machine(1).clone();
     let has_marker = || !world.files(|file| file == "meta/offered").is_empty();
     world.faults(|faults| {

@@ -1,9 +1,12 @@
 //! Starts and stops the nodes of a standalone or cluster deployment. Unlike in other tests, a node may refuse to
 //! start.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use sim::SimNode;
+use sim::bucket::{BUCKET_SETTINGS, SimBucket};
 use sim::node::{setup, with_log_dirs};
 use sim_machine::world::TaskHandle;
 use sim_machine::{DiskSnapshot, Net, World};
@@ -28,6 +31,8 @@ pub(super) struct Layout {
     /// The number of cores per disk on the machine where the operator makes the mistake. The other machines have one
     /// core.
     pub(super) cores: u16,
+    /// Whether the nodes have a bucket and the topics are tiered.
+    pub(super) is_tiered: bool,
 }
 
 impl Layout {
@@ -54,6 +59,8 @@ pub(super) enum Stop {
 pub(super) struct Backup {
     /// The disk snapshots, indexed by machine and then by disk.
     pub(super) disks: Vec<Vec<DiskSnapshot>>,
+    /// The objects in the bucket.
+    pub(super) objects: BTreeMap<String, Bytes>,
     time: Duration,
     last_stops: Vec<Stop>,
 }
@@ -76,6 +83,7 @@ impl Deployment {
         let machines = layout.roles.len();
         let mut cluster = Cluster::found(seed, 0, machines);
         cluster.directories = (0..machines).map(|machine| Some(directory_id(machine))).collect();
+        cluster.buckets.fill(layout.is_tiered.then(|| SimBucket::new(seed, cluster.universe.machine(0))));
         Deployment {
             layout,
             cluster,
@@ -97,6 +105,9 @@ impl Deployment {
                 universe.machine(machine).log_dir(disk).restore_disk(snapshot);
             }
         }
+        if layout.is_tiered {
+            deployment.cluster.bucket().restore(backup.objects.clone());
+        }
         deployment
     }
 
@@ -107,7 +118,8 @@ impl Deployment {
             disks.map(|disk| universe.machine(machine).log_dir(disk).snapshot_disk()).collect()
         };
         let disks = (0..self.layout.roles.len()).map(snapshots).collect();
-        Backup { disks, time: universe.now(), last_stops: self.last_stops.clone() }
+        let objects = self.cluster.buckets[AFFECTED].as_ref().map(SimBucket::snapshot).unwrap_or_default();
+        Backup { disks, objects, time: universe.now(), last_stops: self.last_stops.clone() }
     }
 
     /// Returns a disk of the machine on which the operator makes the mistake.
@@ -137,6 +149,8 @@ impl Deployment {
         if !layout.is_standalone() {
             settings.extend([("process.roles", layout.roles[machine]), ("interbroker.listen", "9093")]);
         }
+        let bucket = self.cluster.buckets[machine].clone();
+        settings.extend(bucket.iter().flat_map(|_| BUCKET_SETTINGS));
         let mut setup = setup(if machine == AFFECTED { layout.cores } else { 1 }, &settings);
         setup.directory = self.cluster.directories[machine].expect("every machine has a directory");
         setup.advertised.clone_from(&setup.settings.advertised);
@@ -149,10 +163,8 @@ impl Deployment {
         peers.brokers = others.map(|&voter| (base::NodeId(id(voter)), Net::address(voter))).collect();
         (peers.is_listed_voter, peers.bootstrap) = (voters.contains(&machine), Vec::new());
         universe.machine(machine).start(async move {
-            match layout.is_standalone() {
-                true => SimNode::start(&world, setup).await,
-                false => SimNode::join(&world, (&net, machine), setup, peers).await,
-            }
+            let cluster = (!layout.is_standalone()).then_some((&net, machine, &peers));
+            SimNode::launch(&world, setup, cluster, bucket.as_ref()).await
         })
     }
 

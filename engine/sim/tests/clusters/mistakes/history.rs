@@ -61,6 +61,7 @@ impl History {
         deployment.abort_transaction("durable", 1);
         write(&deployment, 5, &[]);
         deployment.abort_transaction("durable", 2);
+        deployment.await_tiering();
         deployment.stop(AFFECTED, Stop::Clean);
         let older = deployment.back_up();
 
@@ -69,6 +70,7 @@ impl History {
         let broker = layout.machines_with("broker")[0];
         assert_eq!(deployment.cluster.create(broker, "unused", 1), wire::ErrorCode::None);
         deployment.abort_transaction("durable", 3);
+        deployment.await_tiering();
         // Write records whose segment writes are deferred, so that journal files are retained. Then write records
         // that no checkpoint covers.
         write(&deployment, 3, DEFER);

@@ -21,6 +21,12 @@ pub(super) const TOPICS: [&str; 3] = ["durable", "relaxed", "replicated"];
 /// The record size. It exceeds a disk block, so that every record reaches its segment file.
 const RECORD_BYTES: usize = 5_000;
 
+/// The settings of the topics in a tiered deployment. The newest one or two segments stay on the disk.
+const TIERED: [(&str, &str); 2] = [("remote.storage.enable", "true"), ("local.retention.bytes", "10000")];
+
+/// How long a fetch waits for the broker to load records from the bucket.
+const LOADED_WITHIN_MS: i32 = 500;
+
 /// The key of each record by offset.
 pub(super) type Log = BTreeMap<i64, String>;
 
@@ -88,6 +94,8 @@ impl Deployment {
             configs.extend(
                 (name == "relaxed").then_some(TopicConfig { name: "flush.messages", value: Some("1000") }),
             );
+            let tiered = TIERED.into_iter().filter(|_| self.layout.is_tiered);
+            configs.extend(tiered.map(|(name, value)| TopicConfig { name, value: Some(value) }));
             let assignments = vec![ReplicaAssignment { partition_index: 0, broker_ids }];
             let topic = Topic { name, num_partitions: -1, replication_factor: -1, assignments, configs };
             assert_eq!(self.cluster.create_as(brokers[0], topic), ErrorCode::None);
@@ -160,10 +168,11 @@ impl Deployment {
     /// The committed records of one replica and the offset after them, or `None` if a fetch fails.
     pub(super) fn consume(&self, machine: usize, topic: &'static str) -> Option<(Log, i64)> {
         self.cluster.nodes[machine].as_ref()?;
+        let max_wait_ms = if self.layout.is_tiered { LOADED_WITHIN_MS } else { 0 };
         self.cluster.ask(machine, async move |connection| {
             let (mut log, mut offset) = (Log::new(), 0);
             loop {
-                match fetch_committed(connection, topic, offset, &mut log).await? {
+                match fetch_committed(connection, topic, (offset, max_wait_ms), &mut log).await? {
                     next if next == offset => return Some((log, offset)),
                     next => offset = next,
                 }
@@ -176,13 +185,15 @@ impl Deployment {
 async fn fetch_committed(
     connection: &mut Connection,
     topic: &str,
-    offset: i64,
+    (offset, max_wait_ms): (i64, i32),
     log: &mut Log,
 ) -> Option<i64> {
     let partitions =
         [fetch::Partition { fetch_offset: offset, partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = [fetch::Topic { topic, partitions: List::of(&partitions), ..Default::default() }];
     let request = fetch::Request {
+        max_wait_ms,
+        min_bytes: i32::from(max_wait_ms > 0),
         max_bytes: 1 << 20,
         isolation_level: 1,
         topics: List::of(&topics),

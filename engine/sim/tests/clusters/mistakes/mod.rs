@@ -4,8 +4,11 @@
 //! serve and name the cause. No offset may be assigned twice, and every record must be back once the mistake is
 //! undone.
 //!
+//! `bucket` has the mistakes that concern the object store.
+//!
 //! `MISTAKE=TEXT` runs only the mistakes whose description contains the text.
 
+mod bucket;
 mod deployment;
 mod history;
 mod ledger;
@@ -15,6 +18,7 @@ mod warnings;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+pub(crate) use bucket::survives_a_copy_that_deletes_a_topic;
 use deployment::{AFFECTED, Deployment, Layout, Stop};
 use history::History;
 use mistake::Mistake;
@@ -87,8 +91,10 @@ fn for_each_mistake(
     assert!(runs > 0 && failures == 0, "{failures} of {runs} mistakes failed");
 }
 
-const STANDALONE: Layout = Layout { roles: &[COMBINED], disks: 1, cores: 2 };
-const CLUSTER: Layout = Layout { roles: &[COMBINED; 3], disks: 1, cores: 1 };
+const STANDALONE: Layout = Layout { roles: &[COMBINED], disks: 1, cores: 2, is_tiered: false };
+const CLUSTER: Layout = Layout { roles: &[COMBINED; 3], disks: 1, cores: 1, is_tiered: false };
+const TIERED_STANDALONE: Layout = Layout { is_tiered: true, ..STANDALONE };
+const TIERED_CLUSTER: Layout = Layout { is_tiered: true, ..CLUSTER };
 
 #[test]
 fn the_workload_leaves_every_kind_of_file() {
@@ -110,7 +116,7 @@ fn operator_mistakes_on_a_standalone_broker_can_be_undone() {
 
 #[test]
 fn operator_mistakes_on_a_broker_with_several_disks_can_be_undone() {
-    for_each_mistake(Layout { roles: &[COMBINED], disks: 2, cores: 1 }, |_| true, make_and_undo);
+    for_each_mistake(Layout { disks: 2, cores: 1, ..STANDALONE }, |_| true, make_and_undo);
 }
 
 #[test]
@@ -121,7 +127,7 @@ fn operator_mistakes_on_a_cluster_member_can_be_undone() {
 #[test]
 fn operator_mistakes_on_a_broker_with_a_dedicated_controller_can_be_undone() {
     for_each_mistake(
-        Layout { roles: &["broker", "broker", "controller"], disks: 1, cores: 1 },
+        Layout { roles: &["broker", "broker", "controller"], ..CLUSTER },
         |_| true,
         make_and_undo,
     );
@@ -130,7 +136,7 @@ fn operator_mistakes_on_a_broker_with_a_dedicated_controller_can_be_undone() {
 #[test]
 fn operator_mistakes_on_the_only_dedicated_controller_can_be_undone() {
     for_each_mistake(
-        Layout { roles: &["controller", "broker", "broker"], disks: 1, cores: 1 },
+        Layout { roles: &["controller", "broker", "broker"], ..CLUSTER },
         |_| true,
         make_and_undo,
     );
@@ -139,7 +145,18 @@ fn operator_mistakes_on_the_only_dedicated_controller_can_be_undone() {
 #[test]
 fn operator_mistakes_on_one_of_three_dedicated_controllers_can_be_undone() {
     let roles = &["controller", "controller", "controller", "broker"];
-    for_each_mistake(Layout { roles, disks: 1, cores: 1 }, |_| true, make_and_undo);
+    for_each_mistake(Layout { roles, ..CLUSTER }, |_| true, make_and_undo);
+}
+
+/// Tiering adds no files, so only the mistakes that make the metadata, a log and the bucket disagree are repeated.
+#[test]
+fn operator_mistakes_with_tiered_topics_can_be_undone() {
+    let applies = |mistake: &Mistake| {
+        ["disk", "meta", "topics", "topics/durable", "topics/replicated"].contains(&mistake.kind.as_str())
+    };
+    for layout in [TIERED_STANDALONE, TIERED_CLUSTER] {
+        for_each_mistake(layout, applies, make_and_undo);
+    }
 }
 
 #[test]

@@ -112,6 +112,11 @@ impl ShareGroup {
         [&self.expiring.partition, &self.dead_letters]
     }
 
+    /// The partition with a short retention.
+    pub(in crate::run::cluster) fn expiring(&self) -> &Rc<Partition> {
+        &self.expiring.partition
+    }
+
     /// Produces to the topic with a short retention.
     pub(in crate::run::cluster) fn send(&self, batches: u64) {
         self.expiring.ask(batches);
