@@ -244,9 +244,9 @@ impl Fetched {
             let payload = &batch[HEADER_BYTES..];
             if header.attributes().is_control() {
                 if EndMarker::read(header, payload).is_some_and(|marker| !marker.committed) {
-                    aborting.remove(&header.producer_id().0);
+                    aborting.remove(&header.producer_id());
                 }
-            } else if !aborting.contains(&header.producer_id().0) {
+            } else if !aborting.contains(&header.producer_id()) {
                 for record in Walk::of(header, payload).map(|record| record.expect("a record")) {
                     let text = String::from_utf8_lossy(record.value.unwrap_or_default().trim_ascii_end());
                     records.push((record.offset.0, text.into_owned()));
