@@ -52,7 +52,7 @@ pub struct ProtocolVersions {
 impl ProtocolVersions {
     /// The versions that this build supports. Version 2 adds metadata for users, ACLs, quotas and delegation tokens.
     pub const SUPPORTED: ProtocolVersions =
-        ProtocolVersions { first: 1, last: ProtocolVersions::SAFE_RECOVERY };
+        ProtocolVersions { first: 1, last: ProtocolVersions::TOPIC_DELETIONS };
 
     /// The first version in which a follower can copy closed segments as whole files.
     pub const CLOSED_SEGMENTS: u8 = 3;
@@ -72,6 +72,9 @@ impl ProtocolVersions {
 
     /// The first version that can read metadata version 8.
     pub const SAFE_RECOVERY: u8 = 8;
+
+    /// The first version that can read metadata version 9.
+    pub const TOPIC_DELETIONS: u8 = 9;
 
     /// Returns the newest version in both ranges, or `None` if they do not overlap.
     pub(super) fn negotiate(self, other: ProtocolVersions) -> Option<u8> {
