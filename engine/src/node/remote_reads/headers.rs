@@ -10,7 +10,6 @@ use std::rc::Rc;
 use base::io::Runtime;
 use base::record::{BatchHeader, TimestampType};
 use base::{Instant, LeaderEpoch, Offset, PartitionKey, Signal};
-use futures_util::FutureExt;
 use metadata::RemotePartition;
 use rustc_hash::FxHashMap;
 
@@ -98,13 +97,13 @@ impl<R: Runtime> RemoteReads<R> {
         if let Some(summary) = self.headers.results.borrow().get(&key) {
             return Some(*summary);
         }
+        // The committed offset of an active consumer differs in every request, but its block is usually in memory.
+        if let Some(batches) = self.reader()?.cached(remote, offset) {
+            return BatchHeader::peek(&batches).map(BatchSummary::of);
+        }
         let queue = &self.headers.queue;
         if queue.borrow().len() >= QUEUED_MAX || queue.borrow().contains(&key) {
             return None;
-        }
-        // The committed offset of an active consumer differs in every request, but its block is usually in memory.
-        if let Some(summary) = self.read_header(remote, offset).now_or_never() {
-            return summary;
         }
         queue.borrow_mut().push_back(key);
         if queue.borrow().len() == 1 {
@@ -138,12 +137,7 @@ impl<R: Runtime> RemoteReads<R> {
         {
             return None;
         }
-        self.read_header(&remote, offset).await
-    }
-
-    async fn read_header(&self, remote: &RemotePartition, offset: Offset) -> Option<BatchSummary> {
-        // Read only one batch, because reaching the end of a block starts the read-ahead.
-        let first = self.reader()?.read(remote, offset, 0, true).await.ok()?;
-        BatchHeader::peek(&first.bytes).map(BatchSummary::of)
+        let block = self.read_block(&remote, offset).await.ok()?;
+        BatchHeader::peek(&block.bytes).map(BatchSummary::of)
     }
 }

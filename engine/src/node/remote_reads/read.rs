@@ -112,13 +112,13 @@ impl<R: Runtime> RemoteReads<R> {
         }
     }
 
-    /// Waits for the block that contains `from`, and returns its batches from that offset on.
+    /// Waits for the block that contains `from`, and returns its batches from that offset on. It starts no read-ahead.
     pub(super) async fn read_block(
         &self,
         remote: &RemotePartition,
         from: Offset,
     ) -> Result<RemoteBatches, FetchError> {
-        self.require_reader(remote.key)?.read(remote, from, usize::MAX, true).await.map_err(read_error)
+        self.require_reader(remote.key)?.read_block(remote, from).await.map_err(read_error)
     }
 
     /// If `from` is only in the bucket, waits up to `limit` for its block to be in memory. Errors are left to the read

@@ -56,10 +56,13 @@ impl<R: Runtime> RemoteReads<R> {
     pub(in crate::node) fn tiers(&self, key: PartitionKey, local_start: Offset) -> Tiers {
         let (catalog, node) = (self.context.catalog(), &self.context.node);
         let (image, state) = (catalog.image(), catalog.image().partition(key));
+        // A read-only or standalone broker gets no newer metadata, even if its log has a later leader epoch, and
+        // clients have no other broker to ask.
         let is_leader = state.is_some_and(|state| {
             node.leads(state)
                 && node.core_of(state) == self.context.id
-                && self.shard.table().leader_epoch(key) <= Some(state.leader_epoch)
+                && (self.shard.table().leader_epoch(key) <= Some(state.leader_epoch)
+                    || !node.has_peers(image))
         });
         Tiers {
             local_start,

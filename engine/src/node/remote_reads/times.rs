@@ -5,6 +5,7 @@ use base::{Instant, Offset, PartitionKey};
 use metadata::RemotePartition;
 use storage::log::timestamp_lookup;
 use storage::shard::{FetchError, TimedOffset};
+use tiering::RemoteError;
 
 use super::batches;
 use super::state::{RemoteReads, read_error};
@@ -94,7 +95,11 @@ impl<R: Runtime> RemoteReads<R> {
     ) -> Result<RemoteSearch, FetchError> {
         let reader = self.require_reader(remote.key)?;
         while from < end.min(remote.log.end()) {
-            let located = reader.locate_timestamp(remote, timestamp, from).await.map_err(read_error)?;
+            let located = match reader.locate_timestamp(remote, timestamp, from).await {
+                // This replica has the offsets of the gap on its disk.
+                Err(RemoteError::Gap { from: gap, .. }) if gap >= end => Some(gap),
+                located => located.map_err(read_error)?,
+            };
             from = located.unwrap_or(remote.log.end()).max(from);
             if from >= end.min(remote.log.end()) {
                 break;
