@@ -71,7 +71,7 @@ pub(crate) struct Transport {
 #[derive(Clone, Debug)]
 struct Proxy {
     matcher: Arc<Matcher>,
-    client: Client<HttpsConnector<Tunnel<connect::HttpConnector>>, RequestBody>,
+    client: Client<HttpsConnector<Tunnel<HttpsConnector<connect::HttpConnector>>>, RequestBody>,
 }
 
 impl Transport {
@@ -90,13 +90,16 @@ impl Transport {
         builder.http1_max_buf_size(CHUNK_BYTES);
 
         let variable = |wanted: &str| {
-            let found = env.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
+            let found =
+                env.iter().find(|(name, value)| name.eq_ignore_ascii_case(wanted) && !value.is_empty());
             found.map(|(_, value)| value.clone()).unwrap_or_default()
         };
         let matcher = || Matcher::builder().https(variable("HTTPS_PROXY"));
         let proxy =
             matcher().build_lossy().intercept(&Uri::from_static("https://any.invalid")).map(|proxy| {
-                let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp.clone());
+                // A proxy with an https URL must not be sent its password in plain text.
+                let to_proxy = HttpsConnector::from((tcp.clone(), tls.clone()));
+                let mut tunnel = Tunnel::new(proxy.uri().clone(), to_proxy);
                 if let Some(login) = proxy.basic_auth() {
                     tunnel = tunnel.with_auth(login.clone());
                 }
@@ -155,6 +158,8 @@ impl HttpService for Transport {
         }
         let bytes_max = range_length(request.headers()).unwrap_or(0).max(RESPONSE_BYTES_MAX);
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        let is_listing =
+            request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "list-type=2"));
         let (head, body) = self.send(request).await.map_err(|e| name_server(&server, &e))?.into_parts();
         if head.status.is_redirection() {
             let region = head.headers.get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
@@ -165,6 +170,10 @@ impl HttpService for Transport {
         let mut body = receive(body, bytes_max).await.map_err(|e| name_server(&server, &e))?;
         if !head.status.is_success() {
             body = error_code(&String::from_utf8_lossy(&body)).unwrap_or_default().as_bytes().to_vec();
+        } else if is_listing && !is_valid_listing(&String::from_utf8_lossy(&body)) {
+            let text =
+                format!("{server} did not respond with a ListObjectsV2 result: check tiering.endpoint");
+            return Err(failure(HttpErrorKind::Decode, text));
         }
         Ok(HttpResponse::from_parts(head, body.into()))
     }
@@ -226,6 +235,13 @@ async fn receive(mut body: Incoming, bytes_max: usize) -> Result<Vec<u8>, HttpEr
 fn range_length(headers: &HeaderMap) -> Option<usize> {
     let (first, last) = headers.get(RANGE)?.to_str().ok()?.strip_prefix("bytes=")?.split_once('-')?;
     last.parse::<usize>().ok()?.checked_sub(first.parse().ok()?)?.checked_add(1)
+}
+
+/// The library takes any XML document for a listing, and one without a continuation token for the last page. An error
+/// page with status 200 would then prove that a prefix is empty, and its objects would never be deleted.
+fn is_valid_listing(body: &str) -> bool {
+    body.contains("ListBucketResult")
+        && (!body.contains("IsTruncated>true<") || body.contains("NextContinuationToken>"))
 }
 
 /// Returns the code of an S3 error document, such as `AccessDenied`.

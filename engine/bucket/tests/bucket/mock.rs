@@ -46,6 +46,14 @@ impl MockServer {
         BucketClient::open(&self.settings(), &[], 1).unwrap().unwrap()
     }
 
+    /// Returns the first byte that a new connection sends, whatever its protocol.
+    pub(crate) fn first_byte(&self) -> u8 {
+        let ((mut stream, _), mut byte) = (self.0.accept().unwrap(), [0]);
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.read_exact(&mut byte).unwrap();
+        byte[0]
+    }
+
     pub(crate) fn accept(&self) -> Exchange {
         let (stream, _) = self.0.accept().unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();

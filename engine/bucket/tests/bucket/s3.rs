@@ -198,3 +198,33 @@ fn https_requests_use_the_proxy() {
     let _result = client.get("a", 0..1);
     assert!(proxy.accept().head.starts_with(&server.url().replace("http://", "CONNECT ")));
 }
+
+#[test]
+fn an_https_proxy_is_not_sent_its_password_in_plain_text() {
+    const TLS_HANDSHAKE: u8 = 22;
+    let (server, proxy) = (MockServer::start(), MockServer::start());
+    let endpoint = Some(server.url().replace("http:", "https:"));
+    let env = [("HTTPS_PROXY".to_owned(), proxy.url().replace("http://", "https://user:hunter2@"))];
+    let client =
+        BucketClient::open(&TieringSettings { endpoint, ..server.settings() }, &env, 1).unwrap().unwrap();
+    let _result = client.get("a", 0..1);
+    assert_eq!(proxy.first_byte(), TLS_HANDSHAKE);
+}
+
+#[test]
+fn an_error_page_or_a_truncated_listing_is_not_an_empty_listing() {
+    let server = MockServer::start();
+    let client = server.client();
+    let list = |body: &str| {
+        let result = client.list("t", 3);
+        server.accept().respond("200 OK", body);
+        wait(result)
+    };
+    let page = |is_truncated: bool| {
+        format!("<ListBucketResult><IsTruncated>{is_truncated}</IsTruncated></ListBucketResult>")
+    };
+    assert_eq!(list(&page(false)), Ok(Vec::new()));
+    for body in [page(true), error("InternalError"), "<html><body>Maintenance</body></html>".to_owned()] {
+        assert!(reason(list(&body)).contains("ListObjectsV2"), "{body}");
+    }
+}
