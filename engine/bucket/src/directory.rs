@@ -29,18 +29,27 @@ const CREATE_ATTEMPTS: usize = 8;
 #[derive(Debug)]
 pub(crate) struct DirectoryStore {
     root: PathBuf,
-    /// The device on which an object was last written or read.
-    used_device: Mutex<Option<u64>>,
+    last_use: Mutex<Option<LastUse>>,
+}
+
+/// Identifies the file system on which an object was last written or read.
+#[derive(Clone, Debug)]
+struct LastUse {
+    /// The root's device.
+    device: u64,
+    /// The entry of the root that led to the object. The cluster's marker keeps that directory from being removed.
+    entry: PathBuf,
 }
 
 impl DirectoryStore {
     pub(crate) fn new(root: PathBuf) -> DirectoryStore {
-        DirectoryStore { root, used_device: Mutex::new(None) }
+        DirectoryStore { root, last_use: Mutex::new(None) }
     }
 
     /// Writes an object atomically and durably. Creates the root, unless it has been in use before.
     pub(crate) fn put(&self, name: &str, parts: &[Bytes]) -> Result<(), StoreError> {
-        if self.used_device().is_none() && !self.root.exists() {
+        let is_unused = self.last_use().is_none();
+        if is_unused && !self.root.exists() {
             self.create_root().map_err(|e| failure("create", &self.root, &e))?;
         }
         let device = self.check_root()?;
@@ -58,21 +67,22 @@ impl DirectoryStore {
             let _ = fs::remove_file(&temporary);
             failure("write", &path, &e)
         })?;
-        *self.used_device() = Some(device);
+        self.record_use(device, name);
         Ok(())
     }
 
     pub(crate) fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         let path = self.root.join(name);
         let read = || {
+            // On overlayfs, a file's device differs from that of its directory.
+            let device = fs::metadata(&self.root)?.dev();
             let file = File::open(&path)?;
-            let metadata = file.metadata()?;
-            if metadata.len() < range.end {
+            if file.metadata()?.len() < range.end {
                 return Err(io::Error::from(ErrorKind::UnexpectedEof));
             }
             let mut bytes = vec![0; (range.end - range.start) as usize];
             file.read_exact_at(&mut bytes, range.start)?;
-            *self.used_device() = Some(metadata.dev());
+            self.record_use(device, name);
             Ok(Bytes::from(bytes))
         };
         read().map_err(|e| match e.kind() {
@@ -129,15 +139,20 @@ impl DirectoryStore {
             .map_err(|e| StoreError::Unavailable(format!("cannot access {root}: {e}; create or mount it")))?
             .dev();
         // Mounting a file system again can change its device number, so a new number alone proves nothing.
-        let has_moved = self.used_device().is_some_and(|used| used != device);
-        if has_moved && !fs::read_dir(&self.root).is_ok_and(|mut entries| entries.next().is_some()) {
+        let last_use = self.last_use().clone();
+        if last_use.is_some_and(|used| used.device != device && !used.entry.exists()) {
             return Err(StoreError::Unavailable(format!("{root} has been unmounted; mount it again")));
         }
         Ok(device)
     }
 
-    fn used_device(&self) -> MutexGuard<'_, Option<u64>> {
-        self.used_device.lock().unwrap_or_else(PoisonError::into_inner)
+    fn record_use(&self, device: u64, name: &str) {
+        let entry = self.root.join(name.split_once('/').map_or(name, |(first, _)| first));
+        *self.last_use() = Some(LastUse { device, entry });
+    }
+
+    fn last_use(&self) -> MutexGuard<'_, Option<LastUse>> {
+        self.last_use.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The directories between `path` and the root, innermost first.
@@ -188,4 +203,23 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 
 fn failure(action: &str, path: &Path, error: &io::Error) -> StoreError {
     StoreError::Unavailable(format!("failed to {action} {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_files_beneath_a_mount_do_not_hide_that_it_is_gone() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = DirectoryStore::new(dir.path().to_owned());
+        fs::write(dir.path().join("not-mounted"), "").unwrap();
+        store.record_use(store.check_root().unwrap().wrapping_add(1), "store/marker");
+        let is_unavailable = |error: StoreError| matches!(error, StoreError::Unavailable(_));
+        assert!(is_unavailable(store.put("store/a", &[Bytes::from("a")]).unwrap_err()));
+        assert!(is_unavailable(store.get("store/marker", 0..1).unwrap_err()));
+        // The file system is mounted again, with a new device number.
+        fs::create_dir(dir.path().join("store")).unwrap();
+        assert_eq!(store.put("store/a", &[Bytes::from("a")]), Ok(()));
+    }
 }
