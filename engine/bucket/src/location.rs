@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// How long to wait for the file system to resolve symbolic links. A hung network mount must not block startup.
+/// How long to wait for the file system to describe a directory. A hung network mount must not block startup.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The place that `tiering.url` names.
@@ -42,17 +42,26 @@ impl BucketLocation {
     /// Returns the first of `dirs` that is or contains this location. None of the paths needs to exist.
     #[must_use]
     pub fn enclosing_dir(&self, dirs: Vec<PathBuf>) -> Option<PathBuf> {
-        let BucketLocation::Directory(root) = self.clone() else { return None };
+        let BucketLocation::Directory(root) = self else { return None };
         if let Some(dir) = dirs.iter().find(|dir| root.starts_with(dir)) {
             return Some(dir.clone());
         }
+        self.inspect_dir(move |root| dirs.into_iter().find(|dir| root.starts_with(resolve(dir)))).flatten()
+    }
+
+    /// Calls `inspect` on another thread with the directory's path, in which symbolic links are resolved. Returns
+    /// `None` if this location is not a directory, or if its file system does not respond.
+    pub fn inspect_dir<T: Send + 'static>(
+        &self,
+        inspect: impl FnOnce(&Path) -> T + Send + 'static,
+    ) -> Option<T> {
+        let BucketLocation::Directory(root) = self.clone() else { return None };
         let (sender, receiver) = mpsc::channel();
-        let search = move || {
-            let root = resolve(&root);
-            let _ = sender.send(dirs.into_iter().find(|dir| root.starts_with(resolve(dir))));
+        let run = move || {
+            let _ = sender.send(inspect(&resolve(&root)));
         };
-        std::thread::Builder::new().name("bucket-path".to_owned()).spawn(search).ok()?;
-        receiver.recv_timeout(RESOLVE_TIMEOUT).ok().flatten()
+        std::thread::Builder::new().name("bucket-path".to_owned()).spawn(run).ok()?;
+        receiver.recv_timeout(RESOLVE_TIMEOUT).ok()
     }
 }
 

@@ -39,7 +39,7 @@ impl BucketClient {
     pub fn probe(&self) -> Result<(), ProbeFailure> {
         // An upload would create the directory, but with this user as its owner instead of the broker's.
         if let BucketLocation::Directory(root) = self.location()
-            && let Err(error) = root.metadata()
+            && let Some(Err(error)) = self.location().inspect_dir(|dir| dir.metadata())
         {
             let reason = format!("cannot access {}: {error}", root.display());
             return Err(ProbeFailure { step: ProbeStep::Write, reason });

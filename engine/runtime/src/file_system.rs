@@ -62,6 +62,15 @@ impl Mount {
         })
     }
 
+    /// Returns whether a reboot or the removal of a container deletes the files.
+    #[must_use]
+    pub fn is_ephemeral(&self) -> bool {
+        matches!(
+            self.file_system.as_str(),
+            "tmpfs" | "ramfs" | "devtmpfs" | "overlay" | "aufs" | "fuse.fuse-overlayfs"
+        )
+    }
+
     /// The unsuitable mount options, each with its effect and the fix.
     pub fn option_problems(&self) -> impl Iterator<Item = (&str, &'static str)> {
         self.options.iter().filter_map(|option| {
@@ -105,6 +114,7 @@ mod tests {
         ] {
             let mount = Mount::find(TABLE, Path::new(dir)).unwrap();
             assert_eq!(mount.type_problem().is_none(), is_suitable, "{dir}");
+            assert_eq!(mount.is_ephemeral(), dir == "/database", "{dir}");
             assert_eq!(mount.option_problems().next().map(|(name, _)| name), option, "{dir}");
         }
     }

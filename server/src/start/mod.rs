@@ -66,7 +66,7 @@ pub use log_dirs::StoredDirs;
 use mailboxes::Mailboxes;
 use memory::PressureMonitor;
 use metadata::config::{BrokerSettings, Listener};
-pub use object_store::open_bucket;
+pub use object_store::{ephemeral_bucket_place, open_bucket};
 use ports::{BoundPorts, CoreSockets};
 pub use recover::PendingRecovery;
 use runtime::executor::{Cpu, Executor, ExecutorSettings};
@@ -193,7 +193,7 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
     let cores = cpus.len();
     let memory = memory::plan(&config, cores, memory_limit)?;
     let pressure = PressureMonitor::start(&memory)?;
-    let bucket = open_bucket(&config, cores)?;
+    let bucket = open_bucket(&config, cores)?.inspect(object_store::warn_if_ephemeral);
     let of_bucket = bucket.as_ref().map_or(0, |_| BucketClient::descriptors(cores));
     let descriptors = DescriptorBudget::of_process(cores, of_bucket)?;
     let BoundPorts { bound, advertised, direct, peers, per_core } = ports::open(&config, cores as u16)?;

@@ -84,15 +84,26 @@ const DISK_BYTES_MIN: u64 = 4 << 30;
 pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
     let sources = server::ConfigSources { file: args.config.clone(), ..server::ConfigSources::default() };
     // In a container, the environment names the bucket and holds the keys, or the file refers to it for them.
-    let env = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let with_env =
-        server::Config::load(&server::ConfigSources { env: env.collect(), ..sources.clone() }).ok();
+    let env: Vec<(String, String)> = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect();
+    let has_tiering_env = env.iter().any(|(name, _)| name.starts_with("RINGLOG_TIERING_"));
+    let with_env = server::Config::load(&server::ConfigSources { env, ..sources.clone() });
     let config = server::Config::load(&sources)
-        .or_else(|error| with_env.clone().ok_or(error))
+        .or_else(|error| with_env.clone().map_err(|_| error))
         .map_err(server::StartError::from)?;
     let mut findings = findings(args, &config);
-    findings.extend(bucket(with_env.as_ref().unwrap_or(&config)));
+    match &with_env {
+        Err(error) if has_tiering_env => findings.push(Finding {
+            condition: "bucket",
+            required: "valid settings".to_owned(),
+            current: format!("not checked: {error}"),
+            severity: Severity::Warning,
+            passed: false,
+            fix: "correct the settings in the environment",
+        }),
+        loaded => findings.extend(bucket(loaded.as_ref().unwrap_or(&config))),
+    }
     findings.extend(exposures(&config.broker).into_iter().map(|found| Finding {
         condition: "open port",
         required: found.lacks.to_owned(),
@@ -271,6 +282,15 @@ fn bucket(config: &server::Config) -> Vec<Finding> {
         }
     };
     let mut all = vec![finding(current, Severity::Warning, fix)];
+    all.extend(server::ephemeral_bucket_place(client.location()).map(|place| Finding {
+        condition: "bucket directory",
+        required: "permanent".to_owned(),
+        current: place,
+        severity: Severity::Warning,
+        passed: false,
+        fix: "a reboot, or stopping the service or container, can delete the only copy of uploaded records; use an \
+              s3:// URL or a permanent directory",
+    }));
     all.extend((is_directory && config.broker.peers.is_some()).then(|| Finding {
         condition: "bucket in a cluster",
         required: "shared by all brokers".to_owned(),
@@ -470,18 +490,22 @@ mod tests {
 
     #[test]
     fn the_bucket_is_checked_only_if_one_is_configured() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let passed = |set: &[&str]| {
+        let dir = tempfile::tempdir_in("/tmp").expect("a directory");
+        let failed = |set: &[&str]| {
             let set =
                 set.iter().map(|setting| setting.replace("DIR", &dir.path().to_string_lossy())).collect();
             let config = server::Config::load(&server::ConfigSources { set, ..Default::default() });
-            bucket(&config.expect("valid settings")).iter().map(|f| f.passed).collect::<Vec<_>>()
+            let findings = bucket(&config.expect("valid settings"));
+            findings.iter().filter(|f| !f.passed).map(|f| f.condition).collect::<Vec<_>>()
         };
-        assert!(passed(&[]).is_empty());
-        assert_eq!(passed(&["tiering.url=file://DIR"]), [true]);
-        assert_eq!(passed(&["tiering.url=file://DIR/missing"]), [false]);
+        assert!(failed(&[]).is_empty());
+        assert_eq!(failed(&["tiering.url=file://DIR"]), ["bucket directory"]);
+        assert_eq!(failed(&["tiering.url=file://DIR/missing"]), ["bucket", "bucket directory"]);
         let cluster = ["controller.quorum.voters=1@a:1,2@b:1,3@c:1", "interbroker.listen=9094"];
-        assert_eq!(passed(&["tiering.url=file://DIR", cluster[0], cluster[1]]), [true, false]);
+        assert_eq!(
+            failed(&["tiering.url=file://DIR", cluster[0], cluster[1]]),
+            ["bucket directory", "bucket in a cluster"]
+        );
         assert_eq!(fs::read_dir(dir.path()).expect("readable").count(), 0);
     }
 
