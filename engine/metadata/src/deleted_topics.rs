@@ -68,6 +68,14 @@ mod tests {
     }
 
     #[test]
+    fn startup_deletes_the_topics_that_the_snapshot_or_the_log_names_unless_they_exist() {
+        let mut image = Image::default();
+        image.apply(&MetadataRecord::EarlierDeletion { id: id(0) }).unwrap();
+        image.apply(&MetadataRecord::TopicCreated { id: id(1), name: "orders".into() }).unwrap();
+        assert_eq!(image.known_deletions(vec![id(1), id(2)]), [id(0), id(2)]);
+    }
+
+    #[test]
     fn snapshots_hold_deletions_only_once_every_broker_can_read_them() {
         let mut image = Image::default();
         image.apply(&MetadataRecord::TopicCreated { id: id(0), name: "orders".into() }).unwrap();

@@ -121,7 +121,15 @@ impl Image {
     /// created it was lost.
     #[must_use]
     pub fn was_deleted(&self, id: TopicId) -> bool {
-        self.0.deleted_topics.contains(id)
+        self.0.deleted_topics.contains(id) && self.topic_by_id(id).is_none()
+    }
+
+    /// Returns the topics whose files may be deleted at startup: those that this image remembers as deleted, and those
+    /// that the local metadata log deletes (`logged`). A topic that exists is never returned.
+    #[must_use]
+    pub fn known_deletions(&self, logged: Vec<TopicId>) -> Vec<TopicId> {
+        let all: BTreeSet<_> = self.0.deleted_topics.iter().chain(logged).collect();
+        all.into_iter().filter(|&id| self.topic_by_id(id).is_none()).collect()
     }
 
     /// Returns all topics, sorted by name.

@@ -29,13 +29,19 @@ impl<R: Runtime> PartitionMover<R> {
     fn reason_to_keep(&self, key: PartitionKey, old: &Image, new: &Image) -> Option<SetAsideReason> {
         let (before, log) = (old.partition(key)?, self.shard.replica_log().replica_offsets(key)?);
         let Some(after) = new.partition(key) else { return Some(SetAsideReason::Orphaned) };
+        let is_recovery = is_quorum_recovery(old.position().index, new.position().index);
+        // Removing a replica raises the partition epoch, so this metadata comes from a history that never had the
+        // replica. Its leader epochs say nothing about the local records.
+        if after.partition_epoch <= before.partition_epoch && !is_recovery {
+            return Some(SetAsideReason::Orphaned);
+        }
         // A replica that was following the leader is safe to delete however old its last record is, because its log
         // is a prefix of the leader's log.
         let node = self.context.node.id;
         let was_following = (before.isr.contains(&node) || before.adding().contains(&node))
             && before.last_risky_election() == after.last_risky_election();
-        let is_at_risk = is_quorum_recovery(old.position().index, new.position().index)
-            || !was_following && may_truncate_acknowledged(new, after, log.last_epoch);
+        let is_at_risk =
+            is_recovery || !was_following && may_truncate_acknowledged(new, after, log.last_epoch);
         is_at_risk.then_some(SetAsideReason::Reassigned)
     }
 

@@ -68,7 +68,8 @@ pub(super) async fn boot<D: Disk>(
         _ => QuorumMember::open(disk.clone(), own, &membership.voters).await?,
     };
     directories.check_metadata(setup, member.durable_image())?;
-    let deleted = member.take_deleted();
+    let logged_deletions = member.take_deleted();
+    let deleted = member.durable_image().known_deletions(logged_deletions);
     let mut moves = Vec::new();
     if let (QuorumMember::Voter(voter), [_]) = (&mut member, &membership.voters[..]) {
         let has_others = voter.image().sessions().any(|(node, _)| node != own.node);

@@ -31,7 +31,7 @@ pub enum SetAsideReason {
     Truncated,
     /// The metadata assigns the replica to another broker or log directory.
     Reassigned,
-    /// The metadata has neither the partition nor a record of its deletion.
+    /// The metadata has neither the replica nor a record of its removal.
     Orphaned,
     /// The files extend beyond the end of a quarantined log. Their end offset is unknown.
     Unrecovered,
