@@ -162,7 +162,7 @@ impl<R: Runtime> Core<R> {
         let tiering = RemoteLogManager::new(&context, &shard, &metadata, bucket, reader, sizes.tiering);
         let replicas = ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory);
         let repair = ReplicaRepair::new(&context, &shard, &peers, &metadata, &large_requests);
-        let follower = Follower::new(&context, &shard, &peers, &replicas, &repair);
+        let follower = Follower::new(&context, &shard, &peers, &replicas, &repair, &tiering);
         let mover = PartitionMover::new(&context, &shard, &metadata, &replicas);
         let fetch = FetchPlanner::new(
             &context,

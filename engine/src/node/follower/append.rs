@@ -282,6 +282,9 @@ impl<R: Runtime> Follower<R> {
         }
         self.shard.replica_log().raise_high_watermark(key, request.high_watermark);
         self.record_lag(key, request.high_watermark, end);
+        if !rest.is_empty() && is_compared && is_same {
+            self.tiering.note_log_matches_leader(key, epoch);
+        }
         match last {
             _ if closed.is_some() && rest.is_empty() => (ReplicateResult::Appended(end), None),
             None if !request.records.is_empty() => REFUSED,

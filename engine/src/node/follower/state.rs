@@ -16,6 +16,7 @@ use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::sync::ticket_queue::TicketQueue;
+use crate::node::tiering::state::RemoteLogManager;
 
 /// Appends the batches that leaders on other brokers send to this core, and responds once they are durable.
 pub(in crate::node) struct Follower<R: Runtime> {
@@ -24,6 +25,7 @@ pub(in crate::node) struct Follower<R: Runtime> {
     pub(super) peers: Rc<PeerRpc<R>>,
     pub(super) replicas: Rc<ReplicaManager<R>>,
     pub(super) repair: Rc<ReplicaRepair<R>>,
+    pub(super) tiering: Rc<RemoteLogManager<R>>,
     pub(super) inboxes: RefCell<BTreeMap<PeerCore, Rc<FollowerInbox>>>,
     /// Responses that wait for a journal commit.
     pub(super) pending_responses: RefCell<TicketQueue<(PeerCore, PendingReplicateResponse)>>,
@@ -42,6 +44,7 @@ impl<R: Runtime> Follower<R> {
         peers: &Rc<PeerRpc<R>>,
         replicas: &Rc<ReplicaManager<R>>,
         repair: &Rc<ReplicaRepair<R>>,
+        tiering: &Rc<RemoteLogManager<R>>,
     ) -> Rc<Self> {
         context.register(Follower {
             context: context.clone(),
@@ -49,6 +52,7 @@ impl<R: Runtime> Follower<R> {
             peers: peers.clone(),
             replicas: replicas.clone(),
             repair: repair.clone(),
+            tiering: tiering.clone(),
             inboxes: RefCell::default(),
             pending_responses: RefCell::default(),
             lagging: RefCell::default(),

@@ -8,6 +8,7 @@
 //! | `status` | the types that report upload lag and faults |
 //! | `identity` | creating the cluster's area in the bucket, and checking its marker |
 //! | `upload` | reading closed segments, and uploading them as objects |
+//! | `initial_gap` | a failover during the first uploads to a replica whose log starts after them |
 //! | `log_change` | the changes that a leader makes to a remote log, and when they are valid |
 //! | `commit` | combining the changes of all cores into few metadata changes |
 //! | `retention` | local retention on every replica, and total retention on the leader |
@@ -32,6 +33,7 @@
 mod claims;
 mod commit;
 mod identity;
+mod initial_gap;
 mod janitor_state;
 mod job;
 mod log_change;

@@ -6,7 +6,8 @@
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::{Offset, PartitionKey, WallMs};
+use base::{LeaderEpoch, Offset, PartitionKey, WallMs};
+use cluster::controller::leader_may_lack;
 use futures_util::FutureExt;
 use metadata::RemotePartition;
 use storage::log::retention::RetentionLimits;
@@ -68,6 +69,14 @@ impl<R: Runtime> RemoteLogManager<R> {
         });
     }
 
+    /// Records that this follower's log is a prefix of the log of the leader of `epoch`, although it cannot append. Local
+    /// retention may then free its disk.
+    pub(in crate::node) fn note_log_matches_leader(&self, key: PartitionKey, epoch: LeaderEpoch) {
+        if let Some(jobs) = self.partitions.borrow().get(&key) {
+            jobs.matched_epoch.set(Some(epoch));
+        }
+    }
+
     /// The offset below which local retention may delete, or `None` if it must leave the replica alone.
     fn deletable_end(&self, catalog: &Catalog, key: PartitionKey) -> Option<Offset> {
         let (image, settings) = (catalog.image(), &catalog.topic_by_id(key.topic)?.settings);
@@ -77,7 +86,9 @@ impl<R: Runtime> RemoteLogManager<R> {
         let (node, log) = (&self.context.node, self.shard.replica_log());
         // After a loss of committed records, a replica may have other records than the bucket at the same offsets, and
         // must set them aside. Any other replica must free its disk, because a full one cannot rejoin the ISR.
-        let may_have_lost_records = state.unclean_epoch.is_some() || settings.is_relaxed();
+        let may_have_lost_records =
+            settings.is_relaxed() || leader_may_lack(state, log.replica_offsets(key)?.last_epoch);
+        let matched_epoch = self.partitions.borrow().get(&key).and_then(|jobs| jobs.matched_epoch.get());
         let has_uploaded_epoch = |remote: RemotePartition| {
             let end = log.committed_end(key).min(remote.log.end());
             log.epoch_before(key, end) == remote.log.last_epoch
@@ -87,6 +98,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             false => {
                 state.isr.contains(&node.id)
                     || !may_have_lost_records
+                    || matched_epoch == Some(state.leader_epoch)
                     || remote.is_some_and(has_uploaded_epoch)
             }
         };

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::io::Runtime;
-use base::{Offset, PartitionKey, Signal};
+use base::{LeaderEpoch, Offset, PartitionKey, Signal};
 use metadata::{Image, RemoteLog};
 use storage::shard::{Shard, UploadBacklog};
 use tiering::{Bucket, RemoteReader, TieringSizes};
@@ -61,6 +61,17 @@ pub(super) struct PartitionJobs {
     pub(super) total_retention: RepeatedJob,
     /// Whether the reader has probably found the oldest object, so that the next plan needs no request.
     pub(super) has_planned_retention: Cell<bool>,
+    pub(super) initial_start: Cell<Option<InitialStart>>,
+    /// The epoch of a leader whose log is known to continue this follower's.
+    pub(super) matched_epoch: Cell<Option<LeaderEpoch>>,
+}
+
+/// A replica's log start offset when its topic's tiering was enabled.
+#[derive(Clone, Copy)]
+pub(super) struct InitialStart {
+    pub(super) generation: u64,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) offset: Offset,
 }
 
 /// A store whose marker this core has read, and the means to access it.

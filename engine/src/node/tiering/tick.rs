@@ -114,6 +114,7 @@ impl<R: Runtime> RemoteLogManager<R> {
             self.poll_local_retention(catalog, key, &jobs);
             if let Some(backlog) = &backlog
                 && let Some(fence) = LogFence::new(image, &self.context.node, key)
+                && !self.poll_initial_gap(catalog, fence, backlog, &jobs)
             {
                 self.poll_total_retention(catalog, &store, fence, backlog, &jobs);
                 if !tiered.copy_disabled {

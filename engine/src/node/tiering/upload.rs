@@ -143,6 +143,11 @@ impl<R: Runtime> RemoteLogManager<R> {
         self.current_backlog(run, from).filter(|backlog| backlog.start < backlog.stable_end)
     }
 
+    /// Like [`Self::current_backlog`], but takes constant time however many segments await their upload.
+    fn may_continue(&self, run: &UploadRun) -> bool {
+        self.current_backlog(run, Offset(i64::MAX)).is_some()
+    }
+
     /// Returns the log from `from` on, unless the run must end. Any record that was read before this call returned
     /// `Some` belongs to the log that the fence names, because truncation changes the log's generation.
     fn current_backlog(&self, run: &UploadRun, from: Offset) -> Option<UploadBacklog> {
@@ -193,7 +198,8 @@ impl<R: Runtime> RemoteLogManager<R> {
                 false => self.shard.read_committed(key, from, bytes_max, true).await,
             };
             // A later start means that DeleteRecords has overtaken the upload.
-            if self.current_backlog(run, from).is_none_or(|backlog| backlog.start != from) {
+            let ends = self.shard.replica_log().replica_offsets(key);
+            if !self.may_continue(run) || ends.is_none_or(|ends| ends.log_start > from) {
                 return Ok(());
             }
             let fetched = read.map_err(|error| UploadError::Read(from, error))?;
@@ -222,7 +228,7 @@ impl<R: Runtime> RemoteLogManager<R> {
     async fn put_object(self: Rc<Self>, run: Rc<UploadRun>, built: BuiltObject, _permit: Permit) {
         let (fence, object) = (&run.fence, built.object);
         let name = names::object(fence.store, fence.generation, fence.key, &object);
-        let is_verified = self.current_backlog(&run, object.end).is_some()
+        let is_verified = self.may_continue(&run)
             && tiering::upload(&run.store.bucket, &name, built)
                 .await
                 .map_err(|error| self.log_upload_error(&run, &error.into()))

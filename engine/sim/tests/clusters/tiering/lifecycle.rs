@@ -1,9 +1,10 @@
 //! Enabling, pausing and disabling a topic's tiering (KIP-950), deleting the topic, and the metadata version.
 
 use ::cluster::controller::metadata_version;
-use base::NodeId;
+use base::{NodeId, Offset, PartitionKey};
 use metadata::{Broker, Endpoint, MetadataRecord, TIERING_LEVEL};
 use sim::bucket::BucketCounters;
+use storage::shard::DeleteRecords;
 use wire::ErrorCode;
 use wire::create_topics::{Topic, TopicConfig};
 use wire::list_offsets::{EARLIEST, LATEST_TIERED};
@@ -33,6 +34,32 @@ fn the_bucket_is_unused_until_a_topic_enables_tiering_and_then_gets_the_existing
 
     configure(&cluster, &[ENABLE]);
     wait_until_tiered(&cluster, TOPIC);
+    assert_eq!(read_all(&cluster, TOPIC), records[5..]);
+}
+
+#[test]
+fn a_failover_to_a_replica_whose_log_starts_after_the_first_uploads_leaves_no_gap() {
+    let (mut cluster, _) = start(1, (BROKERS, BROKERS), &[]);
+    create(&cluster, TOPIC, &[0, 1], &[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
+    roll(&cluster, TOPIC);
+    let records = produce(&cluster, TOPIC, 10);
+    cluster.universe.pass(QUIET);
+    // Retention has advanced further on the follower, into the leader's active segment.
+    let (first, topic) = (records[5].0, image(&cluster).topic(TOPIC).expect("the topic exists").id);
+    let deletion = [DeleteRecords { key: PartitionKey { topic, index: 0 }, before: Some(Offset(first)) }];
+    let cores = cluster.nodes[1].as_ref().expect("the broker runs").cores.clone();
+    cluster.universe.run_until(1, async move {
+        for core in cores.iter() {
+            let _ = core.shard.retention().delete_records(&deletion).await;
+        }
+    });
+    assert_eq!([0, 1].map(|machine| local_start(&cluster, machine, TOPIC)), [0, first]);
+
+    configure(&cluster, &[ENABLE]);
+    wait_for(&cluster, "the first upload", || remote_end(&cluster, TOPIC) > 0);
+    assert!(remote_end(&cluster, TOPIC) < first);
+    cluster.kill(0);
+    cluster.universe.pass(QUIET);
     assert_eq!(read_all(&cluster, TOPIC), records[5..]);
 }
 
