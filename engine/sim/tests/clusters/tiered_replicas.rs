@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use base::record::{BatchBuilder, Codec};
 use base::{ProducerEpoch, ProducerId};
-use metadata::PartitionState;
+use metadata::{METADATA_DIRECTORY, PartitionState};
 use sim::SimNode;
 use sim::bucket::{BUCKET_SETTINGS, SimBucket};
-use sim::node::setup;
+use sim::node::{POOL_BYTES, setup};
+use storage::shard::{SalvageReplica, salvage_directory};
 use wire::{ErrorCode, delete_records as delete, list_offsets};
 
 use crate::cluster::{Cluster, SETTLED, WHOLE};
@@ -190,6 +191,31 @@ fn a_standalone_broker_with_an_older_log_continues_after_the_uploads_in_a_new_ep
     assert_eq!(log_end(&cluster, TOPIC), remote_end(&cluster, TOPIC));
     records.extend(produce(&cluster, TOPIC, 1));
     assert_eq!(read_all(&cluster, TOPIC), records);
+}
+
+#[test]
+fn salvage_leaves_uploaded_records_to_the_bucket_and_keeps_their_producers() {
+    let mut cluster = standalone(1, &[KEEP_LOCAL, SMALL_SEGMENTS]);
+    assert_eq!(send(&cluster, TOPIC, 9, vec![idempotent(&cluster, 3)]), [ErrorCode::None]);
+    upload_one_segment(&cluster);
+    let (records, uploaded_end) = (read_all(&cluster, TOPIC), remote_end(&cluster, TOPIC));
+    let broker = state(&cluster).replicas[0];
+    let hosted = SalvageReplica::in_directory(&image(&cluster), broker, METADATA_DIRECTORY, &[]);
+    let node = cluster.nodes[0].take().expect("the broker runs");
+    cluster.universe.run_until(0, async move { node.stop().await }).expect("a clean shutdown");
+    cluster.crash(0);
+    let world = cluster.universe.machine(0).clone();
+    let segments = world.file_names(|name| name.starts_with("topics/") && name.ends_with(".log"));
+    world.remove_file(&segments[0]);
+    world.remove_file("cores");
+    let salvage = async move { salvage_directory(&world.disk(POOL_BYTES), &hosted, world.now()).await };
+    let salvaged =
+        cluster.universe.run_until(0, salvage).expect("a working disk").expect("files are missing");
+    assert!(salvaged.iter().all(|partition| partition.lost.is_empty()), "{salvaged:?}");
+    start_standalone(&mut cluster, false);
+    assert_eq!(local_start(&cluster, 0, TOPIC), uploaded_end);
+    assert_eq!(read_all(&cluster, TOPIC), records);
+    assert_knows_producer(&cluster);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
-use base::{CoreId, NodeId, Now, PartitionKey};
+use base::{CoreId, NodeId, Now, Offset, PartitionKey};
 use metadata::{Image, MoveIntent};
 use uuid::Uuid;
 
@@ -24,6 +24,8 @@ pub struct SalvageReplica {
     pub has_other_copy: bool,
     /// Whether the topic is compacted.
     pub is_compacted: bool,
+    /// The first offset that has not been uploaded, or `None` if the topic is not tiered.
+    pub uploaded_end: Option<Offset>,
 }
 
 impl SalvageReplica {
@@ -39,10 +41,13 @@ impl SalvageReplica {
         for topic in image.topics() {
             let is_compacted =
                 topic.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+            let is_tiered = image.remote().generation(topic.id).is_some();
             for (key, state) in topic.keyed() {
                 if state.replicas.contains(&node) && state.directory_on(node, intents) == directory {
                     let has_other_copy = state.eligible().any(|other| other != node);
-                    replicas.insert(key, SalvageReplica { has_other_copy, is_compacted });
+                    let uploaded_end =
+                        is_tiered.then(|| image.remote().log(key).map_or(Offset::ZERO, |log| log.end()));
+                    replicas.insert(key, SalvageReplica { has_other_copy, is_compacted, uploaded_end });
                 }
             }
         }
@@ -84,9 +89,11 @@ pub async fn salvage_directory<D: Disk>(
         if !hosted.contains_key(&key) && disk.list(&FileName::partition_dir(key)).await?.is_empty() {
             continue;
         }
-        let SalvageReplica { has_other_copy, is_compacted } = hosted.get(&key).copied().unwrap_or_default();
+        let SalvageReplica { has_other_copy, is_compacted, uploaded_end } =
+            hosted.get(&key).copied().unwrap_or_default();
         let evidence = evidence.partitions.remove(&key).unwrap_or_default();
-        let input = SalvageInput { key, evidence, is_journal_incomplete, is_compacted, has_other_copy };
+        let input =
+            SalvageInput { key, evidence, is_journal_incomplete, is_compacted, has_other_copy, uploaded_end };
         let (state, report) = salvage_partition(disk, &set_aside, input, now).await?;
         states.push(state);
         reports.extend(report);

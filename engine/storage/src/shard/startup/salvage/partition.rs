@@ -12,7 +12,8 @@ use super::files::SalvageEntries;
 use super::output::SegmentOutput;
 use super::source::SegmentSource;
 use crate::log::names::{CLEANED_SUFFIX, DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT, SegmentFile};
-use crate::log::{IndexTail, LeaderEpochs, Segment};
+use crate::log::producers::SNAPSHOT_BYTES_MAX;
+use crate::log::{IndexTail, LeaderEpochs, ProducerTable, Segment};
 use crate::partition::stored::PartitionState;
 
 const EPOCH_FILE_BYTES_MAX: usize = 64 << 20;
@@ -41,6 +42,7 @@ pub(super) struct SalvageInput {
     pub(super) is_journal_incomplete: bool,
     pub(super) is_compacted: bool,
     pub(super) has_other_copy: bool,
+    pub(super) uploaded_end: Option<Offset>,
 }
 
 struct LogBuilder<'a, D: Disk> {
@@ -175,6 +177,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
             return Ok(());
         }
         self.add_filler_segments(base).await?;
+        self.restore_producers().await;
         let (disk, evidence) = (self.disk, &self.input.evidence);
         let listed = evidence.state.as_ref().and_then(|state| {
             let segment = state.segments.find(base).filter(|segment| segment.base == base)?;
@@ -216,6 +219,32 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
             return Ok(());
         }
         self.close(output, has_holes || self.end() < limit).await
+    }
+
+    /// Loads the `.snapshot` at the current offset if a tiered partition has no producer state yet. Consumers can still
+    /// read the earlier batches, so a retry of one would be a duplicate. The open transactions are dropped, because
+    /// their markers may be among the lost records.
+    async fn restore_producers(&mut self) {
+        if self.input.uploaded_end.is_none() || !self.state.producers.is_empty() {
+            return;
+        }
+        let name = self.dir.join(SegmentFile::Snapshot.name(self.end()));
+        let Ok(Some(bytes)) = self.disk.read_small(&name, SNAPSHOT_BYTES_MAX).await else { return };
+        let Ok(mut producers) = ProducerTable::decode_snapshot(&bytes) else { return };
+        producers.forget_open();
+        if producers.has_transactions() {
+            producers.know_ends_from(self.end());
+        }
+        self.state.producers = producers;
+    }
+
+    /// Moves the local log start offset past `offsets` as far as they are uploaded. The local batch there only takes
+    /// the place of lost records, and would hide the uploaded ones from consumers.
+    fn prefer_uploaded(&mut self, offsets: Range<Offset>) {
+        let Some(uploaded_end) = self.input.uploaded_end else { return };
+        if offsets.start < uploaded_end && !self.input.has_other_copy {
+            self.state.log_start = self.state.log_start.max(offsets.end.min(uploaded_end));
+        }
     }
 
     /// Adds new segments of empty filler batches in place of the lost offsets up to `end`.
@@ -260,6 +289,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
             BatchHeader::peek_mut(&mut marker)
                 .expect("a marker is a batch")
                 .stamp(self.end(), self.leader_epoch());
+            self.prefer_uploaded(self.end()..self.end().plus(1));
             self.append(output, &marker, None).await?;
             self.report.aborted_transactions += 1;
         }
@@ -278,6 +308,10 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
     ) -> DiskResult<()> {
         let header = BatchHeader::peek(batch).expect("the batch was validated");
         output.append(header, batch, original_position).await?;
+        // This includes the filler batches of an interrupted salvage.
+        if header.record_count() == 0 {
+            self.prefer_uploaded(header.base_offset()..header.next_offset());
+        }
         let PartitionState { epochs, producers, .. } = &mut self.state;
         epochs.assign(header.leader_epoch(), header.base_offset());
         let is_marker = header.attributes().is_control();
@@ -315,6 +349,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
     async fn finish(mut self) -> DiskResult<(PartitionState, SalvagedPartition)> {
         let evidence = &self.input.evidence;
         self.add_filler_segments(evidence.log_end.max(evidence.log_start)).await?;
+        self.restore_producers().await;
         if self.report.is_end_unknown && !self.input.has_other_copy && self.state.producers.open_len() > 0 {
             let mut output = SegmentOutput::open(self.disk, self.dir.clone(), self.end()).await?;
             self.abort_open_transactions(&mut output, Offset(i64::MAX)).await?;
@@ -324,8 +359,16 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         for kind in [SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TxnIndex] {
             self.disk.remove(&self.dir.join(kind.name(end))).await?;
         }
+        let start = evidence.log_start.max(self.state.log_start);
+        if start > evidence.log_start {
+            self.report.offsets.start = start;
+            self.report.lost.retain_mut(|lost| {
+                lost.start = lost.start.max(start);
+                lost.start < lost.end
+            });
+        }
         let state = &mut self.state;
-        (state.log_start, state.index) = (evidence.log_start, IndexTail::new(end));
+        (state.log_start, state.index) = (start, IndexTail::new(end));
         state.epochs.truncate_from_start(state.log_start);
         state.gaps |= self.input.is_compacted;
         state.cleaned = evidence.state.as_ref().map_or(Offset::ZERO, |old| old.cleaned.min(end));
