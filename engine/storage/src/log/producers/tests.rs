@@ -64,6 +64,25 @@ fn first_unstable_offset_advances_with_the_high_watermark() {
 }
 
 #[test]
+fn a_rebuilt_table_keeps_only_the_open_transactions_that_the_log_ends() {
+    let mut rebuilt = of(&[data(1, 0, 0, 0), data(2, 0, 0, 1), data(3, 0, 0, 2)]);
+    let later = of(&[data(2, 0, 0, 1), data(3, 0, 0, 2), marker(2, 0, COMMIT, 3)]);
+    rebuilt.reconcile_transactions(&later, Offset(3));
+    assert_eq!((rebuilt.open_len(), rebuilt.settle(Offset(3), Offset(3))), (2, Some(Offset(1))));
+}
+
+#[test]
+fn a_table_of_idle_producers_with_markers_can_be_decoded() {
+    let (later, mut rebuilt) = (of(&[data(1, 0, 0, 0), marker(1, 1, COMMIT, 1)]), ProducerTable::new());
+    rebuilt.keep_idle(&later, Offset(2));
+    rebuilt.reconcile_transactions(&later, Offset(2));
+    let mut bytes = Vec::new();
+    rebuilt.encode(&mut bytes);
+    let (decoded, _) = ProducerTable::decode(&bytes).expect("the table is consistent");
+    assert_eq!(decoded.get(1).map(|entry| entry.epoch), Some(1));
+}
+
+#[test]
 fn markers_are_fenced_by_producer_and_coordinator_epoch_as_in_kafka() {
     let table = of(&[data(1, 3, 0, 0), marker(1, 3, COMMIT, 1), data(1, 3, 1, 2)]);
     let check = |epoch, coordinator_epoch, version| {

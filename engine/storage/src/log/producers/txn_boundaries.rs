@@ -153,6 +153,24 @@ impl ProducerTable {
         }
     }
 
+    /// Makes a table that was rebuilt for `offset` agree with `later`, the state at the log end. It drops each open
+    /// transaction that no marker from `offset` on will end, which a `.snapshot` can hold if the log has since been
+    /// salvaged or restarted.
+    pub(crate) fn reconcile_transactions(&mut self, later: &ProducerTable, offset: Offset) {
+        for (producer, entry) in &mut self.entries {
+            let will_end = later
+                .get(*producer)
+                .is_some_and(|later| later.txn_first_offset.is_some() || later.last_marker() >= Some(offset));
+            if !will_end {
+                entry.txn_first_offset = None;
+            }
+        }
+        // Entries taken from `later` may have markers, which only a table with transactions can encode.
+        if self.has_transactions() || later.has_transactions() {
+            self.know_ends_from(offset);
+        }
+    }
+
     /// Discards all open transactions.
     pub(crate) fn forget_open(&mut self) {
         self.entries.values_mut().for_each(|entry| entry.txn_first_offset = None);

@@ -43,6 +43,7 @@ impl<D: Disk> Truncator<D> {
             }
             lost.into_iter().for_each(|producer| producers.recall(producer, &read, &current));
             producers.keep_idle(&current, at);
+            producers.reconcile_transactions(&current, at);
         }
         // If the topic used to be compacted, the marker of an open transaction may be gone, and the follower would wait
         // for it forever.
