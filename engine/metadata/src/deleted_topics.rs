@@ -37,23 +37,13 @@ impl DeletedTopics {
     }
 }
 
-/// The deletions take no part in comparing images. Snapshots omit them below the metadata version that introduces
-/// them, so two nodes at the same position may remember different ones.
-impl PartialEq for DeletedTopics {
-    fn eq(&self, _: &DeletedTopics) -> bool {
-        true
-    }
-}
-
-impl Eq for DeletedTopics {}
-
 #[cfg(test)]
 mod tests {
     use uuid::Uuid;
 
     use super::*;
     use crate::storage::{decode_snapshot, encode_snapshot};
-    use crate::{DELETIONS_LEVEL, Image, METADATA_VERSION, MetadataRecord};
+    use crate::{DELETIONS_LEVEL, Image, METADATA_VERSION, MetadataRecord, Position};
 
     fn id(number: usize) -> TopicId {
         TopicId(Uuid::from_u128(number as u128 + 1))
@@ -73,6 +63,16 @@ mod tests {
         image.apply(&MetadataRecord::EarlierDeletion { id: id(0) }).unwrap();
         image.apply(&MetadataRecord::TopicCreated { id: id(1), name: "orders".into() }).unwrap();
         assert_eq!(image.known_deletions(vec![id(1), id(2)]), [id(0), id(2)]);
+    }
+
+    #[test]
+    fn an_image_knows_whether_a_snapshot_skipped_entries() {
+        let mut older = Image::default();
+        older.advance(Position { index: 3, term: 1 });
+        let mut newer = older.clone();
+        newer.advance(Position { index: 5, term: 1 });
+        let loaded = decode_snapshot(&encode_snapshot(&newer)).unwrap();
+        assert!(loaded.replaces(&older) && !newer.replaces(&older) && !loaded.replaces(&newer));
     }
 
     #[test]

@@ -258,6 +258,6 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Image, StorageError> {
     for record in &records {
         image.apply(record)?;
     }
-    image.advance(position);
+    image.advance_to_snapshot(position);
     Ok(image)
 }

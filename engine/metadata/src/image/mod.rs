@@ -60,7 +60,7 @@ struct State {
     position: Position,
     cluster: Option<Uuid>,
     topics: Topics,
-    deleted_topics: Arc<DeletedTopics>,
+    history: History,
     remote: Arc<RemoteStorage>,
     brokers: BTreeMap<NodeId, Broker>,
     sessions: BTreeMap<NodeId, BrokerSession>,
@@ -78,6 +78,23 @@ struct State {
     quotas: Arc<Quotas>,
     tokens: Arc<DelegationTokens>,
 }
+
+/// What a node knows of the changes that led to its image.
+#[derive(Clone, Debug, Default)]
+struct History {
+    deleted_topics: Arc<DeletedTopics>,
+    /// The index of the snapshot that the image was loaded from.
+    snapshot_index: u64,
+}
+
+/// The history takes no part in comparing images, because two nodes at the same position may know different parts.
+impl PartialEq for History {
+    fn eq(&self, _: &History) -> bool {
+        true
+    }
+}
+
+impl Eq for History {}
 
 /// The feature that selects the transaction protocol (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
@@ -121,14 +138,14 @@ impl Image {
     /// created it was lost.
     #[must_use]
     pub fn was_deleted(&self, id: TopicId) -> bool {
-        self.0.deleted_topics.contains(id) && self.topic_by_id(id).is_none()
+        self.0.history.deleted_topics.contains(id) && self.topic_by_id(id).is_none()
     }
 
     /// Returns the topics whose files may be deleted at startup: those that this image remembers as deleted, and those
     /// that the local metadata log deletes (`logged`). A topic that exists is never returned.
     #[must_use]
     pub fn known_deletions(&self, logged: Vec<TopicId>) -> Vec<TopicId> {
-        let all: BTreeSet<_> = self.0.deleted_topics.iter().chain(logged).collect();
+        let all: BTreeSet<_> = self.0.history.deleted_topics.iter().chain(logged).collect();
         all.into_iter().filter(|&id| self.topic_by_id(id).is_none()).collect()
     }
 
@@ -361,13 +378,18 @@ impl Image {
             | MetadataRecord::PartitionChanged { key, state: partition } => state.topics.set(*key, partition),
             MetadataRecord::TopicDeleted { id } => {
                 if let Some(generation) = state.remote.generation(*id) {
-                    state.apply_remote(&RemoteRecord::TopicRetired(TopicGeneration { topic: *id, generation }));
+                    state.apply_remote(&RemoteRecord::TopicRetired(TopicGeneration {
+                        topic: *id,
+                        generation,
+                    }));
                 }
                 state.topics.delete(*id);
-                Arc::make_mut(&mut state.deleted_topics).insert(*id);
+                Arc::make_mut(&mut state.history.deleted_topics).insert(*id);
             }
             MetadataRecord::Remote(record) => state.apply_remote(record),
-            MetadataRecord::EarlierDeletion { id } => Arc::make_mut(&mut state.deleted_topics).insert(*id),
+            MetadataRecord::EarlierDeletion { id } => {
+                Arc::make_mut(&mut state.history.deleted_topics).insert(*id)
+            }
             MetadataRecord::ConfigSet { resource, name, value } => {
                 state.configs_mut(*resource).insert(name.clone(), value.clone());
             }
@@ -440,6 +462,19 @@ impl Image {
     /// Records that all entries up to `position` have been applied.
     pub fn advance(&mut self, position: Position) {
         Arc::make_mut(&mut self.0).position = position;
+    }
+
+    /// Like [`Image::advance`], for an image that was loaded from a snapshot.
+    pub(super) fn advance_to_snapshot(&mut self, position: Position) {
+        self.advance(position);
+        Arc::make_mut(&mut self.0).history.snapshot_index = position.index;
+    }
+
+    /// Returns whether a snapshot replaced `older` on the way to this image. The two may then be of different
+    /// histories.
+    #[must_use]
+    pub fn replaces(&self, older: &Image) -> bool {
+        self.0.history.snapshot_index > older.position().index
     }
 
     fn check(&self, record: &MetadataRecord) -> Result<(), ApplyError> {

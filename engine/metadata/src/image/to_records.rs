@@ -37,7 +37,7 @@ impl Image {
             out.extend(topic.configs.iter().map(|kv| config(ConfigResource::Topic(topic.id), kv)));
         }
         if self.feature(METADATA_VERSION) >= Some(DELETIONS_LEVEL.into()) {
-            out.extend(state.deleted_topics.iter().map(|id| MetadataRecord::EarlierDeletion { id }));
+            out.extend(state.history.deleted_topics.iter().map(|id| MetadataRecord::EarlierDeletion { id }));
         }
         out.extend(state.remote.to_records().into_iter().map(MetadataRecord::Remote));
         for (&node, configs) in &state.node_configs {

@@ -40,8 +40,10 @@ impl<R: Runtime> PartitionMover<R> {
         let node = self.context.node.id;
         let was_following = (before.isr.contains(&node) || before.adding().contains(&node))
             && before.last_risky_election() == after.last_risky_election();
-        let is_at_risk =
-            is_recovery || !was_following && may_truncate_acknowledged(new, after, log.last_epoch);
+        // A snapshot does not show whether the replica was moved away, or was never assigned in its history.
+        let is_at_risk = is_recovery
+            || new.replaces(old)
+            || !was_following && may_truncate_acknowledged(new, after, log.last_epoch);
         is_at_risk.then_some(SetAsideReason::Reassigned)
     }
 
