@@ -1,0 +1,113 @@
+//! The object store, with request counters.
+
+use std::cell::Cell;
+use std::ops::Range;
+use std::rc::Rc;
+
+use base::io::{ObjectStore, StoreError};
+use bytes::Bytes;
+
+/// One core's use of the bucket since the broker started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BucketStats {
+    /// The number of uploads that were started.
+    pub put_requests: u64,
+    /// The number of ranged reads that were started.
+    pub get_requests: u64,
+    /// The number of listings that were started.
+    pub list_requests: u64,
+    /// The number of deletions that were started, each of any number of objects.
+    pub delete_requests: u64,
+    /// The number of requests that the store refused or did not respond to.
+    pub failed_requests: u64,
+    /// The size of the successful uploads.
+    pub uploaded_bytes: u64,
+    /// The size of the successful reads.
+    pub downloaded_bytes: u64,
+    /// The number of objects in successful deletions.
+    pub deleted_objects: u64,
+    /// The number of times that a read found a missing or corrupt object, or a gap between objects.
+    pub unreadable_objects: u64,
+}
+
+/// An [`ObjectStore`] that counts its requests.
+#[derive(Debug)]
+pub struct Bucket {
+    store: Rc<dyn ObjectStore>,
+    stats: Cell<BucketStats>,
+}
+
+impl Bucket {
+    /// Wraps a store.
+    #[must_use]
+    pub fn new(store: Rc<dyn ObjectStore>) -> Rc<Bucket> {
+        Rc::new(Bucket { store, stats: Cell::default() })
+    }
+
+    /// Calls [`ObjectStore::put`].
+    ///
+    /// # Errors
+    /// If the request fails. The object may exist nevertheless.
+    pub async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
+        let bytes: u64 = parts.iter().map(|part| part.len() as u64).sum();
+        self.count(|stats| stats.put_requests += 1);
+        self.store.put(name, parts).await.inspect_err(|error| self.count_failure(error))?;
+        self.count(|stats| stats.uploaded_bytes += bytes);
+        Ok(())
+    }
+
+    /// Calls [`ObjectStore::get`].
+    ///
+    /// # Errors
+    /// If the request fails, or the object is missing or too short.
+    pub async fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        self.count(|stats| stats.get_requests += 1);
+        let bytes = self.store.get(name, range).await.inspect_err(|error| self.count_failure(error))?;
+        self.count(|stats| stats.downloaded_bytes += bytes.len() as u64);
+        Ok(bytes)
+    }
+
+    /// Calls [`ObjectStore::list`].
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn list(&self, directory: &str, limit: usize) -> Result<Vec<String>, StoreError> {
+        self.count(|stats| stats.list_requests += 1);
+        self.store.list(directory, limit).await.inspect_err(|error| self.count_failure(error))
+    }
+
+    /// Calls [`ObjectStore::delete`].
+    ///
+    /// # Errors
+    /// If the request fails. Some of the objects may have been deleted.
+    pub async fn delete(&self, names: Vec<String>) -> Result<(), StoreError> {
+        let objects = names.len() as u64;
+        self.count(|stats| stats.delete_requests += 1);
+        self.store.delete(names).await.inspect_err(|error| self.count_failure(error))?;
+        self.count(|stats| stats.deleted_objects += objects);
+        Ok(())
+    }
+
+    /// Returns the counters.
+    #[must_use]
+    pub fn stats(&self) -> BucketStats {
+        self.stats.get()
+    }
+
+    pub(crate) fn count_unreadable(&self) {
+        self.count(|stats| stats.unreadable_objects += 1);
+    }
+
+    /// A response that an object is absent is not a failure of the store.
+    fn count_failure(&self, error: &StoreError) {
+        if matches!(error, StoreError::Unavailable(_)) {
+            self.count(|stats| stats.failed_requests += 1);
+        }
+    }
+
+    fn count(&self, change: impl FnOnce(&mut BucketStats)) {
+        let mut stats = self.stats.get();
+        change(&mut stats);
+        self.stats.set(stats);
+    }
+}

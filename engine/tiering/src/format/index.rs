@@ -1,0 +1,119 @@
+//! Encodes and validates the index of an object.
+
+use std::ops::Range;
+
+use base::Offset;
+use metadata::bytes::{Reader, put_list};
+use metadata::{Malformed, RemoteObject};
+
+use super::block::{BlockInfo, BlockRef, RemoteAborted};
+use super::spine::SpineEntry;
+
+const MAGIC: &[u8; 4] = b"RLTI";
+const VERSION: u16 = 1;
+const BLOCK_BYTES: usize = 8 + 4 + 8 + 4;
+const ABORTED_BYTES: usize = 8 + 8 + 8;
+
+/// An upper bound for the ratio of an index's size in memory to its encoded size.
+const EXPANSION: usize = 3;
+const _: () = assert!(size_of::<SpineEntry>() <= EXPANSION * SpineEntry::ENCODED_BYTES_MIN);
+const _: () = assert!(size_of::<BlockInfo>() <= EXPANSION * BLOCK_BYTES);
+
+/// The index of an object.
+#[derive(Debug)]
+pub(crate) struct ObjectIndex {
+    /// The blocks, which cover the object's offsets and batches exactly.
+    pub(crate) blocks: Box<[BlockInfo]>,
+    pub(super) aborted: Box<[RemoteAborted]>,
+    /// The earlier objects, oldest first.
+    pub(crate) spine: Box<[SpineEntry]>,
+}
+
+impl ObjectIndex {
+    /// The bytes of the index in its object.
+    pub(crate) fn range(object: &RemoteObject) -> Range<u64> {
+        u64::from(object.data_bytes)..u64::from(object.data_bytes) + u64::from(object.index_bytes)
+    }
+
+    /// An upper bound for the heap memory of an object's decoded index.
+    pub(crate) fn memory_bytes(object: &RemoteObject) -> usize {
+        (object.index_bytes as usize).saturating_mul(EXPANSION)
+    }
+
+    /// Returns the first block of `object` that ends above `from`.
+    pub(crate) fn block(&self, object: &RemoteObject, from: Offset) -> Option<BlockRef> {
+        let info = *self.blocks.get(self.blocks.partition_point(|block| block.end <= from))?;
+        let later = &self.aborted[self.aborted.partition_point(|txn| txn.last < info.base)..];
+        let aborted = later.iter().filter(|txn| txn.overlaps(info.base, info.end)).copied().collect();
+        Some(BlockRef { info, end_position: object.position.saturating_add(info.range().end), aborted })
+    }
+
+    /// Encodes the index. It ignores the fields of `object` that describe the index itself.
+    pub(super) fn encode(&self, object: &RemoteObject) -> Vec<u8> {
+        let mut out = MAGIC.to_vec();
+        out.extend_from_slice(&VERSION.to_be_bytes());
+        out.extend_from_slice(object.id.as_bytes());
+        out.extend_from_slice(&object.base.0.to_be_bytes());
+        out.extend_from_slice(&object.position.to_be_bytes());
+        put_list(&mut out, &self.blocks, |out, block| {
+            out.extend_from_slice(&block.end.0.to_be_bytes());
+            out.extend_from_slice(&block.bytes.to_be_bytes());
+            out.extend_from_slice(&block.max_timestamp.to_be_bytes());
+            out.extend_from_slice(&block.crc.to_be_bytes());
+        });
+        put_list(&mut out, &self.aborted, |out, txn| {
+            out.extend_from_slice(&txn.producer.to_be_bytes());
+            out.extend_from_slice(&txn.first.0.to_be_bytes());
+            out.extend_from_slice(&txn.last.0.to_be_bytes());
+        });
+        put_list(&mut out, &self.spine, |out, entry| entry.encode(out));
+        let size = (out.len() + size_of::<u32>()) as u32;
+        out.extend_from_slice(&size.to_be_bytes());
+        out
+    }
+
+    /// Decodes and validates the index of `object`. The error describes the corruption.
+    pub(crate) fn decode(object: &RemoteObject, bytes: &[u8]) -> Result<ObjectIndex, &'static str> {
+        if bytes.len() != object.index_bytes as usize || crc32c::crc32c(bytes) != object.index_crc {
+            return Err("the index does not match its checksum");
+        }
+        let mut r = Reader(bytes);
+        if r.bytes(MAGIC.len()) != Ok(&MAGIC[..]) || r.u16() != Ok(VERSION) {
+            return Err("the index has an unknown format, which a newer release may have written");
+        }
+        let index = ObjectIndex::decode_fields(object, r).map_err(|_| "the index is malformed")?;
+        if index.is_consistent(object) { Ok(index) } else { Err("the index contradicts the metadata") }
+    }
+
+    fn decode_fields(object: &RemoteObject, mut r: Reader<'_>) -> Result<ObjectIndex, Malformed> {
+        if (r.uuid()?, Offset(r.i64()?), r.u64()?) != (object.id, object.base, object.position) {
+            return Err(Malformed::Range);
+        }
+        let (mut base, mut start) = (object.base, 0_u32);
+        let blocks = r.list(BLOCK_BYTES, |r| {
+            let (end, bytes) = (Offset(r.i64()?), r.u32()?);
+            let block = BlockInfo { base, end, start, bytes, max_timestamp: r.i64()?, crc: r.u32()? };
+            (base, start) = (end, start.checked_add(bytes).ok_or(Malformed::Range)?);
+            Ok(block)
+        })?;
+        let aborted = r.list(ABORTED_BYTES, |r| {
+            Ok(RemoteAborted { producer: r.i64()?, first: Offset(r.i64()?), last: Offset(r.i64()?) })
+        })?;
+        let spine = r.list(SpineEntry::ENCODED_BYTES_MIN, SpineEntry::decode)?;
+        if r.u32()? != object.index_bytes {
+            return Err(Malformed::Range);
+        }
+        r.end()?;
+        Ok(ObjectIndex { blocks: blocks.into(), aborted: aborted.into(), spine: spine.into() })
+    }
+
+    /// The spine must name only earlier objects, or else a lookup might never end.
+    fn is_consistent(&self, object: &RemoteObject) -> bool {
+        let last = self.blocks.last().map(|block| (block.end, block.range().end));
+        last == Some((object.end, object.data_bytes.into()))
+            && self.blocks.iter().all(|block| block.base < block.end && block.bytes > 0)
+            && self.aborted.is_sorted_by_key(|txn| txn.last)
+            && self.spine.is_sorted_by(|earlier, later| earlier.end() <= later.base)
+            && self.spine.last().is_none_or(|entry| entry.end() <= object.base)
+    }
+}

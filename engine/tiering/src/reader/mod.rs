@@ -1,0 +1,208 @@
+//! Fetches, timestamp lookups and retention planning for the uploaded part of a log.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `hooks` | tasks and timers of the core |
+//! | `cache` | the memory budget: admission and eviction |
+//! | `loader` | downloads and checks indexes and blocks, and remembers failures |
+//! | `search` | finds objects by offset or time |
+//! | `pending` | the loads of fetches, which cannot wait |
+//! | `read_ahead` | loads the next blocks of sequential consumers |
+//! | `retention` | decides which objects have expired |
+//!
+//! Every read makes progress, however many readers share the budget. Loads are admitted in arrival order, a result is
+//! pinned until its reader has used it, and no reader waits for memory while it has a pin.
+
+mod cache;
+mod hooks;
+mod loader;
+mod pending;
+mod read_ahead;
+mod retention;
+mod search;
+
+use std::rc::Rc;
+
+use base::{Offset, WallMs};
+use bytes::Bytes;
+use metadata::{RemoteLog, RemotePartition};
+
+use self::cache::{LogId, Slot};
+pub use self::hooks::{LocalTask, ReaderHooks};
+use self::loader::Loader;
+use self::pending::PendingReads;
+use self::read_ahead::ReadAhead;
+use self::retention::RetentionPlanner;
+use crate::bucket::Bucket;
+use crate::error::RemoteError;
+use crate::format::{Block, RemoteBatches, Spine};
+use crate::sizes::TieringSizes;
+
+/// Reads remote logs for one core. It logs and counts its own failures, and has no task while it is not in use.
+///
+/// Every method fails if the bucket is unavailable, or if an object that it needs is missing or corrupt. The failure is
+/// remembered for a second, so callers may retry at any rate. If a caller drops its future, a request that has
+/// started still fills the cache, and one that waits for memory is cancelled.
+#[derive(Debug)]
+pub struct RemoteReader {
+    loader: Rc<Loader>,
+    pending: Rc<PendingReads>,
+    read_ahead: Rc<ReadAhead>,
+    retention: RetentionPlanner,
+    fanout: usize,
+}
+
+impl RemoteReader {
+    /// Creates a reader with an empty cache.
+    #[must_use]
+    pub fn new(bucket: Rc<Bucket>, sizes: TieringSizes, hooks: ReaderHooks) -> Rc<RemoteReader> {
+        let loader = Loader::new(bucket, sizes.read_bytes, hooks);
+        Rc::new(RemoteReader {
+            pending: PendingReads::new(loader.clone()),
+            read_ahead: ReadAhead::new(loader.clone(), &sizes),
+            retention: RetentionPlanner::default(),
+            fanout: sizes.fanout,
+            loader,
+        })
+    }
+
+    /// Returns the batches from `from` to the end of their block, up to `bytes_max`. With `at_least_one`, the first
+    /// batch may exceed that limit. The result is empty at or above the end of the remote log. The caller must check
+    /// the log start offset.
+    ///
+    /// Returns `None` if the block is not in memory. It is then loaded, and [`ReaderHooks::on_loaded`] is called.
+    ///
+    /// # Errors
+    /// If the block failed to load, or no object covers `from`.
+    pub fn try_read(
+        &self,
+        partition: &RemotePartition,
+        from: Offset,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<Option<RemoteBatches>, RemoteError> {
+        if from >= partition.log.end() {
+            return Ok(Some(RemoteBatches::empty(from, false)));
+        }
+        let log = LogId::of(partition);
+        let slot = self.loader.cache().block_at(log, from);
+        let Some((slot, block)) = slot.as_ref().and_then(|slot| Some((slot, slot.block()?))) else {
+            return self.pending.request(partition, from).map(|()| None);
+        };
+        let batches = block.read(from, bytes_max, at_least_one);
+        if batches.next > from {
+            self.pending.collect(log, from);
+        }
+        self.record_read(partition, slot, block, batches.next);
+        Ok(Some(batches))
+    }
+
+    /// Like [`RemoteReader::try_read`], but waits for the block.
+    ///
+    /// # Errors
+    /// If the block fails to load, or no object covers `from`.
+    pub async fn read(
+        &self,
+        partition: &RemotePartition,
+        from: Offset,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<RemoteBatches, RemoteError> {
+        if from >= partition.log.end() {
+            return Ok(RemoteBatches::empty(from, false));
+        }
+        let pin = search::load_block(&self.loader, partition, from).await?;
+        let batches = pin.block().read(from, bytes_max, at_least_one);
+        self.record_read(partition, &pin.slot, pin.block(), batches.next);
+        Ok(batches)
+    }
+
+    /// Returns the batches from `from` to the end of their block, for a lookup. It starts no read-ahead.
+    ///
+    /// # Errors
+    /// If the block fails to load, or no object covers `from`.
+    pub async fn read_block(
+        &self,
+        partition: &RemotePartition,
+        from: Offset,
+    ) -> Result<RemoteBatches, RemoteError> {
+        if from >= partition.log.end() {
+            return Ok(RemoteBatches::empty(from, false));
+        }
+        Ok(search::load_block(&self.loader, partition, from).await?.block().read(from, usize::MAX, true))
+    }
+
+    /// Returns the batches from `from` to the end of their block, if it is in memory. It starts no load.
+    #[must_use]
+    pub fn cached(&self, partition: &RemotePartition, from: Offset) -> Option<Bytes> {
+        let slot = self.loader.cache().block_at(LogId::of(partition), from)?;
+        Some(slot.block()?.read(from, usize::MAX, true).bytes)
+    }
+
+    fn record_read(&self, partition: &RemotePartition, slot: &Rc<Slot>, block: &Block, next: Offset) {
+        let reached_end = next >= block.info.end;
+        self.loader.cache().touch(slot, reached_end);
+        if reached_end {
+            self.read_ahead.advance(partition, block);
+        }
+    }
+
+    /// Finds the first block with offsets at or above `from` and the log start that may hold a record with at least
+    /// this timestamp. Returns the first such offset of the block.
+    ///
+    /// # Errors
+    /// If an index fails to load.
+    pub async fn locate_timestamp(
+        &self,
+        partition: &RemotePartition,
+        timestamp: i64,
+        from: Offset,
+    ) -> Result<Option<Offset>, RemoteError> {
+        search::locate_timestamp(&self.loader, partition, timestamp, from).await
+    }
+
+    /// Returns the largest timestamp of the batches that end above the log start, or `None` if none has one. After a
+    /// DeleteRecords into a batch, it may belong to a deleted record of that batch.
+    ///
+    /// # Errors
+    /// If an index or the first block fails to load.
+    pub async fn max_timestamp(&self, partition: &RemotePartition) -> Result<Option<i64>, RemoteError> {
+        search::max_timestamp(&self.loader, partition).await
+    }
+
+    /// Returns the spine for the partition's next object. It is empty if no offsets are retained.
+    ///
+    /// # Errors
+    /// Only if the bucket is unavailable. Lost objects do not prevent uploads.
+    pub async fn spine(&self, partition: &RemotePartition) -> Result<Spine, RemoteError> {
+        search::spine(&self.loader, partition, self.fanout).await
+    }
+
+    /// Returns the remote log after retention, or `None` if it is unchanged. As in Kafka, objects expire oldest first,
+    /// up to the first one that matches none of these rules:
+    ///
+    /// 1. The object is entirely below the latest DeleteRecords.
+    /// 2. `excess_bytes`, counted from the start of [`RemoteLog::bytes`], covers the whole object.
+    /// 3. The object's retention time is before `older_than`.
+    ///
+    /// A group that has expired as a whole is not read, so its objects may be missing. While the oldest object of the
+    /// previous plan is retained, the future is ready at once.
+    ///
+    /// # Errors
+    /// If an index fails to load before anything is found to have expired.
+    pub async fn plan_retention(
+        &self,
+        partition: &RemotePartition,
+        older_than: Option<WallMs>,
+        excess_bytes: u64,
+    ) -> Result<Option<RemoteLog>, RemoteError> {
+        self.retention.plan(&self.loader, partition, older_than, excess_bytes).await
+    }
+
+    /// The memory of the cache and the loads in flight, plus about 140 bytes for each partition whose retention is
+    /// planned here.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.loader.cache().bytes() + self.retention.memory_bytes()
+    }
+}

@@ -1,0 +1,178 @@
+//! Finds objects and blocks by descending the spine.
+
+use std::rc::Rc;
+
+use base::Offset;
+use metadata::{RemoteObject, RemotePartition};
+
+use super::cache::LogId;
+use super::loader::{Loader, ObjectPart, SlotPin};
+use crate::error::RemoteError;
+use crate::format::{ObjectIndex, Spine, SpineEntry};
+
+/// A forward search through a remote log. It reads only the indexes of objects that end above its position.
+pub(super) struct Search<'a> {
+    loader: &'a Rc<Loader>,
+    partition: &'a RemotePartition,
+    from: Offset,
+    /// The newest object that the search has rejected, alone or with its group.
+    pub(super) rejected: Option<RemoteObject>,
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(loader: &'a Rc<Loader>, partition: &'a RemotePartition, from: Offset) -> Search<'a> {
+        Search { loader, partition, from: from.max(partition.log.start), rejected: None }
+    }
+
+    /// Returns the next object that `is_wanted` accepts. It must accept every group that has such a member.
+    pub(super) async fn next(
+        &mut self,
+        is_wanted: impl Fn(&SpineEntry) -> bool,
+    ) -> Result<Option<RemoteObject>, RemoteError> {
+        let whole_log = SpineEntry::whole_log(&self.partition.log);
+        let mut entry = whole_log;
+        while self.from < whole_log.end() {
+            if !is_wanted(&entry) {
+                self.reject(&entry);
+                entry = whole_log;
+            } else if entry.is_single() {
+                self.from = entry.end();
+                return Ok(Some(entry.last));
+            } else {
+                let members = members(self.loader, LogId::of(self.partition), &entry, self.from).await?;
+                entry = whole_log;
+                for member in members {
+                    if is_wanted(&member) {
+                        entry = member;
+                        break;
+                    }
+                    self.reject(&member);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn reject(&mut self, entry: &SpineEntry) {
+        (self.from, self.rejected) = (self.from.max(entry.end()), Some(entry.last));
+    }
+}
+
+/// Returns the objects and smaller groups of `group` that end above `from`, oldest first.
+async fn members(
+    loader: &Rc<Loader>,
+    log: LogId,
+    group: &SpineEntry,
+    from: Offset,
+) -> Result<Vec<SpineEntry>, RemoteError> {
+    let from = from.max(group.base);
+    let with = |spine: &[SpineEntry], objects: &[RemoteObject]| -> Vec<SpineEntry> {
+        let entries = spine.iter().copied().chain(objects.iter().copied().map(SpineEntry::single));
+        entries.filter(|entry| entry.end() > from).collect()
+    };
+    let last = group.last;
+    match group.before_last {
+        _ if last.base <= from => return Ok(with(&[], &[last])),
+        Some(before) if before.base <= from => return Ok(with(&[], &[before, last])),
+        _ => {}
+    }
+    let result = loader.with_index(log, last, |index| with(&index.spine, &[last])).await;
+    match (result, group.before_last) {
+        (Err(error), Some(before)) if !error.is_transient() => {
+            loader.with_index(log, before, |index| with(&index.spine, &[before, last])).await
+        }
+        (result, _) => result,
+    }
+}
+
+/// Loads and pins the block that covers `from`, which must be below the end of the remote log.
+pub(super) async fn load_block(
+    loader: &Rc<Loader>,
+    partition: &RemotePartition,
+    from: Offset,
+) -> Result<SlotPin, RemoteError> {
+    let log = LogId::of(partition);
+    if let Some(pin) = loader.pin_known_block(log, from) {
+        return pin.loaded().await;
+    }
+    let object = Search::new(loader, partition, from).next(|_| true).await?;
+    if let Some(object) = object.filter(|object| object.base <= from)
+        && let Some(block) = loader.with_index(log, object, |index| index.block(&object, from)).await?
+    {
+        return loader.pin(ObjectPart::block(log, object, block)).loaded().await;
+    }
+    let to = object.map_or(partition.log.end(), |object| object.base);
+    let error = RemoteError::Gap { key: partition.key, from, to };
+    loader.report(&error);
+    Err(error)
+}
+
+pub(super) async fn locate_timestamp(
+    loader: &Rc<Loader>,
+    partition: &RemotePartition,
+    timestamp: i64,
+    from: Offset,
+) -> Result<Option<Offset>, RemoteError> {
+    let from = from.max(partition.offsets().start);
+    let first_match = |index: &ObjectIndex| {
+        let block = index.blocks.iter().find(|block| block.end > from && block.max_timestamp >= timestamp)?;
+        Some(block.base.max(from))
+    };
+    let mut search = Search::new(loader, partition, from);
+    while let Some(object) = search.next(|entry| entry.max_timestamp >= timestamp).await? {
+        if let Some(offset) = loader.with_index(LogId::of(partition), object, first_match).await? {
+            return Ok(Some(offset));
+        }
+    }
+    Ok(None)
+}
+
+pub(super) async fn max_timestamp(
+    loader: &Rc<Loader>,
+    partition: &RemotePartition,
+) -> Result<Option<i64>, RemoteError> {
+    let (log, start) = (LogId::of(partition), partition.offsets().start);
+    let mut max = -1;
+    // Newest first, because the entries that reach below the start then rarely have to be opened.
+    let mut pending = vec![SpineEntry::whole_log(&partition.log)];
+    while let Some(entry) = pending.pop() {
+        if entry.end() <= start || entry.max_timestamp <= max {
+            continue;
+        }
+        if entry.base >= start && entry.has_exact_times() {
+            max = entry.max_timestamp;
+        } else if entry.is_single() {
+            let later_blocks = |index: &ObjectIndex| {
+                let blocks = index.blocks.iter().filter(|block| block.base > start);
+                blocks.map(|block| block.max_timestamp).fold(max, i64::max)
+            };
+            max = loader.with_index(log, entry.last, later_blocks).await?;
+            if max < entry.max_timestamp {
+                max = max.max(load_block(loader, partition, start).await?.block().max_timestamp_from(start));
+            }
+        } else {
+            pending.extend(members(loader, log, &entry, start).await?);
+        }
+    }
+    Ok((max >= 0).then_some(max))
+}
+
+pub(super) async fn spine(
+    loader: &Rc<Loader>,
+    partition: &RemotePartition,
+    fanout: usize,
+) -> Result<Spine, RemoteError> {
+    let mut spine = Spine::default();
+    if partition.offsets().is_empty() {
+        return Ok(spine);
+    }
+    let whole_log = SpineEntry::whole_log(&partition.log);
+    match members(loader, LogId::of(partition), &whole_log, partition.log.start).await {
+        Ok(entries) => entries.into_iter().for_each(|entry| spine.push(entry, fanout)),
+        Err(error) if error.is_transient() => return Err(error),
+        // Both of the newest objects are lost. Uploads must go on, or the local disk would fill. Reads of the older
+        // offsets keep failing, until either object is restored.
+        Err(_) => spine.push(whole_log, fanout),
+    }
+    Ok(spine)
+}

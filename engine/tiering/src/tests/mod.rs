@@ -1,0 +1,11 @@
+//! Tests with an in-memory store and virtual time.
+
+mod executor;
+mod failures;
+mod fixture;
+mod format;
+mod lookups;
+mod memory;
+mod read_ahead;
+mod retention;
+mod store;
