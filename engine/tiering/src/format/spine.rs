@@ -19,6 +19,7 @@ const UNKNOWN_LEVEL: u8 = u8::MAX;
 pub(crate) struct SpineEntry {
     level: u8,
     pub(crate) base: Offset,
+    /// `i64::MAX` for a group with a gap, whose records may have any timestamp. A search by time always enters it.
     pub(crate) max_timestamp: i64,
     /// The latest retention time of the members.
     pub(crate) retention_time: WallMs,
@@ -62,7 +63,7 @@ impl SpineEntry {
 
     /// Returns whether the times are those of the members, and not just upper bounds.
     pub(crate) fn has_exact_times(&self) -> bool {
-        self.level != UNKNOWN_LEVEL
+        self.is_single() || self.max_timestamp != i64::MAX
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -134,7 +135,11 @@ impl Spine {
                 before_last: if newest.is_single() { Some(previous.last) } else { newest.before_last },
                 ..newest
             };
-            for member in self.entries.drain(self.entries.len() - count..) {
+            let first = self.entries.len() - count;
+            if self.entries[first..].windows(2).any(|pair| pair[0].end() < pair[1].base) {
+                group.max_timestamp = i64::MAX;
+            }
+            for member in self.entries.drain(first..) {
                 group.base = group.base.min(member.base);
                 group.max_timestamp = group.max_timestamp.max(member.max_timestamp);
                 group.retention_time = group.retention_time.max(member.retention_time);

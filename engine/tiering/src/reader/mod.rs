@@ -151,7 +151,7 @@ impl RemoteReader {
     /// this timestamp. Returns the first such offset of the block.
     ///
     /// # Errors
-    /// If an index fails to load.
+    /// If an index fails to load, or a gap between objects may hold an earlier match.
     pub async fn locate_timestamp(
         &self,
         partition: &RemotePartition,
@@ -165,7 +165,7 @@ impl RemoteReader {
     /// DeleteRecords into a batch, it may belong to a deleted record of that batch.
     ///
     /// # Errors
-    /// If an index or the first block fails to load.
+    /// If an index or the first block fails to load, or the retained objects have a gap.
     pub async fn max_timestamp(&self, partition: &RemotePartition) -> Result<Option<i64>, RemoteError> {
         search::max_timestamp(&self.loader, partition).await
     }

@@ -1,5 +1,6 @@
 //! Finds objects and blocks by descending the spine.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use base::Offset;
@@ -17,11 +18,13 @@ pub(super) struct Search<'a> {
     from: Offset,
     /// The newest object that the search has rejected, alone or with its group.
     pub(super) rejected: Option<RemoteObject>,
+    /// The first gap between objects that the search has passed, except within a rejected group.
+    gap: Option<Range<Offset>>,
 }
 
 impl<'a> Search<'a> {
     pub(super) fn new(loader: &'a Rc<Loader>, partition: &'a RemotePartition, from: Offset) -> Search<'a> {
-        Search { loader, partition, from: from.max(partition.log.start), rejected: None }
+        Search { loader, partition, from: from.max(partition.log.start), rejected: None, gap: None }
     }
 
     /// Returns the next object that `is_wanted` accepts. It must accept every group that has such a member.
@@ -36,7 +39,7 @@ impl<'a> Search<'a> {
                 self.reject(&entry);
                 entry = whole_log;
             } else if entry.is_single() {
-                self.from = entry.end();
+                self.pass(&entry);
                 return Ok(Some(entry.last));
             } else {
                 let members = members(self.loader, LogId::of(self.partition), &entry, self.from).await?;
@@ -54,8 +57,23 @@ impl<'a> Search<'a> {
     }
 
     fn reject(&mut self, entry: &SpineEntry) {
-        (self.from, self.rejected) = (self.from.max(entry.end()), Some(entry.last));
+        self.pass(entry);
+        self.rejected = Some(entry.last);
     }
+
+    fn pass(&mut self, entry: &SpineEntry) {
+        if self.gap.is_none() && self.from < entry.base {
+            self.gap = Some(self.from..entry.base);
+        }
+        self.from = self.from.max(entry.end());
+    }
+}
+
+/// Logs and counts that no object holds `offsets`, and returns the error.
+fn report_gap(loader: &Loader, partition: &RemotePartition, offsets: Range<Offset>) -> RemoteError {
+    let error = RemoteError::Gap { key: partition.key, from: offsets.start, to: offsets.end };
+    loader.report(&error);
+    error
 }
 
 /// Returns the objects and smaller groups of `group` that end above `from`, oldest first.
@@ -102,9 +120,7 @@ pub(super) async fn load_block(
         return loader.pin(ObjectPart::block(log, object, block)).loaded().await;
     }
     let to = object.map_or(partition.log.end(), |object| object.base);
-    let error = RemoteError::Gap { key: partition.key, from, to };
-    loader.report(&error);
-    Err(error)
+    Err(report_gap(loader, partition, from..to))
 }
 
 pub(super) async fn locate_timestamp(
@@ -119,12 +135,17 @@ pub(super) async fn locate_timestamp(
         Some(block.base.max(from))
     };
     let mut search = Search::new(loader, partition, from);
-    while let Some(object) = search.next(|entry| entry.max_timestamp >= timestamp).await? {
+    loop {
+        let object = search.next(|entry| entry.max_timestamp >= timestamp).await?;
+        // Timestamps need not be monotonic, so any earlier gap may hold the first match.
+        if let Some(gap) = search.gap.take() {
+            return Err(report_gap(loader, partition, gap));
+        }
+        let Some(object) = object else { return Ok(None) };
         if let Some(offset) = loader.with_index(LogId::of(partition), object, first_match).await? {
             return Ok(Some(offset));
         }
     }
-    Ok(None)
 }
 
 pub(super) async fn max_timestamp(
@@ -151,7 +172,14 @@ pub(super) async fn max_timestamp(
                 max = max.max(load_block(loader, partition, start).await?.block().max_timestamp_from(start));
             }
         } else {
-            pending.extend(members(loader, log, &entry, start).await?);
+            let mut next = start.max(entry.base);
+            for member in members(loader, log, &entry, start).await? {
+                if next < member.base {
+                    return Err(report_gap(loader, partition, next..member.base));
+                }
+                next = member.end();
+                pending.push(member);
+            }
         }
     }
     Ok((max >= 0).then_some(max))

@@ -82,6 +82,28 @@ fn a_read_in_a_gap_fails() {
 }
 
 #[test]
+fn a_timestamp_lookup_does_not_pass_a_gap() {
+    let gap = RemoteError::Gap { key: PartitionKey::default(), from: Offset(8), to: Offset(20) };
+    let mut fixture = Fixture::uniform(SMALL, 4, 2);
+    // Later objects move the gap into groups of higher levels.
+    for base in (20..80).step_by(2) {
+        fixture.append_uniform(base, 2);
+        let mut partition = fixture.partition();
+        let locate =
+            |time, from| fixture.run(fixture.reader.locate_timestamp(&partition, time, Offset(from)));
+        assert_eq!((locate(7, 0), locate(base, 20)), (Ok(Some(Offset(7))), Ok(Some(Offset(base)))));
+        for time in [10, base, 1000] {
+            assert_eq!(locate(time, 0), Err(gap.clone()));
+        }
+        assert_eq!(fixture.run(fixture.reader.max_timestamp(&partition)), Err(gap.clone()));
+
+        partition.deleted_below = Offset(20);
+        assert_eq!(fixture.run(fixture.reader.locate_timestamp(&partition, 1000, Offset(0))), Ok(None));
+        assert_eq!(fixture.run(fixture.reader.max_timestamp(&partition)), Ok(Some(base + 1)));
+    }
+}
+
+#[test]
 fn a_read_of_a_log_that_has_expired_fails() {
     let mut fixture = Fixture::uniform(SMALL, 4, 2);
     fixture.log.as_mut().unwrap().start = Offset(8);
