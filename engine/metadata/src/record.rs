@@ -378,7 +378,9 @@ impl MetadataRecord {
             },
             27 => MetadataRecord::ClientMetricsRemoved { subscription: r.string()?, name: r.string()? },
             28 => MetadataRecord::EarlierDeletion { id: TopicId(r.uuid()?) },
-            _ => MetadataRecord::Remote(RemoteRecord::decode(kind, &mut r)?.ok_or(Malformed::UnknownRecord { kind, version })?),
+            _ => MetadataRecord::Remote(
+                RemoteRecord::decode(kind, &mut r)?.ok_or(Malformed::UnknownRecord { kind, version })?,
+            ),
         };
         r.end()?;
         Ok(record)

@@ -71,7 +71,11 @@ impl RemoteObject {
             max_timestamp: r.i64()?,
             retention_time: WallMs(r.i64()?),
         };
-        if Offset::ZERO <= object.base && object.base < object.end { Ok(object) } else { Err(Malformed::Range) }
+        if Offset::ZERO <= object.base && object.base < object.end {
+            Ok(object)
+        } else {
+            Err(Malformed::Range)
+        }
     }
 }
 

@@ -69,7 +69,9 @@ impl RemoteRecord {
                 out.extend_from_slice(store.id.as_bytes());
                 put_list(out, &store.claims, |out, claim| out.extend_from_slice(claim.as_bytes()));
             }
-            RemoteRecord::TopicEnabled(id) | RemoteRecord::TopicRetired(id) | RemoteRecord::TopicPurged(id) => {
+            RemoteRecord::TopicEnabled(id)
+            | RemoteRecord::TopicRetired(id)
+            | RemoteRecord::TopicPurged(id) => {
                 out.extend_from_slice(id.topic.0.as_bytes());
                 out.extend_from_slice(&id.generation.to_be_bytes());
             }
@@ -189,7 +191,9 @@ impl RemoteStorage {
             RemoteRecord::StoreSet(store) => {
                 self.store.as_ref().is_none_or(|old| old.id == store.id) || self.logs().next().is_none()
             }
-            RemoteRecord::TopicEnabled(id) => self.generation(id.topic).is_none() && !self.retired.contains(id),
+            RemoteRecord::TopicEnabled(id) => {
+                self.generation(id.topic).is_none() && !self.retired.contains(id)
+            }
             RemoteRecord::TopicRetired(_) | RemoteRecord::TopicPurged(_) => true,
             RemoteRecord::LogSet(key, log) => {
                 let advances = self.log(*key).is_none_or(|old| {

@@ -100,7 +100,7 @@ fn imports_must_follow_the_module_order() {
     assert_rejected("engine/src/attic/mod.rs", "//! x", "`attic` has no row");
     assert_accepted("engine/base/src/record/walk.rs", "use crate::{Offset, io::{FileId, Disk}};");
     assert_accepted(
-        "engine/metadata/src/image/mod.rs",
+        "engine/metadata/src/topics.rs",
         "use crate::{Topic, config::TopicConfig, record::Record};",
     );
     assert_accepted(index, "use super::segment::Segment; use crate::log::names;");

@@ -6,7 +6,7 @@
 
 use base::NodeId;
 use metadata::{
-    TIERING_LEVEL, ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, SHARE_GROUPS_LEVEL,
+    ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
 };
 
 /// The latest metadata version that this build reads.

@@ -160,7 +160,7 @@ fn upload_one_segment(cluster: &Cluster) -> Vec<Record> {
 #[test]
 fn a_standalone_broker_that_lost_relaxed_records_does_not_reuse_uploaded_offsets() {
     let mut restarted = 0;
-    for seed in 0..4 {
+    for seed in 0..16 {
         let mut cluster = standalone(seed, &[KEEP_LOCAL, SMALL_SEGMENTS, ("flush.messages", "1000000")]);
         let uploaded = upload_one_segment(&cluster);
         cluster.crash(0);

@@ -3,16 +3,14 @@
 //! Monitoring tools ask for these regularly and for all partitions, and can do without them. A core therefore runs the
 //! lookups in the background, drops those that exceed a short queue, and remembers the results.
 
-use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 use base::io::Runtime;
-use base::record::{BatchHeader, TimestampType};
-use base::{Instant, LeaderEpoch, Offset, PartitionKey, Signal};
+use base::record::BatchHeader;
+use base::{Instant, LeaderEpoch, Offset};
 use metadata::RemotePartition;
-use rustc_hash::FxHashMap;
 
+use super::header_lookups::{BatchSummary, LookupKey, lookup_key};
 use super::state::RemoteReads;
 use super::tiers::{OffsetLocation, Tiers};
 
@@ -21,42 +19,6 @@ const QUEUED_MAX: usize = 16;
 
 /// The most results that one core remembers. They are all forgotten when there are more.
 const RESULTS_MAX: usize = 4096;
-
-/// The fields of a batch header that lookups need.
-#[derive(Clone, Copy, Debug)]
-struct BatchSummary {
-    leader_epoch: LeaderEpoch,
-    /// The timestamp of the first record, or −1.
-    timestamp: i64,
-}
-
-impl BatchSummary {
-    fn of(header: &BatchHeader) -> BatchSummary {
-        // Compaction may have replaced the base timestamp before the topic was tiered.
-        let has_base = header.attributes().timestamp_type() == TimestampType::CreateTime
-            && header.delete_horizon().is_none()
-            && header.record_count() > 0;
-        let timestamp = if has_base { header.base_timestamp() } else { header.max_timestamp() };
-        BatchSummary { leader_epoch: header.leader_epoch(), timestamp }
-    }
-}
-
-/// A partition, its topic's generation and an offset. The batch there never changes.
-type LookupKey = (PartitionKey, u64, Offset);
-
-fn lookup_key(remote: &RemotePartition, offset: Offset) -> LookupKey {
-    (remote.key, remote.generation, offset)
-}
-
-/// The header lookups of one core.
-#[derive(Default)]
-pub(super) struct HeaderLookups {
-    /// The first entry is in flight.
-    queue: RefCell<VecDeque<LookupKey>>,
-    results: RefCell<FxHashMap<LookupKey, BatchSummary>>,
-    /// Notified when a lookup ends.
-    ended: Signal,
-}
 
 impl<R: Runtime> RemoteReads<R> {
     /// Returns the timestamp of the batch at `offset` in the bucket if it is known, and otherwise looks it up for a

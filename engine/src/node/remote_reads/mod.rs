@@ -8,7 +8,7 @@
 //! | `tiers` | which tier holds an offset, and whether this replica can know that |
 //! | `batches` | iterating over the batches of a block |
 //! | `read` | reads that never wait, for fetches, share fetches and dead letters |
-//! | `headers` | background lookups of the epoch and timestamp at an offset |
+//! | `headers`, `header_lookups` | background lookups of the epoch and timestamp at an offset |
 //! | `times` | timestamp searches across both tiers |
 //! | `epochs` | the end offsets of leader epochs that the local log has dropped |
 //!
@@ -21,6 +21,7 @@
 
 mod batches;
 mod epochs;
+mod header_lookups;
 mod headers;
 pub(crate) mod read;
 pub(crate) mod state;

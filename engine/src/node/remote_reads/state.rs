@@ -9,7 +9,7 @@ use base::{Instant, Offset, PartitionKey};
 use storage::shard::{FetchError, Shard};
 use tiering::{Bucket, ReaderHooks, RemoteError, RemoteReader, TieringSizes};
 
-use super::headers::HeaderLookups;
+use super::header_lookups::HeaderLookups;
 use super::tiers::Tiers;
 use crate::node::context::CoreContext;
 use crate::node::purgatory::state::Purgatory;

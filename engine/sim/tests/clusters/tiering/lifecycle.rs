@@ -168,7 +168,13 @@ fn tiering_is_refused_while_a_broker_may_not_support_its_metadata_version() {
     cluster.universe.pass(QUIET);
     assert!(version() < u16::from(TIERING_LEVEL) && bucket.names().is_empty());
 
-    assert_eq!(cluster.remove(0, 2).0, ErrorCode::None);
+    let core = cluster.nodes[0].as_ref().expect("the broker is running").cores[0].clone();
+    let unregistered = cluster.universe.run_until(0, async move {
+        core.metadata
+            .change_metadata(|_| (vec![MetadataRecord::BrokerUnregistered { node: NodeId(2) }], ()))
+            .await
+    });
+    unregistered.expect("the record is committed");
     configure(&cluster, &[ENABLE]);
     assert_eq!(version(), u16::from(TIERING_LEVEL));
     wait_until_tiered(&cluster, TOPIC);
