@@ -154,6 +154,8 @@ impl Run<'_> {
             run.check_voters()
         })?;
         if let Some(tiering) = self.workload.tiering.clone() {
+            // `call` starts no machines, and the checks above can pass while most brokers are still down.
+            self.until("the cluster did not recover", |run| run.check_serving(0..run.brokers.count))?;
             self.call(async move |_, _| tiering.finish().await)?;
         }
         if let Some(absent) = plan.absent {
