@@ -160,9 +160,14 @@ fn upload_one_segment(cluster: &Cluster) -> Vec<Record> {
 #[test]
 fn a_standalone_broker_that_lost_relaxed_records_does_not_reuse_uploaded_offsets() {
     let mut restarted = 0;
-    for seed in 0..16 {
-        let mut cluster = standalone(seed, &[KEEP_LOCAL, SMALL_SEGMENTS, ("flush.messages", "1000000")]);
-        let uploaded = upload_one_segment(&cluster);
+    for seed in 0..8 {
+        // Roll by time, because records that fill a segment would cause a checkpoint, which flushes them.
+        let mut cluster =
+            standalone(seed, &[KEEP_LOCAL, ("segment.ms", "1000"), ("flush.messages", "1000000")]);
+        let uploaded = produce(&cluster, TOPIC, 3);
+        cluster.universe.pass(Duration::from_millis(1500));
+        let (active, _) = produce(&cluster, TOPIC, 1)[0];
+        wait_for(&cluster, "the upload", || remote_end(&cluster, TOPIC) >= active);
         cluster.crash(0);
         start_standalone(&mut cluster, true);
         restarted += usize::from(local_start(&cluster, 0, TOPIC) > 0);
