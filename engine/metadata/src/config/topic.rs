@@ -99,11 +99,26 @@ pub struct TopicSettings {
 /// segment for every batch.
 pub const INDEX_BYTES_MIN: u32 = 4096;
 
+/// The longest local retention that counts as short. Records that stay longer are likely to leave the record cache, and
+/// are cheaper to read from a segment than from the journal.
+const SHORT_LOCAL_RETENTION_MS: u64 = 5 * 60 * 1000;
+
 impl TopicSettings {
     /// Returns whether records are acknowledged once written, without waiting for a flush.
     #[must_use]
     pub fn is_relaxed(&self) -> bool {
         self.flush_messages > 1 && self.flush_ms != 0
+    }
+
+    /// Returns whether the topic is tiered and its segments leave the disk soon after their upload.
+    #[must_use]
+    pub fn has_short_local_retention(&self) -> bool {
+        self.tiered.is_some_and(|tiered| {
+            let is_brief = tiered.local_retention_ms.is_some_and(|ms| ms <= SHORT_LOCAL_RETENTION_MS);
+            let is_small =
+                tiered.local_retention_bytes.is_some_and(|bytes| bytes <= self.segment_bytes.into());
+            !tiered.copy_disabled && (is_brief || is_small)
+        })
     }
 
     /// Returns the limits for validating a batch that is produced to this topic at `now`.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::{LeaderEpoch, Offset};
+use base::{LeaderEpoch, Offset, decide};
 use metadata::config::{TieredSettings, TopicSettings};
 use sim_machine::script::key;
 use sim_machine::{SimDisk, World};
@@ -62,6 +62,25 @@ fn only_uploaded_segments_are_deleted_and_an_expired_active_segment_is_rolled() 
             Offset(END + 1),
             "a buffered batch is written and rolled"
         );
+    });
+}
+
+#[test]
+fn records_with_a_short_local_retention_are_copied_only_once_the_retention_grows() {
+    World::new(1).run(async |w| {
+        let shard = open_tiered(&w).await;
+        // The disk is idle, and nothing forces deferral or holds backfill.
+        decide(None);
+        write(&w, &shard, 0, 0..END, 1).await;
+        checkpoint(&shard).await;
+        w.sleep(Duration::from_secs(5)).await;
+        let stats = shard.stats();
+        assert!(stats.backlog_bytes > 200_000 && stats.backlog_bytes_backfilled == 0, "{stats:?}");
+
+        shard.update(key(0), topic());
+        w.sleep(Duration::from_secs(5)).await;
+        assert_eq!(shard.stats().backlog_bytes, 0);
+        assert_eq!(verify(&shard, 0, |_| 1).await, Vec::from_iter(0..END));
     });
 }
 

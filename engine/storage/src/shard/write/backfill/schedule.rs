@@ -94,9 +94,19 @@ impl<D: Disk> Backfiller<D> {
             if self.backlog.needs_checkpoint() { Urgency::Paused } else { Urgency::Urgent { concurrency: 1 } }
         } else if self.backlog.wastes_space() {
             Urgency::Urgent { concurrency: URGENT_CONCURRENCY }
+        } else if self.awaits_local_retention() {
+            Urgency::Paused
         } else {
             Urgency::Optional
         }
+    }
+
+    /// Whether there are deferred ranges, and local retention will soon delete all of them.
+    fn awaits_local_retention(&self) -> bool {
+        let table = self.table.borrow();
+        let mut deferring = table.iter().filter(|partition| !partition.deferred().is_empty()).peekable();
+        deferring.peek().is_some()
+            && deferring.all(|partition| partition.settings().has_short_local_retention())
     }
 
     /// Continues the backfill of the oldest retained journal file with up to `count` reads and `count` writes. If

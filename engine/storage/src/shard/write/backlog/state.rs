@@ -27,7 +27,7 @@ const AVERAGE_BATCH_BYTES_MIN: usize = BLOCK;
 /// The number of checkpoint files of a core.
 pub(super) const CHECKPOINT_SLOTS: u8 = 2;
 
-/// Keeps records in their journal files while the disk is saturated, and reads them from there.
+/// Keeps records in their journal files while the disk is saturated or until their upload, and reads them from there.
 pub(crate) struct Backlog<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
     pub(super) cache: Rc<RecordCache<D>>,
@@ -133,8 +133,9 @@ impl<D: Disk> Backlog<D> {
         partition: &Partition<D>,
         write: &GatheredWrite<D::Chunk>,
     ) -> bool {
-        let is_worthwhile =
-            self.buffer.is_disk_saturated() && write.bytes >= write.batches.len() * AVERAGE_BATCH_BYTES_MIN;
+        // Records with a short local retention are usually deleted before they need a copy.
+        let avoids_copy = self.buffer.is_disk_saturated() || partition.settings().has_short_local_retention();
+        let is_worthwhile = avoids_copy && write.bytes >= write.batches.len() * AVERAGE_BATCH_BYTES_MIN;
         write.sources.len() == write.batches.len()
             && !partition.settings().cleanup.compacts()
             && !partition.files().is_being_copied()
