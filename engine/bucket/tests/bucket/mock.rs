@@ -82,7 +82,7 @@ impl Exchange {
         self.head
     }
 
-    pub(crate) fn is_closed_by_client(mut self) -> bool {
+    pub(crate) fn is_closed_by_client(&mut self) -> bool {
         self.stream.read(&mut [0]).is_ok_and(|bytes| bytes == 0)
     }
 }

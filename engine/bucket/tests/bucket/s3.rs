@@ -174,7 +174,7 @@ fn stalled_uploads_do_not_delay_reads_and_dropping_them_closes_their_connections
     assert!(server.accept().respond(PARTIAL, "2345").starts_with("GET "), "a ninth upload started");
     assert_eq!(wait(result).unwrap(), "2345");
     drop(uploads);
-    assert!(stalled.into_iter().all(|exchange| exchange.is_closed_by_client()));
+    assert!(stalled.into_iter().all(|mut exchange| exchange.is_closed_by_client()));
 }
 
 #[test]
