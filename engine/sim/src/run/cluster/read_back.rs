@@ -52,7 +52,9 @@ pub(super) async fn read_replicas(
         let deadline = brokers.world.now().mono.after(READABLE_WITHIN);
         logs.push(loop {
             // Restart each attempt from the log start, because compaction may remove a tombstone between attempts.
-            let log_start = brokers.log_start(broker, key, &state).unwrap_or(0);
+            // Look the replica up again too, because a move between log directories may have completed.
+            let (_, current) = brokers.partition(partition).ok_or("the topic is gone")?;
+            let log_start = brokers.log_start(broker, key, &current).unwrap_or(0);
             let range = FetchedRange { next: log_start, ..Default::default() };
             let mut log = ReplicaLog { broker, isolation, log_start, range };
             let code = read_to(brokers, partition, &mut log, end, random).await?;
