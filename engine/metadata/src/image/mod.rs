@@ -79,7 +79,7 @@ struct State {
     tokens: Arc<DelegationTokens>,
 }
 
-/// What a node knows of the changes that led to its image.
+/// The changes that led to an image, as far as this node knows them.
 #[derive(Clone, Debug, Default)]
 struct History {
     deleted_topics: Arc<DeletedTopics>,

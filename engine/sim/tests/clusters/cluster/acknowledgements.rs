@@ -13,7 +13,7 @@ fn record_reaches_all_replicas_before_it_is_acknowledged() {
     let offsets: Vec<_> = (0..5).map(|n| cluster.produce("orders", &format!("order {n}"))).collect();
     assert_eq!(offsets, (0..5).map(Some).collect::<Vec<_>>());
     // Kill the leader. The new leader must have every acknowledged record.
-    let leader = cluster.leader("orders").expect("somebody leads");
+    let leader = cluster.leader("orders").expect("a leader exists");
     cluster.kill(leader);
     cluster.universe.pass(SETTLED);
     let next = cluster.leader("orders").expect("another one leads");
@@ -88,7 +88,7 @@ fn follower_rejoins_after_all_records_were_deleted() {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
         (0..3).for_each(|n| assert_eq!(cluster.produce("orders", "before"), Some(n)));
-        let leader = cluster.leader("orders").expect("somebody leads");
+        let leader = cluster.leader("orders").expect("a leader exists");
         let away = (leader + 1) % BROKERS;
         cluster.kill(away);
         cluster.universe.pass(SETTLED);
