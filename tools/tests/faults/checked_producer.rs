@@ -173,7 +173,7 @@ impl Lane {
 #[derive(PartialEq, Eq)]
 pub(crate) struct Log {
     pub(crate) start: i64,
-    end: i64,
+    pub(crate) end: i64,
     records: Vec<(i64, Vec<u8>)>,
 }
 
@@ -182,7 +182,7 @@ impl Log {
         self.records.len()
     }
 
-    /// Reads the whole partition.
+    /// Reads the whole partition. If retention deletes the records that are about to be read, it starts again.
     pub(crate) fn read(client: &mut Client, topic: &str, partition: i32) -> Log {
         let start = client.list_offset(topic, partition, -2).offset;
         let mut log =
@@ -190,6 +190,10 @@ impl Log {
         let mut from = start;
         while from < log.end {
             let (error, _, bytes) = client.fetch(topic, partition, from, Want::default());
+            if error == ErrorCode::OffsetOutOfRange && client.list_offset(topic, partition, -2).offset > from
+            {
+                return Log::read(client, topic, partition);
+            }
             assert_eq!(error, ErrorCode::None, "{topic}/{partition} at {from} of {start}..{}", log.end);
             let records = values(&bytes);
             // Compaction can leave batches without any records.

@@ -135,12 +135,9 @@ impl History {
             let here = |lane: &&Lane| (lane.shape.topic, lane.shape.partition) == (*topic, *partition);
             self.lanes.iter().filter(here).for_each(|lane| lane.check(log));
             if *topic == "young" {
-                assert!(
-                    log.start >= self.cut.acknowledged,
-                    "cut at {:?}, and starts at {}",
-                    self.cut,
-                    log.start
-                );
+                // `retention.bytes` keeps more records than DeleteRecords does.
+                let allowed = self.cut.acknowledged..=(log.end - YOUNG).max(0);
+                assert!(allowed.contains(&log.start), "log start {} is not in {allowed:?}", log.start);
             } else {
                 assert_eq!(log.start, 0, "{topic}/{partition} was not cut");
             }
