@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use base::io::{Chunk, Loan, Runtime, Slice};
+use bytes::Bytes;
 
 /// A contiguous run of record bytes, usually sent directly from log memory without copying.
 pub enum RecordBytes<R: Runtime> {
@@ -15,8 +16,8 @@ pub enum RecordBytes<R: Runtime> {
         /// The index of the slice within the loan.
         index: usize,
     },
-    /// A heap copy made for this response.
-    Copied(Rc<Vec<u8>>),
+    /// A heap copy made for this response, or a whole block that was downloaded from the bucket.
+    Copied(Bytes),
 }
 
 impl<R: Runtime> RecordBytes<R> {

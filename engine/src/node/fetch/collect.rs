@@ -6,7 +6,7 @@
 //! | the record cache | slices of the cache's memory within the cache's limit for responses, otherwise as for the disk |
 //! | disk, one partition | the read buffers, up to [`STEP_BYTES`], otherwise copies |
 //! | disk, several partitions | copies |
-//! | the bucket | copies of the blocks that are in memory |
+//! | the bucket | whole blocks that are in memory, and copies of parts of blocks |
 //!
 //! Disk reads wait for buffers that all readers on the core share. Fetches that held some buffers while waiting for
 //! more could deadlock, so a read of several partitions copies the records and releases each buffer. The core that
@@ -16,6 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::ops::Deref;
 
 use base::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
+use bytes::Bytes;
 use futures_util::future::join_all;
 use smallvec::SmallVec;
 use storage::log::index::AbortedTxn;
@@ -63,7 +64,7 @@ pub(crate) struct CollectedPartition<R: Runtime> {
 pub(crate) enum CollectedRecords<R: Runtime> {
     /// Slices of the buffers that already hold the batches.
     Pinned(SmallVec<[Slice<Chunk<R>>; 4]>),
-    Copied(Vec<Vec<u8>>),
+    Copied(Vec<Bytes>),
 }
 
 /// Returns an upper bound on the memory that the slices keep allocated. Each slice keeps its whole read buffer alive.
@@ -131,6 +132,8 @@ impl<R: Runtime> FetchPlanner<R> {
             let limits = (remaining, at_least_one && is_first);
             let fetched =
                 match self.remote_reads.try_read((request.key, next), bounds, request.isolation, limits) {
+                    // End the response between two blocks, so that the next fetch can take whole ones.
+                    Ok(Some(fetched)) if fetched.full && !is_first => break,
                     Ok(Some(fetched)) if fetched.next > next => fetched,
                     Err(error) if is_first => return Err(error),
                     // Return the records read so far. The next fetch starts at a failing offset and gets the error.
@@ -142,8 +145,11 @@ impl<R: Runtime> FetchPlanner<R> {
             let awaits_marker = fetched.aborted.iter().any(|txn| txn.last >= next);
             aborted.extend(fetched.aborted);
             remaining = remaining.saturating_sub(fetched.bytes);
-            if fetched.bytes > 0 {
-                copies.push(self.copy_slices(&fetched.slices).await);
+            match &fetched.slices[..] {
+                [] => {}
+                // A whole block keeps no more memory allocated than a copy would, and is charged like one.
+                [slice] if slice.len() == slice.chunk().len() => copies.push(slice.chunk().clone()),
+                slices => copies.push(self.copy_slices(slices).await),
             }
             if fetched.full || awaits_marker {
                 break;
@@ -288,7 +294,7 @@ impl<R: Runtime> FetchPlanner<R> {
         Ok(CollectedPartition { bounds, records, aborted })
     }
 
-    pub(super) async fn copy_slices<C: Deref<Target = [u8]>>(&self, slices: &[Slice<C>]) -> Vec<u8> {
+    pub(super) async fn copy_slices<C: Deref<Target = [u8]>>(&self, slices: &[Slice<C>]) -> Bytes {
         let mut bytes = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
         for slice in slices {
             let work = self.context.begin_work();
@@ -296,6 +302,6 @@ impl<R: Runtime> FetchPlanner<R> {
             self.context.end_work(work).await;
         }
         self.context.counters.record_bytes_copied.add(bytes.len() as u64);
-        bytes
+        bytes.into()
     }
 }

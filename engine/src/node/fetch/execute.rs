@@ -273,7 +273,7 @@ impl<R: Runtime> FetchPlanner<R> {
         for piece in pieces.iter_mut().filter(|piece| !matches!(piece, RecordBytes::Copied(_))) {
             let work = self.context.begin_work();
             self.context.counters.record_bytes_copied.add(piece.bytes().len() as u64);
-            *piece = RecordBytes::Copied(Rc::new(piece.bytes().to_vec()));
+            *piece = RecordBytes::Copied(piece.bytes().to_vec().into());
             self.context.end_work(work).await;
         }
         log.resize(0);

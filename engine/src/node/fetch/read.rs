@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use base::CoreId;
 use base::io::{Chunk, Loan, Runtime, Slice};
+use bytes::Bytes;
 use storage::log::index::AbortedTxn;
 use storage::shard::{FetchError, LogBounds, MemoryRead};
 
@@ -32,7 +33,7 @@ type RemotePartition = (LogBounds, RemoteRecords, Vec<AbortedTxn>);
 enum RemoteRecords {
     /// The number of consecutive lent slices that belong to the partition.
     Lent(usize),
-    Copied(Vec<Vec<u8>>),
+    Copied(Vec<Bytes>),
 }
 
 /// The results of a fetch's reads on one core.
@@ -167,7 +168,7 @@ impl<R: Runtime> FetchPlanner<R> {
     }
 }
 
-fn copied_pieces<R: Runtime>(copies: Vec<Vec<u8>>) -> Vec<RecordBytes<R>> {
+fn copied_pieces<R: Runtime>(copies: Vec<Bytes>) -> Vec<RecordBytes<R>> {
     let non_empty = copies.into_iter().filter(|bytes| !bytes.is_empty());
-    non_empty.map(|bytes| RecordBytes::Copied(Rc::new(bytes))).collect()
+    non_empty.map(RecordBytes::Copied).collect()
 }

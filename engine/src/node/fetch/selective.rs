@@ -37,7 +37,7 @@ pub(crate) struct LentRecords<R: Runtime> {
     loan: Option<usize>,
     slices: Vec<LentSlice<R>>,
     /// One entry per run of record bytes: a heap copy, or `None` if the bytes are the next element of `slices`.
-    copies: Vec<Option<Vec<u8>>>,
+    copies: Vec<Option<Bytes>>,
 }
 
 impl<R: Runtime> FetchPlanner<R> {
@@ -63,7 +63,7 @@ impl<R: Runtime> FetchPlanner<R> {
             selected.lease.grow(pinned);
             selected.pieces.extend(slices.into_iter().map(RecordBytes::Local));
         } else {
-            selected.pieces.push(RecordBytes::Copied(Rc::new(self.copy_slices(&slices).await)));
+            selected.pieces.push(RecordBytes::Copied(self.copy_slices(&slices).await));
         }
     }
 
@@ -73,7 +73,7 @@ impl<R: Runtime> FetchPlanner<R> {
         slices: &[Slice<Bytes>],
         selected: &mut SelectedRecords<R>,
     ) {
-        selected.pieces.push(RecordBytes::Copied(Rc::new(self.copy_slices(slices).await)));
+        selected.pieces.push(RecordBytes::Copied(self.copy_slices(slices).await));
     }
 
     /// Lends records to another core, which must pass the result to [`Self::borrow_records`].
@@ -84,7 +84,7 @@ impl<R: Runtime> FetchPlanner<R> {
                 pinned.push(slice);
                 None
             }
-            RecordBytes::Copied(bytes) => Some(Rc::unwrap_or_clone(bytes)),
+            RecordBytes::Copied(bytes) => Some(bytes),
             RecordBytes::Lent { .. } => unreachable!("a core lends only records that it has read itself"),
         };
         let copies = selected.pieces.into_iter().map(split).collect();
@@ -107,7 +107,7 @@ impl<R: Runtime> FetchPlanner<R> {
         });
         let mut lent_count = 0;
         selected.pieces.extend(copies.into_iter().map(|copy| match copy {
-            Some(bytes) => RecordBytes::Copied(Rc::new(bytes)),
+            Some(bytes) => RecordBytes::Copied(bytes),
             None => {
                 lent_count += 1;
                 RecordBytes::Lent {

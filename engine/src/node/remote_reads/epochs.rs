@@ -37,7 +37,7 @@ impl<R: Runtime> RemoteReads<R> {
             return Ok(None);
         }
         let offsets = log_start..remote.log.end().min(tiers.local_start);
-        let read = async |from| self.read_block(&remote, from).await.map(|block| block.bytes);
+        let read = async |from| self.read_block(&remote, from).await.map(|block| block.bytes());
         self.run_until(deadline, Box::pin(find_epoch_end(epoch, offsets, read))).await.map(Some)
     }
 }

@@ -100,6 +100,6 @@ impl<R: Runtime> RemoteReads<R> {
             return None;
         }
         let block = self.read_block(&remote, offset).await.ok()?;
-        BatchHeader::peek(&block.bytes).map(BatchSummary::of)
+        BatchHeader::peek(&block.bytes()).map(BatchSummary::of)
     }
 }

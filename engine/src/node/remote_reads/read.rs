@@ -135,9 +135,9 @@ impl<R: Runtime> RemoteReads<R> {
 /// Converts batches from the bucket into the result of a read. It ends at the local start, because later uploads may
 /// be above this replica's high watermark.
 fn to_fetched(block: RemoteBatches, bounds: LogBounds, isolation: Isolation) -> FetchedBatches<Bytes> {
-    let whole = (block.bytes.len(), block.next);
+    let whole = (block.range.len(), block.next);
     let (bytes, next) = if block.next > bounds.log_start {
-        batches::prefix_below(&block.bytes, bounds.log_start).unwrap_or(whole)
+        batches::prefix_below(&block.bytes(), bounds.log_start).unwrap_or(whole)
     } else {
         whole
     };
@@ -151,7 +151,7 @@ fn to_fetched(block: RemoteBatches, bounds: LogBounds, isolation: Isolation) -> 
         last_stable: txn.first,
     });
     let (aborted, full) = (aborted.collect(), block.full && bytes == whole.0);
-    let slices = (bytes > 0).then(|| Slice::new(block.bytes, 0, bytes)).into_iter().collect();
+    let slices = (bytes > 0).then(|| Slice::new(block.block, block.range.start, bytes)).into_iter().collect();
     FetchedBatches { bounds, next, slices, bytes, full, aborted }
 }
 
@@ -161,8 +161,10 @@ mod tests {
 
     fn read(local_start: i64, isolation: Isolation) -> FetchedBatches<Bytes> {
         let aborted = |producer, first| RemoteAborted { producer, first: Offset(first), last: Offset(20) };
+        let bytes = batches::build(&[(4, 0, 0), (5, 0, 0), (6, 0, 0), (7, 0, 0)]);
         let block = RemoteBatches {
-            bytes: batches::build(&[(5, 0, 0), (6, 0, 0), (7, 0, 0)]).into(),
+            range: bytes.len() / 4..bytes.len(),
+            block: bytes.into(),
             next: Offset(8),
             full: true,
             aborted: vec![aborted(1, 2), aborted(2, 7)],

@@ -106,7 +106,7 @@ impl<R: Runtime> RemoteReads<R> {
             }
             let block = self.read_block(remote, from).await?;
             for (_, batch) in
-                batches::split(&block.bytes).take_while(|(header, _)| header.base_offset() < end)
+                batches::split(&block.block[block.range]).take_while(|(header, _)| header.base_offset() < end)
             {
                 let work = self.context.begin_work();
                 let found =

@@ -27,9 +27,10 @@ impl RemoteAborted {
 /// The result of a remote read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteBatches {
-    /// Whole batches, of which the first ends above the requested offset. They share the memory of their block, so a
-    /// caller that keeps them for long should copy them.
-    pub bytes: Bytes,
+    /// The block that holds the batches. It stays allocated as a whole for as long as any part of it is kept.
+    pub block: Bytes,
+    /// The position of the batches in the block. They are whole, and the first ends above the requested offset.
+    pub range: Range<usize>,
     /// The offset to read next: the one after the last batch, or the requested offset if the result is empty.
     pub next: Offset,
     /// Whether the read stopped because the next batch would exceed the byte limit.
@@ -40,7 +41,13 @@ pub struct RemoteBatches {
 
 impl RemoteBatches {
     pub(crate) fn empty(next: Offset, full: bool) -> RemoteBatches {
-        RemoteBatches { bytes: Bytes::new(), next, full, aborted: Vec::new() }
+        RemoteBatches { block: Bytes::new(), range: 0..0, next, full, aborted: Vec::new() }
+    }
+
+    /// Returns the batches, without copying them.
+    #[must_use]
+    pub fn bytes(&self) -> Bytes {
+        self.block.slice(self.range.clone())
     }
 }
 
@@ -118,7 +125,7 @@ impl Block {
         }
         let Some(taken) = taken else { return RemoteBatches::empty(from, full) };
         let aborted = self.aborted.iter().filter(|txn| txn.overlaps(from, next)).copied().collect();
-        RemoteBatches { bytes: self.bytes.slice(taken), next, full, aborted }
+        RemoteBatches { block: self.bytes.clone(), range: taken, next, full, aborted }
     }
 
     /// The largest timestamp of the batches that end above `from`, or −1.

@@ -136,7 +136,7 @@ impl RemoteReader {
     #[must_use]
     pub fn cached(&self, partition: &RemotePartition, from: Offset) -> Option<Bytes> {
         let slot = self.loader.cache().block_at(LogId::of(partition), from)?;
-        Some(slot.block()?.read(from, usize::MAX, true).bytes)
+        Some(slot.block()?.read(from, usize::MAX, true).bytes())
     }
 
     fn record_read(&self, partition: &RemotePartition, slot: &Rc<Slot>, block: &Block, next: Offset) {

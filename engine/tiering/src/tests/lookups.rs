@@ -46,16 +46,16 @@ fn every_read_returns_the_next_batches_and_their_aborted_transactions() {
             let later = all.iter().filter(|batch| header(batch).next_offset().0 > from);
             let (taken, rest): (Vec<_>, Vec<_>) =
                 later.cloned().partition(|batch| header(batch).next_offset() <= read.next);
-            assert_eq!(read.bytes, taken.concat(), "seed {seed}");
+            assert_eq!(read.bytes(), taken.concat(), "seed {seed}");
             assert_eq!(read.next, header(taken.last().unwrap()).next_offset());
-            assert!(taken.len() == 1 || read.bytes.len() <= bytes_max);
-            assert!(!read.full || read.bytes.len() + rest[0].len() > bytes_max);
+            assert!(taken.len() == 1 || read.range.len() <= bytes_max);
+            assert!(!read.full || read.range.len() + rest[0].len() > bytes_max);
             let overlapping = aborted.iter().filter(|txn| txn.first < read.next && txn.last.0 >= from);
             assert_eq!(read.aborted, overlapping.copied().collect::<Vec<_>>(), "seed {seed}");
 
             let none =
                 fixture.run(fixture.reader.read(&fixture.partition(), Offset(from), 60, false)).unwrap();
-            assert_eq!((none.bytes.len(), none.next.0, none.full), (0, from, true));
+            assert_eq!((none.range.len(), none.next.0, none.full), (0, from, true));
         }
         assert_eq!(fixture.run(fixture.fetch(end, 1000)).unwrap().next.0, end);
     }

@@ -37,9 +37,9 @@ fn the_bucket_is_unused_until_a_topic_enables_tiering_and_then_gets_the_existing
     assert_eq!(read_all(&cluster, TOPIC), records[5..]);
 }
 
-#[test]
-fn a_failover_to_a_replica_whose_log_starts_after_the_first_uploads_leaves_no_gap() {
-    let (mut cluster, _) = start(1, (BROKERS, BROKERS), &[]);
+/// Enables tiering while the follower's log starts after the first uploads. Returns the records that the follower has.
+fn enable_with_a_later_start_on_the_follower() -> (Cluster, Vec<Record>) {
+    let (cluster, _) = start(1, (BROKERS, BROKERS), &[]);
     create(&cluster, TOPIC, &[0, 1], &[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
     roll(&cluster, TOPIC);
     let records = produce(&cluster, TOPIC, 10);
@@ -58,9 +58,34 @@ fn a_failover_to_a_replica_whose_log_starts_after_the_first_uploads_leaves_no_ga
     configure(&cluster, &[ENABLE]);
     wait_for(&cluster, "the first upload", || remote_end(&cluster, TOPIC) > 0);
     assert!(remote_end(&cluster, TOPIC) < first);
+    (cluster, records[5..].to_vec())
+}
+
+#[test]
+fn a_failover_to_a_replica_whose_log_starts_after_the_first_uploads_leaves_no_gap() {
+    let (mut cluster, records) = enable_with_a_later_start_on_the_follower();
     cluster.kill(0);
     cluster.universe.pass(QUIET);
-    assert_eq!(read_all(&cluster, TOPIC), records[5..]);
+    assert_eq!(read_all(&cluster, TOPIC), records);
+}
+
+#[test]
+fn an_unclean_leader_whose_log_starts_after_the_first_uploads_does_not_hide_them() {
+    let (mut cluster, _) = enable_with_a_later_start_on_the_follower();
+    configure(&cluster, &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")]);
+    // A restart would make the follower forget where its log started, so it is only isolated.
+    for other in [0, 2] {
+        cluster.universe.net().block(1, other, true);
+        cluster.universe.net().block(other, 1, true);
+    }
+    let isr = |cluster: &Cluster| image(cluster).topic(TOPIC).map(|topic| topic.partitions[0].isr.len());
+    wait_for(&cluster, "the follower to leave the ISR", || isr(&cluster) == Some(1));
+    cluster.kill(0);
+    cluster.universe.net().heal();
+    wait_for(&cluster, "the unclean election", || cluster.leader(TOPIC) == Some(1));
+    cluster.universe.pass(QUIET);
+    let (uploaded, error) = read_until_error(&cluster, 1, TOPIC, 0, Isolation::Uncommitted);
+    assert_eq!((uploaded.len() as i64, error), (remote_end(&cluster, TOPIC), ErrorCode::KafkaStorageError));
 }
 
 #[test]

@@ -55,6 +55,21 @@ fn from_offset(records: &[Record], from: i64) -> Vec<Record> {
 }
 
 #[test]
+fn a_sequential_consumer_gets_whole_blocks_without_copies() {
+    let (cluster, _) = start_with_topic(1, &[]);
+    let records = produce_tiered(&cluster, TOPIC, 100);
+    let cores = &cluster.nodes[0].as_ref().expect("the broker runs").cores;
+    let copied = || cores.iter().map(|core| core.counters.record_bytes_copied.get()).sum::<u64>();
+    let before = copied();
+    assert_eq!(read_from(&cluster, 0, TOPIC, 1, Uncommitted), Ok(from_offset(&records, 1)));
+    let bytes = (copied() - before) as usize;
+    assert!(
+        (1..TIERING_SIZES.block_bytes).contains(&bytes),
+        "{bytes} bytes are not just the first block's rest"
+    );
+}
+
+#[test]
 fn a_consumer_reads_from_any_offset_on_any_replica() {
     let by_rack = ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
     let (cluster, bucket) = start(1, (BROKERS, BROKERS), &[by_rack]);
