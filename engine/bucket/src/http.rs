@@ -51,8 +51,14 @@ const CHUNK_BYTES: usize = 128 << 10;
 
 /// Returns a TLS configuration that trusts the system's CAs, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`.
 pub(crate) fn tls_config() -> Result<Arc<ClientConfig>, Box<dyn Error>> {
+    let loaded = rustls_native_certs::load_native_certs();
+    if let ([], [error, ..]) = (&loaded.certs[..], &loaded.errors[..]) {
+        return Err(
+            format!("found no CA certificates ({error}): check SSL_CERT_FILE and SSL_CERT_DIR").into()
+        );
+    }
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots.add_parsable_certificates(loaded.certs);
     let builder = ClientConfig::builder_with_provider(Ciphers::default().provider()?);
     Ok(Arc::new(
         builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth(),
@@ -75,7 +81,11 @@ struct Proxy {
 }
 
 impl Transport {
-    pub(crate) fn new(tls: &Arc<ClientConfig>, env: &[(String, String)], idle_max: usize) -> Transport {
+    pub(crate) fn new(
+        tls: &Arc<ClientConfig>,
+        env: &[(String, String)],
+        idle_max: usize,
+    ) -> Result<Transport, String> {
         let mut tcp = connect::HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -95,24 +105,29 @@ impl Transport {
             found.map(|(_, value)| value.clone()).unwrap_or_default()
         };
         let matcher = || Matcher::builder().https(variable("HTTPS_PROXY"));
-        let proxy =
-            matcher().build_lossy().intercept(&Uri::from_static("https://any.invalid")).map(|proxy| {
-                // A proxy with an https URL must not be sent its password in plain text.
-                let to_proxy = HttpsConnector::from((tcp.clone(), tls.clone()));
-                let mut tunnel = Tunnel::new(proxy.uri().clone(), to_proxy);
-                if let Some(login) = proxy.basic_auth() {
-                    tunnel = tunnel.with_auth(login.clone());
-                }
-                Proxy {
-                    matcher: Arc::new(matcher().no(variable("NO_PROXY")).build_lossy()),
-                    client: builder.build(HttpsConnector::from((tunnel, tls.clone()))),
-                }
-            });
-        Transport {
+        let proxy = matcher().build_lossy().intercept(&Uri::from_static("https://any.invalid"));
+        let proxy = proxy.filter(|proxy| matches!(proxy.uri().scheme_str(), Some("http" | "https")));
+        // Ignoring the variable would bypass the proxy. Its value may hold a password, so it is not quoted.
+        if proxy.is_none() && !variable("HTTPS_PROXY").is_empty() {
+            return Err("HTTPS_PROXY must have the form http[s]://[USER:PASSWORD@]HOST[:PORT]".to_owned());
+        }
+        let proxy = proxy.map(|proxy| {
+            // A proxy with an https URL must not be sent its password in plain text.
+            let to_proxy = HttpsConnector::from((tcp.clone(), tls.clone()));
+            let mut tunnel = Tunnel::new(proxy.uri().clone(), to_proxy);
+            if let Some(login) = proxy.basic_auth() {
+                tunnel = tunnel.with_auth(login.clone());
+            }
+            Proxy {
+                matcher: Arc::new(matcher().no(variable("NO_PROXY")).build_lossy()),
+                client: builder.build(HttpsConnector::from((tunnel, tls.clone()))),
+            }
+        });
+        Ok(Transport {
             direct: builder.build(HttpsConnector::from((tcp, tls.clone()))),
             proxy,
             allows_http: false,
-        }
+        })
     }
 
     /// Sends a request, and returns the head of the response.
@@ -136,7 +151,8 @@ impl Transport {
             if let Either::Left((response, _)) = event {
                 return response.map_err(|e| {
                     let kind = if e.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
-                    failure(kind, with_causes(&e))
+                    let causes = with_causes(&e);
+                    failure(kind, format!("{causes}{}", connection_remedy(&causes)))
                 });
             }
         }
@@ -257,6 +273,17 @@ fn is_identifier(text: &str) -> bool {
 fn with_causes(error: &(dyn Error + 'static)) -> String {
     let chain = std::iter::successors(Some(error), |&error| error.source());
     chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+/// Matches text, because the libraries hide these errors in private types and in `io::Error`.
+fn connection_remedy(causes: &str) -> &'static str {
+    if causes.contains("tunnel error") {
+        ": check HTTPS_PROXY and NO_PROXY"
+    } else if causes.contains("UnknownIssuer") {
+        ": set SSL_CERT_FILE to the certificate of the server's CA"
+    } else {
+        ""
+    }
 }
 
 fn failure(kind: HttpErrorKind, text: String) -> HttpError {

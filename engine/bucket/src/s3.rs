@@ -74,6 +74,7 @@ impl S3Store {
                 "tiering.endpoint or AWS_ENDPOINT_URL must have the form http[s]://HOST[:PORT]".to_owned()
             );
         }
+        check_container_credentials(&builder)?;
         let built = builder
             .with_bucket_name(bucket)
             .with_allow_http(true)
@@ -160,6 +161,24 @@ impl S3Store {
     fn path(&self, name: &str) -> Result<Path, StoreError> {
         Path::parse(format!("{}{name}", self.prefix)).map_err(|e| StoreError::Unavailable(e.to_string()))
     }
+}
+
+/// Without a token file, the library ignores the container's credential endpoint and takes the role of the host.
+fn check_container_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
+    use AmazonS3ConfigKey as Key;
+    let has = |key| builder.get_config_value(&key).is_some();
+    let has_other_source = has(Key::AccessKeyId)
+        || (has(Key::WebIdentityTokenFile) && has(Key::RoleArn))
+        || has(Key::ContainerCredentialsRelativeUri);
+    if has(Key::ContainerCredentialsFullUri)
+        && !has(Key::ContainerAuthorizationTokenFile)
+        && !has_other_source
+    {
+        return Err(
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI needs AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE".to_owned()
+        );
+    }
+    Ok(())
 }
 
 /// Error messages name the endpoint, so it must not hold a password.

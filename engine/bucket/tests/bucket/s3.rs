@@ -200,6 +200,48 @@ fn https_requests_use_the_proxy() {
 }
 
 #[test]
+fn a_proxy_that_cannot_be_used_is_refused_without_quoting_it() {
+    let server = MockServer::start();
+    for scheme in ["htp", "socks5"] {
+        let env = [(
+            "HTTPS_PROXY".to_owned(),
+            server.url().replace("http://", &format!("{scheme}://user:hunter2@")),
+        )];
+        let error = BucketClient::open(&server.settings(), &env, 1).unwrap_err().to_string();
+        assert!(error.contains("HTTPS_PROXY") && !error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn a_refusal_by_the_proxy_names_its_variable() {
+    let (server, proxy) = (MockServer::start(), MockServer::start());
+    let endpoint = Some(server.url().replace("http:", "https:"));
+    let env = [("HTTPS_PROXY".to_owned(), proxy.url())];
+    let client =
+        BucketClient::open(&TieringSettings { endpoint, ..server.settings() }, &env, 1).unwrap().unwrap();
+    let result = client.get("a", 0..1);
+    // The request is retried three times.
+    for _ in 0..4 {
+        proxy.accept().respond("407 Proxy Authentication Required", "");
+    }
+    assert!(reason(wait(result)).ends_with("check HTTPS_PROXY and NO_PROXY"));
+}
+
+#[test]
+fn a_container_credential_endpoint_without_a_token_file_is_refused_unless_there_are_keys() {
+    let server = MockServer::start();
+    let variables = ["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_METADATA_ENDPOINT"];
+    let mut env = variables.map(|name| (name.to_owned(), server.url())).to_vec();
+    // Opening sends no request, so no credentials are looked up.
+    let keyless = TieringSettings { access_key_id: None, secret_access_key: None, ..server.settings() };
+    let error = BucketClient::open(&keyless, &env, 1).unwrap_err().to_string();
+    assert!(error.contains("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"), "{error}");
+    assert!(BucketClient::open(&server.settings(), &env, 1).is_ok());
+    env.push(("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE".to_owned(), "token".to_owned()));
+    assert!(BucketClient::open(&keyless, &env, 1).is_ok());
+}
+
+#[test]
 fn an_https_proxy_is_not_sent_its_password_in_plain_text() {
     const TLS_HANDSHAKE: u8 = 22;
     let (server, proxy) = (MockServer::start(), MockServer::start());
