@@ -95,8 +95,8 @@ impl BucketClient {
             BucketLocation::S3 { bucket, prefix } => {
                 let tls = http::tls_config().map_err(|e| OpenError(e.to_string()))?;
                 let store = |connections| {
-                    let transport = Transport::new(&tls, env, connections).map_err(OpenError)?;
-                    let store = S3Store::new(bucket, prefix, settings, env, transport);
+                    let store =
+                        S3Store::new(bucket, prefix, settings, env, Transport::new(&tls, env, connections));
                     store.map(|store| Store::S3(Arc::new(store))).map_err(OpenError)
                 };
                 (store(limits.reads)?, store(limits.uploads)?)

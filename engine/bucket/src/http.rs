@@ -49,16 +49,13 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// The unit in which an upload reports progress, and the size of a connection's buffers.
 const CHUNK_BYTES: usize = 128 << 10;
 
+/// A placeholder for the proxy matcher. It is never contacted.
+const ANY_URL: &str = "https://any.invalid";
+
 /// Returns a TLS configuration that trusts the system's CAs, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`.
 pub(crate) fn tls_config() -> Result<Arc<ClientConfig>, Box<dyn Error>> {
-    let loaded = rustls_native_certs::load_native_certs();
-    if let ([], [error, ..]) = (&loaded.certs[..], &loaded.errors[..]) {
-        return Err(
-            format!("found no CA certificates ({error}): check SSL_CERT_FILE and SSL_CERT_DIR").into()
-        );
-    }
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(loaded.certs);
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     let builder = ClientConfig::builder_with_provider(Ciphers::default().provider()?);
     Ok(Arc::new(
         builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth(),
@@ -76,16 +73,16 @@ pub(crate) struct Transport {
 /// The connections through `HTTPS_PROXY`.
 #[derive(Clone, Debug)]
 struct Proxy {
+    /// Selects the requests that must use the proxy.
     matcher: Arc<Matcher>,
-    client: Client<HttpsConnector<Tunnel<HttpsConnector<connect::HttpConnector>>>, RequestBody>,
+    /// `None` if the variable is not the URL of an HTTP proxy.
+    client: Option<Client<ProxyConnector, RequestBody>>,
 }
 
+type ProxyConnector = HttpsConnector<Tunnel<HttpsConnector<connect::HttpConnector>>>;
+
 impl Transport {
-    pub(crate) fn new(
-        tls: &Arc<ClientConfig>,
-        env: &[(String, String)],
-        idle_max: usize,
-    ) -> Result<Transport, String> {
+    pub(crate) fn new(tls: &Arc<ClientConfig>, env: &[(String, String)], idle_max: usize) -> Transport {
         let mut tcp = connect::HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -104,30 +101,27 @@ impl Transport {
                 env.iter().find(|(name, value)| name.eq_ignore_ascii_case(wanted) && !value.is_empty());
             found.map(|(_, value)| value.clone()).unwrap_or_default()
         };
-        let matcher = || Matcher::builder().https(variable("HTTPS_PROXY"));
-        let proxy = matcher().build_lossy().intercept(&Uri::from_static("https://any.invalid"));
-        let proxy = proxy.filter(|proxy| matches!(proxy.uri().scheme_str(), Some("http" | "https")));
-        // Ignoring the variable would bypass the proxy. Its value may hold a password, so it is not quoted.
-        if proxy.is_none() && !variable("HTTPS_PROXY").is_empty() {
-            return Err("HTTPS_PROXY must have the form http[s]://[USER:PASSWORD@]HOST[:PORT]".to_owned());
-        }
-        let proxy = proxy.map(|proxy| {
-            // A proxy with an https URL must not be sent its password in plain text.
-            let to_proxy = HttpsConnector::from((tcp.clone(), tls.clone()));
-            let mut tunnel = Tunnel::new(proxy.uri().clone(), to_proxy);
-            if let Some(login) = proxy.basic_auth() {
-                tunnel = tunnel.with_auth(login.clone());
-            }
-            Proxy {
-                matcher: Arc::new(matcher().no(variable("NO_PROXY")).build_lossy()),
-                client: builder.build(HttpsConnector::from((tunnel, tls.clone()))),
-            }
+        let matcher = |url: &str| Matcher::builder().https(url);
+        let proxy = Some(variable("HTTPS_PROXY")).filter(|url| !url.is_empty()).map(|url| {
+            let proxy = matcher(&url).build_lossy().intercept(&Uri::from_static(ANY_URL));
+            let proxy = proxy.filter(|proxy| matches!(proxy.uri().scheme_str(), Some("http" | "https")));
+            let client = proxy.map(|proxy| {
+                // A proxy with an https URL must not be sent its password in plain text.
+                let to_proxy = HttpsConnector::from((tcp.clone(), tls.clone()));
+                let mut tunnel = Tunnel::new(proxy.uri().clone(), to_proxy);
+                if let Some(login) = proxy.basic_auth() {
+                    tunnel = tunnel.with_auth(login.clone());
+                }
+                builder.build(HttpsConnector::from((tunnel, tls.clone())))
+            });
+            // With a malformed URL, the matcher would let every request bypass the proxy.
+            Proxy { matcher: Arc::new(matcher(ANY_URL).no(variable("NO_PROXY")).build_lossy()), client }
         });
-        Ok(Transport {
+        Transport {
             direct: builder.build(HttpsConnector::from((tcp, tls.clone()))),
             proxy,
             allows_http: false,
-        })
+        }
     }
 
     /// Sends a request, and returns the head of the response.
@@ -141,7 +135,12 @@ impl Transport {
             request.map(|rest| RequestBody { part: Bytes::new(), rest, progress: progress.clone() });
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("ringlog"));
         let mut response = match &self.proxy {
-            Some(proxy) if proxy.matcher.intercept(request.uri()).is_some() => proxy.client.request(request),
+            Some(proxy) if proxy.matcher.intercept(request.uri()).is_some() => {
+                // The variable may hold a password, so it is not quoted.
+                let text = "HTTPS_PROXY must have the form http[s]://[USER:PASSWORD@]HOST[:PORT]";
+                let malformed = || failure(HttpErrorKind::InvalidRequest, text.to_owned());
+                proxy.client.as_ref().ok_or_else(malformed)?.request(request)
+            }
             _ => self.direct.request(request),
         };
         loop {
@@ -280,7 +279,7 @@ fn connection_remedy(causes: &str) -> &'static str {
     if causes.contains("tunnel error") {
         ": check HTTPS_PROXY and NO_PROXY"
     } else if causes.contains("UnknownIssuer") {
-        ": set SSL_CERT_FILE to the certificate of the server's CA"
+        ": set SSL_CERT_FILE to a readable PEM file with the certificate of the server's CA"
     } else {
         ""
     }

@@ -10,6 +10,7 @@ use crate::wait;
 
 const STORED: &str = "200 OK\r\netag: \"1\"";
 const PARTIAL: &str = "206 Partial Content\r\ncontent-range: bytes 2-5/10";
+const TLS_HANDSHAKE: u8 = 22;
 
 fn error(code: &str) -> String {
     format!(
@@ -200,15 +201,21 @@ fn https_requests_use_the_proxy() {
 }
 
 #[test]
-fn a_proxy_that_cannot_be_used_is_refused_without_quoting_it() {
-    let server = MockServer::start();
+fn a_malformed_proxy_fails_only_the_requests_that_must_use_it() {
     for scheme in ["htp", "socks5"] {
-        let env = [(
-            "HTTPS_PROXY".to_owned(),
-            server.url().replace("http://", &format!("{scheme}://user:hunter2@")),
-        )];
-        let error = BucketClient::open(&server.settings(), &env, 1).unwrap_err().to_string();
-        assert!(error.contains("HTTPS_PROXY") && !error.contains("hunter2"), "{error}");
+        let server = MockServer::start();
+        let proxy = ("HTTPS_PROXY", server.url().replace("http://", &format!("{scheme}://user:hunter2@")));
+        let open = |no_proxy: &str| {
+            let env = [proxy.clone(), ("NO_PROXY", no_proxy.to_owned())]
+                .map(|(name, value)| (name.to_owned(), value));
+            let endpoint = Some(server.url().replace("http:", "https:"));
+            BucketClient::open(&TieringSettings { endpoint, ..server.settings() }, &env, 1).unwrap().unwrap()
+        };
+        let (proxied, direct) = (open(""), open("127.0.0.1"));
+        let error = reason(wait(proxied.get("a", 0..1)));
+        assert!(error.contains("HTTPS_PROXY must") && !error.contains("hunter2"), "{error}");
+        let _result = direct.get("a", 0..1);
+        assert_eq!(server.first_byte(), TLS_HANDSHAKE);
     }
 }
 
@@ -243,7 +250,6 @@ fn a_container_credential_endpoint_without_a_token_file_is_refused_unless_there_
 
 #[test]
 fn an_https_proxy_is_not_sent_its_password_in_plain_text() {
-    const TLS_HANDSHAKE: u8 = 22;
     let (server, proxy) = (MockServer::start(), MockServer::start());
     let endpoint = Some(server.url().replace("http:", "https:"));
     let env = [("HTTPS_PROXY".to_owned(), proxy.url().replace("http://", "https://user:hunter2@"))];
