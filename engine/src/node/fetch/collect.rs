@@ -127,13 +127,18 @@ impl<R: Runtime> FetchPlanner<R> {
     ) -> Result<CollectedPartition<R>, FetchError> {
         let (mut next, mut remaining) = (request.from, request.bytes_max);
         let (mut copies, mut aborted) = (Vec::new(), Vec::new());
+        let block_fits = |slice: &Slice<Bytes>| slice.chunk().len() <= request.bytes_max;
         while next < bounds.log_start {
             let is_first = copies.is_empty();
             let limits = (remaining, at_least_one && is_first);
             let fetched =
                 match self.remote_reads.try_read((request.key, next), bounds, request.isolation, limits) {
                     // End the response between two blocks, so that the next fetch can take whole ones.
-                    Ok(Some(fetched)) if fetched.full && !is_first => break,
+                    Ok(Some(fetched))
+                        if !is_first && fetched.full && fetched.slices.iter().all(block_fits) =>
+                    {
+                        break;
+                    }
                     Ok(Some(fetched)) if fetched.next > next => fetched,
                     Err(error) if is_first => return Err(error),
                     // Return the records read so far. The next fetch starts at a failing offset and gets the error.
