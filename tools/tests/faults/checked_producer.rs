@@ -182,8 +182,13 @@ impl Log {
         self.records.len()
     }
 
-    /// Reads the whole partition. If retention deletes the records that are about to be read, it starts again.
+    /// Reads a whole partition from which no records are being deleted.
     pub(crate) fn read(client: &mut Client, topic: &str, partition: i32) -> Log {
+        Log::try_read(client, topic, partition).expect("the log start offset advanced during the read")
+    }
+
+    /// Reads a whole partition. Returns `None` if the log start offset overtakes the read.
+    pub(crate) fn try_read(client: &mut Client, topic: &str, partition: i32) -> Option<Log> {
         let start = client.list_offset(topic, partition, -2).offset;
         let mut log =
             Log { start, end: client.list_offset(topic, partition, -1).offset, records: Vec::new() };
@@ -192,7 +197,7 @@ impl Log {
             let (error, _, bytes) = client.fetch(topic, partition, from, Want::default());
             if error == ErrorCode::OffsetOutOfRange && client.list_offset(topic, partition, -2).offset > from
             {
-                return Log::read(client, topic, partition);
+                return None;
             }
             assert_eq!(error, ErrorCode::None, "{topic}/{partition} at {from} of {start}..{}", log.end);
             let records = values(&bytes);
@@ -201,7 +206,7 @@ impl Log {
             from = next.unwrap_or_else(|| panic!("{topic}/{partition}: nothing at {from} of {}", log.end));
             log.records.extend(records);
         }
-        log
+        Some(log)
     }
 }
 

@@ -162,7 +162,13 @@ impl Seen {
         let mut client = process.client();
         let mut places: Vec<_> = SHAPES.iter().map(|shape| (shape.topic, shape.partition)).collect();
         places.dedup();
-        let read = |(topic, partition)| (topic, partition, Log::read(&mut client, topic, partition));
+        let read = |(topic, partition)| loop {
+            // Retention may delete a segment of `young` meanwhile, because resumed producers have just appended to it.
+            match Log::try_read(&mut client, topic, partition) {
+                Some(log) => break (topic, partition, log),
+                None => assert_eq!(topic, "young", "the log start offset advanced during the read"),
+            }
+        };
         let logs = places.into_iter().map(read).collect();
         let mut client = process.client();
         let commits = (0..GROUPS).map(|group| committed(&mut client, group)).collect();
