@@ -31,6 +31,14 @@ fn read(head: &str, body: &str) -> Result<Bytes, StoreError> {
     wait(result)
 }
 
+/// Opens a client that addresses `server` over HTTPS, with these values for `HTTPS_PROXY` and `NO_PROXY`.
+fn https_client(server: &MockServer, proxy: &str, no_proxy: &str) -> BucketClient {
+    let endpoint = Some(server.url().replace("http:", "https:"));
+    let env = [("HTTPS_PROXY", proxy), ("NO_PROXY", no_proxy)]
+        .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    BucketClient::open(&TieringSettings { endpoint, ..server.settings() }, &env, 1).unwrap().unwrap()
+}
+
 fn reason<T: std::fmt::Debug>(result: Result<T, StoreError>) -> String {
     match result {
         Err(StoreError::Unavailable(reason)) => reason,
@@ -192,10 +200,7 @@ fn concurrent_deletions_leave_slots_for_reads() {
 #[test]
 fn https_requests_use_the_proxy() {
     let (server, proxy) = (MockServer::start(), MockServer::start());
-    let endpoint = Some(server.url().replace("http:", "https:"));
-    let env = [("HTTPS_PROXY".to_owned(), proxy.url())];
-    let client =
-        BucketClient::open(&TieringSettings { endpoint, ..server.settings() }, &env, 1).unwrap().unwrap();
+    let client = https_client(&server, &proxy.url(), "");
     let _result = client.get("a", 0..1);
     assert!(proxy.accept().head.starts_with(&server.url().replace("http://", "CONNECT ")));
 }
@@ -204,14 +209,8 @@ fn https_requests_use_the_proxy() {
 fn a_malformed_proxy_fails_only_the_requests_that_must_use_it() {
     for scheme in ["htp", "socks5"] {
         let server = MockServer::start();
-        let proxy = ("HTTPS_PROXY", server.url().replace("http://", &format!("{scheme}://user:hunter2@")));
-        let open = |no_proxy: &str| {
-            let env = [proxy.clone(), ("NO_PROXY", no_proxy.to_owned())]
-                .map(|(name, value)| (name.to_owned(), value));
-            let endpoint = Some(server.url().replace("http:", "https:"));
-            BucketClient::open(&TieringSettings { endpoint, ..server.settings() }, &env, 1).unwrap().unwrap()
-        };
-        let (proxied, direct) = (open(""), open("127.0.0.1"));
+        let proxy = server.url().replace("http://", &format!("{scheme}://user:hunter2@"));
+        let [proxied, direct] = ["", "127.0.0.1"].map(|no_proxy| https_client(&server, &proxy, no_proxy));
         let error = reason(wait(proxied.get("a", 0..1)));
         assert!(error.contains("HTTPS_PROXY must") && !error.contains("hunter2"), "{error}");
         let _result = direct.get("a", 0..1);
@@ -222,10 +221,7 @@ fn a_malformed_proxy_fails_only_the_requests_that_must_use_it() {
 #[test]
 fn a_refusal_by_the_proxy_names_its_variable() {
     let (server, proxy) = (MockServer::start(), MockServer::start());
-    let endpoint = Some(server.url().replace("http:", "https:"));
-    let env = [("HTTPS_PROXY".to_owned(), proxy.url())];
-    let client =
-        BucketClient::open(&TieringSettings { endpoint, ..server.settings() }, &env, 1).unwrap().unwrap();
+    let client = https_client(&server, &proxy.url(), "");
     let result = client.get("a", 0..1);
     // The request is retried three times.
     for _ in 0..4 {
@@ -251,10 +247,7 @@ fn a_container_credential_endpoint_without_a_token_file_is_refused_unless_there_
 #[test]
 fn an_https_proxy_is_not_sent_its_password_in_plain_text() {
     let (server, proxy) = (MockServer::start(), MockServer::start());
-    let endpoint = Some(server.url().replace("http:", "https:"));
-    let env = [("HTTPS_PROXY".to_owned(), proxy.url().replace("http://", "https://user:hunter2@"))];
-    let client =
-        BucketClient::open(&TieringSettings { endpoint, ..server.settings() }, &env, 1).unwrap().unwrap();
+    let client = https_client(&server, &proxy.url().replace("http://", "https://user:hunter2@"), "");
     let _result = client.get("a", 0..1);
     assert_eq!(proxy.first_byte(), TLS_HANDSHAKE);
 }
