@@ -53,7 +53,7 @@ impl<R: Runtime> RemoteLogManager<R> {
         let has_gap = !remote.offsets().is_empty() && log.end() < local_start;
         let is_explained = initial.generation == fence.generation
             && local_start <= initial.offset
-            // After such an election, the uploads may hold newer records at offsets that this replica had expired.
+            // After an unclean or doubtful election, the uploads may hold newer records at expired offsets.
             && entry.topic.partitions[key.index as usize].last_risky_election() <= Some(initial.leader_epoch)
             && !spans_quorum_recovery(initial.leader_epoch, fence.leader_epoch);
         if !has_gap || !is_explained {
