@@ -230,13 +230,6 @@ class Broker:
         self.process.wait()
         self.process.stdout.close()
 
-    def cpu_s(self):
-        """CPU time of all its threads so far."""
-        total = 0
-        for task in os.listdir(f"/proc/{self.process.pid}/task"):
-            total += int(_first(f"/proc/{self.process.pid}/task/{task}/schedstat", "0").split()[0])
-        return total / 1e9
-
     def bytes_read(self, counter="read_bytes"):
         """Bytes that it has caused to be read from the disk; as `rchar`, that it has read by plain calls."""
         lines = _first(f"/proc/{self.process.pid}/io", "").splitlines()
