@@ -171,8 +171,11 @@ fn old_records_use_free_cache_memory_until_new_records_need_it() {
         let rig = Rig::start(w, 0, 2, &TopicSettings { segment_bytes: 1 << 30, ..topic() }).await;
         rig.write(0, 0..120, BATCH).await;
         rig.world.faults(|f| f.cache_bytes = 12 * MIB);
-        assert!(rig.read(0, 0..60, MIB / 2).await > 5 * MIB as u64);
-        assert_eq!(rig.read(0, 0..50, MIB / 2).await / MIB as u64, 0);
+        // This range also covers the read-ahead of the next read, which is at most four responses.
+        assert!(rig.read(0, 0..75, MIB / 2).await > 6 * MIB as u64);
+        // Let the read-ahead finish, so that its bytes are not counted against the next read.
+        rig.world.sleep(Duration::from_millis(200)).await;
+        assert_eq!(rig.read(0, 0..50, MIB / 2).await, 0);
         rig.write(1, 0..100, BATCH).await;
         assert_eq!(rig.read(1, 0..100, MIB).await, 0);
     });

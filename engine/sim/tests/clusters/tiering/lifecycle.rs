@@ -2,15 +2,17 @@
 
 use ::cluster::controller::metadata_version;
 use base::{NodeId, Offset, PartitionKey};
-use metadata::{Broker, Endpoint, MetadataRecord, TIERING_LEVEL};
+use metadata::{Broker, BrokerSession, Endpoint, MetadataRecord, TIERING_LEVEL};
 use sim::bucket::BucketCounters;
 use storage::shard::DeleteRecords;
+use uuid::Uuid;
 use wire::ErrorCode;
-use wire::create_topics::{Topic, TopicConfig};
+use wire::create_topics::{self, Topic, TopicConfig};
 use wire::list_offsets::{EARLIEST, LATEST_TIERED};
 
 use super::fixture::*;
 use crate::cluster::{BROKERS, Cluster, SETTLED};
+use crate::share_client::{call, decode};
 use crate::txn_client::create;
 
 const ENABLE: (&str, &str) = ("remote.storage.enable", "true");
@@ -186,20 +188,29 @@ fn tiering_is_refused_while_a_broker_may_not_support_its_metadata_version() {
     let configs = vec![TopicConfig { name: ENABLE.0, value: Some(ENABLE.1) }];
     let topic =
         Topic { name: "new", num_partitions: 1, replication_factor: 1, configs, ..Default::default() };
-    assert_ne!(cluster.create_as(0, topic), ErrorCode::None);
+    let request = create_topics::Request { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+    let body = call(&cluster, 0, 7, &request);
+    let response: create_topics::Response = decode(7, &body);
+    let message = response.topics[0].error_message.as_deref().unwrap_or_default();
+    assert_eq!(response.topics[0].error_code, ErrorCode::KafkaStorageError, "{message}");
+    assert!(message.contains("newer metadata version") && message.contains("broker 2"), "{message}");
     create(&cluster, TOPIC, &[0], &[("local.retention.ms", "1000")]);
-    assert_ne!(set_configs(&cluster, TOPIC, &[ENABLE]), ErrorCode::None);
+    assert_eq!(set_configs(&cluster, TOPIC, &[ENABLE]), ErrorCode::KafkaStorageError);
     let records = produce(&cluster, TOPIC, 20);
     cluster.universe.pass(QUIET);
     assert!(version() < u16::from(TIERING_LEVEL) && bucket.names().is_empty());
 
     let core = cluster.nodes[0].as_ref().expect("the broker is running").cores[0].clone();
-    let unregistered = cluster.universe.run_until(0, async move {
+    // A broker without a session counts as running, and only a fenced broker can be unregistered.
+    let (directory, incarnation) = (Uuid::from_u128(0xd2), Uuid::from_u128(0x12));
+    let session = BrokerSession { directory, incarnation, cores: 1, is_fenced: true };
+    let fenced = cluster.universe.run_until(0, async move {
         core.metadata
-            .change_metadata(|_| (vec![MetadataRecord::BrokerUnregistered { node: NodeId(2) }], ()))
+            .change_metadata(move |_| (vec![MetadataRecord::BrokerSession { node: NodeId(2), session }], ()))
             .await
     });
-    unregistered.expect("the record is committed");
+    fenced.expect("the record is committed");
+    assert_eq!(cluster.remove(0, 2).0, ErrorCode::None);
     configure(&cluster, &[ENABLE]);
     assert_eq!(version(), u16::from(TIERING_LEVEL));
     wait_until_tiered(&cluster, TOPIC);

@@ -64,8 +64,12 @@ fn a_sequential_consumer_gets_whole_blocks_without_copies() {
     assert_eq!(read_from(&cluster, 0, TOPIC, 1, Uncommitted), Ok(from_offset(&records, 1)));
     let bytes = (copied() - before) as usize;
     assert!(
-        (1..TIERING_SIZES.block_bytes).contains(&bytes),
-        "{bytes} bytes are not just the first block's rest"
+        records.len() * RECORD_BYTES > 4 * TIERING_SIZES.block_bytes,
+        "the read must span several blocks"
+    );
+    assert!(
+        bytes < TIERING_SIZES.block_bytes,
+        "{bytes} bytes were copied, but only the first block is partial"
     );
 }
 
