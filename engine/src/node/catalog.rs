@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Bug, PartitionKey, SharedMap, TopicId, planted};
+use cluster::controller::with_controller_defaults;
 use coordinator::group::partition_of;
 use metadata::config::{BrokerSettings, ConfigError, ShareGroupConfig, TopicSettings, topic};
 use metadata::security::Authorizer;
@@ -70,7 +71,7 @@ impl Catalog {
         let all = image.configs(ConfigResource::AllBrokers).unwrap_or(EMPTY);
         let this = image.configs(ConfigResource::Broker(node.id)).unwrap_or(EMPTY);
         // Settings are validated when they are set, so only a release with different rules can reject one here.
-        let (broker, ignored) = node.settings.with_stored(all, this);
+        let (broker, ignored) = with_controller_defaults(&image, &node.settings).with_stored(all, this);
         if old.is_none_or(|old| old.ignored != ignored) {
             for error in &ignored {
                 tracing::error!(%error, "ignoring a dynamic broker setting that is no longer valid; change or delete it");
@@ -123,7 +124,7 @@ impl Catalog {
         &self.image
     }
 
-    /// This broker's settings, including dynamic overrides.
+    /// This broker's settings, including dynamic overrides and the dedicated controllers' defaults.
     #[must_use]
     pub fn broker(&self) -> &BrokerSettings {
         &self.broker

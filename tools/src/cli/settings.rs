@@ -40,6 +40,7 @@ fn line(out: &mut String, config: &Config, def: &Def) {
     };
     let from = match given.as_ref().map_or(Origin::Default, |given| given.origin) {
         Origin::Default => "",
+        Origin::Controller => "  (controller)",
         Origin::File => "  (file)",
         Origin::Env => "  (environment)",
         Origin::Set => "  (--set)",

@@ -8,6 +8,8 @@ use base::NodeId;
 use metadata::config::BrokerSettings;
 use metadata::{BrokerDirectory, ConfigResource, DirectoryHealth, Image, MetadataRecord};
 
+use super::published::{publish, published};
+
 /// The setting that keeps new replicas out of log directories.
 pub(super) const CORDONED: &str = "cordoned.log.dirs";
 
@@ -16,10 +18,6 @@ pub(super) const CORDONED: &str = "cordoned.log.dirs";
 const SOLE_DIRECTORY: &str = "log.dir";
 
 const ALL_DIRECTORIES: &str = "*";
-
-/// The config resource under which brokers publish their static cordon settings and directory paths. Every metadata
-/// version can store it, and AlterConfigs cannot change it, because no broker has the ID -1.
-const PUBLISHED: ConfigResource = ConfigResource::Broker(NodeId(-1));
 
 /// Whether a broker has no log directory that accepts new replicas.
 #[must_use]
@@ -149,22 +147,4 @@ fn entries(list: &str) -> impl Iterator<Item = &str> {
 
 fn covers(entry: &str, path: &str) -> bool {
     entry == ALL_DIRECTORIES || entry.trim_end_matches('/') == path.trim_end_matches('/')
-}
-
-fn published_name(node: NodeId, setting: &str) -> String {
-    format!("broker.{}.{setting}", node.0)
-}
-
-fn published<'a>(image: &'a Image, node: NodeId, setting: &str) -> Option<&'a str> {
-    image.configs(PUBLISHED)?.get(&published_name(node, setting)).map(String::as_str)
-}
-
-/// Returns the record that stores `value` in the metadata as the broker's `setting`, or `None` if the value is
-/// unchanged. An empty value removes the entry.
-fn publish(image: &Image, node: NodeId, setting: &str, value: &str) -> Option<MetadataRecord> {
-    let (resource, name) = (PUBLISHED, published_name(node, setting));
-    (published(image, node, setting).unwrap_or_default() != value).then(|| match value {
-        "" => MetadataRecord::ConfigRemoved { resource, name },
-        _ => MetadataRecord::ConfigSet { resource, name, value: value.to_owned() },
-    })
 }

@@ -10,6 +10,8 @@
 //! | `replica_placer`, `placement`, `move_to_core` | assignment of partitions to brokers and cores |
 //! | `directory_placer`, `directories` | assignment of replicas to log directories, and directory failures |
 //! | `cordon` | log directories and brokers that get no new replicas |
+//! | `controller_defaults` | settings that brokers inherit from dedicated controllers |
+//! | `published` | static settings that nodes store in the metadata |
 //! | `reassign`, `balance` | partition reassignments and rebalance plans |
 //! | `start`, `membership`, `unregister` | broker registration, fencing and removal |
 //! | `absent` | replicas whose directory was replaced or rolled back, and their return |
@@ -31,6 +33,7 @@ mod absent;
 pub mod balance;
 mod bootstrap_users;
 mod configs;
+mod controller_defaults;
 mod cordon;
 mod create;
 mod create_partitions;
@@ -49,6 +52,7 @@ mod membership;
 mod move_to_core;
 mod names;
 mod placement;
+mod published;
 mod quarantine;
 mod reassign;
 mod rebuild;
@@ -69,6 +73,7 @@ pub use absent::{StartingDirectory, absent_replica_records, returned_replica_rec
 use base::{NodeId, ProducerId};
 pub use bootstrap_users::BootstrapUsers;
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
+pub use controller_defaults::{controller_default_records, with_controller_defaults};
 pub use cordon::{LocalCordon, is_cordoned, is_directory_cordoned};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use create_partitions::{NewPartitions, add_partitions};

@@ -4,6 +4,7 @@ use base::NodeId;
 use metadata::config::MAINTENANCE;
 use metadata::{ConfigResource, Image, MetadataRecord};
 
+use super::controller_defaults::removed_default_records;
 use super::cordon::{CORDONED, unpublish_records};
 use super::{ControllerError, ControllerErrorKind};
 
@@ -54,6 +55,7 @@ pub fn unregister(
         .filter(is_set)
         .map(remove)
         .chain(unpublish_records(image, node))
+        .chain(removed_default_records(image, node))
         .chain([MetadataRecord::BrokerUnregistered { node }])
         .collect())
 }

@@ -1,5 +1,5 @@
 //! A broker's settings. In order of precedence, they come from dynamic configuration, the command line, the
-//! environment, the configuration file and the defaults.
+//! environment, the configuration file, the dedicated controllers and the defaults.
 
 use core::net::IpAddr;
 use std::borrow::Cow;
@@ -135,6 +135,10 @@ impl Defaults for BrokerSettings {
     fn given(&self, name: &str) -> Option<ConfiguredValue> {
         BrokerSettings::given(self, name)
     }
+
+    fn all_values(&self, name: &str) -> Vec<ConfiguredValue> {
+        self.values(name).into_iter().flatten().collect()
+    }
 }
 
 impl BrokerSettings {
@@ -174,6 +178,20 @@ impl BrokerSettings {
             }
         }
         BrokerSettings::resolve(given, BTreeMap::new(), &of_listeners, None, host_name)
+    }
+
+    /// Returns these static settings with `values` from dedicated controllers, which override only the built-in
+    /// defaults. Invalid values are ignored; only a release with different rules can have accepted them.
+    #[must_use]
+    pub fn with_controller_values(&self, values: &[(&'static str, &str)]) -> BrokerSettings {
+        let mut settings = self.clone();
+        for &(name, value) in values {
+            if def(name).is_some_and(|def| def.check(value).is_ok()) {
+                let value = ConfiguredValue { value: value.to_owned(), origin: Origin::Controller };
+                settings.given.entry(name).or_default().push(value);
+            }
+        }
+        settings.with_dynamic(&BTreeMap::new(), &BTreeMap::new()).unwrap_or_else(|_| self.clone())
     }
 
     /// Returns these settings with dynamic overrides applied: `all` holds the cluster-wide defaults, and `this` the
@@ -289,14 +307,24 @@ impl BrokerSettings {
     /// Returns a setting's effective value and its origin, or `None` if it is null.
     #[must_use]
     pub fn given(&self, name: &str) -> Option<ConfiguredValue> {
+        self.values(name)?.next()
+    }
+
+    /// Returns a setting's values, highest precedence first, or `None` if the setting is unknown.
+    fn values(&self, name: &str) -> Option<impl Iterator<Item = ConfiguredValue>> {
         let def = match def(name)? {
             Def { alias_of: Some(main), .. } => def(main)?,
             def => def,
         };
-        if let Some(given) = self.given.get(def.name).and_then(|list| list.first()) {
-            return Some(given.clone());
-        }
-        def.default.map(|value| ConfiguredValue { value: value.to_owned(), origin: Origin::Default })
+        let default = |value: &str| ConfiguredValue { value: value.to_owned(), origin: Origin::Default };
+        Some(
+            self.given
+                .get(def.name)
+                .into_iter()
+                .flatten()
+                .cloned()
+                .chain(def.default.into_iter().map(default)),
+        )
     }
 
     /// Returns the static settings that differ from their defaults but have no effect in Ringlog.

@@ -29,7 +29,9 @@ impl From<Origin> for Source {
     fn from(origin: Origin) -> Source {
         match origin {
             Origin::Default => Source::Default,
-            Origin::File | Origin::Set | Origin::Env | Origin::Flag => Source::StaticBroker,
+            Origin::Controller | Origin::File | Origin::Set | Origin::Env | Origin::Flag => {
+                Source::StaticBroker
+            }
             Origin::DynamicDefault => Source::DynamicDefault,
             Origin::DynamicBroker => Source::DynamicBroker,
         }

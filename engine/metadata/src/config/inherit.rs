@@ -34,10 +34,10 @@ pub(super) fn describe_one(
         synonyms.push(DescribedSynonym { name: def.name, value: Some(value.clone()), source: own });
     }
     for synonym in def.synonyms {
-        if let Some(given) = broker.given(synonym.name) {
+        for given in broker.all_values(synonym.name) {
             synonyms.push(DescribedSynonym {
                 name: synonym.name,
-                value: Some(given.value.clone()),
+                value: Some(given.value),
                 source: given.origin.into(),
             });
         }

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 pub enum Origin {
     /// The built-in default.
     Default,
+    /// The static configuration of a dedicated controller.
+    Controller,
     /// The configuration file.
     File,
     /// An environment variable.
@@ -43,4 +45,7 @@ pub struct Layer {
 pub trait Defaults {
     /// Returns a broker setting's value and source, or `None` if the setting is unknown or has no value.
     fn given(&self, name: &str) -> Option<ConfiguredValue>;
+
+    /// Returns a broker setting's value in every source, including the default, highest precedence first.
+    fn all_values(&self, name: &str) -> Vec<ConfiguredValue>;
 }

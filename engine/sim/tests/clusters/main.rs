@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod cluster_acls;
 mod compaction;
+mod controller_defaults;
 mod corruption;
 mod dead_letters;
 mod directory_failures;

@@ -25,11 +25,24 @@ pub(crate) fn start(
     roles: &str,
     voters: &[usize],
 ) -> (Starting, StartupStatus) {
+    start_with_settings(cluster, machine, roles, voters, &[])
+}
+
+fn start_with_settings(
+    cluster: &mut Cluster,
+    machine: usize,
+    roles: &str,
+    voters: &[usize],
+    extra: &[(&str, &str)],
+) -> (Starting, StartupStatus) {
     if cluster.directories[machine].is_none() {
         cluster.give_directory(machine);
     }
     let node = id(machine).to_string();
-    let mut setup = setup(1, &[("node.id", &node), ("process.roles", roles), ("interbroker.listen", "9093")]);
+    let mut settings =
+        vec![("node.id", node.as_str()), ("process.roles", roles), ("interbroker.listen", "9093")];
+    settings.extend_from_slice(extra);
+    let mut setup = setup(1, &settings);
     setup.directory = cluster.directories[machine].expect("the machine has a directory");
     setup.advertised.clone_from(&setup.settings.advertised);
     let others = voters.iter().filter(|voter| **voter != machine);
@@ -47,12 +60,22 @@ pub(crate) fn start(
 
 /// Starts all stopped nodes. The first three machines are brokers, and the others are dedicated controllers.
 pub(crate) fn start_isolated(cluster: &mut Cluster) {
+    start_isolated_with(cluster, |_| Vec::new());
+}
+
+/// Like [`start_isolated`], with additional settings for each machine.
+pub(crate) fn start_isolated_with(
+    cluster: &mut Cluster,
+    settings: impl Fn(usize) -> Vec<(&'static str, &'static str)>,
+) {
     let voters: Vec<usize> = (BROKERS..cluster.nodes.len()).collect();
     let stopped: Vec<usize> =
         (0..cluster.nodes.len()).filter(|machine| cluster.nodes[*machine].is_none()).collect();
     let roles = |machine| if machine < BROKERS { "broker" } else { "controller" };
-    let starting: Vec<_> =
-        stopped.iter().map(|&machine| start(cluster, machine, roles(machine), &voters)).collect();
+    let starting: Vec<_> = stopped
+        .iter()
+        .map(|&machine| start_with_settings(cluster, machine, roles(machine), &voters, &settings(machine)))
+        .collect();
     cluster.universe.pass(WHOLE);
     for (machine, (starting, status)) in stopped.into_iter().zip(starting) {
         assert_eq!(status.reason(), None, "machine {machine}");

@@ -22,6 +22,18 @@ impl<R: Runtime> BrokerLiveness<R> {
         }
     }
 
+    /// On a broker-only node, waits for the cluster's first registration. That one then comes from a controller and
+    /// includes its topic defaults, so this broker never creates a topic without them.
+    pub(super) async fn until_cluster_is_created(&self) {
+        let node = &self.context.node;
+        while !node.settings.roles.is_controller()
+            && !self.quorum.voter_nodes().contains(&node.id)
+            && self.context.catalog().image().cluster().is_none()
+        {
+            self.context.wait_at_most(RETRY_BACKOFF, self.context.metadata_applied.wait()).await;
+        }
+    }
+
     /// Compares this broker's metadata directory with its registration in `image`.
     pub(super) fn starting_directory(&self, image: &Image) -> StartingDirectory {
         let own = self.context.node.replica_key();

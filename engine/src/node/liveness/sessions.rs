@@ -20,8 +20,9 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
 use cluster::controller::{
-    BrokerRegistration, absent_replica_records, completes_fencing, fence_records, preferred_leader_records,
-    quarantine_records, register_records, returned_replica_records, withhold_leadership,
+    BrokerRegistration, absent_replica_records, completes_fencing, controller_default_records, fence_records,
+    preferred_leader_records, quarantine_records, register_records, returned_replica_records,
+    withhold_leadership,
 };
 use metadata::{AbsentReplica, Image, read_unflushed};
 use uuid::Uuid;
@@ -109,6 +110,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         was_relaxed.extend(relaxed.map(|entry| entry.topic.id));
         drop(stored);
         self.until_start_is_recorded().await;
+        self.until_cluster_is_created().await;
         let mut has_logged = false;
         let cordon = self.context.node.log_dirs.cordon(&self.context.node.settings);
         loop {
@@ -150,6 +152,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                 records.extend(metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
                 records.extend(directories);
                 records.extend(cordon.records(catalog.image()));
+                records.extend(controller_default_records(catalog.image(), &self.context.node.settings));
                 if records.is_empty() {
                     let has_returned = |key, replica: &AbsentReplica| {
                         replica.is_in(start.own, &self.context.node.starts) && !quarantined.contains(&key)

@@ -5,6 +5,7 @@ mod share;
 mod cluster;
 mod listeners;
 mod security;
+mod synonyms;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
