@@ -35,6 +35,7 @@ def secured(*checks):
 # What runs longest comes first, so that it does not run alone in the end.
 CHECKS = {
     "matrix": cells(),
+    "releases": ["releases/releases.py", "{binary}", "{scratch}", "{built}"],
     "copier": ["applications.py", "{binary}", "{scratch}", "{built}", "copier", "copier-three-brokers", "copier-features"],
     "streams-once": ["applications.py", "{binary}", "{scratch}", "{built}", "streams", "streams-three-brokers"],
     "security": secured(),
@@ -60,6 +61,7 @@ CHECKS = {
     "racks": ["racks.py", "{binary}", "{scratch}"],
     "connect": ["connect/connect.py", "{binary}", "{scratch}", "{built}"],
     "hostile": ["hostile.py", "{binary}", "{scratch}"],
+    "java_3_4": ["releases/releases.py", "{binary}", "{scratch}", "{built}", "java-3.4.1"],
     "rules": ["chaos/check_rules.py"],
 }
 SETS = {
@@ -67,6 +69,7 @@ SETS = {
         "rules",
         "chaos",
         "java",
+        "java_3_4",
         "streams",
         "share-groups",
         "group-tools",
@@ -76,8 +79,10 @@ SETS = {
         "confluent",
         "security-brief",
     ),
-    # The matrix and `security` hold their parts that have names of their own. `shards` must run alone.
-    "all": tuple(name for name in CHECKS if name not in ("java", "streams", "franz-go", "librdkafka", "security-brief", "shards")),
+    # The matrix, `releases` and `security` hold their parts that have names of their own. `shards` must run alone.
+    "all": tuple(
+        name for name in CHECKS if name not in ("java", "java_3_4", "streams", "franz-go", "librdkafka", "security-brief", "shards")
+    ),
 }
 
 
