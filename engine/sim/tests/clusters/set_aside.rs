@@ -2,11 +2,13 @@
 
 use base::record::{BatchHeader, Records, crc_matches, payload};
 use base::{NodeId, Offset, Site, decide};
+use metadata::MetadataRecord;
 use sim::node::log_dir_path;
+use sim_machine::World;
 use wire::{ErrorCode, Message, Reader, alter_replica_log_dirs as alter, delete_records};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
-use crate::metadata_faults::recover;
+use crate::metadata_faults::{image, recover};
 use crate::short_logs::lose_journal_tail;
 use crate::txn_client::{create, replica};
 
@@ -15,9 +17,13 @@ const TOPIC: &str = "orders";
 /// Returns the values of the records that a machine has saved in its `set-aside/` directory instead of discarding
 /// them.
 pub(crate) fn set_aside(cluster: &Cluster, machine: usize) -> Vec<String> {
+    set_aside_on(cluster.universe.machine(machine))
+}
+
+fn set_aside_on(disk: &World) -> Vec<String> {
     let mut values = Vec::new();
     let is_segment = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
-    for (name, bytes) in cluster.universe.machine(machine).visible_files(is_segment) {
+    for (name, bytes) in disk.visible_files(is_segment) {
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             let header = BatchHeader::peek(rest).expect("a batch header");
@@ -209,14 +215,8 @@ fn topic_lost_in_a_quorum_recovery_keeps_its_journaled_and_deferred_records() {
     }
 }
 
-#[test]
-fn a_replica_stays_online_if_a_quorum_recovery_undoes_its_move() {
-    let mut cluster = Cluster::with_log_dirs(5, BROKERS, 2);
-    create(&cluster, TOPIC, &[1], &[]);
-    produce(&cluster, "first");
-    checkpoint(&cluster, 1);
-    cluster.kill(2);
-    cluster.universe.pass(SETTLED);
+/// Moves the replica on machine 1 to its other disk, and returns the number of that disk.
+fn move_to_other_disk(cluster: &Cluster) -> usize {
     let has_files =
         |disk| cluster.universe.machine(1).log_dir(disk).has_file(|name| name.starts_with("topics/"));
     let target = usize::from(has_files(0));
@@ -227,6 +227,18 @@ fn a_replica_stays_online_if_a_quorum_recovery_undoes_its_move() {
     });
     cluster.universe.pass(SETTLED);
     assert!(has_files(target) && !has_files(1 - target));
+    target
+}
+
+#[test]
+fn a_replica_stays_online_if_a_quorum_recovery_undoes_its_move() {
+    let mut cluster = Cluster::with_log_dirs(5, BROKERS, 2);
+    create(&cluster, TOPIC, &[1], &[]);
+    produce(&cluster, "first");
+    checkpoint(&cluster, 1);
+    cluster.kill(2);
+    cluster.universe.pass(SETTLED);
+    move_to_other_disk(&cluster);
     produce(&cluster, "second");
     (0..2).for_each(|machine| cluster.crash(machine));
     recover(&cluster, 2, &[NodeId(1)]);
@@ -234,4 +246,41 @@ fn a_replica_stays_online_if_a_quorum_recovery_undoes_its_move() {
     cluster.start_some(vec![1, 2]);
     cluster.universe.pass(SETTLED);
     assert_eq!((cluster.consume(TOPIC).len(), produce(&cluster, "third")), (2, 2));
+}
+
+#[test]
+fn new_records_do_not_expire_a_replica_whose_move_the_metadata_has_lost() {
+    let mut cluster = Cluster::with_log_dirs(5, BROKERS, 2);
+    create(&cluster, TOPIC, &[1], &[]);
+    produce(&cluster, "first");
+    checkpoint(&cluster, 1);
+    let key = replica(&cluster, 1, TOPIC).1;
+    let directories = image(&cluster, 1).partition(key).expect("the partition exists").directories.clone();
+    let target = move_to_other_disk(&cluster);
+    produce(&cluster, "second");
+    cluster.kill(1);
+    cluster.universe.pass(WHOLE);
+
+    // Like the metadata of restored controllers, this names the old directory and shows no quorum recovery.
+    let mut state = image(&cluster, 0).partition(key).expect("the partition exists").clone();
+    state.directories = directories;
+    state.partition_epoch += 1;
+    let core = cluster.nodes[0].as_ref().expect("the broker is running").cores[0].clone();
+    let undone = cluster.universe.run_until(0, async move {
+        core.metadata
+            .change_metadata(move |_| {
+                (vec![MetadataRecord::PartitionChanged { key, state: state.clone() }], ())
+            })
+            .await
+    });
+    undone.expect("the record is committed");
+    cluster.universe.pass(SETTLED);
+    lose_metadata(&cluster, 1);
+    start_and_settle(&mut cluster, 1);
+    let disk = cluster.universe.machine(1).log_dir(target);
+    assert_eq!(set_aside_on(&disk), ["first", "second"]);
+
+    assert_eq!(["other", "other"].map(|value| produce(&cluster, value)), [0, 1]);
+    cluster.universe.pass(2 * WHOLE);
+    assert_eq!(set_aside_on(&disk), ["first", "second"], "the only copy has expired");
 }
