@@ -21,7 +21,8 @@ const UNCLEAN: i8 = 1;
 const UNCLEAN_HELP: &str = "\
 An unclean election can lose acknowledged records. It elects an out-of-sync
 replica when no in-sync replica is available. Records that the new leader lacks
-are lost permanently: the other replicas truncate them when they return.
+are removed from the partition. A replica that returns with them sets them
+aside, and `ringlog log set-aside` lists them for export.
 Consumers beyond the new log end offset resume according to auto.offset.reset.
 If you can restart a broker that has an in-sync replica, do that instead.";
 
@@ -88,12 +89,12 @@ fn warning(topics: &[TopicInfo]) -> String {
     match &in_sync[..] {
         [] => format!("elect out-of-sync leaders for {partitions} and lose any records that they lack"),
         [one] => format!(
-            "permanently lose the records of {partitions} that only broker {one} has, even if it returns"
+            "lose the records of {partitions} that only broker {one} has (it sets them aside if it returns)"
         ),
         all => {
             format!(
-                "permanently lose the records of {partitions} that only brokers {} have, even if they \
-                 return",
+                "lose the records of {partitions} that only brokers {} have (they set them aside if they \
+                 return)",
                 all.join(", ")
             )
         }

@@ -509,7 +509,8 @@ pub(super) const DEFS: &[Def] = &[
         "socket.request.max.bytes",
         Kind::Int(1, i32::MAX),
         Some("104857600"),
-        "Maximum request size. The broker closes a connection that sends a larger request.",
+        "Maximum request size. A larger Produce request gets MESSAGE_TOO_LARGE if it is for one partition and acks \
+         is not 0. Any other larger request closes the connection.",
     )
     .fixed(),
     Def::new("socket.send.buffer.bytes", Kind::Int(-1, i32::MAX), Some("102400"), "Socket send buffer size (SO_SNDBUF). -1 uses the kernel's default.")

@@ -31,8 +31,10 @@ A broker reads its settings from these sources, highest precedence first:
    The forms `RINGLOG_KAFKA__NUM_PARTITIONS` and `RINGLOG_MEMORY__POOL_BYTES` also work.
 5. The environment variables of Kafka's container images, such as `KAFKA_NUM_PARTITIONS` or `KAFKA_CFG_NUM_PARTITIONS`.
 6. The file given with `--config`: either a Kafka `server.properties`, or a TOML file with Kafka's settings under `[kafka]`.
+7. The [topic defaults](../cluster.md#topic-defaults) of dedicated controllers.
 
-`ringlog serve --list-settings` prints the effective value and the source of every setting.
+`ringlog serve --list-settings` prints the value and the source of every setting, without dynamic changes and the
+controllers' defaults.
 
 To apply an `ssl.*` or `sasl.*` setting to a single listener, add the listener's prefix, as in
 `listener.name.NAME.ssl.keystore.location`.

@@ -278,8 +278,8 @@ pub(super) const DEFS: &[Def] = &[
         Kind::Long(0, 1024),
         Some("0"),
         "Number of shards, which are assigned to the CPUs of server.cores in turn and may outnumber them. 0 runs \
-         one per CPU. With server.cores=auto, 0 also runs at most one per 128 MiB of memory, unless the data \
-         directory already has more.",
+         one per CPU for each log directory. With server.cores=auto or several directories, 0 also runs at most one \
+         per 128 MiB of memory, unless a directory already has more. Each directory gets at least one shard.",
     )
     .fixed(),
     Def::new("server.stop_ms", WAIT, Some("10000"), "How long a graceful shutdown waits for requests in flight. Copying the journal backlog afterwards has no time limit.").fixed(),

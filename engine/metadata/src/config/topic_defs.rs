@@ -294,7 +294,8 @@ pub const DEFS: &[Def] = &[
         Kind::Bool,
         Some("false"),
         "Whether a replica outside the ISR may become leader once all in-sync replicas have been offline \
-         for 9 seconds. Records that it lacks are permanently lost.",
+         for 9 seconds. The partition loses the records that the new leader lacks. A replica that returns with \
+         them keeps them under set-aside/, where consumers cannot read them.",
     )
     .synonyms(&[named("unclean.leader.election.enable")]),
 ];
