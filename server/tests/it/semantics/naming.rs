@@ -34,7 +34,12 @@ fn only_the_expected_features_are_advertised() {
             response.finalized_features.iter().map(|f| (f.name.as_ref(), f.max_version_level)).collect();
         assert_eq!(features, [("transaction.version", 2), ("share.version", 2), ("streams.version", 1)]);
         let supported: Vec<&str> = response.supported_features.iter().map(|f| f.name.as_ref()).collect();
-        assert_eq!(supported, ["transaction.version", "share.version", "streams.version"]);
+        if version == 3 {
+            // This version omits features whose minimum level is 0.
+            assert_eq!(supported, ["share.version", "streams.version"]);
+        } else {
+            assert_eq!(supported, ["transaction.version", "share.version", "streams.version"]);
+        }
     }
     for (max_version_level, expected) in [(2, ErrorCode::None), (0, ErrorCode::InvalidUpdateVersion)] {
         let update = update_features::FeatureUpdate {

@@ -37,6 +37,10 @@ pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestE
     if error.is_none() {
         add_features(call.core.catalog().image(), &mut response);
     }
+    if version < 4 {
+        // Java clients 3.3 to 3.7 throw on a minimum level of 0. Version 4 signals that the client accepts it.
+        response.supported_features.retain(|feature| feature.min_version > 0);
+    }
     if !request.client_software_name.is_empty() && !call.core.catalog().image().client_metrics().is_empty() {
         let software = ClientSoftware::new(&request.client_software_name, &request.client_software_version);
         call.session.software = Some(software.into());
