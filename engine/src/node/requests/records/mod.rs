@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `produce`, `produce_check` | the produce path; batch validation and recompression |
 //! | `produce_remote` | appends on other cores; response timestamps and latency stages |
+//! | `produce_hints` | leader hints for batches that were sent to the wrong broker |
 //! | `produce_oversized` | the response to a Produce request that is too large to receive |
 //! | `fetch`, `fetch_resolve`, `fetch_response` | the fetch path; resolving its partitions; response encoding |
 //! | `fetch_session` | fetch sessions |
@@ -21,5 +22,6 @@ pub(crate) mod list_offsets;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 pub(crate) mod produce_check;
+mod produce_hints;
 pub(crate) mod produce_oversized;
 pub(crate) mod produce_remote;

@@ -16,6 +16,7 @@ use wire::produce::{BatchIndexAndErrorMessage, PartitionData, PartitionResponse,
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader};
 
 use super::produce_check::{ValidatedBatch, validate_inline, validate_offloaded};
+use super::produce_hints::{LeaderHints, VERSION_WITH_HINTS};
 use super::produce_remote::{RemoteAppends, RemotePart, log_append_time, timed};
 use crate::node::catalog::TopicEntry;
 use crate::node::connection::outbox::Outbox;
@@ -125,6 +126,7 @@ pub(crate) async fn serve<R: Runtime>(
         ProduceAppends::new(Acks::from_request(request.acks, request.timeout_ms, context.now.mono));
     let mut rejected = 0;
     let mut remote = RemoteAppends::default();
+    let mut hints = LeaderHints::default();
     for topic in &request.topic_data {
         let entry = if version >= 13 {
             catalog.topic_by_id(TopicId(topic.topic_id))
@@ -156,7 +158,11 @@ pub(crate) async fn serve<R: Runtime>(
                 }
                 BatchOutcome::Rejected { code, error } => {
                     rejected += 1;
-                    error_response(partition.index, code, error.as_ref())
+                    let mut result = error_response(partition.index, code, error.as_ref());
+                    if let Some(entry) = entry.filter(|_| version >= VERSION_WITH_HINTS) {
+                        hints.add(core.node.view(session.listener), &entry.topic, &mut result);
+                    }
+                    result
                 }
             };
             results.partition(&result);
@@ -164,7 +170,8 @@ pub(crate) async fn serve<R: Runtime>(
     }
     session.throttle.charge_and_throttle(core, Quota::Produce, bytes as f64);
     let throttle_time_ms = session.throttle.throttle_time_ms(core);
-    results.finish(&wire::produce::ResponseEnd { throttle_time_ms, ..wire::produce::ResponseEnd::default() });
+    let node_endpoints = hints.into_endpoints(core.node.view(session.listener), catalog.image());
+    results.finish(&wire::produce::ResponseEnd { throttle_time_ms, node_endpoints });
     writer.end_frame(frame);
     core.counters.produce_errors.add(rejected);
     let appended = core.monotonic();
