@@ -86,6 +86,7 @@ mod core;
 mod dead_letters;
 mod directory_status;
 mod dispatch;
+mod error_versions;
 mod errors;
 mod fetch;
 mod follower;

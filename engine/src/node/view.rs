@@ -80,6 +80,17 @@ impl ListenerView<'_> {
         self.nodes_by_liveness(image, false)
     }
 
+    /// The ids of the other live brokers that have no listener of this name.
+    pub(crate) fn brokers_without_listener(&self, image: &Image) -> Vec<i32> {
+        let name = &self.node.advertised[self.listener].name;
+        image
+            .brokers()
+            .filter(|(id, _)| *id != self.node.id && image.is_live(*id))
+            .filter(|(_, broker)| broker.endpoints.iter().all(|endpoint| endpoint.name != *name))
+            .map(|(id, _)| id.0)
+            .collect()
+    }
+
     fn is_unreachable(&self, id: NodeId) -> bool {
         id == self.node.id && self.node.is_unreachable.load(Ordering::Relaxed)
     }

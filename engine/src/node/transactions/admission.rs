@@ -8,19 +8,17 @@ use base::io::Runtime;
 use base::record::BatchHeader;
 use base::{CoreId, PartitionKey, TopicId, Verification};
 use coordinator::txn::{ProducerIdAndEpoch, TransactionError, TxnCoordinator, TxnOperation, TxnRequest};
-use wire::ErrorCode;
 use wire::produce::Request;
+use wire::{ApiKey, ErrorCode};
 
 use super::error_codes;
 use super::run::{Transactions, TxnCoordinatorError, partition_of_transaction};
 use crate::node::catalog::{Catalog, TopicEntry};
+use crate::node::error_versions::error_for_version;
 use crate::node::peers::rpc_message::{VerifyTxnRequest, VerifyTxnResponse};
 
 /// The first Produce version that implicitly adds partitions to the transaction.
 const VERSION_WITH_IMPLICIT_ADD: i16 = 12;
-
-/// The first Produce version whose clients understand TRANSACTION_ABORTABLE.
-const VERSION_WITH_ABORTABLE: i16 = 11;
 
 /// The result of checking a transactional batch with its coordinator: the proof of verification, if the append needs
 /// one, or the error for the producer.
@@ -224,7 +222,6 @@ fn produce_error_code(code: ErrorCode, version: i16) -> ErrorCode {
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::NotCoordinator => ErrorCode::NotEnoughReplicas,
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-        ErrorCode::TransactionAbortable if version < VERSION_WITH_ABORTABLE => ErrorCode::InvalidTxnState,
-        other => other,
+        other => error_for_version(ApiKey::Produce, version, other),
     }
 }

@@ -32,9 +32,3 @@ pub(crate) fn from_transaction_error(error: TransactionError) -> ErrorCode {
         }
     }
 }
-
-/// Replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH if `version` is older than `since`, the API version that
-/// introduced PRODUCER_FENCED.
-pub(crate) fn downgrade_fenced(code: ErrorCode, version: i16, since: i16) -> ErrorCode {
-    if code == ErrorCode::ProducerFenced && version < since { ErrorCode::InvalidProducerEpoch } else { code }
-}

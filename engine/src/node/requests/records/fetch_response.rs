@@ -17,6 +17,7 @@ use super::fetch_session;
 use crate::fetch::{Session, SessionError, TopicRef};
 use crate::node::connection::leases::ResponseLeases;
 use crate::node::connection::reply::Reply;
+use crate::node::error_versions::error_for_version;
 use crate::node::errors;
 use crate::node::fetch::plan::{FetchScratch, FetchSessionMode};
 use crate::node::fetch::target::FetchTarget;
@@ -237,9 +238,10 @@ fn partition_data(target: &FetchTarget, format: ResponseFormat) -> PartitionData
     let is_committed = target.isolation == Isolation::ReadCommitted;
     let aborted = is_committed.then(|| target.aborted.iter().map(aborted).collect());
     let Some(bounds) = target.bounds.filter(|_| target.error.is_none()) else {
+        let code = target.error.unwrap_or(ErrorCode::KafkaStorageError);
         return PartitionData {
             partition_index: target.key.index,
-            error_code: target.error.unwrap_or(ErrorCode::KafkaStorageError),
+            error_code: error_for_version(ApiKey::Fetch, format.version, code),
             high_watermark: -1,
             aborted_transactions: None,
             current_leader: if supports_leader_hints(format.version) && target.needs_leader_hint() {

@@ -14,15 +14,16 @@ use base::{CoreId, Instant, LeaderEpoch, Offset, PartitionKey};
 use futures_util::{StreamExt, stream};
 use metadata::Operation;
 use storage::shard::{FetchError, TimedOffset};
-use wire::ErrorCode;
 use wire::list_offsets::{
     EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP, Partition,
     PartitionResponse, Request, Response, Topic, TopicResponse,
 };
+use wire::{ApiKey, ErrorCode};
 
 use super::fetch_resolve::check_epoch;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::error_versions::error_for_version;
 use crate::node::errors;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::partition_lookup;
@@ -92,7 +93,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     for ((topic, partition), result) in
         call.core.context.call_each(call.core, per_core, run).await.into_iter().flatten()
     {
-        topics[topic].partitions[partition] = result;
+        let error_code = error_for_version(ApiKey::ListOffsets, version, result.error_code);
+        topics[topic].partitions[partition] = PartitionResponse { error_code, ..result };
     }
     call.respond(&Response { topics, ..Response::default() });
     Ok(())
@@ -110,13 +112,13 @@ fn resolve<R: Runtime>(
     topic: &Topic<'_>,
     requested: &Partition,
 ) -> Result<(CoreId, PartitionKey), ErrorCode> {
+    if !is_supported_timestamp(requested.timestamp, version) {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
     let (key, state) =
         partition_lookup::find_as_leader(core, catalog, topic.name, requested.partition_index)?;
     if let Some(code) = check_epoch(requested.current_leader_epoch, state.leader_epoch.0) {
         return Err(code);
-    }
-    if !is_supported_timestamp(requested.timestamp, version) {
-        return Err(ErrorCode::UnsupportedVersion);
     }
     Ok((core.node.core_of(state), key))
 }

@@ -7,11 +7,12 @@ use base::TopicId;
 use base::io::Runtime;
 use cluster::controller::{ControllerContext, DeleteTopic, delete_topics, split_duplicates};
 use metadata::{CLUSTER_NAME, Operation, ResourceType};
-use wire::ErrorCode;
 use wire::delete_topics::{Request, Response, TopicResult};
+use wire::{ApiKey, ErrorCode};
 
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::error_versions::error_for_version;
 use crate::node::errors;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 use crate::node::quorum::requested_change::ChangeTimeout;
@@ -69,6 +70,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     // Split a large deletion into several metadata changes, so that the cores can do other work in between.
     for part in deletions.chunks(TOPICS_PER_REQUEST_MAX) {
         responses.extend(delete(call.core, part, ChangeTimeout::from_millis(request.timeout_ms)).await);
+    }
+    for result in &mut responses {
+        result.error_code = error_for_version(ApiKey::DeleteTopics, version, result.error_code);
     }
     let deleted = responses.iter().filter(|result| !result.error_code.is_err());
     call.audit_change("deleted topics", deleted.filter_map(|result| result.name.as_deref()));

@@ -8,18 +8,19 @@ use base::TopicId;
 use base::io::Runtime;
 use cluster::controller::{CreateTopic, check_topic_name};
 use metadata::{CLUSTER_NAME, Operation, ResourceType};
-use wire::ErrorCode;
 use wire::metadata::{Broker, Partition, Request, RequestTopic, Response, Topic};
+use wire::{ApiKey, ErrorCode};
 
 use super::create_topics::create;
 use crate::node::catalog::{Catalog, INTERNAL_TOPICS, TopicEntry};
+use crate::node::error_versions::error_for_version;
 use crate::node::errors;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
 use crate::node::requests::common::operations;
 use crate::node::requests::common::permit::Permit;
-use crate::node::view::ListenerView;
+use crate::node::view::{ListenerView, NodeAddress};
 
 /// The first version that can identify topics by ID.
 const VERSION_WITH_IDS: i16 = 12;
@@ -75,12 +76,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             all.into_iter().map(|entry| describer.describe(entry)).collect()
         }
     };
-    if version == 0 {
-        topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(omit_offline_replicas);
+    let nodes = view.nodes(catalog.image());
+    let without_listener = view.brokers_without_listener(catalog.image());
+    for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        omit_leader_without_listener(partition, &without_listener, version);
+        if version == 0 {
+            omit_unlisted_replicas(partition, &nodes);
+        }
     }
     let response = Response {
-        brokers: view
-            .nodes(catalog.image())
+        brokers: nodes
             .into_iter()
             .map(|b| Broker {
                 node_id: b.id,
@@ -102,13 +107,22 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     Ok(())
 }
 
-/// Removes offline replicas from a partition's replica and ISR lists, because clients of Metadata version 0 expect to
-/// find every replica in the broker list.
-fn omit_offline_replicas(partition: &mut Partition) {
-    for nodes in [&mut partition.replica_nodes, &mut partition.isr_nodes] {
-        nodes.retain(|node| !partition.offline_replicas.contains(node));
+/// Reports a partition as leaderless if its leader lacks the client's listener, and so is not in the broker list.
+fn omit_leader_without_listener(partition: &mut Partition, without_listener: &[i32], version: i16) {
+    if without_listener.contains(&partition.leader_id) {
+        partition.leader_id = -1;
+        partition.error_code = error_for_version(ApiKey::Metadata, version, ErrorCode::ListenerNotFound);
     }
-    if !partition.offline_replicas.is_empty() && !partition.error_code.is_err() {
+}
+
+/// Restricts a partition's replica and ISR lists to `nodes`, because clients of Metadata version 0 expect to find every
+/// replica in the broker list.
+fn omit_unlisted_replicas(partition: &mut Partition, nodes: &[NodeAddress]) {
+    let replica_count = partition.replica_nodes.len();
+    for replicas in [&mut partition.replica_nodes, &mut partition.isr_nodes] {
+        replicas.retain(|replica| nodes.iter().any(|node| node.id == *replica));
+    }
+    if partition.replica_nodes.len() < replica_count && !partition.error_code.is_err() {
         partition.error_code = ErrorCode::ReplicaNotAvailable;
     }
 }

@@ -3,18 +3,16 @@
 use base::io::Runtime;
 use coordinator::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 use metadata::Operation;
-use wire::ErrorCode;
 use wire::add_offsets_to_txn::{Request, Response};
+use wire::{ApiKey, ErrorCode};
 
 use crate::node::catalog::OFFSETS_TOPIC;
+use crate::node::error_versions::error_for_version;
 use crate::node::errors;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::internal_topics;
 use crate::node::requests::groups::group;
 use crate::node::transactions::error_codes;
-
-/// The first version that supports PRODUCER_FENCED.
-const VERSION_WITH_FENCED: i16 = 2;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
@@ -30,7 +28,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     let error_code = match added {
         Ok(()) => ErrorCode::None,
-        Err(code) => error_codes::downgrade_fenced(code, version, VERSION_WITH_FENCED),
+        Err(code) => error_for_version(ApiKey::AddOffsetsToTxn, version, code),
     };
     call.respond(&Response { error_code, ..Response::default() });
     Ok(())

@@ -6,11 +6,12 @@ use std::borrow::Cow;
 use base::io::Runtime;
 use coordinator::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 use metadata::Operation;
-use wire::ErrorCode;
 use wire::add_partitions_to_txn::{
     PartitionResult, Request, Response, Topic, TopicResult, TransactionResult,
 };
+use wire::{ApiKey, ErrorCode};
 
+use crate::node::error_versions::error_for_version;
 use crate::node::peers::rpc_message::VerifyTxnRequest;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::requests::common::partition_lookup;
@@ -18,9 +19,6 @@ use crate::node::transactions::error_codes;
 
 /// The first version that is reserved for brokers and batches several transactions.
 const VERSION_FOR_BROKERS: i16 = 4;
-
-/// The first version that supports PRODUCER_FENCED.
-const VERSION_WITH_FENCED: i16 = 2;
 
 /// The first version in which the producer epoch is bumped at the end of each transaction.
 const VERSION_WITH_EPOCH_BUMP: i16 = 5;
@@ -107,7 +105,7 @@ async fn add<'a, R: Runtime>(
         all().map(|partition| topic_denial(partition.0).unwrap_or_else(|| code(partition))).collect()
     };
     let mut codes =
-        codes.drain(..).map(|code| error_codes::downgrade_fenced(code, call.version(), VERSION_WITH_FENCED));
+        codes.drain(..).map(|code| error_for_version(ApiKey::AddPartitionsToTxn, call.version(), code));
     let mut result = |partition_index: i32| PartitionResult {
         partition_index,
         partition_error_code: codes.next().expect("one error code per partition"),

@@ -4,13 +4,12 @@
 use base::io::Runtime;
 use coordinator::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 use metadata::Operation;
+use wire::ApiKey;
 use wire::end_txn::{Request, Response};
 
+use crate::node::error_versions::error_for_version;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::transactions::error_codes;
-
-/// The first version that supports PRODUCER_FENCED.
-const VERSION_WITH_FENCED: i16 = 2;
 
 /// The first version in which the producer epoch is bumped at the end of each transaction.
 const VERSION_WITH_EPOCH_BUMP: i16 = 5;
@@ -35,10 +34,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         }
         Err(refusal) => {
             let code = error_codes::from_failure(&refusal);
-            Response {
-                error_code: error_codes::downgrade_fenced(code, version, VERSION_WITH_FENCED),
-                ..Response::default()
-            }
+            Response { error_code: error_for_version(ApiKey::EndTxn, version, code), ..Response::default() }
         }
     };
     call.respond(&response);

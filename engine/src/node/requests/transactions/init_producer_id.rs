@@ -4,15 +4,13 @@
 use base::io::Runtime;
 use coordinator::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 use metadata::Operation;
-use wire::ErrorCode;
 use wire::init_producer_id::{Request, Response};
+use wire::{ApiKey, ErrorCode};
 
+use crate::node::error_versions::error_for_version;
 use crate::node::errors;
 use crate::node::requests::common::call::{ApiCall, RequestError};
 use crate::node::transactions::error_codes;
-
-/// The first version that supports PRODUCER_FENCED.
-const VERSION_WITH_FENCED: i16 = 4;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
@@ -43,10 +41,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             Ok(ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch }) => {
                 Response { producer_id, producer_epoch, ..Response::default() }
             }
-            Err(refusal) => failed(error_codes::downgrade_fenced(
-                error_codes::from_failure(&refusal),
+            Err(refusal) => failed(error_for_version(
+                ApiKey::InitProducerId,
                 version,
-                VERSION_WITH_FENCED,
+                error_codes::from_failure(&refusal),
             )),
         }
     } else {

@@ -11,11 +11,12 @@ use coordinator::group::{
 };
 use coordinator::txn::ProducerIdAndEpoch;
 use metadata::Operation;
-use wire::ErrorCode;
 use wire::txn_offset_commit::{PartitionResult, Request, Response, Topic, TopicResult};
+use wire::{ApiKey, ErrorCode};
 
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
 use crate::node::core::Core;
+use crate::node::error_versions::error_for_version;
 use crate::node::errors;
 use crate::node::peers::rpc_message::VerifyTxnRequest;
 use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
@@ -23,14 +24,11 @@ use crate::node::requests::common::partition_lookup;
 use crate::node::requests::groups::group;
 use crate::node::requests::groups::group::CoordinatorLocation;
 
-/// The first version that supports topic IDs and STALE_MEMBER_EPOCH.
+/// The first version that supports topic IDs.
 const VERSION_WITH_IDS: i16 = 6;
 
 /// The first version that implicitly adds the offsets partition to the transaction.
 const VERSION_WITH_IMPLICIT_ADD: i16 = 5;
-
-/// The first version that supports TRANSACTION_ABORTABLE.
-const VERSION_WITH_ABORTABLE: i16 = 4;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
@@ -71,7 +69,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         partitions: topic
             .partitions
             .iter()
-            .map(|p| PartitionResult { partition_index: p.partition_index, error_code: code() })
+            .map(|p| PartitionResult {
+                partition_index: p.partition_index,
+                error_code: error_for_version(ApiKey::TxnOffsetCommit, version, code()),
+            })
             .collect(),
     });
     let topics = topics.collect();
@@ -115,7 +116,7 @@ async fn commit<R: Runtime>(
         verification = verification.by(confirmed.coordinator_epoch);
         match confirmed.codes.first() {
             None | Some(ErrorCode::None) => {}
-            Some(code) => return fail_all(map_verification_error(*code, version)),
+            Some(code) => return fail_all(map_verification_error(*code)),
         }
     }
     let command = OffsetCommitRequest {
@@ -135,15 +136,7 @@ async fn commit<R: Runtime>(
         offsets,
     };
     match group::call_coordinator(call.core, request.group_id, GroupRequest::Commit(command)).await {
-        Ok(GroupResponse::Commit(results)) => {
-            let code = |result| match errors::from_group_result(result) {
-                ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound if version < VERSION_WITH_IDS => {
-                    ErrorCode::IllegalGeneration
-                }
-                code => code,
-            };
-            results.into_iter().map(code).collect()
-        }
+        Ok(GroupResponse::Commit(results)) => results.into_iter().map(errors::from_group_result).collect(),
         Ok(other) => unreachable!("unexpected coordinator response to TxnOffsetCommit: {other:?}"),
         Err(code) => fail_all(code),
     }
@@ -163,8 +156,8 @@ async fn begin_verification<R: Runtime>(
     core.call(owner, move |core| async move { core.shard.appender().verification_of(key, producer_id) }).await
 }
 
-/// Maps a transaction verification error to a code that the producer can handle in this API version.
-fn map_verification_error(code: ErrorCode, version: i16) -> ErrorCode {
+/// Maps a transaction verification error to a code that the producer can handle.
+fn map_verification_error(code: ErrorCode) -> ErrorCode {
     match code {
         // These errors refer to the transaction coordinator. The producer has reached the correct group coordinator
         // and only needs to retry.
@@ -172,7 +165,6 @@ fn map_verification_error(code: ErrorCode, version: i16) -> ErrorCode {
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::NotCoordinator => ErrorCode::CoordinatorLoadInProgress,
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-        ErrorCode::TransactionAbortable if version < VERSION_WITH_ABORTABLE => ErrorCode::InvalidTxnState,
         other => other,
     }
 }
