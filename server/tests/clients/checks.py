@@ -47,7 +47,7 @@ CHECKS = {
     "group-tools": ["group_types/transcript.py", "{binary}", "{scratch}", "{built}"],
     "franz-go": cells("--client", "franz-go"),
     "librdkafka": cells("--client", "confluent-kafka"),
-    "security-brief": secured("every_key", "permissions", "logins", "goodbye", "group_protocols"),
+    "security-brief": secured("every_key", "permissions", "logins", "goodbye", "group_protocols", "request_versions", "leaders_by_version"),
     "shards": ["shards.py", "{binary}", "{scratch}"],
     "kcat": ["check_kcat.py"],
     "confluent": ["check_confluent.py"],

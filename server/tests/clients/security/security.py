@@ -19,13 +19,14 @@ import mechanisms  # noqa: E402
 import permissions  # noqa: E402
 import quotas  # noqa: E402
 import recorded  # noqa: E402
+import request_versions  # noqa: E402
 import setups  # noqa: E402
 import three_brokers  # noqa: E402
 import throttling  # noqa: E402
 from places import SCRATCH  # noqa: E402
 from verdict import check  # noqa: E402
 
-TABLES = {table.__name__: table for table in (permissions, matching, edges, logins, delegation, throttling, group_protocols)}
+TABLES = {table.__name__: table for table in (permissions, matching, edges, logins, delegation, throttling, group_protocols, request_versions)}
 CHECKS = {
     "every_key": permissions.every_key_is_asked,
     "mechanisms": mechanisms.every_client,
@@ -42,6 +43,7 @@ CHECKS = {
     "first_user": setups.first_user,
     "goodbye": goodbye.ends_the_connection,
     "three_brokers": three_brokers.share_their_rules,
+    "leaders_by_version": three_brokers.name_leaders_by_version,
 }
 
 

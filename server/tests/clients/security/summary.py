@@ -20,7 +20,7 @@ TELLING = set(
 UNSEEN = {"SupportedFeatures", "FinalizedFeatures", "Observers", "ActiveProducers", "CurrentLeader"}
 NAMED = {"Operation": OPERATIONS, "PatternType": PATTERNS, "PermissionType": PERMISSIONS}
 # Codes that kafka-python cannot name.
-NEWER_ERRORS = {130: "STREAMS_INVALID_TOPOLOGY", 136: "CONTROLLER_ID_NOT_REGISTERED"}
+NEWER_ERRORS = {129: "REBOOTSTRAP_REQUIRED", 130: "STREAMS_INVALID_TOPOLOGY", 136: "CONTROLLER_ID_NOT_REGISTERED"}
 NOT_ASKED = -(2**31)
 
 

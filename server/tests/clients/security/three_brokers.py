@@ -8,6 +8,7 @@ from administrator import Administrator, acl, acl_filter, is_ok, quota, until, v
 from questions import World, named
 from secured import Ringlog, free_address
 from summary import error
+from verdict import same
 
 NOT_LEADER = error(6)
 
@@ -81,7 +82,8 @@ def story(brokers):
     everywhere(brokers, "erin is refused", lambda broker: not as_erin(broker))
 
 
-def share_their_rules():
+@contextlib.contextmanager
+def unstarted():
     peers = {node: free_address() for node in (1, 2, 3)}
     voters = ",".join(f"{node}@{address}" for node, address in peers.items())
     common = {"interbroker.secret": secrets.token_hex(24), "controller.quorum.voters": voters}
@@ -90,4 +92,41 @@ def share_their_rules():
         # Not entered one by one: none is ready before a second one runs.
         for broker in brokers:
             stack.push(broker)
+        yield brokers
+
+
+def share_their_rules():
+    with unstarted() as brokers:
         story(brokers)
+
+
+def name_leaders_by_version():
+    """The version-dependent responses that need several brokers. The third broker lacks one listener."""
+    with unstarted() as brokers:
+        first, _, third = brokers
+        third.listeners = third.listeners.replace(f",BOTH://{third.at['BOTH']}", "")
+        third.settings = {name: value for name, value in third.settings.items() if not name.startswith("listener.name.both.")}
+        start(brokers)
+        until("three brokers are known", lambda: len(first.admin.do("Metadata", 12)["Brokers"]) == 3)
+        assignments = [dict(PartitionIndex=0, BrokerIds=[3, 1]), dict(PartitionIndex=1, BrokerIds=[1, 3])]
+        first.admin.do("CreateTopics", 7, Topics=named(["orders"], NumPartitions=-1, ReplicationFactor=-1, Assignments=assignments))
+        connection = first.connect("BOTH")
+        assert is_ok(sasl.plain(connection, "admin")), "the super user cannot log in"
+
+        def partitions(version):
+            (topic,) = connection.ask("Metadata", version, Topics=named(["orders"]))["Topics"]
+            return [(error(one["ErrorCode"]), one["LeaderId"], one["ReplicaNodes"]) for one in topic["Partitions"]]
+
+        for version, expected in (
+            (6, [("LISTENER_NOT_FOUND", -1, [3, 1]), ("ok", 1, [1, 3])]),
+            (5, [("LEADER_NOT_AVAILABLE", -1, [3, 1]), ("ok", 1, [1, 3])]),
+            (0, [("LEADER_NOT_AVAILABLE", -1, [1]), ("REPLICA_NOT_AVAILABLE", 1, [1])]),
+        ):
+            until(f"Metadata v{version} returns {expected}", lambda: partitions(version) == expected)
+
+        def hint(version):
+            response = first.admin.ask("Produce", version, **World(first.admin).produce(["orders"]))
+            return error(*values(response, "ErrorCode")), values(response, "LeaderId"), values(response, "Port")
+
+        same("Produce v9 to a follower", hint(9), (NOT_LEADER, [], []))
+        same("Produce v10 to a follower", hint(10), (NOT_LEADER, [3], [int(third.at["LOGIN"].split(":")[1])]))
