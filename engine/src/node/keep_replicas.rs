@@ -6,11 +6,11 @@
 //! broker commits that correction to the metadata. If the broker restarts before the commit, the checkpoints show
 //! where the replica is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use base::io::{Disk, FileName};
-use base::{Bug, PartitionKey, planted};
+use base::{Bug, planted};
 use cluster::controller::{is_quorum_recovery, spans_quorum_recovery};
 use metadata::{Image, UNCOMMITTED_DIRECTORY};
 use storage::shard::checkpointed_epochs;
@@ -72,33 +72,4 @@ pub(super) async fn keep_stored_replicas<D: Disk>(node: &Node, image: &mut Image
             }
         }
     }
-}
-
-/// Returns the local replicas that have no files in their assigned log directory, if the broker has several. A copy
-/// of such a replica in another directory may be the only one. `disks` has one entry per open log directory.
-pub(super) async fn replicas_without_files<D: Disk>(
-    node: &Node,
-    image: &Image,
-    disks: &[D],
-) -> BTreeSet<PartitionKey> {
-    let mut missing = BTreeSet::new();
-    if disks.len() == 1 {
-        return missing;
-    }
-    for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
-        for topic in image.topics() {
-            let assigned = topic
-                .keyed()
-                .filter(|(_, state)| node.has_replica(state) && node.directory_of(state) == dir.id);
-            let keys: Vec<PartitionKey> = assigned.map(|(key, _)| key).collect();
-            if keys.is_empty() {
-                continue;
-            }
-            // Treat an unreadable directory as empty, which keeps the other copy.
-            let entries = disk.list(&FileName::topic_dir(topic.id)).await.unwrap_or_default();
-            let stored: BTreeSet<FileName> = entries.into_iter().map(|entry| entry.name).collect();
-            missing.extend(keys.into_iter().filter(|&key| !stored.contains(&FileName::partition_dir(key))));
-        }
-    }
-    missing
 }

@@ -1,12 +1,16 @@
 //! Counts the records that a log directory keeps in `set-aside/` as a possible last copy, and deletes the entries
 //! that are confirmed to be redundant.
+//!
+//! Offsets and leader epochs identify records only within one metadata history. Restored controllers reuse both, and a
+//! broker cannot always detect the restore. An entry's last batch is therefore compared with the leader's too.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base::CoreId;
-use base::io::{DiskResult, Runtime};
+use base::io::{DiskResult, FileName, Runtime};
+use base::record::BatchHeader;
+use base::{CoreId, Offset};
 use cluster::controller::{LogReport, may_truncate_acknowledged, spans_quorum_recovery};
 use metadata::{Image, PartitionState};
 use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
@@ -54,6 +58,16 @@ impl<R: Runtime> Core<R> {
                 let log = state.leader.and_then(|leader| logs.get(&(manifest.key, leader)));
                 log.is_some_and(|log| leader_has_copy(&image, &manifest, state, log))
             });
+            if has_copy && self.shard.set_aside().has_segments(&directory).await? {
+                let Some(agrees) = self.agrees_with_leader(&image, &directory, &manifest).await else {
+                    continue;
+                };
+                if !agrees {
+                    // Store the result, because retention or compaction will remove the leader's batch.
+                    self.shard.set_aside().mark_orphaned(&directory, manifest).await?;
+                    continue;
+                }
+            }
             if has_copy || image.was_deleted(manifest.key.topic) {
                 self.shard.set_aside().remove(&directory).await?;
                 let cause = if has_copy { "the leader has them" } else { "their topic was deleted" };
@@ -62,6 +76,54 @@ impl<R: Runtime> Core<R> {
         }
         Ok(())
     }
+
+    /// Returns whether an entry's batches are consistent with the leader's log, or `None` if the check must be
+    /// repeated. A batch that the leader no longer stores counts as consistent, so that a broker frees its space
+    /// after a long downtime too.
+    async fn agrees_with_leader(
+        &self,
+        image: &Image,
+        entry: &FileName,
+        manifest: &SetAsideManifest,
+    ) -> Option<bool> {
+        let (key, offset) = (manifest.key, manifest.end.plus(-1));
+        let readable = self.groups.offsets_after(&[(key, offset)]).await.pop().flatten();
+        if readable.is_some_and(|readable| readable.start > offset) {
+            return Some(true);
+        }
+        let compacts =
+            self.catalog().topic_by_id(key.topic).is_some_and(|topic| topic.settings.cleanup.compacts());
+        let end = if compacts { Offset(i64::MAX) } else { manifest.end };
+        let Some(sample) = self.repair.sample_leader(key, offset..end).await else {
+            // The leader does not provide batches that are only in the bucket.
+            return image.remote().log(key).is_some_and(|log| log.end() > offset).then_some(true);
+        };
+        let batches = self.shard.set_aside().last_batches(entry, manifest.end).await.ok()?;
+        let Some((epoch_start, last)) = batches else { return Some(false) };
+        if is_same_or_compacted(&last, &sample) {
+            return Some(true);
+        }
+        // A broker that failed before its replica was reassigned can have an uncommitted tail, which a later leader
+        // overwrote. The leader then still has the earlier batches of that epoch.
+        let earlier = epoch_start.base_offset()..sample.base_offset();
+        let may_be_uncommitted = sample.leader_epoch() > last.leader_epoch()
+            && earlier.start < earlier.end
+            && !image.partition(key)?.replicas.contains(&self.node.id);
+        if !may_be_uncommitted {
+            return Some(false);
+        }
+        let sample = self.repair.sample_leader(key, earlier).await;
+        Some(sample.is_some_and(|sample| is_same_or_compacted(&epoch_start, &sample)))
+    }
+}
+
+/// Returns whether the leader's batch equals the local one, or compaction can explain the difference.
+fn is_same_or_compacted(local: &BatchHeader, leader: &BatchHeader) -> bool {
+    let is_removed = leader.base_offset() > local.last_offset() || leader.record_count() == 0;
+    let is_rewritten = |batch: &BatchHeader| batch.is_compacted() || batch.delete_horizon().is_some();
+    let position = |batch: &BatchHeader| (batch.leader_epoch(), batch.last_offset());
+    let may_be_equal = local.crc() == leader.crc() || is_rewritten(local) || is_rewritten(leader);
+    is_removed || (position(local) == position(leader) && may_be_equal)
 }
 
 fn leader_has_copy(

@@ -7,10 +7,12 @@ use engine::node::StartupStatus;
 use metadata::Position;
 use sim::SimNode;
 use sim_machine::world::TaskHandle;
+use wire::ErrorCode;
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::metadata_faults::{create_on, image, recover, values};
 use crate::roles::{start, start_isolated};
+use crate::set_aside::{lose_metadata, set_aside};
 
 const CONTROLLERS: &[NodeId] = &[NodeId(4), NodeId(5), NodeId(6)];
 
@@ -225,4 +227,39 @@ fn a_topic_that_another_history_lacks_is_set_aside_instead_of_deleted() {
     assert!(image(&cluster, 2).topic("new").is_none());
     let is_set_aside = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
     assert!(cluster.universe.machine(2).has_file(is_set_aside));
+}
+
+#[test]
+fn new_records_do_not_expire_a_replica_whose_reassignment_a_restore_has_undone() {
+    let mut cluster = Cluster::found(1, 0, BROKERS + 3);
+    start_isolated(&mut cluster);
+    create_on(&cluster, "orders", &[0]);
+    let back_up = |machine| {
+        cluster.kill(machine);
+        (machine, cluster.universe.machine(machine).snapshot_disk())
+    };
+    let backups: Vec<_> = (BROKERS..BROKERS + 3).map(back_up).collect();
+    start_isolated(&mut cluster);
+    assert_eq!(cluster.reassign(0, "orders", Some(&[1])), ErrorCode::None);
+    cluster.universe.pass(WHOLE);
+    assert_eq!((cluster.leader("orders"), cluster.produce("orders", "second")), (Some(1), Some(1)));
+
+    let lost = image(&cluster, BROKERS).position().index;
+    kill_all(&mut cluster);
+    backups.iter().for_each(|(machine, backup)| cluster.universe.machine(*machine).restore_disk(backup));
+    (0..BROKERS).for_each(|machine| lose_metadata(&cluster, machine));
+    // The brokers ignore a metadata log that is shorter than the lost one. Each restart appends to it.
+    let is_long_enough = (0..lost).any(|_| {
+        (BROKERS..BROKERS + 3).for_each(|machine| cluster.kill(machine));
+        start_role(&mut cluster, "controller");
+        image(&cluster, BROKERS).position().index >= lost
+    });
+    assert!(is_long_enough);
+    start_role(&mut cluster, "broker");
+    assert_eq!(set_aside(&cluster, 1), ["first", "second"]);
+
+    assert_eq!(["other", "other"].map(|value| cluster.produce("orders", value)), [Some(0), Some(1)]);
+    cluster.universe.pass(2 * WHOLE);
+    assert_eq!(set_aside(&cluster, 1), ["first", "second"], "the only copy has expired");
+    assert!(cluster.universe.machine(1).has_file(|name| name.contains("-orphaned-")));
 }

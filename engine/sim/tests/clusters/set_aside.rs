@@ -63,7 +63,7 @@ fn start_and_settle(cluster: &mut Cluster, machine: usize) {
 
 /// Removes a metadata file, so that the stopped broker must copy the current metadata before it recovers its
 /// partitions.
-fn lose_metadata(cluster: &Cluster, machine: usize) {
+pub(crate) fn lose_metadata(cluster: &Cluster, machine: usize) {
     cluster.universe.machine(machine).remove_file("meta/quorum");
 }
 
@@ -184,6 +184,27 @@ fn a_stray_replica_is_deleted_only_after_the_leader_confirms_that_it_has_the_rec
     assert_eq!(set_aside(&cluster, 1), ["first", "second"]);
     start_and_settle(&mut cluster, 0);
     assert!(set_aside(&cluster, 1).is_empty());
+}
+
+#[test]
+fn a_reassigned_replica_expires_although_it_has_an_uncommitted_tail() {
+    let mut cluster = Cluster::start(3);
+    create(&cluster, TOPIC, &[0, 1, 2], &[]);
+    produce(&cluster, "first");
+    (1..BROKERS).for_each(|machine| cluster.universe.net().block(0, machine, true));
+    cluster.send(TOPIC, 0, "never committed", 100);
+    cluster.crash(0);
+    cluster.universe.pass(SETTLED);
+    cluster.universe.net().heal();
+    cluster.universe.pass(WHOLE);
+    assert_eq!(cluster.reassign(1, TOPIC, Some(&[1, 2])), ErrorCode::None);
+    cluster.universe.pass(SETTLED);
+    lose_metadata(&cluster, 0);
+    start_and_settle(&mut cluster, 0);
+    assert_eq!(set_aside(&cluster, 0), ["first", "never committed"]);
+    assert_eq!(produce(&cluster, "second"), 1);
+    cluster.universe.pass(2 * WHOLE);
+    assert!(set_aside(&cluster, 0).is_empty());
 }
 
 #[test]

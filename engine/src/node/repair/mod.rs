@@ -5,7 +5,9 @@
 //! | `state` | the state of `ReplicaRepair` |
 //! | `ranges` | repair of corrupt ranges from other replicas |
 //! | `rebuild` | when a corrupt or stale replica is discarded and replicated again |
+//! | `sample` | reading one batch header from a partition's leader |
 
 mod ranges;
 pub(crate) mod rebuild;
+mod sample;
 pub(crate) mod state;

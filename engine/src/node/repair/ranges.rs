@@ -120,6 +120,10 @@ impl<R: Runtime> ReplicaRepair<R> {
         response: RepairResponse,
     ) {
         let key = response.key;
+        self.record_sample(peer, &response);
+        if !self.shard.scrubber().ranges_to_repair().contains_key(&key) {
+            return;
+        }
         let repaired = self.shard.scrubber().repair(key, &response.records).await;
         match repaired {
             Ok(_) => self.repairs.borrow_mut().record_progress(key),

@@ -1,15 +1,16 @@
 //! The state of replica repair.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use base::io::Runtime;
+use base::record::BatchHeader;
 use base::{LeaderEpoch, PartitionKey};
 use cluster::replica::RepairTracker;
 use storage::shard::Shard;
 
 use crate::node::context::CoreContext;
-use crate::node::peers::queues::PeerRpc;
+use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::quorum::client::QuorumClient;
 use crate::node::sync::local_lock::LocalLock;
 
@@ -21,6 +22,8 @@ pub(in crate::node) struct ReplicaRepair<R: Runtime> {
     pub(super) metadata: Rc<QuorumClient<R>>,
     pub(super) large_requests: Rc<LocalLock>,
     pub(super) repairs: RefCell<RepairTracker>,
+    /// The sender, partition and first batch header of the latest repair response.
+    pub(super) sample: Cell<Option<(PeerCore, PartitionKey, BatchHeader)>>,
 }
 
 impl<R: Runtime> ReplicaRepair<R> {
@@ -38,6 +41,7 @@ impl<R: Runtime> ReplicaRepair<R> {
             metadata: metadata.clone(),
             large_requests: large_requests.clone(),
             repairs: RefCell::default(),
+            sample: Cell::new(None),
         })
     }
 

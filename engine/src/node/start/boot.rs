@@ -27,7 +27,7 @@ use super::setup::Setup;
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
 use crate::node::connection::slots::ConnectionSlots;
-use crate::node::keep_replicas::{keep_stored_replicas, replicas_without_files};
+use crate::node::keep_replicas::keep_stored_replicas;
 use crate::node::log_dirs::LogDirFailure;
 use crate::node::process::Node;
 
@@ -160,14 +160,13 @@ async fn prepare_directories<D: Disk>(
     let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
     let has_other_copy =
         |key| image.partition(key).is_some_and(|state| state.eligible().any(|other| other != node.id));
-    let without_files = replicas_without_files(node, image, disks).await;
     let mut all = Vec::new();
     for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
         let hosted: Vec<_> = catalog.hosted(node, dir.id).collect();
         let (journals, report) = match prepare_recovery(
             disk,
             &hosted,
-            &StrayFilter::new(image, &hosted, deleted, &without_files),
+            &StrayFilter::new(image, &hosted, deleted),
             dir.cores,
             never_moved,
             has_other_copy,

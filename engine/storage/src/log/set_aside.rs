@@ -31,8 +31,8 @@ pub enum SetAsideReason {
     Truncated,
     /// The metadata assigns the replica to another broker or log directory.
     Reassigned,
-    /// The metadata has neither the replica nor a record of its removal, or assigns it to a log directory that has
-    /// none of its files.
+    /// The metadata has neither the replica nor a record of its removal, or the leader has other records at the same
+    /// offsets.
     Orphaned,
     /// The files extend beyond the end of a quarantined log. Their end offset is unknown.
     Unrecovered,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base::io::{BLOCK, Disk, DiskResult, FileName};
 
 use super::state::SetAside;
+use crate::log::names::SegmentFile;
 use crate::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest};
 
 impl<D: Disk> SetAside<D> {
@@ -40,9 +41,20 @@ impl<D: Disk> SetAside<D> {
         SetAsideManifest::decode(&bytes).filter(|manifest| manifest.directory().as_str() == name)
     }
 
-    /// Deletes an entry. The manifest is deleted last, so that an interrupted deletion is repeated.
+    /// Returns whether an entry has a segment. An interrupted deletion can leave it without one.
+    pub async fn has_segments(&self, entry: &FileName) -> DiskResult<bool> {
+        let files = self.env.disk.list(entry).await?;
+        Ok(files
+            .iter()
+            .any(|file| matches!(SegmentFile::parse(file.name.base()), Some((_, SegmentFile::Log)))))
+    }
+
+    /// Deletes an entry. The last segment and the manifest are deleted last, so that an interrupted deletion is
+    /// repeated.
     pub async fn remove(&self, entry: &FileName) -> DiskResult<()> {
-        for file in self.env.disk.list(entry).await? {
+        let mut files = self.env.disk.list(entry).await?;
+        files.sort_by(|a, b| a.name.cmp(&b.name));
+        for file in files {
             if file.name.base() != MANIFEST_FILE {
                 self.recycler.delete_file(&file.name, file.len).await?;
             }

@@ -6,8 +6,10 @@
 //! | `tail` | Saves the end of a log before it is truncated |
 //! | `replica` | Moves a whole replica |
 //! | `entries` | Lists, counts and removes the entries |
+//! | `last_batches` | Reads the headers that are compared with the leader's log |
 
 mod entries;
+mod last_batches;
 mod replica;
 pub(in crate::shard) mod state;
 mod tail;

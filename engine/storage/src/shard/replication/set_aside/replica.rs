@@ -46,17 +46,27 @@ impl<D: Disk> SetAside<D> {
 
     /// Moves a partition's directory to `set-aside/` unchanged, if it has any files.
     pub async fn move_files(&self, manifest: &SetAsideManifest) -> DiskResult<()> {
-        let disk = &self.env.disk;
-        let (source, root) = (FileName::partition_dir(manifest.key), FileName::new(SET_ASIDE_DIR));
+        self.move_directory(&FileName::partition_dir(manifest.key), manifest).await
+    }
+
+    /// Changes the reason of an entry to [`SetAsideReason::Orphaned`]. If that is interrupted, the manifest may
+    /// contradict the directory name, which also keeps the entry from expiring.
+    pub async fn mark_orphaned(&self, entry: &FileName, manifest: SetAsideManifest) -> DiskResult<()> {
+        self.known.borrow_mut().remove(entry);
+        self.move_directory(entry, &SetAsideManifest { reason: SetAsideReason::Orphaned, ..manifest }).await
+    }
+
+    async fn move_directory(&self, source: &FileName, manifest: &SetAsideManifest) -> DiskResult<()> {
+        let (disk, root) = (&self.env.disk, FileName::new(SET_ASIDE_DIR));
         disk.make_dir(&root).await?;
-        if !disk.list(&source).await?.is_empty() {
+        if !disk.list(source).await?.is_empty() {
             disk.replace(&source.join(MANIFEST_FILE), manifest.encode()).await?;
             let (mut target, mut copies) = (manifest.directory(), 0);
             while !disk.list(&target).await?.is_empty() {
                 copies += 1;
                 target = FileName::new(format!("{}.{copies}", manifest.directory()));
             }
-            disk.rename(&source, &target).await?;
+            disk.rename(source, &target).await?;
             log_entry(manifest, &target);
         }
         // Sync even if nothing was renamed, because an earlier attempt may have failed between its rename and this

@@ -1,6 +1,6 @@
 //! Compares the replicas that a log directory stores with those that the metadata assigns to it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::io::Disk;
@@ -9,7 +9,6 @@ use metadata::Image;
 use rustc_hash::FxHashSet;
 
 use super::error::{LossPolicy, RecoveryError};
-use crate::log::set_aside::SetAsideReason;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::write::checkpoint::newest::{NewestCheckpoint, read_checkpoints};
@@ -23,25 +22,17 @@ struct Assignment {
     image: Image,
     hosted: FxHashSet<PartitionKey>,
     deleted: FxHashSet<TopicId>,
-    without_files: BTreeSet<PartitionKey>,
 }
 
 impl StrayFilter {
     /// Creates a filter that treats a partition as a stray unless it is `hosted` in the directory or its topic is
-    /// known to be `deleted`. `without_files` lists the broker's replicas that have no files in their assigned log
-    /// directory.
+    /// known to be `deleted`.
     #[must_use]
-    pub fn new(
-        image: &Image,
-        hosted: &[HostedPartition],
-        deleted: &[TopicId],
-        without_files: &BTreeSet<PartitionKey>,
-    ) -> StrayFilter {
+    pub fn new(image: &Image, hosted: &[HostedPartition], deleted: &[TopicId]) -> StrayFilter {
         StrayFilter(Some(Arc::new(Assignment {
             image: image.clone(),
             hosted: hosted.iter().map(|partition| partition.key).collect(),
             deleted: deleted.iter().copied().collect(),
-            without_files: without_files.clone(),
         })))
     }
 
@@ -50,17 +41,6 @@ impl StrayFilter {
     pub(super) fn image_if_stray(&self, key: PartitionKey) -> Option<&Image> {
         let known = self.0.as_deref()?;
         (!known.hosted.contains(&key) && !known.deleted.contains(&key.topic)).then_some(&known.image)
-    }
-
-    /// Returns the reason for setting a stray replica aside, which decides whether its entry can expire.
-    pub(super) fn reason(&self, key: PartitionKey) -> SetAsideReason {
-        match self.0.as_deref() {
-            // A move would have left files in the assigned directory. The log there may start empty and reuse the
-            // stray's offsets and leader epochs, so those cannot prove that the stray is redundant.
-            Some(known) if known.without_files.contains(&key) => SetAsideReason::Orphaned,
-            Some(known) if known.image.partition(key).is_some() => SetAsideReason::Reassigned,
-            _ => SetAsideReason::Orphaned,
-        }
     }
 
     /// Whether any checkpoint lists a stray replica. The latest records of such a replica can be in the journal of

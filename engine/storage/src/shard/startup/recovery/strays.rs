@@ -12,6 +12,7 @@ use metadata::config::TopicSettings;
 
 use super::state::Recovery;
 use crate::journal::JournalEntry;
+use crate::log::set_aside::SetAsideReason;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
@@ -81,7 +82,10 @@ impl<D: Disk> Recovery<D> {
         self.report.partitions_quarantined.retain(|key| !keys.contains(key));
         for key in keys {
             self.owner.remove(&key);
-            shard.inner.set_aside.move_replica(key, self.strays.reason(key)).await?;
+            let is_known =
+                self.strays.image_if_stray(key).is_some_and(|image| image.partition(key).is_some());
+            let reason = if is_known { SetAsideReason::Reassigned } else { SetAsideReason::Orphaned };
+            shard.inner.set_aside.move_replica(key, reason).await?;
         }
         Ok(())
     }

@@ -1,0 +1,67 @@
+//! Reads one batch header from a partition's leader. A remote leader is sent a repair request, which it serves to any
+//! broker.
+
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base::io::Runtime;
+use base::record::{BatchHeader, HEADER_BYTES};
+use base::{Offset, PartitionKey};
+use cluster::replica::{RepairRequest, RepairResponse};
+
+use super::state::ReplicaRepair;
+use crate::node::peers::queues::PeerCore;
+use crate::node::peers::rpc_message::RpcMessage;
+
+/// The request is repeated because both brokers drop messages until their connections are open.
+const ATTEMPTS: usize = 12;
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+impl<R: Runtime> ReplicaRepair<R> {
+    /// Returns the header of the leader's first batch that overlaps `offsets`, or `None` if the leader does not
+    /// provide it. Only one task per core may call this.
+    pub(in crate::node) async fn sample_leader(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+    ) -> Option<BatchHeader> {
+        let image = self.context.catalog().image().clone();
+        let state = image.partition(key)?;
+        let (leader, first, end) = (state.leader?, offsets.start, offsets.end);
+        let overlaps = |header: &BatchHeader| header.last_offset() >= first && header.base_offset() < end;
+        if leader == self.context.node.id {
+            if !self.context.node.has_replica(state) {
+                return None;
+            }
+            let read = move |repair: Rc<Self>| async move { repair.read_header(key, first).await };
+            return self.context.call(self, self.context.node.core_of(state), read).await.filter(overlaps);
+        }
+        let peer = (leader, image.core_on(leader, state));
+        self.sample.set(None);
+        for _ in 0..ATTEMPTS {
+            self.peers.connect_to_peer(peer);
+            let _ = self.peers.send_to(peer, RpcMessage::Repair(RepairRequest { key, first, end }).encode());
+            self.context.runtime.sleep(RETRY_INTERVAL).await;
+            // Repair responses have no request ID, so this one may belong to another request.
+            if let Some((sender, partition, header)) = self.sample.take()
+                && (sender, partition) == (peer, key)
+                && overlaps(&header)
+            {
+                return Some(header);
+            }
+        }
+        None
+    }
+
+    pub(super) fn record_sample(&self, peer: PeerCore, response: &RepairResponse) {
+        self.sample.set(BatchHeader::peek(&response.records).map(|header| (peer, response.key, *header)));
+    }
+
+    async fn read_header(&self, key: PartitionKey, offset: Offset) -> Option<BatchHeader> {
+        let fetched = self.shard.replica_log().read_for_replica(key, offset, HEADER_BYTES).await.ok()?;
+        let bytes: Vec<u8> =
+            fetched.slices.iter().flat_map(|slice| slice.iter().copied()).take(HEADER_BYTES).collect();
+        BatchHeader::peek(&bytes).copied()
+    }
+}
