@@ -84,6 +84,9 @@ impl<'a> LoadPhases<'a> {
             Some(rule) => self.warm_up(rule, began_ns)?,
             None => {
                 let start_ns = began_ns + self.plan.warm_up.as_nanos() as u64;
+                // Without a warm-up, a thread that wakes late reads the first measured records of the other threads
+                // while it still waits for the start.
+                self.event_loop.tally.open_window(start_ns..start_ns + self.plan.duration.as_nanos() as u64);
                 self.begin(began_ns, start_ns, self.plan.warm_up)?;
                 start_ns
             }
