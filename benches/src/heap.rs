@@ -2,12 +2,11 @@
 //! or the runtime. The program must use [`dhat::Alloc`] as its allocator.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use crate::real_dir;
 
 /// Number of stack frames to record, enough to get past the standard library's frames.
-const FRAMES: usize = 20;
+const FRAMES: usize = 40;
 
 /// The code responsible for an allocation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -20,42 +19,38 @@ pub enum AllocationOwner {
     Neither,
 }
 
-/// The source directories that identify a stack frame as Ringlog's. A frame shows only the last three components of
-/// its file's path.
-const OURS: [&str; 10] = [
-    "",
+/// The crates that identify a stack frame as Ringlog's.
+const OURS: [&str; 11] = [
+    "auth",
+    "base",
+    "cluster",
+    "coordinator",
     "engine",
-    "engine/base",
-    "engine/cluster",
-    "engine/coordinator",
-    "engine/metadata",
-    "engine/runtime",
-    "engine/storage",
-    "engine/wire",
+    "metadata",
+    "runtime",
     "server",
+    "storage",
+    "tiering",
+    "wire",
 ];
 
-/// The runtime's source directories, as they appear in stack frames.
-const RUNTIME: [&str; 8] = ["sys", "io", "executor", "task", "timer", "channels", "net", "sync"];
+/// The crates of the async runtime.
+const RUNTIME: [&str; 2] = ["async_task", "glommio"];
 
 /// Parses a stack frame of the form `0xADDRESS: function (path/of/file.rs:line:column)`. Returns whether the code is
-/// Ringlog's or the runtime's, and its source location.
+/// Ringlog's or the runtime's, and its location. The function's name decides, because a build without debug
+/// information has no file names.
 fn place(frame: &str) -> Option<(AllocationOwner, String)> {
-    let (function, rest) = frame.split_once(": ")?.1.rsplit_once(" (")?;
-    let mut parts = rest.split(':');
-    let (file, line) = (parts.next()?, parts.next()?);
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent()?;
-    let owner = if file.starts_with("benches/") {
-        return None;
-    } else if OURS.iter().any(|folder| root.join(folder).join(file).is_file()) {
+    let location = frame.split_once(": ")?.1;
+    let crate_name = location.trim_start_matches('<').split("::").next()?;
+    let owner = if OURS.contains(&crate_name) {
         AllocationOwner::Ours
-    } else if file.starts_with("glommio-") || RUNTIME.iter().any(|f| file.starts_with(&format!("src/{f}/"))) {
+    } else if RUNTIME.contains(&crate_name) {
         AllocationOwner::Runtime
     } else {
         return None;
     };
-    let function = function.split('<').next().filter(|name| !name.is_empty()).unwrap_or(function);
-    Some((owner, format!("{file}:{line} {function}")))
+    Some((owner, location.to_owned()))
 }
 
 /// The number of allocations and bytes at one code location.
@@ -67,7 +62,7 @@ pub struct AllocationSite {
     pub bytes: u64,
 }
 
-/// Allocation totals, keyed by the responsible code and its source location (`file:line function`).
+/// Allocation totals, keyed by the responsible code and its source location.
 pub type AllocationSites = BTreeMap<(AllocationOwner, String), AllocationSite>;
 
 /// Runs `work` and returns its heap allocations, grouped by the responsible code and its source location.

@@ -18,6 +18,7 @@ use engine::node::{
     MigratingConnection, Outbox, OutboxSocket, PeerSetup, ReadMemoryPressure, RecordBytes, RequestHandler,
     Service, Setup, StartupError, boot_broker, open_core, start_cores,
 };
+use futures_util::future::LocalBoxFuture;
 use metadata::config::{BrokerSettings, Layer, Listener, Origin};
 use sim_machine::disk::SimDisk;
 use sim_machine::network::Net;
@@ -153,9 +154,20 @@ impl SimNode {
 
     /// Starts a standalone broker or a cluster member. With a bucket, the settings must include `tiering.url`.
     ///
+    /// The future is boxed so that the broker is compiled in this crate, and not again in each test program.
+    ///
     /// # Errors
     /// Returns the message of the startup error.
-    pub async fn launch(
+    pub fn launch<'a>(
+        world: &'a World,
+        setup: Setup,
+        cluster: Option<(&'a Net, usize, &'a PeerSetup)>,
+        bucket: Option<&'a SimBucket>,
+    ) -> LocalBoxFuture<'a, Result<SimNode, String>> {
+        Box::pin(SimNode::launch_on_working_dirs(world, setup, cluster, bucket))
+    }
+
+    async fn launch_on_working_dirs(
         world: &World,
         mut setup: Setup,
         cluster: Option<(&Net, usize, &PeerSetup)>,

@@ -1,15 +1,15 @@
 //! Checks that the simulator detects deliberately planted bugs. Each `base::Bug` except the [`SCRIPTED`] ones is
 //! enabled by itself, and must cause a failure within [`SEEDS_MAX`] seeds from any starting seed.
 //!
-//! The suite takes minutes on two cores, so it runs only by name: `cargo test -p sim --test planted -- --nocapture`.
+//! The suite takes minutes on two cores, so it runs only by name: `cargo test-sim --test planted -- --nocapture`.
 //! `SIM_BASES=1` uses a single starting seed, which is the setting for checking each change. `SIM_BUG=Name` tests
-//! only that bug.
+//! only that bug, and `SIM_BUG_EVERY=n` one in every `n` bugs.
 
 #![cfg(debug_assertions)]
 
-#[path = "it/allocator.rs"]
+#[path = "scenarios/allocator.rs"]
 mod allocator;
-#[path = "it/silent_faults.rs"]
+#[path = "scenarios/silent_faults.rs"]
 mod silent_faults;
 
 use std::sync::{Mutex, PoisonError};
@@ -176,8 +176,12 @@ fn every_planted_bug_is_detected() {
     // Failed assertions are expected here, so suppress their messages.
     std::panic::set_hook(Box::new(|_| {}));
     let only = std::env::var("SIM_BUG").ok();
-    let wanted =
-        |bug: &&Bug| !SCRIPTED.contains(bug) && only.as_ref().is_none_or(|name| format!("{bug:?}") == *name);
+    let every: usize = std::env::var("SIM_BUG_EVERY").map_or(1, |n| n.parse().unwrap());
+    let wanted = |bug: &&Bug| {
+        !SCRIPTED.contains(bug)
+            && (**bug as usize).is_multiple_of(every)
+            && only.as_ref().is_none_or(|name| format!("{bug:?}") == *name)
+    };
     let bases: usize = std::env::var("SIM_BASES").map_or(BASES.len(), |n| n.parse().unwrap());
     assert!((1..=BASES.len()).contains(&bases), "SIM_BASES is 1 to {}", BASES.len());
     let pairs =

@@ -1,10 +1,10 @@
 //! Runs the simulator with many seeds, and checks that no acknowledged data is lost.
 //!
 //! A failing seed is printed. `cargo run --profile sim -p sim -- --seed N` shrinks and reports it. The searches take
-//! minutes, so they run only by name: `cargo test --workspace --test searches`. `SIM_SEEDS=n` sets the number of
+//! minutes, so they run only by name: `cargo test-sim --test searches`. `SIM_SEEDS=n` sets the number of
 //! seeds.
 
-#[path = "it/allocator.rs"]
+#[path = "scenarios/allocator.rs"]
 mod allocator;
 
 use sim::quorum;

@@ -13,7 +13,6 @@ mod bench_soak;
 mod bench_variants;
 mod bench_verdicts;
 mod brokers;
-mod cli;
 mod client_matrix;
 mod cluster_resize;
 mod commands;

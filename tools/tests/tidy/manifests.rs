@@ -29,10 +29,14 @@ const FORBIDDEN_DEPENDENCIES: &[(&[&str], &[&str])] = &[
 /// The only crate folders that may depend on glommio.
 const GLOMMIO_USERS: &[&str] = &["engine/runtime", "server"];
 
-/// The only lines of the simulator's manifest, apart from comments, that may mention the `planted` feature, which
-/// injects deliberate bugs.
-const SIMULATOR_PLANTED_LINES: &[&str] =
-    &["planted = [\"base/planted\"]", "default = [\"buggify\", \"planted\"]", "name = \"planted\""];
+/// The only manifest lines, apart from comments, that may mention the `planted` feature, which injects deliberate
+/// bugs, or the test suite of that name.
+const PLANTED_LINES: &[(&str, &str)] = &[
+    ("engine/sim/Cargo.toml", r#"planted = ["base/planted"]"#),
+    ("engine/sim/Cargo.toml", r#"default = ["buggify", "planted"]"#),
+    ("engine/sim/tests/Cargo.toml", r#"name = "planted""#),
+    ("engine/sim/tests/Cargo.toml", r#"path = "planted.rs""#),
+];
 
 /// Reports each forbidden dependency and feature.
 pub(crate) fn check(sources: &[Source]) -> Vec<String> {
@@ -73,8 +77,7 @@ fn check_planted_bugs(manifest: &Source, violations: &mut Vec<String>) {
         return;
     }
     for (number, line) in (1..).zip(manifest.text.lines()) {
-        let is_allowed = line.starts_with('#')
-            || (manifest.path == "engine/sim/Cargo.toml" && SIMULATOR_PLANTED_LINES.contains(&line));
+        let is_allowed = line.starts_with('#') || PLANTED_LINES.contains(&(manifest.path.as_str(), line));
         if line.contains("planted") && !is_allowed {
             violations
                 .push(format!("{}:{number}: only the simulator may enable planted bugs", manifest.path));

@@ -1,6 +1,6 @@
-//! Scripted scenarios on simulated clusters. They run only by name: `cargo test --workspace --test clusters`.
+//! Scripted scenarios on simulated clusters. They run only by name: `cargo test-sim --test clusters`.
 
-#[path = "../it/allocator.rs"]
+#[path = "../scenarios/allocator.rs"]
 mod allocator;
 mod clients;
 mod cluster;

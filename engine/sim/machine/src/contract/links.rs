@@ -1,5 +1,5 @@
 //! The contract of [`base::io::Network`], as named scenarios between two endpoints.
-//! `engine/sim/tests/it/contract.rs` runs them on the simulated network, and `server/tests/it/peers.rs` on real
+//! `engine/sim/tests/scenarios/contract.rs` runs them on the simulated network, and `server/tests/it/peers.rs` on real
 //! sockets.
 
 use std::future::{Future, poll_fn};

@@ -1,6 +1,6 @@
 //! Contract tests for [`base::io::Disk`], which keep the simulated disk faithful to the real one.
 //!
-//! Each rule is a named scenario that runs on any implementation. `engine/sim/tests/it/contract.rs` runs the
+//! Each rule is a named scenario that runs on any implementation. `engine/sim/tests/scenarios/contract.rs` runs the
 //! scenarios on the simulated disk, and `engine/runtime/tests/it/contract.rs` on a real disk. [`links`] holds the
 //! equivalent tests for `base::io::Network`.
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 use base::PartitionKey;
 use coordinator::group::ConsumerHeartbeatRequest;
 
-use crate::groups::harness::*;
-use crate::groups::inconsistent_records::Dice;
-use crate::groups::test_members::*;
+use crate::harness::*;
+use crate::inconsistent_records::Dice;
+use crate::test_members::*;
 
 const MEMBERS: usize = 8;
 const TOPICS: [&str; 3] = ["orders", "payments", "refunds"];

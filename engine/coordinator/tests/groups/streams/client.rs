@@ -10,7 +10,7 @@ use metadata::config::GroupSettings;
 use wire::streams_group_describe::DescribedGroup;
 use wire::streams_group_heartbeat::{Request, Response, Subtopology, TaskIds, TopicInfo, Topology};
 
-use crate::groups::harness::{GROUP, World, settings};
+use crate::harness::{GROUP, World, settings};
 
 /// The topics of [`aggregation`].
 pub(super) const TOPICS: &[(&str, i32)] = &[("orders", 6), ("totals", 6)];
@@ -35,10 +35,7 @@ pub(super) fn reload(world: World, standbys: usize) -> World {
     for (key, value) in &world.log {
         world.coordinator.replay(key, value.as_deref()).unwrap();
     }
-    assert!(
-        world.coordinator.loaded(crate::groups::harness::at(world.now)).is_empty(),
-        "a group needed repair"
-    );
+    assert!(world.coordinator.loaded(crate::harness::at(world.now)).is_empty(), "a group needed repair");
     world.topics(TOPICS);
     world
 }

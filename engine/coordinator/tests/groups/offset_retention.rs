@@ -5,7 +5,7 @@ use std::time::Duration;
 use coordinator::group::{CommitOffset, GroupRequest, OffsetCommitRequest};
 use metadata::config::GroupSettings;
 
-use crate::groups::harness::*;
+use crate::harness::*;
 
 #[test]
 fn offset_expires_after_the_retention_time_given_in_its_commit_request() {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use coordinator::group::{ConsumerHeartbeatRequest, GroupError};
 
-use crate::groups::harness::*;
-use crate::groups::test_members::*;
+use crate::harness::*;
+use crate::test_members::*;
 
 fn world(topics: &[(&str, i32)]) -> World {
     let mut world = World::new(settings());

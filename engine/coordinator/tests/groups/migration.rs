@@ -11,8 +11,8 @@ use coordinator::group::{
 use metadata::config::{GroupSettings, Migration};
 use wire::stored::consumer_protocol::{assignment, assignment_bytes};
 
-use crate::groups::harness::*;
-use crate::groups::test_members::*;
+use crate::harness::*;
+use crate::test_members::*;
 
 fn world() -> World {
     world_with(true, true)

@@ -1,13 +1,13 @@
 //! Tests that a warmed-up fetch from memory makes no heap allocations in Ringlog's code, for any number of batches,
-//! with or without a fetch session. The runtime's allocations for I/O are not counted.
+//! with or without a fetch session. The runtime's allocations for I/O are not counted. Only a zero-copy send
+//! allocates, to keep the response alive while the kernel uses it.
 //!
 //! This must be the only test in its binary, because every allocation in the process is profiled.
 
-#[path = "../../server/tests/harness/mod.rs"]
 mod harness;
 
 use benches::batch;
-use benches::heap::{AllocationOwner, profile};
+use benches::heap::{AllocationOwner, AllocationSites, profile};
 use harness::{Broker, Client, Want};
 use wire::{List, Message, Reader, fetch};
 
@@ -20,7 +20,13 @@ const ROUNDS_COUNTED: usize = 25;
 
 /// The maximum number of attempts to measure zero allocations. A periodic task may allocate during one attempt, but
 /// an allocation in the fetch path would appear in every attempt.
-const COUNTS_MAX: usize = 5;
+const COUNTS_MAX: usize = 20;
+
+/// The allocations for one zero-copy response of about a hundred batches. Six of them grow its list of slices.
+const ZERO_COPY_ALLOCATIONS_MAX: u64 = 11;
+
+/// The modules that sample the host's memory. They run so often that a slow machine has no attempt without them.
+const MEMORY_MONITOR: [&str; 2] = ["server::cgroup::", "server::start::memory::"];
 
 /// Two limits on the response size: the first fits one batch, and the second about a hundred batches.
 const ANSWERS: [i32; 2] = [2 * 1024, 120 * 1024];
@@ -46,8 +52,13 @@ fn in_session(client: &mut Client, session: (i32, i32), from: Option<i64>) -> Ve
 }
 
 #[test]
-fn warm_tail_fetch_makes_no_allocations_in_ringlog_code() {
-    let (broker, mut client) = Broker::with_topic(&[], "t", 1);
+fn warm_tail_fetch_allocates_only_for_a_zero_copy_send() {
+    check_allocations("net.zero_copy=never", 0);
+    check_allocations("net.zero_copy=always", ZERO_COPY_ALLOCATIONS_MAX * ROUNDS_COUNTED as u64);
+}
+
+fn check_allocations(setting: &str, blocks_max: u64) {
+    let (broker, mut client) = Broker::with_topic(&[setting], "t", 1);
     let batch = batch(1, 1024, 1_000);
     let offsets: Vec<i64> = (0..BATCHES).map(|_| client.produce("t", 0, -1, &batch).1).collect();
     let from = offsets[BATCHES / 4];
@@ -79,15 +90,29 @@ fn warm_tail_fetch_makes_no_allocations_in_ringlog_code() {
     }
     let mut count = || profile(|| (0..ROUNDS_COUNTED).for_each(|_| _ = round()));
     let mut sites = count();
+    sites.retain(|(owner, place), _| {
+        *owner == AllocationOwner::Ours && !MEMORY_MONITOR.iter().any(|module| place.starts_with(module))
+    });
     for _ in 1..COUNTS_MAX {
-        if sites.iter().any(|((whose, _), _)| *whose == AllocationOwner::Ours) {
-            sites = count();
+        if blocks(&sites) <= blocks_max {
+            break;
         }
+        let again = count();
+        sites.retain(|site, _| again.contains_key(site));
     }
     let seen = profile(|| {
         broker.client().produce("t", 0, -1, &batch);
     });
-    assert!(!seen.is_empty(), "a new connection allocates: a profile without it sees nothing");
-    let ours: Vec<_> = sites.iter().filter(|((whose, _), _)| *whose == AllocationOwner::Ours).collect();
-    assert!(ours.is_empty(), "{ROUNDS_COUNTED} rounds allocated here: {ours:#?}");
+    assert!(
+        seen.keys().any(|(owner, _)| *owner == AllocationOwner::Ours),
+        "the profile misses the allocations of a new connection: {seen:#?}"
+    );
+    assert!(
+        blocks(&sites) <= blocks_max,
+        "{ROUNDS_COUNTED} rounds with {setting} allocated here: {sites:#?}"
+    );
+}
+
+fn blocks(sites: &AllocationSites) -> u64 {
+    sites.values().map(|site| site.blocks).sum()
 }

@@ -6,8 +6,8 @@ use coordinator::group::GroupError;
 use metadata::config::{AlterOp, BrokerSettings, Source, group_overrides};
 use metadata::{MetadataRecord, Position};
 
-use crate::groups::harness::*;
-use crate::groups::test_members::*;
+use crate::harness::*;
+use crate::test_members::*;
 
 /// Applies metadata with the topic `orders` and these group configs, given as (group, name, value).
 fn follow(world: &mut World, settings: &[(&str, &str, &str)]) {

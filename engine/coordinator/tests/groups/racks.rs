@@ -6,8 +6,8 @@ use base::NodeId;
 use metadata::config::Assignor;
 use metadata::{Broker, Image, MetadataRecord, PartitionState};
 
-use crate::groups::harness::*;
-use crate::groups::test_members::*;
+use crate::harness::*;
+use crate::test_members::*;
 
 const TOPICS: [&str; 2] = ["orders", "payments"];
 

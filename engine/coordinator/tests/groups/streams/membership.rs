@@ -9,7 +9,7 @@ use coordinator::group::{
 use wire::streams_group_heartbeat::Request;
 
 use super::client::*;
-use crate::groups::harness::{GROUP, World, at, leave, outsider};
+use crate::harness::{GROUP, World, at, leave, outsider};
 
 fn commit(world: &mut World, member: &str, generation: i32, partition: i32) -> Result<(), GroupError> {
     let offset = CommitOffset {

@@ -8,7 +8,7 @@ use coordinator::group::{
     OffsetCommitRequest, Token, TransactionEnd, TxnContext,
 };
 
-use crate::groups::harness::{GROUP, Record, at, settings};
+use crate::harness::{GROUP, Record, at, settings};
 
 /// An entry in the `__consumer_offsets` partition.
 #[derive(Clone)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinator::group::{GroupError, GroupRequest, GroupResponse, Protocol};
 
-use crate::groups::harness::*;
-use crate::groups::stored_records::*;
-use crate::groups::test_members::*;
+use crate::harness::*;
+use crate::stored_records::*;
+use crate::test_members::*;
 
 /// The maximum number of queued requests per group.
 const WAITING: usize = 20_000;

@@ -3,9 +3,9 @@
 use coordinator::group::GroupError;
 use wire::stored::group::{GroupKey, GroupValue, Key, MemberValue};
 
-use crate::groups::harness::*;
-use crate::groups::stored_records::*;
-use crate::groups::test_members::*;
+use crate::harness::*;
+use crate::stored_records::*;
+use crate::test_members::*;
 
 #[test]
 fn partition_with_two_owners_makes_one_of_them_rejoin() {

@@ -2,8 +2,8 @@
 
 use coordinator::group::{GroupError, MemberRef};
 
-use crate::groups::harness::*;
-use crate::groups::test_members::*;
+use crate::harness::*;
+use crate::test_members::*;
 
 const TOPICS: &[(&str, i32)] = &[("orders", 1), ("payments", 1)];
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinator::group::{GroupError, GroupRequest, GroupResponse, JoinGroupRequest, State, Token};
 
-use crate::groups::harness::*;
-use crate::groups::test_members::TestMember;
+use crate::harness::*;
+use crate::test_members::TestMember;
 
 /// The number of timers at which the coordinator rejects new members.
 const TIMERS_MAX: u64 = 200_000;

@@ -8,7 +8,7 @@ use wire::stored::consumer_group::{
 };
 use wire::stored::group::{GroupKey, Key, MemberKey};
 
-use crate::groups::harness::*;
+use crate::harness::*;
 
 fn parts(keys: &[PartitionKey]) -> Vec<TopicPartitions> {
     let one = |key: &PartitionKey| {

@@ -10,7 +10,7 @@ use coordinator::group::{
 use metadata::{Image, MetadataRecord, PartitionState, Position};
 use uuid::Uuid;
 
-use crate::groups::harness::*;
+use crate::harness::*;
 
 /// The client-side state of a group member.
 #[derive(Clone, Debug)]

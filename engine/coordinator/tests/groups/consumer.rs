@@ -7,8 +7,8 @@ use base::PartitionKey;
 use coordinator::group::{ConsumerHeartbeatRequest, GroupError, GroupRequest, GroupResponse, MemberRef};
 use metadata::config::{Assignor, GroupSettings};
 
-use crate::groups::harness::*;
-use crate::groups::test_members::*;
+use crate::harness::*;
+use crate::test_members::*;
 
 const CONSUMER_SESSION: Duration = Duration::from_secs(45);
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use metadata::security::Authorizer;
 use metadata::{Acl, Operation, PatternType, ResourceType};
 
-use crate::groups::harness::{World, settings};
-use crate::groups::test_members::{TestMember, keys};
+use crate::harness::{World, settings};
+use crate::test_members::{TestMember, keys};
 
 /// Allows alice to read exactly these topics from this host.
 fn allow_alice(world: &mut World, topics: &[&str], host: &str) {

@@ -1,3 +1,0 @@
-//! Tests of the group coordinator through its public interface.
-
-mod groups;
