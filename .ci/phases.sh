@@ -8,7 +8,7 @@ prerequisites=()
 declare -A lane_pids=()
 current_lane=main
 results=$(mktemp -d)
-touch "$results/passed" "$results/failed" "$results/times"
+touch "$results/passed" "$results/failed" "$results/times" "$results/left-out"
 
 clean_up() {
     local pid
@@ -54,6 +54,12 @@ phase() {
         echo "=== $name FAILED with $code in $seconds s" | tee -a "$results/failed"
     fi
     table_row $((start - began)) "$seconds" "$(<"$cpu")" "$result" "$current_lane" "$name" >>"$results/times"
+}
+
+# Records checks that this run omits, which `verdict` lists.
+# Usage: leave_out PHASE DESCRIPTION
+leave_out() {
+    if is_wanted "$1"; then echo "left out of $1: $2" >>"$results/left-out"; fi
 }
 
 table_row() { printf '%6s %7s %6s  %-6s  %-12s  %s\n' "$@"; }
@@ -105,7 +111,8 @@ verdict() {
     done
     table_row start seconds CPU result lane phase
     sort -sn "$results/times"
-    cat "$results/failed"
+    ((${#chosen[@]} == 0)) || echo "left out: all phases that were not named"
+    cat "$results/left-out" "$results/failed"
     echo "all phases took $((SECONDS - began)) s"
     echo "$(wc -l <"$results/passed") passed, $(wc -l <"$results/failed") failed"
     [[ ! -s $results/failed ]]

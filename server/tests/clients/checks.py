@@ -1,6 +1,6 @@
 """The checks, side by side, each with a broker of its own: checks.py BINARY SCRATCH BUILT [--brokers HOST:PORT] CHECK...
 
-A check is a name of CHECKS, or a set of them: `change` is what every change must pass, `all` is everything.
+A check is a name of CHECKS, or a set of them: `.ci/run` uses `smoke`, `.ci/run --full` uses `change`, and `all` is everything.
 """
 
 import os
@@ -40,6 +40,7 @@ CHECKS = {
     "streams-once": ["applications.py", "{binary}", "{scratch}", "{built}", "streams", "streams-three-brokers"],
     "security": secured(),
     "chaos": ["chaos/chaos.py", "{binary}", "{scratch}", "{built}"],
+    "chaos-smoke": ["chaos/chaos.py", "{binary}", "{scratch}", "{built}", "--for", "20s"],
     "java": cells("--client", "java-newest"),
     "streams": cells("--client", "kafka-tools", "--scenario", "streams", "--scenario", "streams-changelog"),
     "streams-groups": ["group_types/failover.py", "{binary}", "{scratch}", "{built}", "streams"],
@@ -48,6 +49,8 @@ CHECKS = {
     "franz-go": cells("--client", "franz-go"),
     "librdkafka": cells("--client", "confluent-kafka"),
     "security-brief": secured("every_key", "permissions", "logins", "goodbye", "group_protocols", "request_versions", "leaders_by_version"),
+    "security-smoke": secured("every_key", "request_versions"),
+    "shards-standalone": ["shards.py", "{binary}", "{scratch}", "--standalone"],
     "shards": ["shards.py", "{binary}", "{scratch}"],
     "kcat": ["check_kcat.py"],
     "confluent": ["check_confluent.py"],
@@ -64,7 +67,10 @@ CHECKS = {
     "java_3_4": ["releases/releases.py", "{binary}", "{scratch}", "{built}", "java-3.4.1"],
     "rules": ["chaos/check_rules.py"],
 }
+# These repeat a part of another check.
+PARTS = ("chaos-smoke", "java", "java_3_4", "streams", "franz-go", "librdkafka", "security-brief", "security-smoke", "shards-standalone")
 SETS = {
+    "smoke": ("rules", "chaos-smoke", "java_3_4", "security-smoke"),
     "change": (
         "rules",
         "chaos",
@@ -79,10 +85,8 @@ SETS = {
         "confluent",
         "security-brief",
     ),
-    # The matrix, `releases` and `security` hold their parts that have names of their own. `shards` must run alone.
-    "all": tuple(
-        name for name in CHECKS if name not in ("java", "java_3_4", "streams", "franz-go", "librdkafka", "security-brief", "shards")
-    ),
+    # `shards` must run alone.
+    "all": tuple(name for name in CHECKS if name not in (*PARTS, "shards")),
 }
 
 

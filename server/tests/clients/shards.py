@@ -1,4 +1,4 @@
-"""librdkafka and kcat against 32 shards per broker: shards.py BINARY SCRATCH [--upgrade-from BINARY]
+"""librdkafka and kcat against 32 shards per broker: shards.py BINARY SCRATCH [--standalone] [--upgrade-from BINARY]
 
 The shards share two CPUs, so this checks correctness and not speed.
 """
@@ -156,6 +156,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("scratch")
+    parser.add_argument("--standalone", action="store_true", help="omit the cluster of three brokers")
     parser.add_argument("--upgrade-from")
     args = parser.parse_args()
     os.makedirs(args.scratch, exist_ok=True)
@@ -168,7 +169,9 @@ def main():
             shutil.rmtree(data)
         return passed
 
-    results = [run(restarts), run(failover)]
+    results = [run(restarts)]
+    if not args.standalone:
+        results.append(run(failover))
     if args.upgrade_from:
         results.append(run(rolling_upgrade, args.upgrade_from))
     return 0 if all(results) else 1

@@ -1,5 +1,6 @@
 """Compares the dashboard, the alerts and the admin pages with a known load, and then with known failures."""
 
+import argparse
 import json
 import math
 import tempfile
@@ -173,10 +174,13 @@ STEPS = (
 
 
 def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--steps", type=int, choices=range(1, len(STEPS) + 1), help="stop after this many steps")
+    steps = STEPS[: parser.parse_args().steps]
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory, ExitStack() as stack:
         scenario = Scenario(stack, Path(directory))
         try:
-            for step in STEPS:
+            for step in steps:
                 step(scenario)
                 assert not scenario.browser.exceptions, scenario.browser.exceptions
                 print(f"ok: {step.__name__}", flush=True)
@@ -184,7 +188,7 @@ def main():
             for log in sorted(Path(directory).glob("*.log")):
                 print(log.name, *log.read_text().splitlines()[-10:], sep="\n  ")
             raise
-    print(f"{len(STEPS)} passed, 0 failed")
+    print(f"{len(steps)} passed, 0 failed")
 
 
 if __name__ == "__main__":

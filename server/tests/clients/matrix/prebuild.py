@@ -1,4 +1,4 @@
-"""Builds the matrix clients that the `change` checks use. Start it with `../prebuild`."""
+"""Builds the matrix clients that a set of checks uses. Start it with `../prebuild`."""
 
 import sys
 import tomllib
@@ -11,7 +11,7 @@ import matrix
 
 def main():
     plan = tomllib.loads(Path(matrix.HERE, "clients.toml").read_text())
-    commands = (checks.CHECKS[check] for check in checks.SETS["change"])
+    commands = (checks.CHECKS[check] for check in checks.SETS[sys.argv[2]])
     clients = [value for command in commands for flag, value in pairwise(command) if flag == "--client"]
     for name in dict.fromkeys(plan["client"][client]["build"] for client in clients):
         matrix.build(name, plan["build"][name], sys.argv[1])
