@@ -4,6 +4,8 @@ import json
 import subprocess
 import time
 
+import rig
+
 
 def start_load(options, place, brokers, *arguments, seconds=None, read_back=False):
     command = [options.binary, "bench", "--json", "--out", f"{place}/out-{time.monotonic_ns()}", "--brokers", brokers]
@@ -39,3 +41,23 @@ def response_us(report, percentile):
     if response[percentile] is None:
         raise RuntimeError(f"{response['count']} records are too few for {percentile}: raise --seconds or --rate")
     return response[percentile]
+
+
+def name_invalid(reports, what="windows"):
+    invalid = [report for report in reports if report["verdict"] != "valid"]
+    if invalid:
+        why = "; ".join(invalid[-1]["validity"]["reasons"]) or invalid[-1]["verdict"]
+        print(f"note     {len(invalid)} of {len(reports)} {what} are not valid, the last: {why}", flush=True)
+
+
+def disturbance(count, alone, beside, targets, without="alone"):
+    """Prints what something does to producers. Each side gives a report; `targets` says how many times each percentile may be as long."""
+    pairs = []
+    for pair in in_turns(count, alone, beside):
+        pairs.append(pair)
+        told = (f"{name} {response_us(pair[0], name):.0f} µs {without}, {response_us(pair[1], name):.0f} beside it" for name in targets)
+        print(f"  {'; '.join(told)}", flush=True)
+    for name, target in targets.items():
+        ratio, words = rig.times([[response_us(report, name) for report in pair] for pair in pairs])
+        print(f"{name:9}times that of producers {without}, target at most {target}: {words}: {'reached' if ratio <= target else 'MISSED'}")
+    name_invalid([report for pair in pairs for report in pair])
