@@ -1,7 +1,7 @@
 //! Writes each kind of benchmark report from synthetic data: a valid run, an invalid run, comparisons, a trend, a
 //! capacity search and a `versus` comparison.
 //!
-//! Usage: `cargo run -p perf --example sample_report -- DIR`.
+//! Usage: `cargo run -p perf --example sample_report -- DIR [--one-run]`. The flag writes only the valid run.
 
 use std::path::{Path, PathBuf};
 
@@ -24,6 +24,9 @@ fn main() -> anyhow::Result<()> {
     // The report page links to this file.
     std::fs::write(dir.join("perf.data"), "")?;
     println!("report  {}", dir.join("index.html").display());
+    if std::env::args().any(|argument| argument == "--one-run") {
+        return Ok(());
+    }
 
     for pair in 0..5_u64 {
         for (side, slowness, position) in [("a", 1.0, 2 * pair), ("b", 0.9, 2 * pair + 1)] {

@@ -6,7 +6,7 @@
 //! the setup can detect a loss.
 //!
 //! Needs root and the Debian packages nbdkit, libnbd-bin, fuse3 and e2fsprogs. Not part of `cargo test`; run it with
-//! `cargo test -p runtime --test power_loss`.
+//! `cargo test --workspace --test power_loss`.
 
 mod common;
 

@@ -2,7 +2,7 @@
 //! enabled by itself, and must cause a failure within [`SEEDS_MAX`] seeds from any starting seed.
 //!
 //! The suite takes minutes on two cores, so it runs only by name: `cargo test-sim --test planted -- --nocapture`.
-//! `SIM_BASES=1` uses a single starting seed, which is the setting for checking each change. `SIM_BUG=Name` tests
+//! `SIM_BASES=1` uses a single starting seed, as `.ci/run` does. `SIM_BUG=Name` tests
 //! only that bug, and `SIM_BUG_EVERY=n` one in every `n` bugs.
 
 #![cfg(debug_assertions)]

@@ -13,7 +13,7 @@ use sim::run::plan::Plan;
 use sim::run::search::{complete_coverage, cores, search, stop_everywhere, try_plan};
 use sim::run::{SimulationPlan, broker, cluster, transactions};
 
-/// The default number of seeds. CI uses more.
+/// The default number of seeds. `.ci/run --full` uses more.
 const SEEDS: u64 = 300;
 
 /// The maximum number of failures to print.
@@ -120,7 +120,7 @@ fn broker_responses_stay_valid_on_a_faulty_disk() {
 }
 
 /// The minimum number of cluster runs.
-const CLUSTERS: u64 = 16;
+const CLUSTERS: u64 = 33;
 
 /// How many storage runs take as long as one cluster run.
 const SHARDS_PER_CLUSTER: u64 = 60;

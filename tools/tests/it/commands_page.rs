@@ -9,7 +9,7 @@ use clap::builder::PossibleValue;
 use clap::{Arg, Command, CommandFactory};
 use tools::cli::Cli;
 
-const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p ringlog --test it commands_page";
+const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test it commands_page";
 
 /// The minimum size of a set of shared options that is documented only once. Smaller sets are repeated under each
 /// command, unless they are global.

@@ -5,7 +5,10 @@ use crate::source::Source;
 /// Crate folders and the crates that they must not depend on, even in tests.
 const FORBIDDEN_DEPENDENCIES: &[(&[&str], &[&str])] = &[
     // Storage builds and is tested without the broker. Its tests use `sim-machine`.
-    (&["engine/storage", "engine/sim/machine"], &["engine", "coordinator", "cluster", "sim", "server"]),
+    (
+        &["engine/storage", "engine/storage/tests", "engine/sim/machine"],
+        &["engine", "coordinator", "cluster", "sim", "server"],
+    ),
     // The load generator talks to brokers only through the Kafka protocol, and must build without Ringlog's broker
     // crates.
     (&["perf/client", "perf/load", "perf"], &["storage", "engine", "sim-machine", "sim", "server"]),

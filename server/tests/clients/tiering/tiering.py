@@ -140,6 +140,10 @@ class Scenario:
         writer = self.writer
         print(f"  {writer.produced_bytes // MIB} MiB in {writer.transactions} transactions, of which {writer.aborts} were aborted")
 
+    def write_some(self):
+        while self.writer.produced_bytes < self.disk_bytes // 4:
+            self.writer.transact()
+
     def read_all(self):
         with ThreadPoolExecutor() as pool:
             java = pool.submit(workload.read_with_java, self.cluster.address, self.options.built)
@@ -201,6 +205,14 @@ class Scenario:
             same(f"the secret key in {broker.log.name}", SECRET_KEY.encode() in Path(broker.log.name).read_bytes(), False)
 
     def steps(self):
+        if self.options.smoke:
+            return [
+                ("start", self.start),
+                ("write a quarter of the disks' capacity", self.write_some),
+                ("move every record to the bucket", self.check_boundaries),
+                ("read every committed record", self.read_all),
+                ("stop", self.cluster.stop),
+            ]
         return [
             ("start", self.start),
             ("write five times the disks' capacity during faults", self.write_during_faults),
@@ -219,6 +231,7 @@ def main():
     parser.add_argument("--disk-mib", type=int, default=64, help="the size of each broker's disk; at least 64")
     parser.add_argument("--outage-seconds", type=int, default=3, help="how long the bucket stays down after a leader's restart")
     parser.add_argument("--seed", type=int, default=int(os.environ.get("CLIENTS_SEED", "0")), help="the seed of the record values")
+    parser.add_argument("--smoke", action="store_true", help="write few records and inject no faults")
     options = parser.parse_args()
     if os.geteuid() != 0:
         return "the test needs root to mount its disks"

@@ -1,7 +1,7 @@
 //! Kills a real broker with SIGKILL before and after each of its I/O steps. No acknowledged record may be lost or
 //! duplicated, and a second restart must find the same state as the first.
 //!
-//! Run it with `cargo test -p ringlog --test faults crash_points`. The steps are the failpoints in
+//! Run it with `cargo test --workspace --test faults crash_points`. The steps are the failpoints in
 //! `runtime::failpoint`, and the `steps` module selects which to try in each phase. A case fails if its step is never
 //! reached. `ONLY="write journal,swap"` runs only the cases whose name contains either string.
 

@@ -1,4 +1,4 @@
-//! Fuzz targets for everything that the engine reads from disk or from producers' batches. `cargo test` runs each
+//! Fuzz targets for everything that the engine reads from disk or from producers' batches. This suite runs each
 //! with a bounded number of inputs, and `cargo bolero test` runs it with coverage guidance for as long as needed (see
 //! `docs/internals/testing.md`).
 //!
@@ -21,7 +21,7 @@ use base::record::{BatchBuilder, Codec};
 use bolero::TypeGenerator;
 use mutation::Edits;
 
-/// The number of inputs per target under `cargo test`.
+/// The number of inputs per target in a test run.
 const BRIEF: usize = 20_000;
 
 /// A fuzz input: a mutated valid sample, or arbitrary bytes.
