@@ -39,10 +39,13 @@ const REST: Duration = Duration::from_millis(5);
 
 /// The number of `partition:broker` pairs in a setting's value. It makes the value about as long as the broker
 /// allows.
-const PAIRS: usize = 4000;
+const PAIRS: usize = 800;
+
+/// The length of a pair with its comma. Long pairs fill the metadata log with less parsing.
+const PAIR_BYTES: u64 = 20;
 
 /// The size of one config change, which sets six values of `PAIRS` pairs each.
-const CHANGE_BYTES: u64 = 6 * 4 * PAIRS as u64;
+const CHANGE_BYTES: u64 = 6 * PAIR_BYTES * PAIRS as u64;
 
 /// The size at which the metadata log is nearly full.
 const METADATA_BYTES: u64 = ::metadata::LOG_BYTES_MAX - CHANGE_BYTES;
@@ -297,7 +300,8 @@ fn administer(addr: SocketAddr, names: &mut Names) -> Result<(), Gone> {
 /// Returns a setting value that differs from the value for the previous `turn`, because an unchanged value is not
 /// written to the metadata log.
 fn pairs(turn: u32) -> String {
-    let pairs: Vec<String> = (0..PAIRS).map(|partition| format!("{}:{}", partition % 3, turn % 2)).collect();
+    let pairs: Vec<String> =
+        (0..PAIRS).map(|partition| format!("{:09}:{:09}", partition % 3, turn % 2)).collect();
     pairs.join(",")
 }
 
