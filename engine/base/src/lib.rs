@@ -7,6 +7,7 @@
 pub mod io;
 pub mod record;
 
+mod budget;
 mod buggify;
 mod clock;
 mod ids;
@@ -20,6 +21,7 @@ mod token;
 mod tombstones;
 mod txn_verification;
 
+pub use budget::{BudgetAccount, SharedBudget};
 #[cfg(all(feature = "buggify", debug_assertions))]
 pub use buggify::{BuggifyHook, decide};
 pub use buggify::{HAS_SITES, Site, buggify};

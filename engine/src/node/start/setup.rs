@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::SharedBudget;
 use metadata::config::{BrokerSettings, CleanerSettings, Listener};
 use metadata::{Endpoint, METADATA_DIRECTORY};
 use storage::shard::{
@@ -43,6 +44,8 @@ pub struct Setup {
     pub tick: Duration,
     /// The memory and journal limits of each core.
     pub sizes: CoreSizes,
+    /// The memory that all cores borrow from, beyond their minimums in `sizes`.
+    pub memory: SharedBudget,
     /// Authentication and quota state.
     pub clients: Arc<ClientSecurity>,
     /// Whether the data directory is still present and writable.
@@ -85,8 +88,10 @@ pub struct CoreSizes {
     pub group_bytes_max: usize,
     /// The memory limit for transactional IDs, across all cores.
     pub transaction_bytes_max: usize,
-    /// The memory for producer state.
+    /// The guaranteed memory for producer state.
     pub producer_bytes: usize,
+    /// The guaranteed memory for waiting fetches and fetch sessions.
+    pub fetch_bytes: usize,
     /// The size from which a follower writes a closed segment from the leader directly to segment files. Smaller
     /// segments go through the follower's journal.
     pub adopted_bytes_min: u32,
@@ -134,6 +139,7 @@ impl Setup {
             backlog_files_max: BACKLOG_FILES_MAX / usize::from(dir.cores.max(1)),
             shutdown_budget: self.shutdown_budget.clone(),
             adopted_bytes_min: self.sizes.adopted_bytes_min,
+            memory: self.memory.clone(),
             producer_bytes: self.sizes.producer_bytes,
             producer_expiration_ms: self.settings.producer_id_expiration_ms,
             retention_check_interval_ms: self.settings.retention_check_interval_ms,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use base::CoreId;
 use base::io::IO_BYTES_MAX;
+use base::{CoreId, SharedBudget};
 use metadata::config::BacklogLimit;
 
 use super::shutdown_budget::ShutdownBudget;
@@ -44,7 +44,9 @@ pub struct ShardSettings {
     pub reuse_bytes_min: u64,
     /// Closed segments smaller than this are replicated through the follower's journal instead of as a segment copy.
     pub adopted_bytes_min: u32,
-    /// The memory budget for the producer state of all partitions.
+    /// The memory that all shards borrow from.
+    pub memory: SharedBudget,
+    /// The guaranteed memory for the producer state of all partitions.
     pub producer_bytes: usize,
     /// The initial `producer.id.expiration.ms`. See `Retention::set_producer_expiration`.
     pub producer_expiration_ms: u64,
@@ -109,6 +111,7 @@ impl Default for ShardSettings {
             durable_after_transaction: DURABLE_AFTER_TRANSACTION,
             reuse_bytes_min: 1024 * 1024,
             adopted_bytes_min: ADOPTED_BYTES_MIN,
+            memory: SharedBudget::default(),
             producer_bytes: PRODUCER_BYTES_DEFAULT,
             producer_expiration_ms: 86_400_000,
             retention_check_interval_ms: 300_000,
