@@ -15,6 +15,9 @@ const CHUNKS_MIN: usize = 16_384;
 
 const CHUNK_MAX: usize = 1 << 20;
 
+/// Uses that can wait leave 1/N of a budget to the uses that would have to refuse requests.
+const RESERVE_SHARE: usize = 4;
+
 /// The amount that accounts may borrow together. Clones refer to the same budget, and the default has nothing to lend.
 #[derive(Clone, Default, Debug)]
 pub struct SharedBudget(Arc<Totals>);
@@ -119,6 +122,12 @@ impl BudgetAccount {
         self.minimum.saturating_add(self.budget.size().saturating_sub(lent_to_others))
     }
 
+    /// Like [`BudgetAccount::limit`], for a use that only slows down at its limit. It leaves a reserve for other uses.
+    #[must_use]
+    pub fn backpressure_limit(&self) -> usize {
+        self.limit().saturating_sub(self.budget.size() / RESERVE_SHARE).max(self.minimum)
+    }
+
     /// Uses `amount` more, unless that needs a loan which the budget cannot give.
     #[must_use]
     pub fn try_add(&self, amount: usize) -> bool {
@@ -185,6 +194,7 @@ mod tests {
         assert!(other.try_add(50) && !other.try_add(1));
         drop(greedy);
         assert_eq!(other.limit(), (1 << 30) + 50);
+        assert_eq!(other.backpressure_limit(), (3 << 28) + 50);
         assert!(other.try_add(1 << 30));
     }
 

@@ -291,8 +291,12 @@ pub trait Disk: Clone + 'static {
     /// regularly.
     fn resize_cache(&self, _expected: usize) {}
 
+    /// Reports the bytes that the shard's cache `needs` for its entries and pending writes, and the bytes `written` to
+    /// it since the last report. The reports of all shards determine each one's [`Disk::cache_limit`].
+    fn report_cache_demand(&self, _needs: usize, _written: usize) {}
+
     /// Returns how many segment files this disk's shard may keep open, not counting files in use. This is the shard's
-    /// share of the process's file descriptor limit.
+    /// guaranteed share of the process's file descriptor limit.
     fn files_max(&self) -> usize;
 
     /// Returns the time at which the last I/O completion was seen, on the same monotonic clock as [`crate::Now`]. The
