@@ -94,7 +94,7 @@ pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{
     ConfigResource, DELETIONS_LEVEL, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord,
-    RECOVERY_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
+    RECOVERY_LEVEL, REPLICA_CORES_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
 };
 pub use remote_log::{RemoteLog, RemoteObject};
 pub use remote_storage::{RemotePartition, RemoteRecord, RemoteStorage, RemoteStore, TopicGeneration};

@@ -122,6 +122,9 @@ pub const DELETIONS_LEVEL: u8 = 9;
 /// The metadata version that introduces tiered storage.
 pub const TIERING_LEVEL: u8 = 10;
 
+/// The metadata version that introduces a core number per replica.
+pub const REPLICA_CORES_LEVEL: u8 = 11;
+
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";
 

@@ -6,11 +6,12 @@
 
 use base::NodeId;
 use metadata::{
-    ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, SHARE_GROUPS_LEVEL, TIERING_LEVEL,
+    ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, REPLICA_CORES_LEVEL,
+    SHARE_GROUPS_LEVEL,
 };
 
 /// The latest metadata version that this build reads.
-pub const METADATA_VERSION_MAX: u8 = TIERING_LEVEL;
+pub const METADATA_VERSION_MAX: u8 = REPLICA_CORES_LEVEL;
 
 /// The cluster's metadata version.
 #[must_use]

@@ -52,7 +52,7 @@ pub struct ProtocolVersions {
 impl ProtocolVersions {
     /// The versions that this build supports. Version 2 adds metadata for users, ACLs, quotas and delegation tokens.
     pub const SUPPORTED: ProtocolVersions =
-        ProtocolVersions { first: 1, last: ProtocolVersions::TIERED_STORAGE };
+        ProtocolVersions { first: 1, last: ProtocolVersions::REPLICA_CORES };
 
     /// The first version in which a follower can copy closed segments as whole files.
     pub const CLOSED_SEGMENTS: u8 = 3;
@@ -76,6 +76,9 @@ impl ProtocolVersions {
     /// The first version that can read metadata version 10, and in which a leader sends the producer state at its log
     /// start offset.
     pub const TIERED_STORAGE: u8 = 10;
+
+    /// The first version that can read metadata version 11.
+    pub const REPLICA_CORES: u8 = 11;
 
     /// Returns the newest version in both ranges, or `None` if they do not overlap.
     pub(super) fn negotiate(self, other: ProtocolVersions) -> Option<u8> {
