@@ -138,6 +138,18 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}"
           description: "Run ringlog group describe {{ $labels.group }} to see the lagging partitions and their consumers."
+      - alert: RinglogMemoryShareFilling
+        expr: ringlog_memory_used_bytes{share=~"groups|transactions|producers"} / ringlog_memory_limit_bytes > 0.6
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.share }} of {{ $labels.instance }} use {{ $value | humanizePercentage }} of the memory that they can get"
+          description: "New groups and transactional IDs are refused from 75%. Delete unused groups, reuse producers and transactional IDs, or raise the broker's memory limit."
+      - alert: RinglogSharedMemoryLow
+        expr: ringlog_memory_borrowed_bytes >= 0.8 * ringlog_memory_shared_bytes
+        labels: { severity: warning }
+        annotations:
+          summary: "Broker {{ $labels.instance }} has little memory left for new groups, producers and transactional IDs"
+          description: "Find the largest share in ringlog_memory_used_bytes. If all are small, check the memory use of other processes."
       - alert: RinglogMemoryShareFull
         expr: increase(ringlog_memory_refusals_total[10m]) > 0
         labels: { severity: warning }

@@ -1,6 +1,30 @@
-# Unit tests of the alerts for tiered storage, for `promtool test rules`.
+# Unit tests of the alerts for memory and tiered storage, for `promtool test rules`.
 rule_files: [../monitoring/alerts.yml]
 tests:
+  - name: memory alerts fire before refusals begin, and not for a full cache
+    interval: 1m
+    input_series:
+      - series: ringlog_memory_used_bytes{job="ringlog",instance="a",share="transactions"}
+        values: 0+10x7
+      - series: ringlog_memory_limit_bytes{job="ringlog",instance="a",share="transactions"}
+        values: 100x7
+      - series: ringlog_memory_used_bytes{job="ringlog",instance="b",share="cache"}
+        values: 100x7
+      - series: ringlog_memory_limit_bytes{job="ringlog",instance="b",share="cache"}
+        values: 100x7
+      - series: ringlog_memory_borrowed_bytes{job="ringlog",instance="b"}
+        values: 0+12x7
+      - series: ringlog_memory_shared_bytes{job="ringlog",instance="b"}
+        values: 100x7
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="RinglogMemoryShareFilling",instance="a"}', value: 1 }
+          - { labels: '{alertname="RinglogSharedMemoryLow",instance="b"}', value: 1 }
   - name: a growing upload lag fires until uploads catch up, and a steady small one does not
     interval: 1m
     input_series:

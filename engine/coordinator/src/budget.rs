@@ -3,8 +3,10 @@
 //! A budget only refuses requests. It never drops state, and a coordinator always loads its whole partition.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
+
+use base::SharedBudget;
 
 /// `1 / GROWTH_SHARE` of a budget is kept for existing groups or transactional IDs, so that abandoned ones cannot
 /// stop a running application.
@@ -13,24 +15,54 @@ const GROWTH_SHARE: usize = 4;
 /// The memory limit for a broker's groups, or for its transactional IDs.
 #[derive(Debug)]
 pub struct StateBudget {
-    limit: usize,
+    minimum: usize,
+    shared: SharedBudget,
+    /// Whether this broker may have to load the coordinators of other brokers.
+    expects_failover: bool,
     used: AtomicUsize,
-    /// The value of `used` when a coordinator last finished loading, without the growth that earlier loads allowed.
-    used_after_load: AtomicUsize,
+    /// The use on top of which growth is guaranteed: the value of `used` when new state last fitted, plus the state
+    /// that was loaded since.
+    baseline: AtomicUsize,
     refusals: AtomicU64,
 }
 
 impl StateBudget {
-    /// Creates a budget of `limit` bytes.
+    /// Creates a budget of `limit` bytes that cannot borrow.
     #[must_use]
     pub fn new(limit: usize) -> Arc<StateBudget> {
-        Arc::new(StateBudget { limit, used: 0.into(), used_after_load: 0.into(), refusals: 0.into() })
+        StateBudget::borrowing(limit, SharedBudget::default(), false)
     }
 
-    /// Returns the size of the budget in bytes.
+    /// Creates a budget that borrows from `shared` beyond `minimum` bytes. If it `expects_failover`, it borrows only half
+    /// of what it could, because the state of a failed broker must load whole.
+    #[must_use]
+    pub fn borrowing(minimum: usize, shared: SharedBudget, expects_failover: bool) -> Arc<StateBudget> {
+        let (used, baseline, refusals) = Default::default();
+        Arc::new(StateBudget { minimum, shared, expects_failover, used, baseline, refusals })
+    }
+
+    /// Returns the current size of the budget in bytes, which falls as other uses borrow.
     #[must_use]
     pub fn limit(&self) -> usize {
-        self.limit
+        let lent_to_others = self.shared.lent().saturating_sub(self.loan_at(self.used()));
+        let available = self.shared.size().saturating_sub(lent_to_others);
+        self.minimum.saturating_add(if self.expects_failover { available / 2 } else { available })
+    }
+
+    fn loan_at(&self, used: usize) -> usize {
+        used.saturating_sub(self.minimum)
+    }
+
+    fn add(&self, bytes: usize) {
+        // Borrow first, so that another core cannot return a part of the loan before it is recorded.
+        self.shared.change_loan(0, bytes);
+        let before = self.used.fetch_add(bytes, AcqRel);
+        self.shared.change_loan(bytes, self.loan_at(before + bytes) - self.loan_at(before));
+    }
+
+    fn remove(&self, bytes: usize) {
+        let before = self.used.fetch_sub(bytes, AcqRel);
+        self.shared.change_loan(self.loan_at(before), self.loan_at(before - bytes));
     }
 
     /// Returns the estimated memory of all loaded coordinators in bytes. It can exceed the limit.
@@ -47,11 +79,16 @@ impl StateBudget {
 
     /// Returns the use up to which new groups or transactional IDs are accepted.
     fn limit_for_new(&self) -> usize {
-        self.limit - self.limit / GROWTH_SHARE
+        let limit = self.limit();
+        limit - limit / GROWTH_SHARE
     }
 
     fn admits(&self, bytes: usize, ceiling: usize) -> bool {
-        let fits = self.used().saturating_add(bytes) <= ceiling;
+        let used = self.used().saturating_add(bytes);
+        if used <= self.limit_for_new() {
+            self.baseline.store(used, Relaxed);
+        }
+        let fits = used <= ceiling;
         if !fits {
             self.refusals.fetch_add(1, Relaxed);
         }
@@ -80,9 +117,9 @@ impl BudgetCharge {
     pub(crate) fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes > before {
-            self.budget.used.fetch_add(bytes - before, Relaxed);
+            self.budget.add(bytes - before);
         } else if bytes < before {
-            self.budget.used.fetch_sub(before - bytes, Relaxed);
+            self.budget.remove(before - bytes);
         }
     }
 
@@ -94,7 +131,7 @@ impl BudgetCharge {
         let budget = &*self.budget;
         let add =
             |before: usize| Some(before.max(budget.limit_for_new()).saturating_add(bytes).min(budget.used()));
-        let _ = budget.used_after_load.fetch_update(Relaxed, Relaxed, add);
+        let _ = budget.baseline.fetch_update(Relaxed, Relaxed, add);
     }
 
     /// Returns whether a new group or transactional ID of `bytes` fits. Counts a refusal if it does not.
@@ -104,11 +141,13 @@ impl BudgetCharge {
 
     /// Returns whether an existing group or transaction may grow by `bytes`. Counts a refusal if it may not.
     ///
-    /// Loaded state can fill the budget by itself, after a failover or with a lower memory limit. The share for growth
-    /// then comes on top of that state, because consumers could otherwise not rejoin their groups.
+    /// Existing state can fill the budget by itself: after a failover, with a lower memory limit, or when other uses have
+    /// borrowed the rest. The share for growth then comes on top of that state, because consumers could otherwise not
+    /// rejoin their groups.
     pub(crate) fn admits_growth(&self, bytes: usize) -> bool {
-        let (limit, loaded) = (self.budget.limit, self.budget.used_after_load.load(Relaxed));
-        self.budget.admits(bytes, limit.max(loaded.saturating_add(limit / GROWTH_SHARE)))
+        let budget = &*self.budget;
+        let guaranteed = budget.baseline.load(Relaxed).saturating_add(budget.minimum / GROWTH_SHARE);
+        budget.admits(bytes, budget.limit().max(guaranteed))
     }
 }
 
@@ -119,7 +158,7 @@ impl Drop for BudgetCharge {
         self.set(0);
         let budget = &*self.budget;
         let subtract = |before: usize| Some(before.saturating_sub(loaded).min(budget.used()));
-        let _ = budget.used_after_load.fetch_update(Relaxed, Relaxed, subtract);
+        let _ = budget.baseline.fetch_update(Relaxed, Relaxed, subtract);
     }
 }
 
@@ -131,6 +170,23 @@ mod tests {
         let mut charge = BudgetCharge::new(Arc::clone(budget));
         charge.set_loaded(bytes);
         charge
+    }
+
+    #[test]
+    fn state_borrows_free_memory_and_can_still_grow_when_another_use_takes_the_rest() {
+        for (expects_failover, most) in [(false, 6750), (true, 3750)] {
+            let shared = SharedBudget::new(8000);
+            let mut charge = load(&StateBudget::borrowing(1000, shared.clone(), expects_failover), 0);
+            while charge.admits_new(10) {
+                charge.set(charge.bytes + 10);
+            }
+            assert_eq!((charge.bytes, shared.lent()), (most, most - 1000));
+            let other = shared.account(0);
+            other.set(shared.free());
+            assert!(charge.admits_growth(250) && !charge.admits_growth(251));
+            drop((charge, other));
+            assert_eq!(shared.lent(), 0);
+        }
     }
 
     #[test]

@@ -1,22 +1,55 @@
 //! The memory that the record caches of all shards may use.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The limit and the current size of a process's record caches.
 ///
-/// The memory plan sets the limit, and lowers it under memory pressure. Each shard's cache follows its equal share.
+/// The shards report their demand. Another thread sets the limit and each shard's part of it.
 #[derive(Debug)]
 pub struct CacheBudget {
-    shards: usize,
+    shares: Vec<Arc<CacheShare>>,
+    /// The number of shares that have an owner.
+    joined: AtomicUsize,
     limit: AtomicUsize,
     used: AtomicUsize,
+}
+
+/// One shard's part of a [`CacheBudget`].
+#[derive(Default, Debug)]
+pub(crate) struct CacheShare {
+    limit: AtomicUsize,
+    needs: AtomicUsize,
+    written: AtomicUsize,
+}
+
+impl CacheShare {
+    pub(crate) fn limit(&self) -> usize {
+        self.limit.load(Relaxed)
+    }
+
+    pub(crate) fn report(&self, needs: usize, written: usize) {
+        self.needs.store(needs, Relaxed);
+        self.written.fetch_add(written, Relaxed);
+    }
 }
 
 impl CacheBudget {
     /// Creates a budget of `limit` bytes for `shards` caches together.
     #[must_use]
     pub fn new(limit: usize, shards: usize) -> CacheBudget {
-        CacheBudget { shards: shards.max(1), limit: AtomicUsize::new(limit), used: AtomicUsize::new(0) }
+        let shares = (0..shards.max(1)).map(|_| Arc::default()).collect();
+        let budget = CacheBudget { shares, joined: 0.into(), limit: limit.into(), used: 0.into() };
+        budget.set_limit(limit, std::iter::repeat(budget.equal_share()));
+        budget
+    }
+
+    /// Assigns a share to a shard.
+    pub(crate) fn join(&self) -> Arc<CacheShare> {
+        self.shares
+            .get(self.joined.fetch_add(1, Relaxed))
+            .expect("the budget has a share for each shard")
+            .clone()
     }
 
     /// Returns the bytes that all caches together may use.
@@ -25,15 +58,20 @@ impl CacheBudget {
         self.limit.load(Relaxed)
     }
 
-    /// Returns the bytes that one shard's cache may use.
-    #[must_use]
-    pub fn limit_per_shard(&self) -> usize {
-        self.limit() / self.shards
+    pub(crate) fn equal_share(&self) -> usize {
+        self.limit() / self.shares.len()
     }
 
-    /// Changes the limit. A cache that exceeds its new share shrinks at its next tick.
-    pub fn set_limit(&self, bytes: usize) {
+    /// Returns the bytes that each shard needs, and those that it has written since the previous call.
+    pub fn take_demands(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.shares.iter().map(|share| (share.needs.load(Relaxed), share.written.swap(0, Relaxed)))
+    }
+
+    /// Changes the limit and its `parts`, which are in the order of [`CacheBudget::take_demands`]. A cache that exceeds
+    /// its new part shrinks at its next tick.
+    pub fn set_limit(&self, bytes: usize, parts: impl IntoIterator<Item = usize>) {
         self.limit.store(bytes, Relaxed);
+        self.shares.iter().zip(parts).for_each(|(share, part)| share.limit.store(part, Relaxed));
     }
 
     /// Returns the resident memory of all caches, in bytes.

@@ -3,14 +3,14 @@
 //! The shard's thread never takes a page fault for this memory, which would delay commits. It uses only frames that
 //! the [`Supplier`] has made resident, and orders more ahead of need.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ptr::NonNull;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use base::io::{FramePacker, IO_BYTES_MAX};
 
-use crate::cache_budget::CacheBudget;
+use crate::cache_budget::{CacheBudget, CacheShare};
 use crate::cache_supplier::{FRAMES_PER_ORDER, Supplier};
 use crate::memory::Memory;
 
@@ -52,6 +52,8 @@ struct Stock {
 #[derive(Debug)]
 pub(crate) struct CacheMemory {
     budget: Arc<CacheBudget>,
+    /// Assigned at the first report, because a disk that is opened only for startup needs no share.
+    share: OnceCell<Arc<CacheShare>>,
     stock: Rc<Stock>,
     packer: RefCell<FramePacker<Frame>>,
 }
@@ -60,11 +62,16 @@ impl CacheMemory {
     pub(crate) fn new(budget: Arc<CacheBudget>) -> CacheMemory {
         let supplier = Supplier::new(Arc::clone(&budget));
         let stock = Rc::new(Stock { free: RefCell::default(), used: Cell::new(0), supplier });
-        CacheMemory { budget, stock, packer: RefCell::default() }
+        CacheMemory { budget, share: OnceCell::new(), stock, packer: RefCell::default() }
     }
 
     pub(crate) fn limit(&self) -> usize {
-        self.budget.limit_per_shard()
+        self.share.get().map_or_else(|| self.budget.equal_share(), |share| share.limit())
+    }
+
+    /// See [`base::io::Disk::report_cache_demand`].
+    pub(crate) fn report_demand(&self, needs: usize, written: usize) {
+        self.share.get_or_init(|| self.budget.join()).report(needs, written);
     }
 
     pub(crate) fn used(&self) -> usize {

@@ -325,6 +325,10 @@ impl Disk for RingDisk {
         self.inner.cache.get().inspect(|cache| cache.resize(expected));
     }
 
+    fn report_cache_demand(&self, needs: usize, written: usize) {
+        self.inner.cache.get().inspect(|cache| cache.report_demand(needs, written));
+    }
+
     fn files_max(&self) -> usize {
         self.inner.settings.files_max
     }

@@ -1,14 +1,17 @@
-//! Divides the broker's memory. Both steps are pure functions of figures that the server reads from the system.
+//! Divides the broker's memory. All steps are pure functions of figures that the server reads from the system.
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | `plan` | derives every share from the memory limit at startup |
-//! | `pressure` | derives the record cache's current limit from the memory that is still available |
+//! | `plan` | derives the guaranteed minimums and the shared budget from the memory limit at startup |
+//! | `pressure` | derives the current sizes of the record cache and the shared budget from the available memory |
+//! | `cache_shares` | divides the record cache between the shards |
 
+mod cache_shares;
 mod plan;
 mod pressure;
 
+pub use cache_shares::{CacheDemand, divide_cache};
 pub use plan::{MemoryPlan, MemorySettings, OversizedPool};
-pub use pressure::{CacheSize, MemorySample};
+pub use pressure::{CacheSize, MemorySample, shared_budget_size};
 
 const MIB: u64 = 1024 * 1024;

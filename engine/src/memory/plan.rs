@@ -1,29 +1,25 @@
-//! Divides the memory limit between the broker's budgets.
+//! Divides the memory limit into a guaranteed minimum for each use, and a budget that all uses borrow from.
 //!
-//! Every budget first gets a base share. Even if all of them are full, the base shares leave an eighth of the limit
-//! for the program, the metadata and the partitions. Some base shares stop growing with the limit, and the memory
-//! that this frees is divided between the budgets that more clients need.
+//! Even if all of them are full, they leave an eighth of the limit for the program, the metadata and the partitions.
+//! The minimums stop growing with the limit, so most of a large memory is shared.
 //!
-//! | Budget | Base share | Part of the freed memory |
+//! | Use | Minimum | But at most |
 //! |---|---|---|
-//! | Buffer pool | 1/4, up to 32 MiB per shard or 64 MiB | |
-//! | Compaction keys | 1/8, up to the setting | |
-//! | Large requests | 1/8, up to four of maximum size per shard | |
-//! | Receive buffers, and the same again for unsent responses | 1/16, up to 8 MiB per shard or 16 MiB | 1/4 |
-//! | Records copied into responses | 1/16 | 1/8 |
-//! | Producer state | 1/16 | 1/8 |
-//! | Groups | 3/32 | 3/16 |
-//! | Transactional IDs | 1/32 | 1/16 |
+//! | Buffer pool, which does not borrow | 1/4 | 32 MiB per shard, or 64 MiB |
+//! | Large requests | 1/8 | one of maximum size per shard |
+//! | Receive buffers, and the same again for unsent responses | 1/16 | 32 MiB per shard |
+//! | Records copied into responses | 1/32 | 128 MiB per shard |
+//! | Producer state, and the same again for groups | 1/32 | 128 MiB per shard |
+//! | Transactional IDs, and the same again for fetch state | 1/64 | 64 MiB per shard |
+//! | Compaction keys | 1/64 | the setting |
 //!
-//! With tiered storage, uploads and remote reads first get 1/8 of the limit, up to 256 MiB per shard. The other budgets
+//! With tiered storage, uploads and remote reads first get 1/8 of the limit, up to 256 MiB per shard. The other uses
 //! then divide a limit that is lower by that much.
 //!
-//! Only the pool is allocated at startup, and the other budgets are rarely full. The record cache therefore has no
-//! share of its own. It borrows the memory that is not in use, and returns it under pressure.
+//! Only the pool is allocated at startup. The record cache has no minimum. It takes the memory that is not in use, and
+//! returns it under pressure.
 
 use std::fmt;
-
-use storage::log::producers::{PRODUCER_BYTES, PRODUCERS_MAX};
 
 use super::MIB;
 use super::pressure::CacheSize;
@@ -34,24 +30,11 @@ const POOL_BYTES_MIN: u64 = 4 * MIB;
 /// The floor for the request size limit, which is twice Kafka's default batch size limit.
 const REQUEST_BYTES_MIN: u64 = 2 * MIB;
 
-/// The number of maximum-size requests that a shard can receive concurrently, if the memory limit allows.
-const REQUESTS_AT_ONCE: u64 = 4;
-
-/// The most memory per shard for receive buffers, and for copied records. It holds 200 requests or responses of
-/// Kafka's default batch size limit.
-const NETWORK_BYTES_MAX: u64 = 256 * MIB;
-
-/// The most producer state per shard. Every checkpoint encodes all of it, and an eviction scans it.
-const PRODUCER_BYTES_MAX: u64 = 128 * MIB;
-
-// A leader must refuse new producers before a partition's own limit evicts active ones.
-const _: () = assert!(PRODUCER_BYTES_MAX < (PRODUCERS_MAX * PRODUCER_BYTES) as u64);
-
 /// The most memory per shard that tiered storage gets by default. It holds several objects in flight, and the
 /// read-ahead of several consumers.
 const TIERING_BYTES_MAX: u64 = 256 * MIB;
 
-/// With `memory.pool_bytes` set, the copied records of a shard are limited to this multiple of its pool.
+/// With a small `memory.pool_bytes`, the copied records of a shard are limited to this multiple of its pool.
 const COPIES_PER_POOL: u64 = 4;
 
 /// The memory besides the pool that the automatic cache size never counts on. In a smaller container, a burst of
@@ -93,7 +76,7 @@ pub struct OversizedPool {
     limit: u64,
 }
 
-/// The broker's memory budgets, in bytes for all shards together.
+/// The broker's memory budgets, in bytes for all shards together. The size of each use is its guaranteed minimum.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemoryPlan {
     /// The memory limit from which the plan was derived.
@@ -104,16 +87,22 @@ pub struct MemoryPlan {
     pub pool: u64,
     /// The largest size of the record cache.
     pub cache: CacheSize,
+    /// The budget that the uses borrow from beyond their minimums.
+    pub shared: u64,
     /// Receive buffers. Unsent responses may use as much again.
     pub receive: u64,
+    /// Whether a setting makes `receive` a limit.
+    pub is_receive_fixed: bool,
     /// Requests that are too large for the receive buffers.
     pub large_requests: u64,
     /// Records that are copied into unsent responses.
     pub copies: u64,
-    /// Compaction's key maps, at the size that is configured at startup.
+    /// Whether a setting makes `copies` a limit.
+    pub is_copy_fixed: bool,
+    /// Waiting fetches and fetch sessions.
+    pub fetches: u64,
+    /// Compaction's key maps.
     pub compaction: u64,
-    /// The most that compaction's key maps may use if their dynamic setting is raised.
-    pub compaction_max: u64,
     /// Groups, with their members and offsets.
     pub groups: u64,
     /// Transactional IDs.
@@ -156,38 +145,37 @@ impl MemoryPlan {
         let pool = settings.pool_bytes.unwrap_or_else(|| {
             reduce("memory.pool_bytes", 32 * MIB * shards.max(2), (rest / 4).max(POOL_BYTES_MIN * shards))
         });
-        let compaction = reduce("log.cleaner.dedupe.buffer.size", settings.dedupe_bytes, rest / 8);
         let large_per_shard = (rest / 8 / shards).max(REQUEST_BYTES_MIN);
         let request_bytes_max =
             reduce("socket.request.max.bytes", settings.request_bytes_max, large_per_shard);
-        let large_requests = large_per_shard.min(REQUESTS_AT_ONCE * request_bytes_max) * shards;
-        let receive = settings.receive_bytes.unwrap_or((8 * MIB * shards.max(2)).min(rest / 16));
-        let (copies, producers, groups, transactions) = (rest / 16, rest / 16, rest / 32 * 3, rest / 32);
-
-        let base =
-            pool + compaction + large_requests + 2 * receive + copies + producers + groups + transactions;
-        let freed = (rest / 8 * 7).saturating_sub(base);
-        let network_max = NETWORK_BYTES_MAX * shards;
-        let copies_max =
-            settings.pool_bytes.map_or(network_max, |pool| network_max.min(COPIES_PER_POOL * pool));
+        let minimum = |divisor: u64, mib_per_shard: u64| (rest / divisor).min(mib_per_shard * MIB * shards);
+        let copies = minimum(32, 128);
+        let fixed_copies =
+            settings.pool_bytes.map(|pool| COPIES_PER_POOL * pool).filter(|bytes| *bytes < copies);
         let automatic_cache = CacheSize::Automatic(limit.saturating_sub(pool + tiering + UNCACHED_BYTES) / 2);
-        Ok(MemoryPlan {
+        let plan = MemoryPlan {
             limit,
             shards,
             pool,
             cache: settings.cache_bytes.map_or(automatic_cache, CacheSize::Configured),
-            receive: settings.receive_bytes.unwrap_or((receive + freed / 4).min(network_max)),
-            large_requests,
-            copies: (copies + freed / 8).min(copies_max),
-            compaction,
-            compaction_max: rest / 8,
-            groups: groups + freed / 16 * 3,
-            transactions: transactions + freed / 16,
-            producers: (producers + freed / 8).min(PRODUCER_BYTES_MAX * shards),
+            shared: 0,
+            receive: settings.receive_bytes.unwrap_or(minimum(16, 32)),
+            is_receive_fixed: settings.receive_bytes.is_some(),
+            large_requests: request_bytes_max * shards,
+            copies: fixed_copies.unwrap_or(copies),
+            is_copy_fixed: fixed_copies.is_some(),
+            fetches: minimum(64, 64),
+            compaction: settings.dedupe_bytes.min(rest / 64),
+            groups: minimum(32, 128),
+            transactions: minimum(64, 64),
+            producers: minimum(32, 128),
             tiering,
             request_bytes_max,
             reductions,
-        })
+        };
+        let guaranteed: u64 = plan.shares().iter().map(|(_, bytes)| bytes).sum();
+        // Large explicit sizes are rarely in use, and must not confine the other uses to their minimums.
+        Ok(MemoryPlan { shared: (limit / 8 * 7).saturating_sub(guaranteed).max(rest / 8), ..plan })
     }
 
     /// Returns one shard's part of a budget.
@@ -202,7 +190,7 @@ impl MemoryPlan {
         self.limit >= ROOMY_BYTES
     }
 
-    /// Returns the name and size of each share other than the cache, as the log and the metrics show them. The last
+    /// Returns the name and minimum of each share other than the cache, as the log and the metrics show them. The last
     /// share is omitted without tiered storage.
     #[must_use]
     pub fn shares(&self) -> Vec<(&'static str, u64)> {
@@ -214,6 +202,7 @@ impl MemoryPlan {
             ("groups", self.groups),
             ("transactions", self.transactions),
             ("producers", self.producers),
+            ("fetches", self.fetches),
         ];
         shares.extend((self.tiering > 0).then_some(("tiering", self.tiering)));
         shares
@@ -224,6 +213,7 @@ impl fmt::Display for MemoryPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "memory plan for a limit of {} MiB: ", self.limit / MIB)?;
         self.shares().iter().try_for_each(|(name, bytes)| write!(f, "{name} {}, ", bytes / MIB))?;
+        write!(f, "{} MiB to borrow, ", self.shared / MIB)?;
         write!(f, "and up to {} MiB of unused memory for the cache", self.cache.bytes_max() / MIB)
     }
 }
@@ -252,7 +242,7 @@ mod tests {
             for shards in (1..=1024).take_while(|shards| shards * 16 <= limit_mib) {
                 let plan = plan(limit_mib, shards);
                 let total: u64 = plan.shares().iter().map(|(_, bytes)| bytes).sum();
-                assert!(total <= plan.limit / 8 * 7, "{shards} shards, {plan}");
+                assert!(total + plan.shared <= plan.limit / 8 * 7, "{shards} shards, {plan}");
             }
         }
     }
@@ -260,13 +250,22 @@ mod tests {
     #[test]
     fn shares_follow_the_limit() {
         let mib = |plan: MemoryPlan| {
-            [plan.pool, plan.cache.bytes_max(), plan.receive, plan.copies, plan.groups, plan.producers]
+            [plan.pool, plan.cache.bytes_max(), plan.receive, plan.copies, plan.groups, plan.shared]
                 .map(|bytes| bytes / MIB)
         };
-        assert_eq!(mib(plan(256, 2)), [64, 0, 16, 16, 24, 16]);
-        assert_eq!(mib(plan(2048, 2)), [64, 896, 216, 228, 342, 228]);
-        assert_eq!(mib(plan(24 << 10, 2))[..4], [64, 12_160, 512, 512]);
+        assert_eq!(mib(plan(256, 2)), [64, 0, 16, 8, 8, 60]);
+        assert_eq!(mib(plan(2048, 2)), [64, 896, 64, 64, 64, 1112]);
+        assert_eq!(mib(plan(24 << 10, 2)), [64, 12_160, 64, 256, 256, 19_960]);
         assert_eq!([1, 4].map(|shards| plan(24 << 10, shards).pool / MIB), [64, 128]);
+    }
+
+    #[test]
+    fn large_servers_keep_their_settings_and_share_half_of_their_memory() {
+        for (shards, gib_per_shard) in [(16, 2), (16, 8), (48, 4), (96, 1), (96, 2), (96, 8)] {
+            let plan = plan((shards * gib_per_shard) << 10, shards);
+            assert!(plan.reductions.is_empty() && plan.shared > plan.limit / 2, "{plan}");
+            assert_eq!([plan.pool, plan.receive], [32 * MIB * shards; 2]);
+        }
     }
 
     #[test]
@@ -290,8 +289,8 @@ mod tests {
     fn reduced_settings_are_reported() {
         assert_eq!(plan(24 << 10, 2).reductions, [""; 0]);
         let small = plan(256, 16);
-        assert_eq!(small.reductions.len(), 3, "{:?}", small.reductions);
-        assert_eq!((small.pool, small.compaction, small.request_bytes_max), (64 * MIB, 32 * MIB, 2 * MIB));
+        assert_eq!(small.reductions.len(), 2, "{:?}", small.reductions);
+        assert_eq!((small.pool, small.compaction, small.request_bytes_max), (64 * MIB, 4 * MIB, 2 * MIB));
     }
 
     #[test]
@@ -300,6 +299,7 @@ mod tests {
         let settings = MemorySettings { pool_bytes, receive_bytes, cache_bytes: Some(0), ..DEFAULTS };
         let plan = MemoryPlan::new(2048 * MIB, 2, settings).unwrap();
         assert_eq!((plan.pool, plan.receive, plan.copies), (8 * MIB, 1024 * MIB, 32 * MIB));
+        assert!(plan.is_receive_fixed && plan.is_copy_fixed);
         assert_eq!(plan.cache, CacheSize::Configured(0));
         let oversized = MemorySettings { pool_bytes: Some(200 * MIB), ..DEFAULTS };
         let error = MemoryPlan::new(256 * MIB, 2, oversized).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Derives the record cache's limit from the memory that is still available.
+//! Derives the limits of the record cache and of the shared budget from the memory that is still available.
 //!
 //! *Spare* memory is the available memory beyond a headroom, on the host or in the tightest cgroup. An automatic cache
 //! may be as large as the spare memory that it leaves. All brokers on a host see the same spare memory, so their caches
@@ -27,6 +27,17 @@ impl MemorySample {
         let headroom = (self.total / 8).max(HEADROOM_BYTES_MIN.min(self.total / 4));
         i128::from(self.available) - i128::from(headroom)
     }
+}
+
+/// Returns the size for a shared budget that has `lent` bytes out, while the cache holds `cached` bytes.
+///
+/// The cache gives way first, so its memory counts as spare. Once nothing is spare, the budget lends no more, even below
+/// its `planned` size. That protects the broker from other processes, and from estimates that are too low.
+#[must_use]
+pub fn shared_budget_size(planned: u64, lent: u64, cached: u64, samples: &[MemorySample]) -> u64 {
+    let Some(spare) = samples.iter().map(|sample| sample.spare()).min() else { return planned };
+    let size = i128::from(lent) + (spare + i128::from(cached)).max(0);
+    u64::try_from(size).map_or(planned, |size| size.min(planned))
 }
 
 /// The largest size of the record cache, in bytes.
@@ -114,6 +125,21 @@ mod tests {
         let mut cache = [0];
         run(CacheSize::Configured(TOTAL / 4 * 3), &mut cache, 0, 500);
         assert_eq!(cache, [TOTAL / 4 * 3]);
+    }
+
+    #[test]
+    fn loans_displace_the_whole_cache_and_stop_at_the_headroom() {
+        const STEP: u64 = 64 * MIB;
+        for (size, neighbour) in [(AUTOMATIC, 0), (AUTOMATIC, TOTAL / 4), (CacheSize::Configured(TOTAL), 0)] {
+            let (mut cache, mut lent) = ([0], 0);
+            run(size, &mut cache, neighbour, 500);
+            for _ in 0..TOTAL / STEP {
+                let sample = MemorySample { total: TOTAL, available: TOTAL - neighbour - lent - cache[0] };
+                lent = shared_budget_size(TOTAL, lent, cache[0], &[sample]).min(lent + STEP);
+                assert!(run(size, &mut cache, neighbour + lent, 1) >= HEADROOM);
+            }
+            assert_eq!((lent, cache), (TOTAL - HEADROOM - neighbour, [0]), "{size:?}");
+        }
     }
 
     #[test]

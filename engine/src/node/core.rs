@@ -147,7 +147,13 @@ impl<R: Runtime> Core<R> {
         let (sizes, tight) = (&setup.sizes, &setup.tight_cores);
         apply(catalog.broker());
         let leases = LeaseBudget::new(disk.pool_size() / READERS_SHARE, tight.clone());
-        let copy_budget = CopyBudget::new(sizes.copy_bytes);
+        let copy_budget = CopyBudget::borrowing(sizes.copy_bytes, &setup.memory_unless(sizes.is_copy_fixed));
+        let huge_requests = setup.memory.account(sizes.requests_bytes_max);
+        let buffers = Buffers::borrowing(
+            sizes.receive_bytes,
+            &setup.memory_unless(sizes.is_receive_fixed),
+            huge_requests,
+        );
         let large_requests = Rc::default();
 
         let context = CoreContext::new(runtime.clone(), id, node.clone(), shard.clone(), catalog);
@@ -228,7 +234,7 @@ impl<R: Runtime> Core<R> {
             transactions,
             control,
             publisher,
-            buffers: Rc::new(Buffers::new(sizes.receive_bytes).with_huge_limit(sizes.requests_bytes_max)),
+            buffers: Rc::new(buffers),
             leases,
             copy_budget,
             fetch_sessions: RefCell::new(SessionCache::new(session_limits(&node, id))),

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use base::SharedBudget;
 use engine::memory::MemoryPlan;
 use runtime::CacheBudget;
 
@@ -12,12 +13,14 @@ use super::state::CoreReport;
 pub struct MemoryMetrics {
     /// The plan that the broker started with.
     pub plan: MemoryPlan,
+    /// The budget that the shares borrow from.
+    pub shared: SharedBudget,
     /// The record cache's current limit and size.
     pub cache: Arc<CacheBudget>,
 }
 
 /// A core's use of the memory plan's shares, in the order of [`MemoryPlan::shares`].
-fn used(report: &CoreReport) -> [u64; 8] {
+fn used(report: &CoreReport) -> [u64; 9] {
     [
         report.shard.pool_bytes.saturating_sub(report.shard.pool_bytes_free),
         report.receive_bytes as u64,
@@ -26,6 +29,7 @@ fn used(report: &CoreReport) -> [u64; 8] {
         report.groups.used_bytes,
         report.transactions.used_bytes,
         report.shard.producer_bytes,
+        0, // FETCH
         report.tiering.memory_bytes,
     ]
 }
@@ -43,9 +47,18 @@ impl MemoryMetrics {
         let of_share =
             |(index, (share, _)): (usize, &(&'static str, u64))| (*share, sum(&|r| used(r)[index]));
         let mut uses: Vec<_> = limits.iter().enumerate().map(of_share).collect();
+        for ((share, limit), (_, used)) in limits.iter_mut().zip(&uses) {
+            *limit = match *share {
+                "pool" | "tiering" => *limit,
+                "groups" => sum(&|r| r.groups.limit_bytes).max(*limit),
+                "transactions" => sum(&|r| r.transactions.limit_bytes).max(*limit),
+                _ => (*limit).max(*used) + self.shared.free() as u64,
+            };
+        }
         limits.push(("cache", self.cache.limit() as u64));
         uses.push(("cache", self.cache.used() as u64));
-        let doc = "Limit of each share of the memory plan. The cache's limit falls under memory pressure.";
+        let doc =
+            "Upper bound of each share of the memory plan, including the free memory that it may borrow.";
         family("ringlog_memory_limit_bytes", "gauge", doc, &limits);
         let doc = "Memory in use by each share. It is estimated for groups, transactions and producers.";
         family("ringlog_memory_used_bytes", "gauge", doc, &uses);
@@ -56,5 +69,19 @@ impl MemoryMetrics {
         ];
         let doc = "Requests, offsets and batches that got a retriable error because their share of memory was full.";
         family("ringlog_memory_refusals_total", "counter", doc, &refusals);
+        for (name, doc, value) in [
+            (
+                "ringlog_memory_shared_bytes",
+                "Memory that the shares may borrow together. It falls under memory pressure.",
+                self.shared.size(),
+            ),
+            (
+                "ringlog_memory_borrowed_bytes",
+                "Memory that the shares have borrowed beyond their minimums.",
+                self.shared.lent(),
+            ),
+        ] {
+            let _ = writeln!(out, "# HELP {name} {doc}\n# TYPE {name} gauge\n{name} {value}");
+        }
     }
 }

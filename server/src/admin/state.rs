@@ -26,13 +26,19 @@ const RELAXED_NAMED_MAX: usize = 1000;
 pub struct BudgetReport {
     /// The estimated memory in use.
     pub used_bytes: u64,
+    /// The current limit.
+    pub limit_bytes: u64,
     /// The number of refusals since the broker started.
     pub refusals: u64,
 }
 
 impl BudgetReport {
     fn of(budget: &StateBudget) -> BudgetReport {
-        BudgetReport { used_bytes: budget.used() as u64, refusals: budget.refusals() }
+        BudgetReport {
+            used_bytes: budget.used() as u64,
+            limit_bytes: budget.limit() as u64,
+            refusals: budget.refusals(),
+        }
     }
 }
 

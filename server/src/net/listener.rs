@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use auth::rustls::pki_types::CertificateDer;
 use auth::subject::{MappingRules, distinguished_name};
+use base::BudgetAccount;
 use runtime::executor::{Task, sleep, spawn};
 use rustc_hash::FxHashMap;
 
@@ -36,6 +37,7 @@ pub struct ConnectionLimiter {
 struct ConnectionCounts {
     limits: ConnectionLimits,
     total: usize,
+    descriptors: BudgetAccount,
     per_ip: FxHashMap<IpAddr, usize>,
     per_listener: FxHashMap<usize, usize>,
 }
@@ -51,8 +53,6 @@ pub struct ConnectionLimits {
     pub per_ip_overrides: BTreeMap<IpAddr, u32>,
     /// The limits from `listener.name.NAME.max.connections`, in the order of the listeners.
     pub per_listener: Vec<Option<u32>>,
-    /// The limit derived from the process's file descriptor limit.
-    pub descriptors: usize,
 }
 
 /// A listener's TLS configuration.
@@ -95,13 +95,14 @@ enum LimitExceeded {
 }
 
 impl ConnectionLimiter {
-    /// Creates a limiter with no open connections.
+    /// Creates a limiter with no open connections. Each connection uses one of `descriptors`.
     #[must_use]
-    pub fn new(limits: ConnectionLimits) -> ConnectionLimiter {
+    pub fn new(limits: ConnectionLimits, descriptors: BudgetAccount) -> ConnectionLimiter {
         ConnectionLimiter {
             counts: Mutex::new(ConnectionCounts {
                 limits,
                 total: 0,
+                descriptors,
                 per_ip: FxHashMap::default(),
                 per_listener: FxHashMap::default(),
             }),
@@ -120,7 +121,7 @@ impl ConnectionLimiter {
         if total >= limits.total {
             return Err(LimitExceeded::Total(limits.total));
         }
-        if total >= limits.descriptors {
+        if total >= counts.descriptors.limit() {
             return Err(LimitExceeded::Descriptors(total));
         }
         match limits.per_ip_overrides.get(&ip) {
@@ -137,12 +138,14 @@ impl ConnectionLimiter {
         counts.per_listener.insert(listener, of_listener + 1);
         counts.per_ip.insert(ip, of_ip + 1);
         counts.total += 1;
+        counts.descriptors.add(1);
         Ok(())
     }
 
     fn leave(&self, ip: IpAddr, listener: usize) {
         let mut counts = self.counts.lock().expect("the lock is never poisoned");
         counts.total -= 1;
+        counts.descriptors.remove(1);
         counts.per_listener.entry(listener).and_modify(|count| *count -= 1);
         if let Some(of_ip) = counts.per_ip.get_mut(&ip) {
             *of_ip -= 1;

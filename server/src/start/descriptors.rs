@@ -5,12 +5,13 @@
 //! | The process: standard streams, the lock file, signals and the admin endpoint | [`OF_PROCESS`] |
 //! | Each core: rings, journal, checkpoint, metadata, listeners, a spare for `accept`, and temporary files | [`OF_CORE`] |
 //! | The bucket client, with tiered storage | [`bucket::BucketClient::descriptors`] |
-//! | Segment files | Half of the remainder, up to [`FILES_MAX`], split evenly between the cores |
-//! | Connections | The rest |
+//! | Segment files | Half of the remainder, up to [`FILES_MAX`], guaranteed in equal parts to the cores |
+//! | Connections | The rest, of which segment files borrow a part while connections do not use it |
 //!
-//! With separate budgets, a flood of connections cannot make writes fail, and 10,000 active partitions cannot lock
+//! With these guarantees, a flood of connections cannot make writes fail, and 10,000 active partitions cannot lock
 //! out clients.
 
+use base::{BudgetAccount, SharedBudget};
 use runtime::executor::raise_limit;
 use rustix::process::Resource;
 
@@ -29,15 +30,17 @@ const FILES_MIN: u64 = 16;
 /// The minimum number of connections that a broker must be able to accept.
 const CONNECTIONS_MIN: u64 = 16;
 
-/// The maximum number of open segment files. A higher maximum would help little, because few files are in use at
-/// once, and operators who raise the descriptor limit usually want more connections. Each open file uses about 2 KiB
-/// of kernel memory.
+/// Segment files never borrow this many of the connections' descriptors, which covers a burst of new connections.
+const CONNECTIONS_GUARANTEED: usize = 1_024;
+
+/// The most descriptors that are guaranteed to segment files, because operators who raise the descriptor limit usually
+/// want more connections.
 const FILES_MAX: u64 = 8_192;
 
 /// The descriptor budgets for segment files and connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct DescriptorBudget {
-    /// The maximum number of open segment files per core.
+    /// The guaranteed number of open segment files per core.
     pub(super) files_per_core: usize,
     /// The maximum number of connections across all cores.
     pub(super) connections: usize,
@@ -58,6 +61,14 @@ impl DescriptorBudget {
                  limit with `ulimit -n 65536` (systemd: LimitNOFILE=65536)"
             ))
         })
+    }
+
+    /// Returns the descriptors that can be borrowed, and the connections' account.
+    pub(super) fn open(self) -> (SharedBudget, BudgetAccount) {
+        let guaranteed = self.connections.min(CONNECTIONS_GUARANTEED);
+        let shared = SharedBudget::new(self.connections - guaranteed);
+        let connections = shared.account(guaranteed);
+        (shared, connections)
     }
 
     /// Divides the descriptor `limit` between segment files and connections. If `limit` is too low, the error is the
@@ -98,6 +109,16 @@ mod tests {
         let shared = DescriptorBudget::share(20_000, 2).expect("enough");
         assert!(shared.connections > 10_000, "{shared:?}");
         assert!(DescriptorBudget::share(u64::MAX, 1).is_ok(), "no limit");
+    }
+
+    #[test]
+    fn either_files_or_connections_can_use_most_descriptors_of_96_cores() {
+        let budget = DescriptorBudget::share(65_536, 96).expect("enough");
+        let (shared, connections) = budget.open();
+        let files = shared.account(budget.files_per_core);
+        assert!(files.backpressure_limit() > 32_768);
+        assert!(connections.try_add(budget.connections) && !connections.try_add(1));
+        assert_eq!(files.backpressure_limit(), budget.files_per_core);
     }
 
     #[test]

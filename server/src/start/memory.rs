@@ -8,7 +8,8 @@ use std::fs;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use engine::memory::{CacheSize, MemoryPlan, MemorySample};
+use base::SharedBudget;
+use engine::memory::{CacheDemand, MemoryPlan, MemorySample, divide_cache, shared_budget_size};
 use runtime::CacheBudget;
 
 use super::error::StartError;
@@ -49,38 +50,50 @@ pub(super) fn plan(config: &Config, shards: usize, limit: u64) -> Result<MemoryP
     Ok(plan)
 }
 
-/// A handle to the thread that adjusts the cache's limit. Dropping the handle stops the thread.
+/// A handle to the thread that adjusts the cache and the shared budget. Dropping the handle stops the thread.
 ///
 /// The thread does nothing else, so that a hung disk or a busy shard cannot delay it.
 #[derive(Debug)]
 pub(super) struct PressureMonitor {
     pub(super) cache: Arc<CacheBudget>,
+    pub(super) shared: SharedBudget,
     _stop: mpsc::Sender<()>,
 }
 
 impl PressureMonitor {
-    /// Creates the cache's budget, and keeps its limit current. A disabled cache needs no thread.
+    /// Creates the budgets, and keeps their limits current.
     pub(super) fn start(plan: &MemoryPlan) -> Result<PressureMonitor, StartError> {
-        let (size, cache) = (plan.cache, Arc::new(CacheBudget::new(0, plan.shards as usize)));
+        let (cache, shared) = (Arc::new(CacheBudget::new(0, plan.shards as usize)), SharedBudget::default());
         let (_stop, stopped) = mpsc::channel();
-        if size.bytes_max() > 0 {
-            update_limit(size, &cache);
-            let cache = cache.clone();
-            let watch = move || {
-                while stopped.recv_timeout(SAMPLE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
-                    update_limit(size, &cache);
-                }
-            };
-            std::thread::Builder::new().name("memory-pressure".to_owned()).spawn(watch).map_err(|e| {
-                StartError::failed(format!("failed to start the memory pressure monitor: {e}"))
-            })?;
-        }
-        Ok(PressureMonitor { cache, _stop })
+        let monitor = PressureMonitor { cache: cache.clone(), shared: shared.clone(), _stop };
+        let plan = plan.clone();
+        let update = move || {
+            update_limits(
+                &plan,
+                &cache,
+                &shared,
+                &[cgroup::memory_samples(), host_sample().into_iter().collect()].concat(),
+            )
+        };
+        update();
+        let watch = move || {
+            while stopped.recv_timeout(SAMPLE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                update();
+            }
+        };
+        std::thread::Builder::new()
+            .name("memory-pressure".to_owned())
+            .spawn(watch)
+            .map_err(|e| StartError::failed(format!("failed to start the memory pressure monitor: {e}")))?;
+        Ok(monitor)
     }
 }
 
-fn update_limit(size: CacheSize, cache: &CacheBudget) {
-    let mut samples = cgroup::memory_samples();
-    samples.extend(host_sample());
-    cache.set_limit(usize::try_from(size.limit(cache.used() as u64, &samples)).unwrap_or(usize::MAX));
+fn update_limits(plan: &MemoryPlan, cache: &CacheBudget, shared: &SharedBudget, samples: &[MemorySample]) {
+    let cached = cache.used() as u64;
+    shared.resize(shared_budget_size(plan.shared, shared.lent() as u64, cached, samples) as usize);
+    let limit = plan.cache.limit(cached, samples) as usize;
+    let demands: Vec<_> =
+        cache.take_demands().map(|(needs, written)| CacheDemand { needs, written }).collect();
+    cache.set_limit(limit, divide_cache(limit, &demands));
 }

@@ -216,7 +216,8 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
         if config.read_only { Default::default() } else { first_users::read(&data).map_err(of_users)? };
     let (keys, watch) = encryption::load(&config.broker, &clients)?;
 
-    let admission = ConnectionLimiter::new(serve::connection_limits(&config.broker, descriptors));
+    let (shared_descriptors, of_connections) = descriptors.open();
+    let admission = ConnectionLimiter::new(serve::connection_limits(&config.broker), of_connections);
     let stages = Arc::new(Lifecycle::default());
     let setup = Setup {
         cluster: origin.cluster,
@@ -238,15 +239,18 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
             receive_bytes: memory.per_shard(memory.receive),
             requests_bytes_max: memory.per_shard(memory.large_requests),
             copy_bytes: memory.per_shard(memory.copies),
-            dedupe_bytes_max: memory.compaction_max,
+            is_receive_fixed: memory.is_receive_fixed,
+            is_copy_fixed: memory.is_copy_fixed,
+            compaction_bytes: memory.per_shard(memory.compaction),
             group_bytes_max: memory.groups as usize,
             transaction_bytes_max: memory.transactions as usize,
             producer_bytes: memory.per_shard(memory.producers),
-            fetch_bytes: memory.per_shard(memory.limit / 64),
+            fetch_bytes: memory.per_shard(memory.fetches),
             adopted_bytes_min: storage::shard::ADOPTED_BYTES_MIN,
             tiering: TieringSizes::for_memory(memory.tiering / memory.shards),
         },
-        memory: base::SharedBudget::new((memory.limit / 8) as usize),
+        memory: pressure.shared.clone(),
+        descriptors: shared_descriptors,
         clients,
         directory_status: Arc::default(),
         last_write: LastWrite::default(),
@@ -302,7 +306,11 @@ fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result
 fn open_admin(shared: &BrokerContext, address: SocketAddr) -> Result<admin::AdminListener, StartError> {
     let routes = admin::Routes {
         state: shared.board.clone(),
-        memory: admin::MemoryMetrics { plan: shared.memory.clone(), cache: shared.cache.clone() },
+        memory: admin::MemoryMetrics {
+            plan: shared.memory.clone(),
+            shared: shared.setup.memory.clone(),
+            cache: shared.cache.clone(),
+        },
         host: admin::HostPage { node_id: shared.config.broker.node_id.0, probe: shared.config.host_probe },
         startup: shared.peers.as_ref().map(|peers| peers.status.clone()).unwrap_or_default(),
     };

@@ -229,9 +229,9 @@ struct CoreStart {
 async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<RunningCore, StartError> {
     let shared = parts.shared;
     let CoreStart { seed, registration, member, deleted, network } = start;
-    let (admission, descriptors) = (shared.admission.clone(), shared.descriptors);
+    let admission = shared.admission.clone();
     let apply = Box::new(move |settings: &BrokerSettings| {
-        admission.limit(connection_limits(settings, descriptors));
+        admission.limit(connection_limits(settings));
     });
     let store = shared.bucket.clone().map(|client| Rc::new(client) as Rc<dyn ObjectStore>);
     let args = CoreArgs { runtime: CoreRuntime, disk, member, apply, store };
@@ -290,10 +290,7 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
 }
 
 /// The connection limits that follow from the settings and the file descriptor budget.
-pub(super) fn connection_limits(
-    settings: &BrokerSettings,
-    descriptors: DescriptorBudget,
-) -> ConnectionLimits {
+pub(super) fn connection_limits(settings: &BrokerSettings) -> ConnectionLimits {
     ConnectionLimits {
         total: settings.connections_max as usize,
         per_ip: settings.connections_per_ip_max as usize,
@@ -303,7 +300,6 @@ pub(super) fn connection_limits(
             .iter()
             .map(|listener| settings.connections_per_listener.get(&listener.name))
             .collect(),
-        descriptors: descriptors.connections,
     }
 }
 

@@ -272,9 +272,9 @@ pub(super) const DEFS: &[Def] = &[
         "log.cleaner.dedupe.buffer.size",
         Kind::Long(1024 * 1024, i64::MAX),
         Some("134217728"),
-        "Memory for the log cleaner's offset maps across all cores, in bytes. Each key takes 24 bytes. \
+        "Maximum size of the log cleaner's offset map, in bytes. Each key takes 24 bytes. \
          The memory is allocated only during a compaction round, and only as much as the round's records \
-         need.",
+         need. Cores that compact at the same time exceed this size together only while memory is free.",
     ),
     Def::new("log.cleaner.delete.retention.ms", LONG, Some("86400000"), "Default for the topic setting delete.retention.ms."),
     Def::new("log.cleaner.enable", Kind::Bool, Some("true"), "Whether log compaction is enabled."),

@@ -18,8 +18,7 @@ pub struct CleanerSettings {
 }
 
 impl CleanerSettings {
-    /// Returns one core's share of the memory and I/O limits. They are divided evenly, because all cores may compact
-    /// at once.
+    /// Returns one core's share of the I/O limit. It is divided evenly, because all cores may compact at once.
     #[must_use]
     pub fn share(self, cores: u16) -> CleanerSettings {
         let cores = u64::from(cores.max(1));
@@ -27,7 +26,7 @@ impl CleanerSettings {
             u64::MAX => u64::MAX,
             limit => (limit / cores).max(1),
         };
-        CleanerSettings { dedupe_bytes: self.dedupe_bytes / cores, io_bytes_per_second, ..self }
+        CleanerSettings { io_bytes_per_second, ..self }
     }
 }
 

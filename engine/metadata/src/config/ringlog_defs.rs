@@ -187,8 +187,8 @@ pub(super) const DEFS: &[Def] = &[
         Kind::Long(0, BYTES_MAX),
         Some("0"),
         "Memory for incoming requests across all cores, with an effective minimum of 1 MiB. About as \
-         much again is allowed for unsent responses. 0 derives the size from the memory limit, up to \
-         256 MiB per core. Each core may exceed its share by one request at a time.",
+         much again is allowed for unsent responses. 0 guarantees up to 32 MiB per core, and borrows more \
+         while memory is free. Each core may exceed its share by one request at a time.",
     )
     .fixed(),
     Def::new(

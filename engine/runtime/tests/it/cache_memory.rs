@@ -41,7 +41,9 @@ fn cache_memory_is_resident_before_its_use_and_released_when_the_limit_falls() {
 
         held.truncate(3);
         held.iter_mut().for_each(|buf| buf.fill(7));
-        budget.set_limit(0);
+        disk.report_cache_demand(5, 7);
+        assert_eq!(budget.take_demands().chain(budget.take_demands()).collect::<Vec<_>>(), [(5, 7), (5, 0)]);
+        budget.set_limit(LIMIT, [0]);
         disk.resize_cache(0);
         while budget.used() > 3 * IO_BYTES_MAX {
             disk.pause().await;

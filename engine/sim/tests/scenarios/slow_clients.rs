@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::SharedBudget;
 use base::io::READERS_SHARE;
 use engine::node::ConnectionTimeout;
 use sim::SimNode;
@@ -29,6 +30,8 @@ const PROMPTLY: Duration = Duration::from_millis(500);
 struct Broker {
     world: World,
     node: SimNode,
+    /// Empty unless a test resizes it.
+    memory: SharedBudget,
 }
 
 impl Broker {
@@ -36,9 +39,9 @@ impl Broker {
         world.disable_invariant_checks();
         let mut setup = setup(2, &[("message.max.bytes", "8000000"), ("offsets.topic.num.partitions", "1")]);
         (setup.sizes.receive_bytes, setup.sizes.copy_bytes) = (BUDGET, BUDGET);
-        let here = world.clone();
+        let (here, memory) = (world.clone(), setup.memory.clone());
         let node = world.run_until(async move { SimNode::start(&here, setup).await.expect("it starts") });
-        Broker { world, node }
+        Broker { world, node, memory }
     }
 
     /// Creates a topic with one partition, which holds `batches` batches of about `bytes`.
@@ -106,6 +109,32 @@ async fn fetch(client: &mut Connection, topic: &str) -> Option<usize> {
     let data = response.responses.iter().next()?.partitions.iter().next()?;
     assert_eq!(data.error_code, ErrorCode::None);
     Some(data.records.as_bytes().map_or(0, <[u8]>::len))
+}
+
+#[test]
+fn waiting_clients_borrow_the_memory_that_another_core_frees_and_return_it() {
+    for is_producing in [true, false] {
+        let broker = Broker::start(World::new(1));
+        broker.fill("t", 1, 400_000);
+        broker.memory.resize(4 * BUDGET);
+        let other_core = broker.memory.account(0);
+        other_core.set(4 * BUDGET);
+        let link = ClientLink::new(1_000_000);
+        let finished = broker.crowd(&link, async move |_, mut client| match is_producing {
+            true => assert_eq!(send(&mut client, "t", 0, &"x".repeat(400_000)).await.0, ErrorCode::None),
+            false => while fetch(&mut client, "t").await == Some(0) {},
+        });
+        let core = &broker.node.cores[0];
+        let held = || if is_producing { core.buffers.held() } else { core.copy_budget.held() };
+        broker.world.pass(Duration::from_millis(500));
+        assert!(held() <= BUDGET, "{}", held());
+        drop(other_core);
+        broker.world.pass(Duration::from_millis(100));
+        assert!(held() > 2 * BUDGET && finished.get() == 0, "{} bytes, producing: {is_producing}", held());
+        broker.finish(&link, &finished, 4 * BUDGET, POOL_BYTES);
+        broker.world.pass(Duration::from_secs(1));
+        assert_eq!(broker.memory.lent(), 0);
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use base::Signal;
+use base::{BudgetAccount, SharedBudget, Signal};
 use wire::Writer;
 
 use super::memory_share::MemoryGrant;
@@ -18,9 +18,9 @@ pub const RECEIVE_BYTES_MIN: usize = 16 * 1024;
 /// The largest receive buffer that is pooled for reuse, in bytes.
 const POOLED_RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Once the unsent responses reach this multiple of the memory budget, the core processes no requests until slow
-/// clients have read their responses or been disconnected.
-const UNSENT_HARD_LIMIT_FACTOR: usize = 4;
+/// Once the unsent responses exceed their limit by this multiple of their minimum, the core processes no requests until
+/// slow clients have read their responses or been disconnected.
+const UNSENT_EXCESS_FACTOR: usize = 3;
 
 const CLASSES: usize = (POOLED_RECEIVE_BYTES_MAX / RECEIVE_BYTES_MIN).ilog2() as usize + 1;
 
@@ -45,7 +45,12 @@ pub struct Buffers<P> {
     pub(super) receive: ReceiveBudget,
     free_bytes: Cell<usize>,
     free: RefCell<[Vec<Vec<u8>>; CLASSES]>,
-    unsent: Cell<usize>,
+    unsent: BudgetAccount,
+    /// The number of limits on unsent responses that were reached at the last check. See `check_unsent`.
+    unsent_limits_reached: Cell<u8>,
+    /// The hard limit counts from here. Memory that was borrowed within the limit stays below this level, so another use
+    /// that lowers the limit cannot stop the whole core.
+    unsent_allowed: Cell<usize>,
     unsent_decreased: Signal,
     replies: RefCell<Vec<Writer>>,
     parts: RefCell<Vec<Vec<ReplyPart<P>>>>,
@@ -61,23 +66,30 @@ impl<P> Buffers<P> {
     /// responses.
     #[must_use]
     pub fn new(budget: usize) -> Buffers<P> {
+        Buffers::borrowing(budget, &SharedBudget::default(), BudgetAccount::fixed(0))
+    }
+
+    /// Like [`Buffers::new`], but borrows from `shared` beyond the budget. Requests above a quarter of the budget are
+    /// charged to `huge`.
+    pub(crate) fn borrowing(budget: usize, shared: &SharedBudget, huge: BudgetAccount) -> Buffers<P> {
         Buffers {
             budget,
-            receive: ReceiveBudget::new(budget, 0),
+            receive: ReceiveBudget::new(budget, shared, huge),
             free_bytes: Cell::new(0),
             free: RefCell::new(std::array::from_fn(|_| Vec::new())),
-            unsent: Cell::new(0),
+            unsent: shared.account(budget),
+            unsent_limits_reached: Cell::new(0),
+            unsent_allowed: Cell::new(budget),
             unsent_decreased: Signal::new(),
             replies: RefCell::new(Vec::with_capacity(POOLED_WRITERS_MAX)),
             parts: RefCell::default(),
         }
     }
 
-    /// Sets the total size in bytes of the huge requests (above a quarter of the budget) that may be received at the
-    /// same time.
-    #[must_use]
-    pub fn with_huge_limit(self, bytes: usize) -> Buffers<P> {
-        Buffers { receive: ReceiveBudget::new(self.budget, bytes), ..self }
+    /// Lets waiting connections take the memory that other cores and uses have freed.
+    pub(crate) fn retry_waiters(&self) {
+        self.receive.retry_waiters();
+        self.check_unsent();
     }
 
     /// Returns a receive buffer of at least `bytes`, rounded up to a power of two, and its charge. Returns `None` if
@@ -112,31 +124,39 @@ impl<P> Buffers<P> {
     /// Returns the encoded bytes of the responses that have not been sent yet.
     #[must_use]
     pub fn unsent(&self) -> usize {
-        self.unsent.get()
+        self.unsent.used()
     }
 
     /// Accounts for newly encoded response bytes. Record bytes that the response references are not counted here.
     pub(crate) fn add_unsent(&self, bytes: usize) {
-        self.unsent.set(self.unsent.get() + bytes);
+        self.unsent.add(bytes);
     }
 
     /// Accounts for response bytes that were sent or dropped.
     pub(crate) fn remove_unsent(&self, bytes: usize) {
-        let before = self.unsent.get();
-        let now = before.checked_sub(bytes).expect("sent bytes exceed the bytes counted as unsent");
-        self.unsent.set(now);
-        let fell_below = |limit: usize| before >= limit && now < limit;
-        if fell_below(self.budget) || fell_below(UNSENT_HARD_LIMIT_FACTOR * self.budget) {
+        self.unsent.remove(bytes);
+        self.check_unsent();
+    }
+
+    /// Returns 1 if the unsent responses have reached their limit, and 2 if they have also reached the hard limit. Wakes
+    /// the waiting connections if the result has fallen.
+    fn check_unsent(&self) -> u8 {
+        let unsent = self.unsent();
+        let limit = if unsent < self.budget { self.budget } else { self.unsent.backpressure_limit() };
+        self.unsent_allowed.update(|allowed| allowed.max(limit).min(unsent));
+        let hard_limit = self.unsent_allowed.get() + UNSENT_EXCESS_FACTOR * self.budget;
+        let reached = u8::from(unsent >= limit) + u8::from(unsent >= hard_limit);
+        if reached < self.unsent_limits_reached.replace(reached) {
             self.unsent_decreased.notify();
         }
+        reached
     }
 
     /// Returns whether the core may process another request of a connection that has `unsent` response bytes. While
-    /// the core's unsent total exceeds the budget, it serves only connections with nothing unsent. Once the total
-    /// reaches [`UNSENT_HARD_LIMIT_FACTOR`] times the budget, it serves no connection.
+    /// the core's unsent total exceeds its limit, it serves only connections with nothing unsent. At the hard limit, it
+    /// serves no connection.
     pub(crate) fn has_response_capacity(&self, unsent: usize) -> bool {
-        let limit = if unsent == 0 { UNSENT_HARD_LIMIT_FACTOR * self.budget } else { self.budget };
-        self.unsent.get() < limit
+        self.check_unsent() <= u8::from(unsent == 0)
     }
 
     /// Waits until the core's unsent response bytes drop below the budget or below the hard limit, or until a
@@ -152,7 +172,7 @@ impl<P> Buffers<P> {
 
     /// Returns whether unsent responses exceed the budget, so that some connections wait for them.
     pub(super) fn has_response_backlog(&self) -> bool {
-        self.unsent.get() >= self.budget
+        self.check_unsent() > 0
     }
 
     /// Returns an empty writer for encoding a response.
@@ -190,6 +210,27 @@ impl<P> Buffers<P> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unsent_responses_borrow_and_a_falling_limit_stops_only_their_own_connections() {
+        let shared = SharedBudget::new(40_000);
+        let buffers = Buffers::<Vec<u8>>::borrowing(1000, &shared, BudgetAccount::fixed(0));
+        let serves = || [1, 0].map(|unsent| buffers.has_response_capacity(unsent));
+        buffers.add_unsent(20_000);
+        assert_eq!(serves(), [true, true]);
+        let other = shared.account(0);
+        other.set(shared.free());
+        assert_eq!(serves(), [false, true]);
+        buffers.add_unsent(3000);
+        assert_eq!(serves(), [false, false]);
+
+        let cx = &mut std::task::Context::from_waker(std::task::Waker::noop());
+        let mut waiting = std::pin::pin!(buffers.until_unsent_decreases());
+        assert!(waiting.as_mut().poll(cx).is_pending());
+        drop(other);
+        buffers.retry_waiters();
+        assert!(waiting.poll(cx).is_ready());
+    }
 
     #[test]
     fn budget_is_enforced_and_buffers_are_reused() {

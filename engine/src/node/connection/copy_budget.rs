@@ -8,11 +8,15 @@
 //!
 //! Normally all responses use the common share. When it is exhausted they become smaller, down to [`UNCHARGED_BYTES`],
 //! which need no memory from any share. A slow consumer therefore waits only for a batch above that size.
+//!
+//! The sizes are guaranteed. The common share also borrows from the broker's shared budget.
 
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
+
+use base::SharedBudget;
 
 use super::copy_grant::{CopyGrant, UNCHARGED_BYTES};
 use super::memory_share::{MemoryGrant, MemoryShare, MemoryWaiter, QueueRank};
@@ -45,17 +49,26 @@ pub struct CopyBudget {
 type ShareOption<'a> = (&'a Rc<MemoryShare>, QueueRank, RangeInclusive<usize>);
 
 impl CopyBudget {
-    /// Creates a budget of `bytes`.
-    #[must_use]
-    pub fn new(bytes: usize) -> Rc<CopyBudget> {
+    #[cfg(test)]
+    fn new(bytes: usize) -> Rc<CopyBudget> {
+        CopyBudget::borrowing(bytes, &SharedBudget::default())
+    }
+
+    /// Creates a budget that borrows from `shared` beyond `bytes`.
+    pub(crate) fn borrowing(bytes: usize, shared: &SharedBudget) -> Rc<CopyBudget> {
         let eighths = |count: usize| MemoryShare::new(bytes / 8 * count);
         Rc::new(CopyBudget {
-            common: eighths(5),
+            common: MemoryShare::borrowing(shared.account(bytes / 8 * 5)),
             fast: eighths(2),
             trial: eighths(1),
             uncharged: MemoryShare::new(usize::MAX),
             last_ticket: Cell::new(0),
         })
+    }
+
+    /// Lets waiting fetches take the memory that other cores and uses have freed.
+    pub(crate) fn retry_waiters(&self) {
+        self.common.wake_first();
     }
 
     /// Returns the bytes that responses hold or have reserved.

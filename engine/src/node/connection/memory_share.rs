@@ -9,11 +9,12 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use base::BudgetAccount;
+
 /// A limit on the bytes that connections hold together. A single connection may exceed it while no other holds any.
 #[derive(Debug)]
 pub(crate) struct MemoryShare {
-    limit: usize,
-    held: Cell<usize>,
+    account: BudgetAccount,
     /// The number of grants that have been released.
     releases: Cell<u64>,
     waiters: RefCell<BTreeMap<QueueRank, Option<Waker>>>,
@@ -58,16 +59,25 @@ impl ContentionProbe {
 
 impl MemoryShare {
     pub(crate) fn new(limit: usize) -> Rc<MemoryShare> {
-        let (held, releases, waiters) = Default::default();
-        Rc::new(MemoryShare { limit, held, releases, waiters })
+        MemoryShare::borrowing(BudgetAccount::fixed(limit))
+    }
+
+    /// Creates a share whose limit varies. Its owner must call [`MemoryShare::wake_first`] regularly.
+    pub(crate) fn borrowing(account: BudgetAccount) -> Rc<MemoryShare> {
+        let (releases, waiters) = Default::default();
+        Rc::new(MemoryShare { account, releases, waiters })
     }
 
     pub(crate) fn limit(&self) -> usize {
-        self.limit
+        self.account.backpressure_limit()
+    }
+
+    pub(crate) fn minimum(&self) -> usize {
+        self.account.minimum()
     }
 
     pub(crate) fn held(&self) -> usize {
-        self.held.get()
+        self.account.used()
     }
 
     fn contention(&self) -> Option<Contention> {
@@ -80,7 +90,7 @@ impl MemoryShare {
 
     /// Returns whether more than three quarters of the share are in use, or connections are waiting for it.
     pub(crate) fn is_short(&self) -> bool {
-        self.held() > self.limit / 4 * 3 || self.has_waiters()
+        self.held() > self.limit() / 4 * 3 || self.has_waiters()
     }
 
     /// Returns the most that one grant takes of `free` bytes, unless it needs more. The rest is left for other
@@ -96,14 +106,14 @@ impl MemoryShare {
         bytes: RangeInclusive<usize>,
     ) -> Option<MemoryGrant> {
         let is_next = self.waiters.borrow().first_key_value().is_none_or(|(first, _)| rank <= *first);
-        let free = self.limit.saturating_sub(self.held());
+        let free = self.limit().saturating_sub(self.held());
         (is_next && (*bytes.start() <= free || self.held() == 0))
             .then(|| self.charge(Self::portion_of(free).min(*bytes.end()).max(*bytes.start())))
     }
 
     /// Grants `bytes` regardless of the limit.
     pub(crate) fn charge(self: &Rc<Self>, bytes: usize) -> MemoryGrant {
-        self.held.update(|held| held + bytes);
+        self.account.add(bytes);
         MemoryGrant { share: self.clone(), bytes }
     }
 
@@ -114,7 +124,7 @@ impl MemoryShare {
         MemoryWaiter { share: self.clone(), rank, bytes }
     }
 
-    fn wake_first(&self) {
+    pub(crate) fn wake_first(&self) {
         let waker = self.waiters.borrow_mut().values_mut().next().and_then(Option::take);
         waker.into_iter().for_each(Waker::wake);
     }
@@ -166,7 +176,7 @@ impl MemoryGrant {
 
     /// Adjusts the grant to the bytes actually used.
     pub(crate) fn resize(&mut self, bytes: usize) {
-        self.share.held.update(|held| held - self.bytes + bytes);
+        self.share.account.set(self.share.held() - self.bytes + bytes);
         self.bytes = bytes;
         self.share.wake_first();
     }

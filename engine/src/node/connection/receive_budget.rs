@@ -10,11 +10,15 @@
 //!
 //! Normally all requests use the common share. Partly received requests could deadlock there, so a request that cannot
 //! grow reserves its whole size in whichever share admits it first, and then needs no more memory.
+//!
+//! The sizes are guaranteed. The common share and the huge share also borrow from the broker's shared budget.
 
 use std::cell::Cell;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+
+use base::{BudgetAccount, SharedBudget};
 
 use super::memory_share::{MemoryGrant, MemoryShare, MemoryWaiter, QueueRank};
 use super::transfer_rate::TransferRate;
@@ -36,16 +40,21 @@ pub(super) struct ReceiveBudget {
 }
 
 impl ReceiveBudget {
-    pub(super) fn new(bytes: usize, huge_bytes: usize) -> ReceiveBudget {
+    pub(super) fn new(bytes: usize, shared: &SharedBudget, huge: BudgetAccount) -> ReceiveBudget {
         let eighths = |count: usize| MemoryShare::new(bytes / 8 * count);
         ReceiveBudget {
-            common: eighths(3),
+            common: MemoryShare::borrowing(shared.account(bytes / 8 * 3)),
             queued: eighths(2),
             fast: eighths(2),
             trial: eighths(1),
-            huge: MemoryShare::new(huge_bytes),
+            huge: MemoryShare::borrowing(huge),
             last_ticket: Cell::new(0),
         }
+    }
+
+    pub(super) fn retry_waiters(&self) {
+        self.common.wake_first();
+        self.huge.wake_first();
     }
 
     pub(super) fn held(&self) -> usize {
@@ -60,10 +69,10 @@ impl ReceiveBudget {
         self.common.is_short()
     }
 
-    /// Charges a buffer to the common share. One buffer may take a third of it.
+    /// Charges a buffer to the common share. One buffer may take a third of its minimum.
     pub(super) fn try_grow(&self, bytes: usize) -> Option<MemoryGrant> {
         let last = QueueRank::oldest_first(0, u64::MAX);
-        (bytes <= self.common.limit() / 3).then(|| self.common.try_grant(last, bytes..=bytes))?
+        (bytes <= self.common.minimum() / 3).then(|| self.common.try_grant(last, bytes..=bytes))?
     }
 
     /// Queues a request of `bytes` for a reservation of its whole size.

@@ -90,6 +90,8 @@ pub(super) async fn boot<D: Disk>(
     setup.log_dirs().cordon(&setup.settings).warn_about_unknown_paths(&image);
     let stored_progress = if membership.is_standalone() { None } else { ProgressFile::read(disk).await };
     let stored_progress = stored_progress.unwrap_or_default();
+    let state_budget =
+        |minimum| StateBudget::borrowing(minimum, setup.memory.clone(), !membership.is_standalone());
     let node = Arc::new(Node {
         cluster: image.cluster().unwrap_or(membership.cluster),
         id: setup.settings.node_id,
@@ -113,8 +115,8 @@ pub(super) async fn boot<D: Disk>(
         telemetry: Arc::default(),
         incomplete_at_start: Default::default(),
         share_sessions: Default::default(),
-        group_budget: StateBudget::new(setup.sizes.group_bytes_max),
-        transaction_budget: StateBudget::new(setup.sizes.transaction_bytes_max),
+        group_budget: state_budget(setup.sizes.group_bytes_max),
+        transaction_budget: state_budget(setup.sizes.transaction_bytes_max),
         log_dirs: setup.log_dirs(),
         abandoned_moves: abandoned_moves(setup, disk, &image).await?,
     });

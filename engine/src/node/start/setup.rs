@@ -46,6 +46,8 @@ pub struct Setup {
     pub sizes: CoreSizes,
     /// The memory that all cores borrow from, beyond their minimums in `sizes`.
     pub memory: SharedBudget,
+    /// The file descriptors that connections and segment files borrow.
+    pub descriptors: SharedBudget,
     /// Authentication and quota state.
     pub clients: Arc<ClientSecurity>,
     /// Whether the data directory is still present and writable.
@@ -76,17 +78,21 @@ pub struct CoreSizes {
     pub journal_bytes_first: u64,
     /// The maximum number of journal files.
     pub journal_files: usize,
-    /// The memory for receive buffers.
+    /// The guaranteed memory for receive buffers, and again for unsent responses.
     pub receive_bytes: usize,
-    /// The total memory for large requests that are received concurrently.
+    /// Whether `receive_bytes` is also the limit.
+    pub is_receive_fixed: bool,
+    /// The guaranteed memory for large requests that are received concurrently.
     pub requests_bytes_max: usize,
-    /// The memory for records copied into unsent responses.
+    /// The guaranteed memory for records copied into unsent responses.
     pub copy_bytes: usize,
-    /// The memory limit for compaction's key maps, across all cores.
-    pub dedupe_bytes_max: u64,
-    /// The memory limit for groups and their offsets, across all cores.
+    /// Whether `copy_bytes` is also the limit.
+    pub is_copy_fixed: bool,
+    /// The guaranteed memory for compaction's offset map.
+    pub compaction_bytes: usize,
+    /// The guaranteed memory for groups and their offsets, across all cores.
     pub group_bytes_max: usize,
-    /// The memory limit for transactional IDs, across all cores.
+    /// The guaranteed memory for transactional IDs, across all cores.
     pub transaction_bytes_max: usize,
     /// The guaranteed memory for producer state.
     pub producer_bytes: usize,
@@ -142,6 +148,8 @@ impl Setup {
             memory: self.memory.clone(),
             producer_bytes: self.sizes.producer_bytes,
             producer_expiration_ms: self.settings.producer_id_expiration_ms,
+            compaction_bytes: self.sizes.compaction_bytes,
+            descriptors: self.descriptors.clone(),
             retention_check_interval_ms: self.settings.retention_check_interval_ms,
             scrub_bytes_per_second: scrub.bytes_per_second,
             read_only: self.read_only,
@@ -157,8 +165,12 @@ impl Setup {
     /// One core's share of the log cleaner's resources.
     #[must_use]
     pub fn cleaner(&self, settings: &BrokerSettings) -> CleanerSettings {
-        let dedupe_bytes = settings.cleaner.dedupe_bytes.min(self.sizes.dedupe_bytes_max);
-        CleanerSettings { dedupe_bytes, ..settings.cleaner }.share(self.cores)
+        settings.cleaner.share(self.cores)
+    }
+
+    /// The memory that a use may borrow from, which is none if a setting fixes its size.
+    pub(crate) fn memory_unless(&self, is_fixed: bool) -> SharedBudget {
+        if is_fixed { SharedBudget::default() } else { self.memory.clone() }
     }
 }
 

@@ -90,8 +90,8 @@ impl<R: Runtime> Core<R> {
     }
 }
 
-/// Returns the tick callback that passes broker-wide state to the shard: whether the broker is idle, and the status of
-/// its log directory. Losing the metadata directory stops every shard.
+/// Returns the tick callback that passes broker-wide state to the shard: whether the broker is idle, the memory that
+/// other cores have freed, and the status of its log directory. Losing the metadata directory stops every shard.
 fn on_tick<R: Runtime>(core: Rc<Core<R>>, setup: Setup) -> impl FnMut(Now) {
     let mut durable = core.shard.durable();
     let status = core.node.log_dirs.of_core(core.id).status.clone();
@@ -99,6 +99,8 @@ fn on_tick<R: Runtime>(core: Rc<Core<R>>, setup: Setup) -> impl FnMut(Now) {
         if std::mem::replace(&mut durable, core.shard.durable()) != durable {
             setup.last_write.record(now.mono);
         }
+        core.buffers.retry_waiters();
+        core.copy_budget.retry_waiters();
         core.shard.recycler().set_quiet(setup.last_write.is_idle(now.mono));
         if status.lost_reason().or(core.node.directory_status.lost_reason()).is_some() {
             core.shard.mark_directory_lost();

@@ -40,7 +40,7 @@ impl<D: Disk> Shard<D> {
         self.inner.retention.set_retention_check_interval(settings.retention_check_interval_ms);
         *self.inner.env.stats() = ShardStats::default();
         self.inner.space.reset(settings.space);
-        self.inner.files.reset_file_cache(self.inner.env.disk.files_max());
+        self.inner.files.reset_file_cache(&settings.descriptors);
         self.inner.table.borrow_mut().finish_recovery();
         self.inner.table.borrow_mut().set_producer_bytes(settings.producer_bytes);
         self.inner.env.configure(settings);
@@ -80,6 +80,7 @@ impl<D: Disk> Shard<D> {
         self.inner.journal.flusher.flush_relaxed_if_due(now);
         self.inner.journal.high_watermarks.persist_high_watermarks(now);
         self.inner.recycler.expire_reuse_candidates(now.mono);
+        self.inner.files.return_descriptors();
         self.inner.writer.retry_offline();
         self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);
         self.inner.cache.tick(now.mono, self.inner.buffer.unwritten_bytes());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ::storage::shard::{Shard, ShardSettings};
 use base::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
-use base::{LeaderEpoch, Offset};
+use base::{LeaderEpoch, Offset, SharedBudget};
 use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
 use sim_machine::script::{hosted, key, produce};
 use sim_machine::{SimDisk, World, joined, script as storage};
@@ -24,11 +24,12 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// Runs `body` on a shard with about 8 MB of uncompacted records in 1 MiB segments.
 fn on_filled<F: Future<Output = ()> + 'static>(body: impl FnOnce(World, Shard<SimDisk>) -> F + 'static) {
-    on_batches_of(BATCH_RECORDS, body);
+    on_batches_of(BATCH_RECORDS, ShardSettings::default(), body);
 }
 
 fn on_batches_of<F: Future<Output = ()> + 'static>(
     batch_records: i64,
+    settings: ShardSettings,
     body: impl FnOnce(World, Shard<SimDisk>) -> F + 'static,
 ) {
     let world = World::new(5);
@@ -40,7 +41,7 @@ fn on_batches_of<F: Future<Output = ()> + 'static>(
             ..TopicSettings::default()
         };
         let hosted = hosted(1, &topic);
-        let (shard, _) = storage::open(&inner, 8 * MIB as usize, &hosted, ShardSettings::default()).await;
+        let (shard, _) = storage::open(&inner, 8 * MIB as usize, &hosted, settings).await;
         shard.cleaner().set_cleaner(limits(false));
         inner.run_cleaner(&shard);
         inner.run_clock(&shard, Duration::from_millis(5));
@@ -147,9 +148,25 @@ fn small_dedupe_buffer_needs_more_rounds_for_the_same_result() {
 }
 
 #[test]
+fn offset_map_borrows_free_memory_and_otherwise_uses_its_minimum() {
+    for (free, rounds) in [(0, 6..=9), (40_000, 3..=4), (MIB as usize, 1..=2)] {
+        let memory = SharedBudget::new(free);
+        // The minimum holds a third of the keys.
+        let settings =
+            ShardSettings { memory: memory.clone(), compaction_bytes: 27_000, ..Default::default() };
+        on_batches_of(BATCH_RECORDS, settings, async move |world, shard| {
+            shard.cleaner().set_cleaner(limits(true));
+            until_compacted(&world, &shard).await;
+            assert!(rounds.contains(&shard.stats().compactions), "{free}: {}", shard.stats().compactions);
+            assert_eq!((latest(&shard).await.len() as i64, memory.lent()), (KEYS, 0));
+        });
+    }
+}
+
+#[test]
 fn batches_larger_than_the_read_buffer_are_compacted() {
     for batch_records in [150, 300, 700, 1_000] {
-        on_batches_of(batch_records, async |world, shard| {
+        on_batches_of(batch_records, ShardSettings::default(), async |world, shard| {
             shard.cleaner().set_cleaner(limits(true));
             until_compacted(&world, &shard).await;
             assert_eq!(latest(&shard).await.len() as i64, KEYS);

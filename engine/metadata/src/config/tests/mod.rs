@@ -175,7 +175,7 @@ fn cleaner_limits_are_divided_among_the_cores() {
     assert_eq!(broker(&[]).unwrap().cleaner, CleanerSettings::default());
     let set = [("log.cleaner.io.max.bytes.per.second", "1e6"), ("log.cleaner.dedupe.buffer.size", "4194304")];
     let share = broker(&[set[0], set[1]]).map(|b| b.cleaner.share(4)).unwrap();
-    assert_eq!((share.io_bytes_per_second, share.dedupe_bytes), (250_000, 1_048_576));
+    assert_eq!((share.io_bytes_per_second, share.dedupe_bytes), (250_000, 4_194_304));
     assert_eq!(CleanerSettings::default().share(4).io_bytes_per_second, u64::MAX);
 }
 

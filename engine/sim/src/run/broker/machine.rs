@@ -434,7 +434,7 @@ impl Machine {
         settings.push(("log.cleaner.delete.retention.ms", &delete_retention_ms));
         let mut setup = setup(self.cores, &settings);
         let sizes = &mut setup.sizes;
-        sizes.dedupe_bytes_max = scene.dedupe_bytes * u64::from(self.cores);
+        sizes.compaction_bytes = scene.dedupe_bytes as usize;
         sizes.journal_bytes = self.scene.journal_bytes;
         sizes.journal_bytes_first = self.scene.journal_bytes_first;
         sizes.journal_files = self.scene.journal_files;

@@ -142,6 +142,7 @@ impl<'a> Machines<'a> {
         plan.slow_links.iter().for_each(|links| links.shrink_buffers(&mut setup.sizes));
         if plan.has(Feature::MemoryLimits) {
             memory_limits::shrink_budgets(&mut setup.sizes);
+            super::shared_budgets::contend(self.universe.machine(broker), &mut setup, &self.brokers);
         }
         if let Some(tiering) = &plan.tiering {
             setup.sizes.tiering = tiering.sizes;

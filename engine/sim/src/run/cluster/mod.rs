@@ -61,6 +61,7 @@ mod queue;
 mod read_back;
 mod reassigner;
 mod run;
+mod shared_budgets;
 mod slow_links;
 mod streams;
 mod streams_commit;

@@ -40,6 +40,8 @@ pub struct RecordCache<D: Disk> {
     pub(super) loaded: Signal,
     /// The cache memory that unsent responses may hold, in bytes.
     pub(super) pinned: Rc<Cell<usize>>,
+    /// The bytes that the segment writer has offered since the last tick.
+    pub(super) written: Cell<usize>,
     pub(super) state: RefCell<CacheState<D::Chunk>>,
 }
 
@@ -63,7 +65,13 @@ impl<D: Disk> RecordCache<D> {
             await_check: (Instant(0), 0),
         };
         let (env, state) = (Rc::clone(env), RefCell::new(state));
-        Rc::new(RecordCache { env, loaded: Signal::new(), pinned: Rc::default(), state })
+        Rc::new(RecordCache {
+            env,
+            loaded: Signal::new(),
+            pinned: Rc::default(),
+            written: Cell::new(0),
+            state,
+        })
     }
 
     /// Follows changes of the memory limit, and prepares memory for the `unwritten` bytes that await the segment
@@ -72,6 +80,7 @@ impl<D: Disk> RecordCache<D> {
         let mut state = self.state.borrow_mut();
         self.evict_for(&mut state, 0, EVICTIONS_PER_TICK_MAX);
         self.env.disk.resize_cache(unwritten);
+        self.env.disk.report_cache_demand(self.used(&state) + unwritten, self.written.take());
         let (checked_at, serial) = state.await_check;
         if now.since(checked_at) >= AWAIT_TIME {
             state.entries.stop_awaiting(serial);
@@ -112,8 +121,12 @@ impl<D: Disk> RecordCache<D> {
     }
 
     fn has_space(&self, state: &CacheState<D::Chunk>, bytes: usize) -> bool {
+        self.used(state) + bytes <= self.env.disk.cache_limit()
+    }
+
+    fn used(&self, state: &CacheState<D::Chunk>) -> usize {
         let entries = state.entries.count() - state.entries.count_in(Queue::PoolPages);
-        self.env.disk.cache_used() + entries * ENTRY_HEAP_BYTES + bytes <= self.env.disk.cache_limit()
+        self.env.disk.cache_used() + entries * ENTRY_HEAP_BYTES
     }
 
     /// Evicts up to `count` entries, until the limit leaves space for `bytes` more.

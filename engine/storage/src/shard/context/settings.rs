@@ -50,6 +50,10 @@ pub struct ShardSettings {
     pub producer_bytes: usize,
     /// The initial `producer.id.expiration.ms`. See `Retention::set_producer_expiration`.
     pub producer_expiration_ms: u64,
+    /// The guaranteed memory for compaction's offset map.
+    pub compaction_bytes: usize,
+    /// The file descriptors that connections and the segment files of all shards borrow.
+    pub descriptors: SharedBudget,
     /// The initial `log.retention.check.interval.ms`. See `Retention::set_retention_check_interval`.
     pub retention_check_interval_ms: u64,
     /// Serve reads only: appends, deletions and retention are disabled.
@@ -114,6 +118,8 @@ impl Default for ShardSettings {
             memory: SharedBudget::default(),
             producer_bytes: PRODUCER_BYTES_DEFAULT,
             producer_expiration_ms: 86_400_000,
+            compaction_bytes: usize::MAX,
+            descriptors: SharedBudget::default(),
             retention_check_interval_ms: 300_000,
             read_only: false,
             scrub_bytes_per_second: 0,

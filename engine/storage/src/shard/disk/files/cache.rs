@@ -7,10 +7,13 @@
 //! | idle | until evicted, least recently used first |
 //!
 //! An evicted file is reopened on demand. If that fails, the operation that needed the file fails.
+//!
+//! Beyond its guaranteed descriptors, the cache borrows those that connections do not use, and returns them as the
+//! number of connections rises.
 
 use std::rc::Rc;
 
-use base::{Offset, PartitionKey};
+use base::{BudgetAccount, Offset, PartitionKey};
 use rustc_hash::FxHashMap;
 
 use crate::log::names::SegmentFile;
@@ -22,6 +25,9 @@ const UNFLUSHED_DIVISOR: usize = 2;
 
 /// Each eviction closes 1/N of the cache's capacity at once, because finding the oldest handles takes a full scan.
 const EVICTION_DIVISOR: usize = 8;
+
+/// A core borrows no descriptors beyond this many open files, because each uses about 2 KiB of kernel memory.
+const BORROWING_FILES_MAX: usize = 4_096;
 
 struct CachedFile<F> {
     base: Offset,
@@ -42,9 +48,9 @@ impl<F> CachedFile<F> {
 /// The open segment files of one core.
 pub(crate) struct FileCache<F> {
     open: FxHashMap<PartitionKey, Vec<CachedFile<F>>>,
-    count: usize,
+    /// Counts the open files.
+    descriptors: BudgetAccount,
     unflushed: usize,
-    max: usize,
     uses: u64,
     /// The numbers of files opened and evicted since startup.
     pub(super) opened: u64,
@@ -52,20 +58,31 @@ pub(crate) struct FileCache<F> {
 }
 
 impl<F> FileCache<F> {
-    /// Creates a cache for `max` files. Files that are in use may exceed the limit.
-    pub(crate) fn new(max: usize) -> Self {
+    /// Creates a cache within the limit of `descriptors`. Files that are in use may exceed the limit.
+    pub(crate) fn new(descriptors: BudgetAccount) -> Self {
         let open = FxHashMap::default();
-        FileCache { open, count: 0, unflushed: 0, max: max.max(1), uses: 0, opened: 0, closed: 0 }
+        FileCache { open, descriptors, unflushed: 0, uses: 0, opened: 0, closed: 0 }
     }
 
     /// The number of open files.
     pub(crate) fn count(&self) -> usize {
-        self.count
+        self.descriptors.used()
+    }
+
+    fn capacity(&self) -> usize {
+        self.descriptors.backpressure_limit().min(BORROWING_FILES_MAX).max(self.descriptors.minimum()).max(1)
+    }
+
+    /// Closes idle files whose descriptors are needed for connections.
+    pub(crate) fn shrink_to_capacity(&mut self) {
+        if self.count() > self.capacity() {
+            self.evict_if_full();
+        }
     }
 
     /// Whether enough files have unflushed writes that a flush is due.
     pub(crate) fn needs_flush(&self) -> bool {
-        self.unflushed >= (self.max / UNFLUSHED_DIVISOR).max(1)
+        self.unflushed >= (self.capacity() / UNFLUSHED_DIVISOR).max(1)
     }
 
     /// Returns the file if it is open, and marks it as recently used.
@@ -134,14 +151,15 @@ impl<F> FileCache<F> {
 
     /// Closes every idle file to free descriptors.
     pub(crate) fn close_idle(&mut self) {
-        self.close(self.count);
+        self.close(self.count());
     }
 
     /// Evicts idle files if the cache is full.
     pub(crate) fn evict_if_full(&mut self) {
-        if self.count >= self.max {
-            let least = self.count + 1 - self.max;
-            self.close(least.max(self.max / EVICTION_DIVISOR));
+        let capacity = self.capacity();
+        if self.count() >= capacity {
+            let least = self.count() + 1 - capacity;
+            self.close(least.max(capacity / EVICTION_DIVISOR));
         }
     }
 
@@ -159,7 +177,7 @@ impl<F> FileCache<F> {
             files.retain(|open| !open.is_idle() || open.last_used > last);
             !files.is_empty()
         });
-        self.count -= wanted;
+        self.descriptors.remove(wanted);
         self.closed += wanted as u64;
     }
 
@@ -173,7 +191,7 @@ impl<F> FileCache<F> {
         let open =
             CachedFile { base: key.base, kind: key.kind, file, last_used: self.uses, unflushed: false };
         self.open.entry(key.partition).or_default().push(open);
-        self.count += 1;
+        self.descriptors.add(1);
     }
 
     fn retain_for_partition(&mut self, partition: PartitionKey, keep: impl Fn(&CachedFile<F>) -> bool) {
@@ -184,7 +202,7 @@ impl<F> FileCache<F> {
             self.unflushed -= usize::from(!kept && open.unflushed);
             kept
         });
-        self.count -= before - files.len();
+        self.descriptors.remove(before - files.len());
         if files.is_empty() {
             self.open.remove(&partition);
         }
@@ -193,7 +211,7 @@ impl<F> FileCache<F> {
 
 #[cfg(test)]
 mod tests {
-    use base::TopicId;
+    use base::{SharedBudget, TopicId};
 
     use super::*;
 
@@ -203,7 +221,21 @@ mod tests {
     }
 
     fn handles(max: usize) -> FileCache<i32> {
-        FileCache::new(max)
+        FileCache::new(BudgetAccount::fixed(max))
+    }
+
+    #[test]
+    fn files_borrow_unused_descriptors_and_return_them_to_connections() {
+        let budget = SharedBudget::new(400);
+        let mut handles = FileCache::new(budget.account(16));
+        (0..316).for_each(|i| drop(handles.insert(key(i), i)));
+        assert_eq!((handles.closed, budget.free()), (0, 100));
+        let connections = budget.account(0);
+        for _ in 0..4 {
+            assert!(connections.try_add(100));
+            handles.shrink_to_capacity();
+        }
+        assert!((14..=16).contains(&handles.count()), "{}", handles.count());
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use base::io::Disk;
-use base::{PartitionKey, Signal};
+use base::{BudgetAccount, PartitionKey, SharedBudget, Signal};
 use rustc_hash::FxHashSet;
 
 use super::cache::FileCache;
@@ -59,9 +59,14 @@ impl<D: Disk> SegmentFiles<D> {
         })
     }
 
-    /// Replaces the file cache with an empty one for `files_max` files.
-    pub(in crate::shard) fn reset_file_cache(&self, files_max: usize) {
-        self.state.borrow_mut().handles = FileCache::new(files_max);
+    /// Replaces the file cache with an empty one that may borrow from `descriptors`.
+    pub(in crate::shard) fn reset_file_cache(&self, descriptors: &SharedBudget) {
+        self.state.borrow_mut().handles = FileCache::new(descriptors.account(self.env.disk.files_max()));
+    }
+
+    /// Closes idle files whose descriptors are needed for connections.
+    pub(in crate::shard) fn return_descriptors(&self) {
+        self.state.borrow_mut().handles.shrink_to_capacity();
     }
 
     /// Returns the file if it is open, and marks it as recently used.
@@ -129,7 +134,7 @@ impl<D: Disk> SegmentFiles<D> {
 impl<D: Disk> FilesState<D> {
     fn new(files_max: usize) -> Self {
         FilesState {
-            handles: FileCache::new(files_max),
+            handles: FileCache::new(BudgetAccount::fixed(files_max)),
             flushing_files: FxHashSet::default(),
             unsynced_dirs: UnsyncedDirs::default(),
         }

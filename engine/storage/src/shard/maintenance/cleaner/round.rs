@@ -1,7 +1,7 @@
 //! One round of compaction over one partition.
 
 use base::io::{Disk, DiskError, FileName, Open};
-use base::{Bug, Offset, PartitionKey, Site, WallMs, buggify, planted};
+use base::{BudgetAccount, Bug, Offset, PartitionKey, Site, WallMs, buggify, planted};
 use futures_util::future::{join, join3};
 
 use super::rewrite::{CleanedSegment, CleanerReadWindow, TooLarge};
@@ -72,7 +72,8 @@ impl<D: Disk> Cleaner<D> {
         self.checkpoint_closed_segments(target).await?;
         let trusted_time = self.clock.trusted_time(self.clock.now());
         let aborted = self.aborted_txns_to_clean(target).await?;
-        let map = self.build_offset_map(target, aborted.clone(), throttle).await?;
+        let memory = self.env.settings().memory.account(self.env.settings().compaction_bytes);
+        let map = self.build_offset_map(target, &memory, aborted.clone(), throttle).await?;
         let (round, groups, settings) = {
             let mut table = self.table.borrow_mut();
             let partition = table.partition(target.slot).ok_or(CleanError::Interrupted)?;
@@ -198,13 +199,20 @@ impl<D: Disk> Cleaner<D> {
     async fn build_offset_map(
         &self,
         target: &CompactionTarget,
+        memory: &BudgetAccount,
         aborted: Vec<Aborted>,
         throttle: &mut Throttle,
     ) -> Result<OffsetMap, CleanError> {
         let Cleanable { from, end, .. } = target.cleanable;
         let settings = self.settings.get();
         let seed = target.key.topic.0.as_u64_pair().1 ^ self.clock.now().mono.0;
-        let map = OffsetMap::new(from, end, settings.dedupe_bytes, settings.load_ppm, seed);
+        let new_map = |bytes: usize| {
+            OffsetMap::new(from, end, settings.dedupe_bytes.min(bytes as u64), settings.load_ppm, seed)
+        };
+        // Another shard may borrow the same memory first.
+        let map = Some(new_map(memory.backpressure_limit()))
+            .filter(|map| memory.try_add(map.bytes() as usize))
+            .unwrap_or_else(|| new_map(memory.minimum()));
         self.env.stats().compaction_map_bytes = map.bytes();
         let mut fill = OffsetMapBuilder::new(map, from, aborted);
         let mut yielder = CleanerYield::default();
