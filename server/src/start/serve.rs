@@ -289,7 +289,7 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
     Ok(RunningCore { core, net, shared, doors, engine_tasks, server_tasks })
 }
 
-/// The connection limits that follow from the settings and the file descriptor budget.
+/// The connection limits that follow from the settings.
 pub(super) fn connection_limits(settings: &BrokerSettings) -> ConnectionLimits {
     ConnectionLimits {
         total: settings.connections_max as usize,

@@ -37,12 +37,21 @@ impl Rig {
         partitions: i32,
         topic: &TopicSettings,
     ) -> Rig {
+        let settings =
+            ShardSettings { backlog_limit: BacklogLimit::Bytes(backlog_bytes), ..journals(4 << 20) };
+        Rig::with_settings(world, (cache_bytes, settings), partitions, topic).await
+    }
+
+    async fn with_settings(
+        world: World,
+        (cache_bytes, settings): (usize, ShardSettings),
+        partitions: i32,
+        topic: &TopicSettings,
+    ) -> Rig {
         world.faults(|f| f.cache_bytes = cache_bytes);
         let disk = world.disk(POOL);
         let mut recovered =
             recover(&disk, &hosted(partitions, topic), 1, world.now()).await.expect("recovery");
-        let settings =
-            ShardSettings { backlog_limit: BacklogLimit::Bytes(backlog_bytes), ..journals(4 << 20) };
         let shard = recovered.cores.remove(0).open(settings, world.now()).await.expect("open");
         world.run_shard(&shard);
         world.run_clock(&shard, Duration::from_millis(50));
@@ -68,6 +77,23 @@ impl Rig {
             }
         }
         self.world.counters().bytes_read - before
+    }
+}
+
+#[test]
+fn fast_writes_are_cached_only_after_a_reader_has_lagged() {
+    for (cache_bypass_rate, bypasses) in [(1_000_000, true), (5_000_000, false)] {
+        World::new(1).run(async move |w| {
+            let settings = ShardSettings { cache_bypass_rate, ..journals(4 << 20) };
+            let rig = Rig::with_settings(w, (32 * MIB, settings), 1, &topic()).await;
+            for (offsets, misses) in [(0..100, bypasses), (100..200, false)] {
+                for offset in offsets.clone() {
+                    rig.world.sleep(Duration::from_millis(25)).await;
+                    rig.write(0, offset..offset + 1, BATCH).await;
+                }
+                assert_eq!(rig.read(0, offsets.start + 5..offsets.end, MIB).await > 0, misses, "{offsets:?}");
+            }
+        });
     }
 }
 

@@ -16,7 +16,7 @@ const DESCRIPTORS: usize = 32;
 
 /// Minimums that the workloads exceed.
 const COMPACTION_BYTES: usize = 1024;
-const FILES_PER_CORE: usize = 16;
+const FILES_PER_CORE: usize = 4;
 
 const HOLD_MS_MAX: u64 = 2_000;
 

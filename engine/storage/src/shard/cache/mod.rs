@@ -23,12 +23,14 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `RecordCache` type: memory, eviction and invalidation |
+//! | `bypass` | Decides when written records are not cached |
 //! | `entries` | The index of the entries, and their eviction order |
 //! | `key` | The names of entries and pages |
 //! | `pages` | Loads each page once, however many readers need it |
 //! | `pins` | Limits the cache memory that unsent responses hold |
 //! | `segments` | Stores written bytes, and looks up byte ranges of segments |
 
+mod bypass;
 pub(in crate::shard) mod entries;
 pub(in crate::shard) mod key;
 pub(in crate::shard) mod pages;

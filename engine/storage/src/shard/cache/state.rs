@@ -9,6 +9,7 @@ use base::io::{Disk, IO_BYTES_MAX};
 use base::{Instant, Offset, PartitionKey, Signal};
 use rustc_hash::FxHashSet;
 
+use super::bypass::WriteBypass;
 use super::entries::{Entries, Queue};
 use super::key::{CacheOwner, EntryKey, PageId};
 use crate::shard::context::env::ShardEnv;
@@ -48,6 +49,7 @@ pub struct RecordCache<D: Disk> {
 /// The mutable state of the [`RecordCache`].
 pub(super) struct CacheState<C> {
     pub(super) entries: Entries<C>,
+    pub(super) bypass: WriteBypass,
     /// Pages with a read in flight. Other readers wait for that read instead of issuing their own.
     pub(super) loading: FxHashSet<PageId>,
     /// The pool memory that reads in flight leave for pages.
@@ -60,6 +62,7 @@ impl<D: Disk> RecordCache<D> {
     pub(in crate::shard) fn new(env: &Rc<ShardEnv<D>>) -> Rc<Self> {
         let state = CacheState {
             entries: Entries::new(),
+            bypass: WriteBypass::default(),
             loading: FxHashSet::default(),
             pool_bytes_available: usize::MAX,
             await_check: (Instant(0), 0),
@@ -79,8 +82,15 @@ impl<D: Disk> RecordCache<D> {
     pub(in crate::shard) fn tick(&self, now: Instant, unwritten: usize) {
         let mut state = self.state.borrow_mut();
         self.evict_for(&mut state, 0, EVICTIONS_PER_TICK_MAX);
+        let written = self.written.take();
+        let bytes_read = {
+            let stats = self.env.stats();
+            stats.bytes_read_cold + stats.cache_bytes_hit
+        };
+        state.bypass.update(now, self.env.settings().cache_bypass_rate, written, bytes_read);
+        let (written, unwritten) = if state.bypass.is_active() { (0, 0) } else { (written, unwritten) };
         self.env.disk.resize_cache(unwritten);
-        self.env.disk.report_cache_demand(self.used(&state) + unwritten, self.written.take());
+        self.env.disk.report_cache_demand(self.used(&state) + unwritten, written);
         let (checked_at, serial) = state.await_check;
         if now.since(checked_at) >= AWAIT_TIME {
             state.entries.stop_awaiting(serial);
