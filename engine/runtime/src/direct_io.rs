@@ -111,12 +111,13 @@ impl File {
         Ok((value, held))
     }
 
-    /// Writes `chunk` at position `at`, and returns the number of bytes written.
-    pub(crate) async fn write_at(&self, at: u64, chunk: Chunk) -> io::Result<usize> {
+    /// Writes `chunk` at position `at`, and returns the number of bytes written. With `sync`, they are durable.
+    pub(crate) async fn write_at(&self, at: u64, chunk: Chunk, sync: bool) -> io::Result<usize> {
         match self.inner.direct() {
             DirectFile::Own(_, ring) => {
                 let registered = chunk.memory().registered_as();
-                let write = FileOp::Write { at, data: chunk.as_ptr(), len: chunk.len() as u32, registered };
+                let write =
+                    FileOp::Write { at, data: chunk.as_ptr(), len: chunk.len() as u32, registered, sync };
                 // SAFETY: a chunk's memory is immutable and does not move.
                 Ok(unsafe { self.run(ring, write, chunk) }.await?.0)
             }
@@ -129,7 +130,12 @@ impl File {
                         copy.as_bytes_mut().copy_from_slice(&chunk);
                         Rc::new(copy)
                     });
-                    file.write_rc_at(buffer, at).await
+                    let written = file.write_rc_at(buffer, at).await?;
+                    // glommio cannot set flags on a write.
+                    if sync {
+                        file.fdatasync().await?;
+                    }
+                    Ok(written)
                 })
                 .await
             }

@@ -19,7 +19,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use base::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
-use common::on_executor;
+use common::on;
+use runtime::executor::{ExecutorSettings, RingKind};
 use runtime::{DiskSettings, FaultPoints, RingDisk, SkippedSync};
 
 const IMAGE_BYTES: u64 = 128 << 20;
@@ -28,7 +29,11 @@ const MANY: usize = 40;
 const FILE_BLOCKS: usize = 8;
 
 /// Each test case, with the flush that its control run skips.
-const CASES: [(&str, SkippedSync); 6] = [
+const CASES: [(&str, SkippedSync); 10] = [
+    ("synced", SkippedSync::Flush),
+    ("synced-unwritten", SkippedSync::Flush),
+    ("synced-epoll", SkippedSync::Flush),
+    ("synced-glommio", SkippedSync::Flush),
     ("flush", SkippedSync::Flush),
     ("flush-with", SkippedSync::Flush),
     ("flush-few", SkippedSync::Flush),
@@ -89,7 +94,7 @@ fn survives(case: &str, planted: bool) -> bool {
 fn is_kept(root: &Path, case: &str) -> bool {
     let full = |name: &str| fs::read(root.join(name)).is_ok_and(|bytes| bytes == [FILL; FILE_BLOCKS * BLOCK]);
     match case {
-        "flush" => full("a"),
+        "flush" | "synced" | "synced-unwritten" | "synced-epoll" | "synced-glommio" => full("a"),
         "flush-with" => (0..2).all(|n| full(&format!("f{n}"))),
         "flush-few" => (0..3).all(|n| full(&format!("f{n}"))),
         "flush-many" => (0..MANY).all(|n| full(&format!("f{n}"))),
@@ -101,7 +106,13 @@ fn is_kept(root: &Path, case: &str) -> bool {
 
 /// The child process. It performs the case's durable writes, prints `promised`, and waits to be killed.
 fn write(dir: &Path, case: String, planted: bool) {
-    on_executor(dir, 8 * IO_BYTES_MAX, move |dir| async move {
+    let ring = match case.as_str() {
+        "synced-epoll" => RingKind::Epoll,
+        "synced-glommio" => RingKind::Glommio,
+        _ => ExecutorSettings::default().ring,
+    };
+    let settings = ExecutorSettings { pool_bytes: 8 * IO_BYTES_MAX, ring, ..ExecutorSettings::default() };
+    on(settings, dir, move |dir| async move {
         let skip = CASES.iter().find(|(name, _)| *name == case).expect("a known case").1;
         let faults = Rc::new(FaultPoints { skip: Cell::new(None), ..FaultPoints::default() });
         let disk = RingDisk::open_faulty(dir, DiskSettings::default(), faults.clone()).await.unwrap();
@@ -111,12 +122,16 @@ fn write(dir: &Path, case: String, planted: bool) {
             "flush-many" => MANY,
             _ => 1,
         };
-        // Durably create and fill the files first, so that the writes under test are pure overwrites.
+        // Durably create and fill the files first, so that the writes under test are pure overwrites, unless the
+        // case is about unwritten extents.
         let mut files = Vec::new();
         for n in 0..count {
             let name = if count == 1 { "a".to_owned() } else { format!("f{n}") };
             let file = disk.open(&FileName::new(name), Open::OrCreate).await.unwrap();
-            fill(&disk, &file, 0).await;
+            match case.as_str() {
+                "synced-unwritten" => disk.allocate(&file, (FILE_BLOCKS * BLOCK) as u64).await.unwrap(),
+                _ => fill(&disk, &file, 0).await,
+            }
             disk.flush(&file).await.unwrap();
             files.push(file);
         }
@@ -132,6 +147,9 @@ fn write(dir: &Path, case: String, planted: bool) {
                 disk.sync_dir(&FileName::new("d")).await.unwrap();
             }
             "make-dir" => disk.make_dir(&FileName::new("x/y/z")).await.unwrap(),
+            _ if case.starts_with("synced") => {
+                disk.write_synced(&files[0], 0, filled(&disk, FILL)).await.unwrap()
+            }
             "flush" => {
                 fill(&disk, &files[0], FILL).await;
                 disk.flush(&files[0]).await.unwrap();
@@ -157,9 +175,13 @@ fn write(dir: &Path, case: String, planted: bool) {
 }
 
 async fn fill(disk: &RingDisk, file: &runtime::File, fill: u8) {
+    disk.write(file, 0, filled(disk, fill)).await.unwrap();
+}
+
+fn filled(disk: &RingDisk, fill: u8) -> runtime::Chunk {
     let mut buf = disk.take(FILE_BLOCKS * BLOCK).unwrap();
     buf.fill(fill);
-    disk.write(file, 0, disk.seal(buf, FILE_BLOCKS * BLOCK)).await.unwrap();
+    disk.seal(buf, FILE_BLOCKS * BLOCK)
 }
 
 /// A mounted ext4 file system on a disk that can lose power. It is torn down on drop.

@@ -333,6 +333,12 @@ pub trait Disk: Clone + 'static {
     }
     /// Writes a whole chunk at a block-aligned position.
     async fn write(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()>;
+    /// Like `write`, but the chunk is durable when the call returns, on any device. The file's other writes may stay
+    /// unflushed.
+    async fn write_synced(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()> {
+        self.write(file, at, chunk).await?;
+        self.flush(file).await
+    }
     /// Like `write`, but goes through the page cache. The bytes survive a crash of the process, and a later `flush`
     /// makes them durable.
     ///

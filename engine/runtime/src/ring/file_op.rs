@@ -1,17 +1,19 @@
 //! A file operation, as an io_uring entry or as the equivalent system call.
 
+use std::io::IoSlice;
 use std::os::fd::{BorrowedFd, RawFd};
 use std::slice;
 
 use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{opcode, squeue};
 use rustix::fs::{FallocateFlags, fallocate, fdatasync};
-use rustix::io::{pread, pwrite, retry_on_intr};
+use rustix::io::{ReadWriteFlags, pread, pwrite, pwritev2, retry_on_intr};
 
 /// An operation on an open file. `registered` is the index of the registered region that contains the buffer.
+/// `sync` sets `RWF_DSYNC`, with which the kernel completes a write only once it is durable.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FileOp {
-    Write { at: u64, data: *const u8, len: u32, registered: Option<u16> },
+    Write { at: u64, data: *const u8, len: u32, registered: Option<u16>, sync: bool },
     Read { at: u64, into: *mut u8, len: u32, registered: Option<u16> },
     Flush,
     Allocate { at: u64, len: u64 },
@@ -25,10 +27,15 @@ impl FileOp {
     pub(super) fn entry(self, file: RawFd) -> squeue::Entry {
         let file = Fd(file);
         match self {
-            FileOp::Write { at, data, len, registered } => match registered {
-                Some(index) => opcode::WriteFixed::new(file, data, len, index).offset(at).build(),
-                None => opcode::Write::new(file, data, len).offset(at).build(),
-            },
+            FileOp::Write { at, data, len, registered, sync } => {
+                let flags = if sync { libc::RWF_DSYNC } else { 0 };
+                match registered {
+                    Some(index) => {
+                        opcode::WriteFixed::new(file, data, len, index).offset(at).rw_flags(flags).build()
+                    }
+                    None => opcode::Write::new(file, data, len).offset(at).rw_flags(flags).build(),
+                }
+            }
             FileOp::Read { at, into, len, registered } => match registered {
                 Some(index) => opcode::ReadFixed::new(file, into, len, index).offset(at).build(),
                 None => opcode::Read::new(file, into, len).offset(at).build(),
@@ -47,9 +54,13 @@ impl FileOp {
         // SAFETY: guaranteed by the caller.
         let file = unsafe { BorrowedFd::borrow_raw(file) };
         let result = retry_on_intr(|| match self {
-            FileOp::Write { at, data, len, .. } => {
+            FileOp::Write { at, data, len, sync, .. } => {
                 // SAFETY: guaranteed by the caller.
-                pwrite(file, unsafe { slice::from_raw_parts(data, len as usize) }, at)
+                let bytes = unsafe { slice::from_raw_parts(data, len as usize) };
+                match sync {
+                    true => pwritev2(file, &[IoSlice::new(bytes)], at, ReadWriteFlags::DSYNC),
+                    false => pwrite(file, bytes, at),
+                }
             }
             FileOp::Read { at, into, len, .. } => {
                 // SAFETY: guaranteed by the caller.

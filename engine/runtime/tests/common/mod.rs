@@ -24,6 +24,7 @@ pub(crate) fn real_dir() -> tempfile::TempDir {
 }
 
 /// Runs `main(dir)` on an executor with a buffer pool of `pool_bytes`.
+#[allow(dead_code, reason = "each test file uses only part of this module")]
 pub(crate) fn on_executor<F, T>(
     dir: &Path,
     pool_bytes: usize,

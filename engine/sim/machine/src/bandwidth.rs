@@ -40,13 +40,26 @@ pub struct IoCap {
     /// Whether reads and writes draw on one budget. Otherwise each direction has the whole rate.
     is_shared: bool,
     slice_nanos: u64,
+    /// How far the load may run ahead of the rate.
+    burst: Duration,
 }
 
 impl IoCap {
     /// A cgroup's limit, which grants each direction its own budget in slices of 100 ms.
     #[must_use]
     pub const fn cgroup(ops: u64, bytes: u64) -> IoCap {
-        IoCap { rate: RateLimit { ops, bytes }, is_shared: false, slice_nanos: CGROUP_SLICE_NANOS }
+        IoCap {
+            rate: RateLimit { ops, bytes },
+            is_shared: false,
+            slice_nanos: CGROUP_SLICE_NANOS,
+            burst: Duration::ZERO,
+        }
+    }
+
+    /// A token bucket for both directions, which refills continuously and holds the budget of 100 ms.
+    #[must_use]
+    pub const fn token_bucket(ops: u64, bytes: u64) -> IoCap {
+        IoCap { burst: Duration::from_millis(100), ..IoCap::cgroup(ops, bytes).shared().steady() }
     }
 
     /// Makes reads and writes share the budget, as on a cloud volume.
@@ -118,6 +131,6 @@ impl Throttle {
         let (op_budget, byte_budget) =
             &mut self.directions[if cap.is_shared { 0 } else { direction as usize }];
         let for_op = op_budget.charge(cap.rate.ops, cap.slice_nanos, now, ops);
-        for_op.max(byte_budget.charge(cap.rate.bytes, cap.slice_nanos, now, bytes))
+        for_op.max(byte_budget.charge(cap.rate.bytes, cap.slice_nanos, now, bytes)).saturating_sub(cap.burst)
     }
 }

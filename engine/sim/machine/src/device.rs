@@ -39,6 +39,7 @@ impl World {
             let for_io = faults.io_cap.map(|cap| throttle.charge(cap, direction, now, ops, bytes));
             let delay = for_write.max(for_io).unwrap_or_default();
             storage.counters.throttled += u64::from(!delay.is_zero());
+            storage.counters.device_writes += if direction == Direction::Write { ops } else { 0 };
             delay
         };
         self.sleep(delay).await;

@@ -48,6 +48,11 @@ pub struct Faults {
     pub flushes_late: Duration,
     /// The extra latency of every read.
     pub reads_late: Duration,
+    /// The extra latency of every write.
+    pub writes_late: Duration,
+    /// Whether the device lacks a volatile cache, so that flushing direct overwrites costs no time and no operation. A
+    /// power loss still tears unflushed writes, because the broker may rely only on the kernel's guarantees.
+    pub is_write_through: bool,
     /// Limits the write bandwidth that all cores share.
     pub write_cap: Option<WriteCap>,
     /// Limits the operations and the bandwidth that all cores share, also for reads.
@@ -166,6 +171,7 @@ impl Faults {
         match op {
             DiskOp::Flush => self.flushes_late,
             DiskOp::Read => self.reads_late,
+            DiskOp::Write => self.writes_late,
             _ => Duration::ZERO,
         }
     }

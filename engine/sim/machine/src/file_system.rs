@@ -43,6 +43,10 @@ pub struct Counters {
     pub syncs: u64,
     /// Operations that had to wait for a cap.
     pub throttled: u64,
+    /// The write operations that reached the device, including those of flushes.
+    pub device_writes: u64,
+    /// The writes that made themselves durable.
+    pub synced_writes: u64,
     /// The files that were read.
     pub files_read: BTreeSet<FileName>,
     /// Steps that modified the disk or were about to. Each step is a possible crash point.

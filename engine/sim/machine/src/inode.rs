@@ -325,6 +325,28 @@ impl Inode {
         }
     }
 
+    /// Like [`Self::flushed`], but only for the writes to `pages`. If other changes overlap them, all become durable.
+    pub(crate) fn flushed_pages(&mut self, mark: u64, pages: &Range<usize>) {
+        let is_own = |change: &Change| matches!(change, Change::Write(write) if write.pages() == *pages);
+        let is_apart = |change: &Change| match change {
+            Change::Write(write) => write.pages().end <= pages.start || pages.end <= write.pages().start,
+            Change::Length(_) => false,
+        };
+        if !self.unsure.iter().all(|(n, change)| *n >= mark || is_own(change) || is_apart(change)) {
+            return self.flushed(mark);
+        }
+        for (_, change) in self.unsure.extract_if(.., |(n, change)| *n < mark && is_own(change)) {
+            apply(&mut self.platter, &change);
+        }
+    }
+
+    /// Whether all unflushed changes are direct writes to pages that were written before.
+    pub(crate) fn has_only_overwrites(&self) -> bool {
+        let overwrites =
+            |change: &Change| matches!(change, Change::Write(write) if self.platter.holds(write.pages()));
+        self.dirty.is_empty() && self.unsure.iter().all(|(_, change)| overwrites(change))
+    }
+
     /// Makes overwrites of already durable pages durable, if their sequence number is below `mark`. This is the side
     /// effect of another file's flush.
     pub(crate) fn flushed_in_place(&mut self, mark: u64) {

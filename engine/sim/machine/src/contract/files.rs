@@ -126,6 +126,14 @@ pub(super) async fn a_chunk_that_was_read_can_be_written<D: Disk>(disk: &D) {
     assert_eq!(bytes(disk, &to, 0, 2 * BLOCK).await[..], chunk[..]);
 }
 
+pub(super) async fn a_synced_write_extends_or_overwrites_a_file<D: Disk>(disk: &D) {
+    let file = create(disk, "a").await;
+    for fill in [3, 9] {
+        disk.write_synced(&file, BLOCK as u64, blocks(disk, fill, 1)).await.unwrap();
+        assert_eq!(bytes(disk, &file, 0, 4 * BLOCK).await, [[0; BLOCK], [fill; BLOCK]].concat());
+    }
+}
+
 pub(super) async fn page_cache_and_direct_io_are_coherent<D: Disk>(disk: &D) {
     let firsts = |bytes: &[u8]| bytes.chunks(BLOCK).map(|block| block[0]).collect::<Vec<u8>>();
     let buffered = create(disk, "b").await;

@@ -33,6 +33,7 @@ macro_rules! for_each_scenario {
             flushing_one_or_many_files_keeps_their_bytes,
             bytes_in_place_counts_only_the_written_prefix,
             a_chunk_that_was_read_can_be_written,
+            a_synced_write_extends_or_overwrites_a_file,
             page_cache_and_direct_io_are_coherent,
             opening_a_missing_file_returns_not_found,
             opening_a_path_twice_returns_the_same_file,

@@ -239,6 +239,13 @@ impl Disk for SimDisk {
         self.write_as(WriteMode::Direct, file, at, chunk).await
     }
 
+    async fn write_synced(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        let pages = at as usize / BLOCK..(at as usize + chunk.len()) / BLOCK;
+        self.storage(|s| s.counters.synced_writes += 1);
+        self.write(file, at, chunk).await?;
+        self.flush_pages(std::slice::from_ref(file), true, Some(pages)).await
+    }
+
     async fn write_cached(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
         self.storage(|s| s.counters.bytes_written_cached += chunk.len() as u64);
         self.write_as(WriteMode::Buffered, file, at, chunk).await

@@ -74,13 +74,23 @@ impl SimDisk {
 
     /// Simulates the latency and faults of an operation that either succeeds or fails without any effect.
     pub(super) async fn operate(&self, op: DiskOp, file: &FileName) -> DiskResult<()> {
+        self.operate_with(op, file, self.pass(op)).await
+    }
+
+    /// Like [`Self::operate`], with a given latency.
+    pub(super) async fn operate_with(
+        &self,
+        op: DiskOp,
+        file: &FileName,
+        latency: impl Future<Output = ()>,
+    ) -> DiskResult<()> {
         match self.begin(op) {
             IoOutcome::Works => {
-                self.pass(op).await;
+                latency.await;
                 Ok(())
             }
             IoOutcome::Eio => {
-                self.pass(op).await;
+                latency.await;
                 Err(SimDisk::error(op, file, DiskFault::Io, EIO))
             }
             IoOutcome::Stalls => {

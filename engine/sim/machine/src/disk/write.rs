@@ -1,5 +1,7 @@
 //! Writes and flushes of a simulated disk.
 
+use std::ops::Range;
+
 use base::io::{DiskFault, DiskOp, DiskResult};
 
 use super::{Chunk, DEADLINE, EIO, File, SimDisk, blocks};
@@ -77,6 +79,16 @@ impl SimDisk {
     /// Flushes `files`. The flush covers the writes that completed before it began, and makes them durable only when
     /// it ends.
     pub(super) async fn flush_these(&self, files: &[File], alone: bool) -> DiskResult<()> {
+        self.flush_pages(files, alone, None).await
+    }
+
+    /// Like [`Self::flush_these`], but covers only the writes to `pages`, if that is given.
+    pub(super) async fn flush_pages(
+        &self,
+        files: &[File],
+        alone: bool,
+        pages: Option<Range<usize>>,
+    ) -> DiskResult<()> {
         let marks: Vec<u64> = files.iter().map(|f| f.inode.borrow().mark()).collect();
         self.storage(|s| {
             s.counters.flushes += files.len() as u64;
@@ -84,8 +96,17 @@ impl SimDisk {
         });
         let name = files[0].name.clone();
         let step = self.persist(DiskOp::Flush, &name, 0, 0).await;
-        self.world().write_back(files.iter().map(|f| f.inode.borrow_mut().take_dirty_bytes()).sum()).await;
-        let mut result = self.operate(DiskOp::Flush, &name).await;
+        let is_free = self.world().volume.faults.borrow().is_write_through
+            && files.iter().all(|f| f.inode.borrow().has_only_overwrites());
+        let mut result = if is_free {
+            let late = self.world().volume.faults.borrow().flushes_late;
+            self.operate_with(DiskOp::Flush, &name, self.world().sleep(late)).await
+        } else {
+            self.world()
+                .write_back(files.iter().map(|f| f.inode.borrow_mut().take_dirty_bytes()).sum())
+                .await;
+            self.operate(DiskOp::Flush, &name).await
+        };
         if files.len() > 1 && self.world().volume.faults.borrow().eio_flush_of_many {
             self.storage(|s| s.counters.faults += 1);
             result = Err(SimDisk::error(DiskOp::Flush, &name, DiskFault::Io, EIO));
@@ -93,7 +114,10 @@ impl SimDisk {
         for (file, mark) in files.iter().zip(marks) {
             match &result {
                 Ok(()) if self.world().volume.faults.borrow().skips_flush(&file.name, alone) => {}
-                Ok(()) => file.inode.borrow_mut().flushed(mark),
+                Ok(()) => match &pages {
+                    Some(pages) => file.inode.borrow_mut().flushed_pages(mark, pages),
+                    None => file.inode.borrow_mut().flushed(mark),
+                },
                 Err(_) if self.world().volume.faults.borrow().drops_cache => {
                     file.inode.borrow_mut().dropped(mark);
                 }

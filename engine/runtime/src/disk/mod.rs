@@ -3,6 +3,8 @@
 //!
 //! A buffer stays allocated while the kernel uses it, even if the operation times out or is cancelled.
 
+mod write;
+
 use std::cell::{Cell, OnceCell};
 use std::future::Future;
 use std::io;
@@ -18,7 +20,6 @@ use base::io::{
     BLOCK, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
     IO_BYTES_MAX, Open,
 };
-use futures_channel::oneshot;
 
 use crate::blocking_fs::{self, SmallFileRead};
 use crate::cache_budget::CacheBudget;
@@ -54,9 +55,6 @@ pub const SYNCFS_ABOVE: usize = 32;
 /// The number of files that `flush_all` flushes concurrently. io_uring has few flush threads, and a journal flush,
 /// which producers wait for, must not queue behind a checkpoint's flushes.
 const FLUSHES_AT_ONCE: usize = 4;
-
-/// How often a write that a test has stalled checks whether it may continue.
-const STALL_CHECK: Duration = Duration::from_millis(1);
 
 /// The number of concurrent disk reads in one `read_outside_pool` call.
 const READS_AT_ONCE: usize = 8;
@@ -227,33 +225,6 @@ impl RingDisk {
         }
         self.run(DiskOp::Flush, file, pin!(file.flush())).await
     }
-
-    async fn write_now(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
-        fairness::note_write();
-        // A short write may mean that the disk is full. The retry then returns the actual error.
-        for _ in 0..2 {
-            if self.run(DiskOp::Write, file, pin!(file.write_at(at, chunk.clone()))).await? == chunk.len() {
-                return Ok(());
-            }
-        }
-        Err(disk_error(DiskOp::Write, &file.inner.name, &io::ErrorKind::WriteZero.into()))
-    }
-
-    /// Runs a write through the page cache on a blocking thread.
-    async fn write_on_thread(
-        &self,
-        file: &File,
-        at: u64,
-        bytes: &[u8],
-        write: fn(OwnedFd, u64, &[u8]) -> io::Result<()>,
-    ) -> DiskResult<()> {
-        let name = &file.inner.name;
-        let fd = file.inner.cached().and_then(OwnedFd::try_clone);
-        let fd = fd.map_err(|e| disk_error(DiskOp::Write, name, &e))?;
-        // Copy the bytes, because pool memory must not be sent to another thread.
-        let bytes = bytes.to_vec();
-        self.run_blocking(DiskOp::Write, name, move || write(fd, at, &bytes)).await
-    }
 }
 
 /// Returns the number of I/O operations in flight on this executor.
@@ -371,20 +342,16 @@ impl Disk for RingDisk {
     }
 
     async fn write(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
-        check_transfer(at, chunk.len());
-        if !self.inner.faults.stalls_writes() {
-            return self.write_now(file, at, chunk).await;
-        }
-        let (disk, late, (tell, told)) = (self.clone(), file.clone(), oneshot::channel());
-        spawn(async move {
-            while disk.inner.faults.stalls_writes() {
-                Sleep::new(STALL_CHECK).await;
-            }
-            let _ = tell.send(disk.write_now(&late, at, chunk).await);
-        })
-        .detach();
-        let written = async { told.await.map_err(io::Error::other) };
-        self.in_time(DiskOp::Write, &file.inner.name, written).await?
+        self.write_direct(file, at, chunk, false).await
+    }
+
+    async fn write_synced(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        // This write replaces a flush, so it has that flush's failpoints too.
+        let flush = Step::of(DiskOp::Flush, &file.inner.name);
+        flush.reached(Moment::Before);
+        self.write_direct(file, at, chunk, !self.inner.faults.skips(SkippedSync::Flush)).await?;
+        flush.reached(Moment::After);
+        Ok(())
     }
 
     /// Writes to the page cache with a blocking system call on the core's thread, which normally does not wait for
