@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use engine::node::LogDir;
 use engine::telemetry::escape_label;
-use storage::shard::RateLimit;
+use storage::shard::{RateLimit, iops_per_shard};
 
 use super::core_metrics::family;
 use super::state::CoreReport;
@@ -45,6 +45,7 @@ pub(super) fn render(out: &mut String, dirs: &[LogDir], cores: &[CoreReport]) {
         }
     }
     render_limits(out, dirs);
+    render_iops_needed(out, dirs);
     let doc =
         "Always 1. Names the log directory of each core, so that per-core metrics can be grouped by disk.";
     family(out, "log_dir_info", "gauge", doc);
@@ -67,9 +68,20 @@ fn render_limits(out: &mut String, dirs: &[LogDir]) {
             }
         }
     };
-    let doc = "The stated or learned IOPS limit of the log directory's disk, or 0 if none is known.";
+    let doc = "The configured or cgroup IOPS limit of the log directory's disk, or 0 if none is known.";
     render("log_dir_iops_limit", doc, |limit| limit.ops);
-    let doc =
-        "The stated or learned limit of the log directory's disk in bytes per second, or 0 if none is known.";
+    let doc = "The configured or cgroup limit of the log directory's disk in bytes per second, or 0 if none is known.";
     render("log_dir_bandwidth_limit_bytes", doc, |limit| limit.bytes);
+}
+
+fn render_iops_needed(out: &mut String, dirs: &[LogDir]) {
+    let doc = "The IOPS that the shards on the log directory's disk need so that their commits rarely wait for its limit.";
+    family(out, "log_dir_iops_needed", "gauge", doc);
+    for dir in dirs {
+        let on_disk = dirs.iter().filter(|other| other.scheduler.is_same_disk(&dir.scheduler));
+        let shards: u64 = on_disk.map(|other| u64::from(other.cores)).sum();
+        let needed = shards * iops_per_shard(dir.scheduler.is_write_through());
+        let _ =
+            writeln!(out, "ringlog_log_dir_iops_needed{{log_dir=\"{}\"}} {needed}", escape_label(&dir.path));
+    }
 }

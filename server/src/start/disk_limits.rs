@@ -1,4 +1,5 @@
-//! Gives each disk one scheduler, and tells it the limits from the settings and from the process's cgroups.
+//! Gives each disk one scheduler, and tells it the limits from the settings and from the process's cgroups, and whether
+//! the device has a volatile write cache.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -35,6 +36,17 @@ fn disk_of(path: &Path) -> Option<String> {
     Some(whole.flatten().map_or(number, |text| text.trim().to_owned()))
 }
 
+/// Whether the kernel treats the device as having no volatile write cache, and so sends it no flushes.
+fn is_write_through(disk: Option<&str>) -> bool {
+    let mode =
+        disk.and_then(|disk| fs::read_to_string(format!("/sys/dev/block/{disk}/queue/write_cache")).ok());
+    mode.is_some_and(|mode| mode.trim() == "write through")
+}
+
+fn limits_of(disk: Option<&str>, total: RateLimit) -> DiskLimits {
+    DiskLimits { total, ..disk.map(cgroup::io_limits).unwrap_or_default() }
+}
+
 /// Keeps the stated limits of one log directory's scheduler up to date.
 pub(super) struct DiskLimitWatch {
     dir: LogDir,
@@ -60,7 +72,8 @@ impl DiskLimitWatch {
 
     fn refresh(&mut self, total: RateLimit) {
         self.refreshed = Instant::now();
-        let limits = DiskLimits { total, ..self.disk.as_deref().map(cgroup::io_limits).unwrap_or_default() };
+        self.dir.scheduler.set_write_through(is_write_through(self.disk.as_deref()));
+        let limits = limits_of(self.disk.as_deref(), total);
         if std::mem::replace(&mut self.limits, limits) != limits {
             tracing::info!(
                 data = self.dir.path,

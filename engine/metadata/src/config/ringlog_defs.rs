@@ -50,8 +50,7 @@ pub(super) const DEFS: &[Def] = &[
         LONG,
         Some("0"),
         "The bandwidth limit of each log directory's volume, for reads and writes together. The broker paces its \
-         I/O to stay below it. With 0, the broker uses the limit of its cgroup, or learns the limit when it is \
-         throttled.",
+         I/O to stay below it. With 0, the broker uses the limit of its cgroup, if there is one.",
     )
     .fixed(),
     Def::new(
@@ -59,8 +58,7 @@ pub(super) const DEFS: &[Def] = &[
         LONG,
         Some("0"),
         "The IOPS limit of each log directory's volume, for reads, writes and flushes together. The broker spaces \
-         its commits to stay below it. With 0, the broker uses the limit of its cgroup, or learns the limit when \
-         it is throttled.",
+         its commits to stay below it. With 0, the broker uses the limit of its cgroup, if there is one.",
     )
     .fixed(),
     // Kafka's `inter.broker.listener.name` selects one of the client listeners. Ringlog's inter-broker port is

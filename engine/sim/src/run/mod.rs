@@ -13,7 +13,7 @@
 //! | [`cluster`] | simulation of a replicated cluster |
 //! | [`transactions`] | simulation of transactional producers and `read_committed` consumers |
 //! | `backlog` | backlog limits and forced deferral |
-//! | `io_limits` | IOPS limits, stated or not |
+//! | `io_limits` | IOPS limits, stated or not, and write-through disks |
 //! | `cache` | the limits of the record cache |
 //! | `stored_journal` | finds frames and deferred ranges on a stopped machine's disk |
 //! | `durability` | changes of `flush.messages`, and the records that a power loss may take |

@@ -426,8 +426,8 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
 
     /// Reserves space for `additional` bytes.
     ///
-    /// The first buffer is sized from the last two frames, and each further one at least doubles. An isolated small
-    /// append thus pins only one block, while a large frame needs few buffers and few writes.
+    /// The first buffer is sized from the last two frames, so an isolated small append pins only one block. Each buffer
+    /// costs one write, so a buffer below the maximum size is replaced by a larger one, unless memory is short.
     fn reserve(
         &mut self,
         additional: usize,
@@ -437,6 +437,16 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         // The padding at the end of the frame needs no extra space, because buffers are always whole blocks.
         let need = start + additional;
         while self.capacity < need {
+            if let Some(last) = self.buffers.last_mut().filter(|last| last.len() < IO_BYTES_MAX) {
+                let before = self.capacity - last.len();
+                if let Some(mut larger) = allocate((need - before).next_power_of_two().min(IO_BYTES_MAX)) {
+                    let used = self.bytes.saturating_sub(before);
+                    larger[..used].copy_from_slice(&last[..used]);
+                    self.capacity = before + larger.len();
+                    *last = larger;
+                    continue;
+                }
+            }
             let missing = (need - self.capacity).next_power_of_two();
             let predicted = self.recent[0].min(self.recent[1]).next_power_of_two();
             let grow = self.buffers.last().map_or(predicted, |last| last.len() * 2);

@@ -8,7 +8,7 @@ use base::Offset;
 use metadata::config::TopicSettings;
 use sim_machine::script::{append, batch, hosted, journals, key, produce};
 use sim_machine::{IoCap, SimDisk, World, script};
-use storage::shard::{DiskLimits, DiskScheduler, ScrubLimits, Shard, ShardSettings, ShardStats};
+use storage::shard::{DiskScheduler, ScrubLimits, Shard, ShardSettings, ShardStats};
 
 const SECOND: Duration = Duration::from_secs(1);
 const PARTITIONS: i32 = 4;
@@ -156,24 +156,6 @@ fn a_quarter_of_the_bandwidth_is_written_twice_without_throttling() {
 }
 
 #[test]
-fn an_unknown_iops_limit_is_learned_and_forgotten_once_it_is_lifted() {
-    for cap in [VOLUME, VOLUME.shared()] {
-        on_rig(async move |rig| {
-            rig.cap(cap, false);
-            rig.produce_at(500, 1 << 10);
-            assert!(rig.measure(0, 1).await.throttled >= 8, "the load exceeds the limit");
-            // Without pacing, all 200 slices would end in a stall. With it, only those of one probe do.
-            let run = rig.measure(12, 20).await;
-            assert!(run.throttled <= 30, "{run:?}");
-            assert!(rig.scheduler.limits().write.ops.abs_diff(IOPS) < IOPS / 20);
-            rig.world.faults(|faults| faults.io_cap = None);
-            rig.measure(75, 1).await;
-            assert_eq!(rig.scheduler.limits(), DiskLimits::default());
-        });
-    }
-}
-
-#[test]
 fn a_lone_request_does_not_wait() {
     on_rig(async |rig| {
         rig.cap(VOLUME, true);
@@ -197,14 +179,14 @@ fn random_stalls_of_a_fast_disk_are_not_mistaken_for_a_limit() {
 }
 
 #[test]
-fn a_cpu_quota_is_not_mistaken_for_a_disk_limit() {
+fn a_cpu_quota_is_not_mistaken_for_a_saturated_disk() {
     on_rig(async |rig| {
-        rig.produce_at(5_000, 100);
+        rig.produce_at(5_000, 5 << 10);
         for _ in 0..30 {
             rig.world.sleep(Duration::from_millis(20)).await;
             rig.world.skip(Duration::from_millis(80));
-            assert_eq!(rig.scheduler.limits(), DiskLimits::default());
         }
+        assert_eq!(rig.shard.stats().backlog_bytes_deferred, 0);
     });
 }
 
@@ -261,7 +243,7 @@ fn a_consumer_that_catches_up_gets_the_read_bandwidth_before_the_scrubber() {
 }
 
 #[test]
-fn reads_are_not_paced_if_their_unknown_limit_is_separate_from_that_of_writes() {
+fn reads_are_not_paced_without_a_stated_limit() {
     on_rig(async |rig| {
         catch_up_under_load(&rig, CATCH_UP_VOLUME, false, 1).await;
         assert_eq!(rig.shard.stats().paced_read_ms, 0);
@@ -274,21 +256,6 @@ fn reads_leave_commits_their_part_of_a_shared_limit() {
         let (alone, run) = catch_up_under_load(&rig, CATCH_UP_VOLUME.shared(), true, 1).await;
         assert!(run.bytes_out > CATCH_UP_BANDWIDTH / 4, "{run:?}");
         assert!(run.p99 <= 2 * alone.p99, "{alone:?} {run:?}");
-    });
-}
-
-#[test]
-fn reads_leave_commits_their_part_of_a_learned_shared_limit_between_probes() {
-    on_rig(async |rig| {
-        let mut runs = vec![catch_up_under_load(&rig, CATCH_UP_VOLUME.shared(), false, 20).await.1];
-        for _ in 1..12 {
-            runs.push(rig.measure(0, 2).await);
-        }
-        let bytes_out = runs.iter().map(|run| run.bytes_out).sum::<u64>() / runs.len() as u64;
-        assert!(bytes_out > CATCH_UP_BANDWIDTH / 4, "{runs:?}");
-        // A probe stalls commits. Without pacing, every measurement would have such stalls.
-        let calm = runs.iter().filter(|run| run.p99 <= Duration::from_millis(5)).count();
-        assert!(calm >= runs.len() / 2, "{runs:?}");
     });
 }
 

@@ -74,7 +74,7 @@ pub enum Feature {
     Telemetry,
     /// A group of any type gets more partitions, has its offsets reset and loses members to session expiry
     GroupOperations,
-    /// Disks limit their operations per second, and brokers either know the limit or have to learn it
+    /// Disks limit their operations per second, and brokers may or may not know the limit
     IopsLimits,
     /// Clients share a slow link, so do the connections of one broker, and network buffers are scarce
     SlowLinks,
@@ -84,6 +84,8 @@ pub enum Feature {
     MemoryLimits,
     /// Topics are tiered with a short local retention, their tiering settings change, and the bucket has faults
     Tiering,
+    /// Disks have no volatile write cache, or wrongly report whether they have one
+    WriteThrough,
 }
 
 impl Feature {
@@ -145,6 +147,7 @@ impl FeatureOverrides {
                 Feature::LogDirs
                 | Feature::Telemetry
                 | Feature::IopsLimits
+                | Feature::WriteThrough
                 | Feature::SlowLinks
                 | Feature::RecordCache
                 | Feature::MemoryLimits

@@ -160,10 +160,13 @@ impl<'a> Machines<'a> {
         }
         setup.directory = Uuid::from_u128(100 * (1 + machine.disks_replaced) + broker as u128);
         with_log_dirs(&mut setup, self.universe.machine(broker), &machine.disks);
-        let io_limits = match plan.has(Feature::IopsLimits) {
+        let mut io_limits = match plan.has(Feature::IopsLimits) {
             true => IoLimitPlan::enabled(&mut Feature::IopsLimits.random(plan.seed).split()),
             false => IoLimitPlan::default(),
         };
+        if plan.has(Feature::WriteThrough) {
+            io_limits = self.universe.random(|random| io_limits.with_write_through(random));
+        }
         let world = self.universe.machine(broker);
         setup.scheduler = io_limits.apply(world);
         for dir in &mut setup.extra_dirs {

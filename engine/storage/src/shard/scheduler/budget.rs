@@ -16,6 +16,10 @@ use super::load::{Load, Resource};
 /// 100 ms slices in which a cgroup grants its budget.
 const BURST: Duration = Duration::from_millis(5);
 
+/// The unused operations that the ceiling of commits keeps, because one request makes many shards commit at once. That
+/// ceiling is low enough that a slice still holds this burst.
+const COMMIT_BURST: Duration = Duration::from_millis(12);
+
 /// A kind of I/O with its own priority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::shard) enum IoClass {
@@ -71,10 +75,8 @@ impl IoClass {
         })
     }
 
-    /// Whether the class obeys a learned limit. A wrong estimate must not reduce the throughput of producers, so their
-    /// writes ignore learned limits on bytes.
-    fn obeys_estimate(self, resource: Resource) -> bool {
-        !(resource.is_bytes() && matches!(self, Self::Commit | Self::SegmentWrite))
+    fn ceiling_burst(self, resource: Resource) -> Duration {
+        if self == Self::Commit && !resource.is_bytes() { COMMIT_BURST } else { BURST }
     }
 }
 
@@ -87,9 +89,9 @@ impl Bucket {
         Instant(self.0.load(Relaxed)).since(now)
     }
 
-    /// Spends `nanos` of budget, after forgiving any debt beyond `debt_max`.
-    fn spend(&self, now: Instant, debt_max: Duration, nanos: u64) {
-        let (earliest, latest) = (now.0.saturating_sub(BURST.as_nanos() as u64), now.after(debt_max).0);
+    /// Spends `nanos` of budget, after dropping any debt beyond `debt_max` and any credit beyond `burst`.
+    fn spend(&self, now: Instant, burst: Duration, debt_max: Duration, nanos: u64) {
+        let (earliest, latest) = (now.0.saturating_sub(burst.as_nanos() as u64), now.after(debt_max).0);
         self.update(|spent| spent.clamp(earliest, latest).saturating_add(nanos));
     }
 
@@ -101,11 +103,10 @@ impl Bucket {
     }
 }
 
-/// The limits and buckets of one resource. A limit of 0 is no limit.
+/// The limit and buckets of one resource. A limit of 0 is no limit.
 #[derive(Debug, Default)]
 struct Account {
-    stated: AtomicU64,
-    learned: AtomicU64,
+    limit: AtomicU64,
     used: AtomicU64,
     ceilings: [Bucket; IoClass::COUNT],
     shares: [Bucket; IoClass::COUNT],
@@ -128,18 +129,13 @@ pub(super) fn lower_limit(a: u64, b: u64) -> u64 {
 pub(super) struct Budget([Account; Resource::COUNT]);
 
 impl Budget {
-    pub(super) fn set_stated(&self, limits: Load) {
-        self.0.iter().zip(limits.0).for_each(|(account, limit)| account.stated.store(limit, Relaxed));
+    pub(super) fn set_limits(&self, limits: Load) {
+        self.0.iter().zip(limits.0).for_each(|(account, limit)| account.limit.store(limit, Relaxed));
     }
 
-    pub(super) fn set_learned(&self, limits: Load) {
-        self.0.iter().zip(limits.0).for_each(|(account, limit)| account.learned.store(limit, Relaxed));
-    }
-
-    /// The lower of the stated and the learned limit, or 0 if there is neither.
+    /// The stated limit, or 0 if there is none.
     pub(super) fn limit(&self, resource: Resource) -> u64 {
-        let account = &self.0[resource as usize];
-        lower_limit(account.stated.load(Relaxed), account.learned.load(Relaxed))
+        self.0[resource as usize].limit.load(Relaxed)
     }
 
     /// The running total of the disk's I/O.
@@ -147,21 +143,18 @@ impl Budget {
         Load(self.0.each_ref().map(|account| account.used.load(Relaxed)))
     }
 
-    /// Yields each resource of `load` that limits `class`, with its account, the amount and the limit.
-    fn limited(&self, class: IoClass, load: Load) -> impl Iterator<Item = (Resource, &Account, u64, u64)> {
+    /// Yields each resource of `load` that has a limit, with its account, the amount and the limit.
+    fn limited(&self, load: Load) -> impl Iterator<Item = (Resource, &Account, u64, u64)> {
         load.used().filter_map(move |(resource, amount)| {
             let account = &self.0[resource as usize];
-            let limit = match class.obeys_estimate(resource) {
-                true => self.limit(resource),
-                false => account.stated.load(Relaxed),
-            };
+            let limit = self.limit(resource);
             (limit > 0).then_some((resource, account, amount, limit))
         })
     }
 
     /// Whether any limit applies to this load.
-    pub(super) fn is_limited(&self, class: IoClass, load: Load) -> bool {
-        self.limited(class, load).next().is_some()
+    pub(super) fn is_limited(&self, load: Load) -> bool {
+        self.limited(load).next().is_some()
     }
 
     /// Counts I/O that is starting, whatever its class.
@@ -182,7 +175,7 @@ impl Budget {
     pub(super) fn delay(&self, class: IoClass, load: Load, now: Instant) -> Duration {
         let i = class as usize;
         let debts = self
-            .limited(class, load)
+            .limited(load)
             .map(|(_, account, ..)| account.ceilings[i].debt(now).min(account.shares[i].debt(now)));
         debts.max().unwrap_or_default()
     }
@@ -190,24 +183,83 @@ impl Budget {
     /// Charges a load that starts after `delay` to the class's share. Earlier I/O that the ceiling admitted leaves no
     /// debt here, so the share is available as soon as the disk becomes busy.
     pub(super) fn admit(&self, class: IoClass, load: Load, now: Instant, delay: Duration) {
-        for (_, account, amount, limit) in self.limited(class, load) {
-            account.shares[class as usize].spend(now, delay, nanos_for(amount, limit, class.share_percent()));
+        for (_, account, amount, limit) in self.limited(load) {
+            account.shares[class as usize].spend(
+                now,
+                BURST,
+                delay,
+                nanos_for(amount, limit, class.share_percent()),
+            );
         }
     }
 
     /// Charges a load to the class's ceiling. Doing so while the load waits makes later requests queue behind it.
     pub(super) fn reserve(&self, class: IoClass, load: Load, now: Instant) {
-        for (resource, account, amount, limit) in self.limited(class, load) {
+        for (resource, account, amount, limit) in self.limited(load) {
             let nanos = nanos_for(amount, limit, class.ceiling_percent(resource));
-            account.ceilings[class as usize].spend(now, class.wait_max(), nanos);
+            account.ceilings[class as usize].spend(
+                now,
+                class.ceiling_burst(resource),
+                class.wait_max(),
+                nanos,
+            );
         }
     }
 
     /// Undoes [`Self::reserve`] when the wait ends, because [`Self::record`] then charges the actual I/O.
     pub(super) fn release(&self, class: IoClass, load: Load) {
-        for (resource, account, amount, limit) in self.limited(class, load) {
+        for (resource, account, amount, limit) in self.limited(load) {
             let nanos = nanos_for(amount, limit, class.ceiling_percent(resource));
             account.ceilings[class as usize].update(|spent| spent.saturating_sub(nanos));
+        }
+    }
+}
+
+/// What an overloaded disk has for background work, in bytes per second.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct BackgroundRate {
+    /// Each class is guaranteed its share of this.
+    pub(super) throughput: u64,
+    /// Compaction and backfill may use this instead, if it is more.
+    pub(super) spare: u64,
+}
+
+/// Holds each class of background work to a [`BackgroundRate`].
+#[derive(Debug, Default)]
+pub(super) struct BackgroundShares {
+    /// The bytes per second of each class, or 0 while it need not yield.
+    rates: [AtomicU64; IoClass::COUNT],
+    shares: [Bucket; IoClass::COUNT],
+}
+
+impl BackgroundShares {
+    /// A hung disk transfers nothing, and a share of that would stop background work long after the disk recovers.
+    const THROUGHPUT_MIN: u64 = 1 << 20;
+
+    /// Starts or continues to yield at this rate, or stops with `None`.
+    pub(super) fn set_rate(&self, now: Instant, rate: Option<BackgroundRate>) {
+        for class in [IoClass::Compaction, IoClass::Backfill, IoClass::Scrub] {
+            let allowed = rate.map_or(0, |BackgroundRate { throughput, spare }| {
+                let share = throughput.max(Self::THROUGHPUT_MIN) / 100 * class.share_percent();
+                if class == IoClass::Scrub { share } else { share.max(spare) }
+            });
+            let before = self.rates[class as usize].swap(allowed, Relaxed);
+            // The debt is a time, so convert it to the new rate.
+            let share = &self.shares[class as usize];
+            let debt = (share.debt(now).as_nanos() * u128::from(before)).checked_div(allowed.into());
+            share.update(|_| now.0.saturating_add(debt.unwrap_or(0) as u64));
+        }
+    }
+
+    pub(super) fn delay(&self, class: IoClass, now: Instant) -> Duration {
+        self.shares[class as usize].debt(now)
+    }
+
+    pub(super) fn admit(&self, class: IoClass, load: Load, now: Instant) {
+        let rate = self.rates[class as usize].load(Relaxed);
+        if rate > 0 {
+            let nanos = nanos_for(load[Resource::TotalBytes], rate, 100);
+            self.shares[class as usize].spend(now, BURST, Duration::ZERO, nanos);
         }
     }
 }

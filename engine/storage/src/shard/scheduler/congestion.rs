@@ -1,8 +1,8 @@
 //! Detects that a shard's appends queue for disk bandwidth.
 //!
 //! Idle time says little, because group commit keeps even a fast disk busy with small frames. Appends that queue for
-//! quick flushes do not count either. Deferring copies would slow those commits down, because the journal would have
-//! to write to new files instead of overwriting its old ones.
+//! quick flushes, or for the fixed latency of a network volume, do not count either. Deferring copies would slow those
+//! commits down, because the journal would have to write to new files instead of overwriting its old ones.
 
 use std::time::Duration;
 
@@ -23,6 +23,9 @@ const QUEUED_DIVISOR: u32 = 4;
 /// Slow frames are ignored as outliers, unless together they take more than 1/N of the window.
 const SLOW_DIVISOR: u32 = 10;
 
+/// A write waited for bandwidth only if it took this many times as long as a write to the unloaded disk.
+const LOADED_FACTOR: u32 = 3;
+
 /// The timestamps and size of a flushed journal frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Commit {
@@ -30,6 +33,8 @@ pub(super) struct Commit {
     pub(super) written: Instant,
     pub(super) durable: Instant,
     pub(super) bytes: u64,
+    /// The time that a write takes while the disk has no other load.
+    pub(super) unloaded: Duration,
     /// Whether the core was seen waiting for this frame. Otherwise a long commit time may mean that the core had no CPU.
     pub(super) waited_for_disk: bool,
 }
@@ -39,8 +44,8 @@ impl Commit {
         self.durable.since(self.sealed)
     }
 
-    pub(super) fn is_write_bound(&self) -> bool {
-        self.written.since(self.sealed) > self.durable.since(self.written)
+    fn is_write_bound(&self) -> bool {
+        self.written.since(self.sealed) > self.durable.since(self.written).max(self.unloaded * LOADED_FACTOR)
     }
 }
 
@@ -50,10 +55,12 @@ pub(super) struct CommitWindow {
     pub(super) start: Instant,
     /// The time for which the scheduler held commits back.
     pub(super) paced: Duration,
+    /// The total size of the frames.
+    pub(super) bytes: u64,
     frames: u64,
     /// The frames that were large or slow.
     queued_frames: u64,
-    /// The large or slow frames whose write took longer than their flush.
+    /// The large or slow frames that waited mainly for bandwidth.
     write_bound_frames: u64,
     queued: Duration,
     /// The part of `queued` that is due to slow frames.
@@ -69,6 +76,7 @@ impl CommitWindow {
 
     pub(super) fn record(&mut self, commit: &Commit) {
         self.frames += 1;
+        self.bytes += commit.bytes;
         let is_slow = commit.waited_for_disk && commit.time() >= SLOW_FRAME_TIME;
         if commit.bytes >= QUEUED_FRAME_BYTES || is_slow {
             let time = commit.durable.since(commit.sealed.max(self.counted_to));
@@ -82,13 +90,18 @@ impl CommitWindow {
         }
     }
 
+    pub(super) fn mean_frame_bytes(&self) -> u64 {
+        self.bytes / self.frames.max(1)
+    }
+
     /// Whether the disk made appends queue. Most frames must show it, because a noisy disk also has a few slow frames,
     /// each followed by a large one. A queue that the scheduler itself caused says nothing about the disk.
     pub(super) fn is_congested(&self, now: Instant, had_backpressure: bool) -> bool {
         let length = now.since(self.start);
         let is_queued = self.queued_frames * 2 > self.frames && self.queued > length / QUEUED_DIVISOR;
-        let lacks_bandwidth =
-            self.slow > length / SLOW_DIVISOR || self.write_bound_frames * 2 > self.queued_frames;
+        // A journal that writes for less than half of the time leaves enough for the copies.
+        let is_write_bound = self.write_bound_frames * 2 > self.queued_frames && self.queued > length / 2;
+        let lacks_bandwidth = self.slow > length / SLOW_DIVISOR || is_write_bound;
         self.paced <= length / QUEUED_DIVISOR && (had_backpressure || is_queued && lacks_bandwidth)
     }
 }
@@ -104,7 +117,8 @@ mod tests {
         while now.since(Instant(0)) < WINDOW {
             let written = now.after(Duration::from_micros(write_us(frame)));
             let durable = written.after(Duration::from_micros(700));
-            window.record(&Commit { sealed: now, written, durable, bytes, waited_for_disk: true });
+            let unloaded = Duration::from_micros(500);
+            window.record(&Commit { sealed: now, written, durable, bytes, unloaded, waited_for_disk: true });
             (now, frame) = (durable, frame + 1);
         }
         window.is_congested(now, false)
@@ -115,6 +129,11 @@ mod tests {
         assert!(!is_congested(256 << 10, |_| 300));
         assert!(!is_congested(256 << 10, |frame| if frame % 5 == 0 { 9_000 } else { 300 }));
         assert!(!is_congested(256 << 10, |frame| if frame == 7 { 30_000 } else { 300 }));
+    }
+
+    #[test]
+    fn disk_is_not_congested_if_writes_take_little_more_than_without_load() {
+        assert!(!is_congested(256 << 10, |_| 1_200));
     }
 
     #[test]

@@ -6,8 +6,19 @@ use std::time::Duration;
 use base::io::IO_BYTES_MAX;
 
 /// The operations that a flush is charged. Besides flushing the device's cache, ext4 usually writes the file's metadata:
-/// a cgroup counts 2.7 to 3 operations for each write with its flush.
+/// a cgroup counts 2.7 to 3 operations for each write with its flush. Without a volatile cache, committing changed
+/// metadata to the file system's journal costs about as much.
 const FLUSH_OPS: u64 = 2;
+
+/// The commits per second that a disk should allow each shard. The scheduler gives commits 85 % of that, which is one
+/// every 6.5 ms, or about the default `linger.ms` of Kafka's producer.
+const COMMITS_PER_SHARD: u64 = 180;
+
+/// The IOPS that each shard needs so that the commits of a light load rarely wait for the disk's limit.
+#[must_use]
+pub fn iops_per_shard(is_write_through: bool) -> u64 {
+    COMMITS_PER_SHARD * if is_write_through { 1 } else { 1 + FLUSH_OPS }
+}
 
 /// A quantity that a disk can limit. A cgroup limits each direction separately, and a cloud volume limits their sum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,10 +101,25 @@ impl Add for Load {
     }
 }
 
+/// What it costs to make a written journal frame durable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::shard) enum CommitFlush {
+    /// The device has no volatile cache and the write changes no file system metadata, so the kernel has no I/O to add.
+    Free,
+    /// The kernel must flush the device's cache or write metadata.
+    Charged,
+}
+
+impl CommitFlush {
+    pub(super) fn load(self) -> Load {
+        Load::flushes(usize::from(self == CommitFlush::Charged))
+    }
+}
+
 /// A limit on operations and on bytes. 0 means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RateLimit {
-    /// Operations per second. A flush counts as two writes.
+    /// Operations per second. A flush that reaches the device counts as two writes.
     pub ops: u64,
     /// Bytes per second.
     pub bytes: u64,
@@ -111,6 +137,12 @@ pub struct DiskLimits {
 }
 
 impl DiskLimits {
+    /// The lowest IOPS limit that applies to writes, if there is one.
+    #[must_use]
+    pub fn write_iops(&self) -> Option<u64> {
+        [self.write.ops, self.total.ops].into_iter().filter(|ops| *ops > 0).min()
+    }
+
     pub(super) fn from_fn(limit: impl Fn(Resource) -> u64) -> DiskLimits {
         let rate = |ops, bytes| RateLimit { ops: limit(ops), bytes: limit(bytes) };
         DiskLimits {

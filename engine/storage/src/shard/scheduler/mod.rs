@@ -1,8 +1,8 @@
 //! Shares a disk's operations and bandwidth between commits, segment writes, reads, compaction, backfill and scrubbing.
 //!
 //! A volume with a limit is fast until its budget is spent, and then stalls every request. The scheduler spreads the
-//! I/O out so that this does not happen. It knows a limit because it was stated, or because the disk has throttled
-//! commits. Without a limit, no I/O waits.
+//! I/O out so that this does not happen. It uses only the limits that the operator or a cgroup has stated. Without
+//! one, commits, segment writes and reads never wait, and background work yields while appends queue for the disk.
 //!
 //! The scheduler only delays the start of an operation or the sealing of a frame, for a bounded time. A wait never
 //! depends on another task, so it cannot deadlock, and it does not count as time spent waiting for the disk.
@@ -12,15 +12,13 @@
 //! | `load` | The quantities that a disk can limit |
 //! | `budget` | The token buckets that give each class of I/O its priority and its guaranteed share |
 //! | `congestion` | Detects that a shard's appends queue for disk bandwidth |
-//! | `throttling` | Tells the periodic stalls of a throttled disk from random ones |
-//! | `estimate` | Learns the limits that were not stated |
+//! | `saturation` | Decides when segment writes are deferred and background work yields |
 //! | `shared` | `DiskScheduler`, the state that the shards of one disk share |
 //! | `scheduled_disk` | A shard's disk, which counts and paces its I/O |
 
 pub(in crate::shard) mod budget;
 mod congestion;
-mod estimate;
 pub(in crate::shard) mod load;
+mod saturation;
 pub(in crate::shard) mod scheduled_disk;
 pub(in crate::shard) mod shared;
-mod throttling;

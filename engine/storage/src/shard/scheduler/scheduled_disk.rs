@@ -12,15 +12,14 @@ use base::io::{Disk, DiskResult, FileName};
 
 use super::budget::{Budget, IoClass};
 use super::congestion::{Commit, CommitWindow, WINDOW};
-use super::load::Load;
+use super::load::{CommitFlush, Load};
 use super::shared::DiskScheduler;
-use super::throttling::STALL_MIN;
 
 /// Background work sleeps for at most this long at a time, so that it notices a shutdown or a reason to hurry.
 const BACKGROUND_SLEEP_MAX: Duration = Duration::from_millis(50);
 
-/// A commit counts as stalled only if it takes this many times as long as the median commit.
-const STALL_FACTOR: u32 = 4;
+/// A commit that takes this long is slow, either because of the disk or because the core had no CPU.
+const STALL_MIN: Duration = Duration::from_millis(5);
 
 /// For this long after a slow commit, each commit runs with a timer. A disk without stalls needs no timers.
 const WATCH_TIME: Duration = Duration::from_secs(2);
@@ -48,14 +47,14 @@ pub(in crate::shard) struct ScheduledDisk<D: Disk> {
 #[derive(Default)]
 struct CommitStats {
     window: CommitWindow,
-    /// The bytes of the frames in `window`.
-    journaled: u64,
+    /// The mean size of the frames in the previous window.
+    mean_frame_bytes: u64,
     /// The shard's count of appends that met backpressure, at the start of `window`.
     appends_waited: u64,
     /// The load of the last commit, which predicts that of the next.
     last_load: Load,
-    /// An approximation of the median commit time.
-    median: Duration,
+    /// The shortest journal write so far, which shows the latency of the unloaded disk.
+    fastest_write: Option<Duration>,
     watch_until: Instant,
     /// When the core was last seen running while a commit was overdue.
     seen_waiting: Instant,
@@ -105,9 +104,19 @@ impl<D: Disk> ScheduledDisk<D> {
         self.scheduler.get().is_some_and(DiskScheduler::is_saturated)
     }
 
+    /// Whether the device is said to have no volatile write cache. See [`DiskScheduler::set_write_through`].
+    pub(in crate::shard) fn is_write_through(&self) -> bool {
+        self.scheduler.get().is_some_and(DiskScheduler::is_write_through)
+    }
+
+    /// The mean size of the shard's recent durable frames.
+    pub(in crate::shard) fn mean_frame_bytes(&self) -> u64 {
+        self.commits.borrow().mean_frame_bytes
+    }
+
     /// Whether `load` is subject to a limit, and so may have to wait.
-    pub(in crate::shard) fn is_paced(&self, class: IoClass, load: Load) -> bool {
-        self.budget_for(class, load).is_some()
+    pub(in crate::shard) fn is_paced(&self, load: Load) -> bool {
+        self.budget_for(load).is_some()
     }
 
     /// The total time that `class` has waited for the budget.
@@ -115,15 +124,15 @@ impl<D: Disk> ScheduledDisk<D> {
         self.waited[class as usize].get()
     }
 
-    fn budget_for(&self, class: IoClass, load: Load) -> Option<&Budget> {
+    fn budget_for(&self, load: Load) -> Option<&Budget> {
         let budget = self.scheduler.get()?.budget();
-        (self.is_pacing.get() && budget.is_limited(class, load)).then_some(budget)
+        (self.is_pacing.get() && budget.is_limited(load)).then_some(budget)
     }
 
     /// Waits until `load` fits the budget, and returns the length of the wait. Requests of one class start in arrival
     /// order, across all shards.
     pub(in crate::shard) async fn pace(&self, class: IoClass, load: Load) -> Duration {
-        let Some(budget) = self.budget_for(class, load) else { return Duration::ZERO };
+        let Some(budget) = self.budget_for(load) else { return Duration::ZERO };
         let now = self.disk.now();
         let delay = budget.delay(class, load, now).min(class.wait_max());
         budget.admit(class, load, now, delay);
@@ -138,11 +147,12 @@ impl<D: Disk> ScheduledDisk<D> {
     /// Returns true at once if a step of background work may start. Otherwise sleeps briefly and returns false, and the
     /// caller must check again whether the step is still wanted.
     pub(in crate::shard) async fn try_start(&self, class: IoClass, load: Load) -> bool {
-        let Some(budget) = self.budget_for(class, load) else { return true };
-        let now = self.disk.now();
-        let delay = budget.delay(class, load, now);
+        let Some(scheduler) = self.scheduler.get().filter(|_| self.is_pacing.get()) else { return true };
+        let (budget, background, now) = (scheduler.budget(), scheduler.background(), self.disk.now());
+        let delay = budget.delay(class, load, now).max(background.delay(class, now));
         if delay.is_zero() {
             budget.admit(class, load, now, delay);
+            background.admit(class, load, now);
         } else {
             self.sleep_for(class, delay.min(BACKGROUND_SLEEP_MAX)).await;
         }
@@ -162,13 +172,14 @@ impl<D: Disk> ScheduledDisk<D> {
         !delay.is_zero()
     }
 
-    /// Runs the I/O of a commit that writes `buffers` and flushes them, and notes whether the disk keeps it waiting.
+    /// Runs the I/O of a commit that writes `buffers`, and notes whether the disk keeps it waiting.
     pub(in crate::shard) async fn watch_commit<'a, T>(
         &self,
         buffers: impl Iterator<Item = &'a D::Chunk>,
+        flush: CommitFlush,
         mut commit: Pin<&mut impl Future<Output = T>>,
     ) -> T {
-        let load = buffers.fold(Load::flushes(1), |load, chunk| load + Load::writes(1, chunk.len() as u64));
+        let load = buffers.fold(flush.load(), |load, chunk| load + Load::writes(1, chunk.len() as u64));
         let (mut began, watch_until) = (self.disk.now(), self.commits.borrow().watch_until);
         self.commits.borrow_mut().last_load = load;
         while began < watch_until {
@@ -190,6 +201,12 @@ impl<D: Disk> ScheduledDisk<D> {
         commit.await
     }
 
+    /// Records how long a direct write to the journal took, and returns the shortest such time.
+    pub(in crate::shard) fn record_write_time(&self, time: Duration) -> Duration {
+        let fastest = &mut self.commits.borrow_mut().fastest_write;
+        *fastest.insert(fastest.map_or(time, |fastest| fastest.min(time)))
+    }
+
     /// Records the commit of a flushed journal frame of `bytes`.
     pub(in crate::shard) fn record_commit(
         &self,
@@ -198,20 +215,20 @@ impl<D: Disk> ScheduledDisk<D> {
         durable: Instant,
         bytes: u64,
     ) {
-        let Some(scheduler) = self.scheduler.get() else { return };
+        let unloaded = self.record_write_time(written.since(sealed));
         let stats = &mut *self.commits.borrow_mut();
-        let commit = Commit { sealed, written, durable, bytes, waited_for_disk: stats.seen_waiting > sealed };
+        let commit = Commit {
+            sealed,
+            written,
+            durable,
+            bytes,
+            unloaded,
+            waited_for_disk: stats.seen_waiting > sealed,
+        };
         stats.window.record(&commit);
-        stats.journaled += bytes;
-        let time = commit.time();
-        if time >= STALL_MIN {
+        if commit.time() >= STALL_MIN {
             stats.watch_until = durable.after(WATCH_TIME);
         }
-        if commit.waited_for_disk && time >= stats.median * STALL_FACTOR {
-            scheduler.report_stall(sealed, if commit.is_write_bound() { written } else { durable });
-        }
-        let step = stats.median / 16 + Duration::from_micros(10);
-        stats.median = time.clamp(stats.median.saturating_sub(step), stats.median + step);
     }
 
     /// Reports the shard's commits to the scheduler if a window has ended. Call it on every tick.
@@ -222,8 +239,8 @@ impl<D: Disk> ScheduledDisk<D> {
         };
         let had_backpressure = std::mem::replace(&mut stats.appends_waited, appends_waited) < appends_waited;
         let window = std::mem::replace(&mut stats.window, CommitWindow::starting_at(now));
-        let journaled = std::mem::take(&mut stats.journaled);
-        scheduler.report_window(now, journaled, window.is_congested(now, had_backpressure));
+        stats.mean_frame_bytes = window.mean_frame_bytes();
+        scheduler.report_window(now, window.bytes, window.is_congested(now, had_backpressure));
     }
 
     fn record(&self, load: Load) {
@@ -288,6 +305,17 @@ impl<D: Disk> ScheduledDisk<D> {
         self.disk.write(file, at, chunk)
     }
 
+    /// Counts as one operation, so use it only where the flush is [`CommitFlush::Free`].
+    pub(in crate::shard) fn write_synced(
+        &self,
+        file: &D::File,
+        at: u64,
+        chunk: D::Chunk,
+    ) -> impl Future<Output = DiskResult<()>> {
+        self.record(Load::writes(1, chunk.len() as u64));
+        self.disk.write_synced(file, at, chunk)
+    }
+
     pub(in crate::shard) fn flush(&self, file: &D::File) -> impl Future<Output = DiskResult<()>> {
         self.record(Load::flushes(1));
         self.disk.flush(file)
@@ -297,8 +325,9 @@ impl<D: Disk> ScheduledDisk<D> {
         &self,
         file: &D::File,
         others: &[D::File],
+        flush: CommitFlush,
     ) -> impl Future<Output = DiskResult<()>> {
-        self.record(Load::flushes(1));
+        self.record(flush.load());
         self.disk.flush_with(file, others)
     }
 

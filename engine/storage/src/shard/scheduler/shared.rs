@@ -6,15 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::Instant;
 
-use super::budget::{Budget, lower_limit};
+use super::budget::{BackgroundShares, Budget, lower_limit};
 use super::congestion::WINDOW;
-use super::estimate::{LimitEstimate, Overload};
 use super::load::{DiskLimits, Load, Resource};
-use super::throttling::StallHistory;
-
-/// The disk is saturated if writing every record twice would take more than this percentage of its bandwidth. The rest
-/// is for indexes and checkpoints, and keeps segment writes from falling behind.
-const SATURATED_PERCENT: u64 = 85;
+use super::saturation::{DiskWindow, Saturation};
 
 /// Schedules the I/O of all shards on one disk. Clones share the same state.
 #[derive(Clone, Debug, Default)]
@@ -23,15 +18,16 @@ pub struct DiskScheduler(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     budget: Budget,
+    background: BackgroundShares,
+    is_write_through: AtomicBool,
     is_saturated: AtomicBool,
-    /// A shard takes this lock only at the end of a window and after a stall.
+    /// A shard takes this lock only at the end of a window.
     observations: Mutex<Observations>,
 }
 
 #[derive(Debug, Default)]
 struct Observations {
-    estimate: LimitEstimate,
-    stalls: StallHistory,
+    saturation: Saturation,
     window_start: Instant,
     /// The disk's running total of I/O at `window_start`.
     used_before: Load,
@@ -43,13 +39,35 @@ struct Observations {
 impl DiskScheduler {
     /// Sets the limits that the operator or the operating system has stated. They may change at any time.
     pub fn set_limits(&self, limits: DiskLimits) {
-        self.0.budget.set_stated(limits.rates());
+        self.0.budget.set_limits(limits.rates());
     }
 
-    /// The limits in force, each the lower of the stated and the learned one.
+    /// The stated limits.
     #[must_use]
     pub fn limits(&self) -> DiskLimits {
         DiskLimits::from_fn(|resource| self.0.budget.limit(resource))
+    }
+
+    /// States whether the device lacks a volatile write cache. This selects the cheaper of two ways to commit. Both are
+    /// durable on any device, so the value may be wrong or change at any time.
+    pub fn set_write_through(&self, is_write_through: bool) {
+        self.0.is_write_through.store(is_write_through, Relaxed);
+    }
+
+    /// See [`Self::set_write_through`].
+    #[must_use]
+    pub fn is_write_through(&self) -> bool {
+        self.0.is_write_through.load(Relaxed)
+    }
+
+    /// Whether `other` is a clone of this scheduler.
+    #[must_use]
+    pub fn is_same_disk(&self, other: &DiskScheduler) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    pub(super) fn background(&self) -> &BackgroundShares {
+        &self.0.background
     }
 
     pub(super) fn budget(&self) -> &Budget {
@@ -60,16 +78,7 @@ impl DiskScheduler {
         self.0.is_saturated.load(Relaxed)
     }
 
-    /// Records that the disk held up a commit for much longer than usual.
-    pub(super) fn report_stall(&self, began: Instant, ended: Instant) {
-        let mut seen = self.observations();
-        if let Some(rates) = seen.stalls.record(began, ended, self.0.budget.used()) {
-            seen.estimate.on_overload(ended, Overload::Throttled, rates);
-            self.0.budget.set_learned(seen.estimate.limits());
-        }
-    }
-
-    /// Records one shard's window, in which it committed `journaled` bytes. Updates the estimate once per window,
+    /// Records one shard's window, in which it committed `journaled` bytes. Checks for saturation once per window,
     /// however many shards report.
     pub(super) fn report_window(&self, now: Instant, journaled: u64, is_congested: bool) {
         let (seen, budget) = (&mut *self.observations(), &self.0.budget);
@@ -81,19 +90,16 @@ impl DiskScheduler {
         }
         let used = budget.used();
         let rates = used.since(seen.used_before).per_second(length);
-        if !seen.is_congested {
-            if seen.journaled == 0 {
-                seen.estimate.on_idle();
-            }
-            seen.estimate.on_calm(now, rates);
-        } else if seen.estimate.on_overload(now, Overload::Congested, rates) {
-            seen.stalls.clear();
-        }
-        budget.set_learned(seen.estimate.limits());
-        let bandwidth = lower_limit(budget.limit(Resource::WriteBytes), budget.limit(Resource::TotalBytes));
-        let needed = Load::writing(2 * seen.journaled).per_second(length)[Resource::WriteBytes];
-        let is_short = bandwidth > 0 && needed > bandwidth / 100 * SATURATED_PERCENT;
-        self.0.is_saturated.store(seen.is_congested || is_short, Relaxed);
+        let window = DiskWindow {
+            is_congested: seen.is_congested,
+            journaled: Load::writing(seen.journaled).per_second(length)[Resource::WriteBytes],
+            written: rates[Resource::WriteBytes],
+            transferred: rates[Resource::TotalBytes],
+            limit: lower_limit(budget.limit(Resource::WriteBytes), budget.limit(Resource::TotalBytes)),
+        };
+        let relief = seen.saturation.update(now, window);
+        self.0.is_saturated.store(relief.defers_copies, Relaxed);
+        self.0.background.set_rate(now, relief.background);
         (seen.window_start, seen.used_before, seen.journaled, seen.is_congested) = (now, used, 0, false);
     }
 

@@ -6,6 +6,10 @@
 //! frame. New appends fill the next frame in the meantime, so under load frames grow and more appends share each flush.
 //! On a disk with limits, the scheduler also keeps the next frame open until its commit fits the budget.
 //!
+//! On a device without a volatile cache, a frame that is a single overwrite uses `Disk::write_synced` instead of a write
+//! and a flush. That makes only its own bytes durable, which is enough: the file's header is flushed before its first
+//! frame, every earlier frame is made durable by its own commit, and relaxed frames are in other files.
+//!
 //! Relaxed frames are written one at a time, because a write to the page cache leaves nothing to overlap.
 //!
 //! A frame's extents are written to their segments concurrently and must also be durable before the acknowledgement.
@@ -24,6 +28,7 @@ use smallvec::SmallVec;
 use super::state::Committer;
 use crate::journal::{JournalLocation, Lane};
 use crate::shard::disk::transfer::{write_chunks, write_chunks_cached};
+use crate::shard::scheduler::load::CommitFlush;
 use crate::shard::write::journal::flight::InFlightFrame;
 use crate::shard::write::journal::frame_times::FrameTimes;
 use crate::shard::write::journal::seal::PlacedFrame;
@@ -94,8 +99,13 @@ impl<D: Disk> Committer<D> {
         let persisted = match lane {
             Lane::Durable => {
                 let buffers = flight.chunks.iter().chain(flight.extents.iter().flat_map(|e| &e.chunks));
-                let persist = pin!(self.persist_durable(&flight, &file, location.position));
-                self.env.disk.watch_commit(buffers, persist).await
+                let is_overwrite = self.journal.files.note_write(location.file, location.position + bytes);
+                let flush = match is_overwrite && self.env.disk.is_write_through() {
+                    true => CommitFlush::Free,
+                    false => CommitFlush::Charged,
+                };
+                let persist = pin!(self.persist_durable(&flight, &file, location.position, flush));
+                self.env.disk.watch_commit(buffers, flush, persist).await
             }
             Lane::Relaxed => self.persist_relaxed(&flight, &file, location, frame.needs_flush).await,
         };
@@ -146,16 +156,24 @@ impl<D: Disk> Committer<D> {
         flight: &InFlightFrame<D>,
         file: &D::File,
         at: u64,
+        flush: CommitFlush,
     ) -> DiskResult<Option<FrameTimes>> {
         let disk = &self.env.disk;
         let shares_flush =
             flight.extents.iter().any(|blocks| blocks.in_place) && !planted(Bug::FlushBeforeExtents);
         // Pin in place: this future holds several writes, and each move would copy 8 KiB per frame.
         let journal_write = pin!(async {
+            if let [chunk] = &flight.chunks[..]
+                && flush == CommitFlush::Free
+                && !shares_flush
+            {
+                disk.write_synced(file, at, chunk.clone()).await?;
+                return Ok(disk.now());
+            }
             write_chunks(disk, file, at, &flight.chunks).await?;
             let written = disk.now();
             if !shares_flush {
-                disk.flush(file).await?;
+                disk.flush_with(file, &[], flush).await?;
             }
             Ok(written)
         });
@@ -174,7 +192,7 @@ impl<D: Disk> Committer<D> {
             "an extent failed without an error"
         );
         if shares_flush {
-            disk.flush_with(file, &flight.overwritten())
+            disk.flush_with(file, &flight.overwritten(), flush)
                 .await
                 .inspect_err(|error| self.journal.mark_journal_failed(Lane::Durable, error))?;
         }

@@ -14,6 +14,9 @@ use crate::shard::scheduler::budget::IoClass;
 use crate::shard::scheduler::load::Load;
 use crate::shard::write::buffer::state::WriteBuffer;
 
+/// For smaller frames, a metadata write with every commit costs a saturated disk more than zero-filling the file once.
+const UNFILLED_FRAME_BYTES_MIN: u64 = 32 * 1024;
+
 /// The journal files of both lanes, with their open handles.
 pub(crate) struct JournalFiles<D: Disk> {
     env: Rc<ShardEnv<D>>,
@@ -28,6 +31,8 @@ struct LaneFiles<F> {
     ring: JournalRing,
     /// The open files, by number.
     handles: FxHashMap<u32, F>,
+    /// Where the unwritten file system extents begin in each file that this run created. Older files count as written.
+    unwritten_from: FxHashMap<u32, u64>,
     next_file: u32,
     /// Whether the open frame is waiting for a free journal file.
     starved: bool,
@@ -38,6 +43,7 @@ impl<F> LaneFiles<F> {
         LaneFiles {
             ring: JournalRing::new(),
             handles: FxHashMap::default(),
+            unwritten_from: FxHashMap::default(),
             next_file: lane.first_file(),
             starved: false,
         }
@@ -109,13 +115,17 @@ impl<D: Disk> JournalFiles<D> {
         }
         let handle = self.env.disk.open(&name, Open::OrCreate).await?;
         self.space.record_admitted(bytes);
-        if let Err(error) = self.fill_journal(lane, &handle, &dir, bytes).await {
-            self.space.record_if_out_of_space(&error);
-            // Remove the partial file, so that repeated failed attempts do not fill the disk.
-            self.env.disk.remove(&name).await?;
-            return Err(error);
-        }
+        let filled = match self.fill_journal(lane, &handle, &dir, bytes).await {
+            Ok(filled) => filled,
+            Err(error) => {
+                self.space.record_if_out_of_space(&error);
+                // Remove the partial file, so that repeated failed attempts do not fill the disk.
+                self.env.disk.remove(&name).await?;
+                return Err(error);
+            }
+        };
         let mut state = self.state_mut(lane);
+        state.unwritten_from.insert(number, filled);
         state.handles.insert(number, handle);
         state.ring.add(JournalFile { number, bytes });
         state.starved = false;
@@ -124,30 +134,50 @@ impl<D: Disk> JournalFiles<D> {
         Ok(())
     }
 
-    /// Allocates a new journal file and makes it durable.
+    /// Allocates a new journal file and makes it durable. Returns how many bytes were zero-filled.
     ///
     /// A file of the durable lane is filled with zeros, so that commits do not have to convert unwritten file system
-    /// extents. Zero-filling is skipped while the disk is saturated or there is a backlog. On a disk with limits it
-    /// is slow, so it also stops as soon as a commit waits for the file.
-    async fn fill_journal(&self, lane: Lane, handle: &D::File, dir: &FileName, bytes: u64) -> DiskResult<()> {
-        self.env.disk.allocate(handle, bytes).await?;
-        let should_fill =
-            || lane == Lane::Durable && !self.state(lane).ring.has_held() && !self.buffer.is_disk_saturated();
+    /// extents. Zero-filling is skipped while large frames saturate the disk or there is a backlog. On a disk that is
+    /// limited or saturated it is slow, so it also stops as soon as a commit waits for the file.
+    async fn fill_journal(
+        &self,
+        lane: Lane,
+        handle: &D::File,
+        dir: &FileName,
+        bytes: u64,
+    ) -> DiskResult<u64> {
+        let disk = &self.env.disk;
+        disk.allocate(handle, bytes).await?;
+        let lacks_bandwidth = || disk.is_saturated() && disk.mean_frame_bytes() >= UNFILLED_FRAME_BYTES_MIN;
+        let should_fill = || lane == Lane::Durable && !self.state(lane).ring.has_held() && !lacks_bandwidth();
+        let mut filled = 0;
         if should_fill() {
             let mut zeros = self.buffer.acquire_io_buffer(IO_BYTES_MAX).await;
             zeros[..IO_BYTES_MAX].fill(0);
-            let chunk = self.env.disk.seal(zeros, IO_BYTES_MAX);
+            let chunk = disk.seal(zeros, IO_BYTES_MAX);
             let (class, load) = (IoClass::SegmentWrite, Load::writing(IO_BYTES_MAX as u64));
             for at in (0..bytes).step_by(IO_BYTES_MAX).take_while(|_| should_fill()) {
-                if self.is_lane_starved(lane) && self.env.disk.is_paced(class, load) {
+                if self.is_lane_starved(lane) && (disk.is_paced(load) || disk.is_saturated()) {
                     break;
                 }
-                self.env.disk.pace(class, load).await;
-                self.env.disk.write(handle, at, chunk.clone()).await?;
+                disk.pace(class, load).await;
+                disk.write(handle, at, chunk.clone()).await?;
+                filled = at + IO_BYTES_MAX as u64;
             }
         }
-        self.env.disk.flush(handle).await?;
-        self.env.disk.sync_dir(dir).await
+        disk.flush(handle).await?;
+        disk.sync_dir(dir).await?;
+        Ok(filled)
+    }
+
+    /// Records that a frame is written up to position `end` of a file. Returns whether it only overwrites blocks that
+    /// were written before. The result predicts the commit's cost, and durability does not depend on it.
+    pub(in crate::shard) fn note_write(&self, number: u32, end: u64) -> bool {
+        let mut state = self.state_mut(Lane::of_file(number));
+        state
+            .unwritten_from
+            .get_mut(&number)
+            .is_none_or(|from| end <= std::mem::replace(from, end.max(*from)))
     }
 
     /// Records the number of an existing journal file, so that new files get higher numbers.
@@ -218,6 +248,7 @@ impl<D: Disk> JournalFiles<D> {
         });
         for file in obsolete.into_iter().flatten() {
             self.state_mut(file.lane()).handles.remove(&file.number);
+            self.state_mut(file.lane()).unwritten_from.remove(&file.number);
             let name = FileName::core_dir(self.env.core).join(file_name(file.number));
             if let Err(error) = self.env.disk.remove(&name).await {
                 tracing::warn!(%error, "could not delete an obsolete journal file; it still uses disk space");
