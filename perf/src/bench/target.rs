@@ -27,6 +27,7 @@ use crate::exit::{UsageError, sentence};
 use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
 use crate::report::folder;
 use crate::report::identity;
+use crate::report::iops::IopsShortage;
 use crate::scratch::{self, ScratchDir};
 
 /// The broker or cluster under test.
@@ -224,6 +225,14 @@ impl Target {
         let read =
             |node: &Node| BacklogReading::parse(&admin::get(node.broker.admin.as_deref()?, "/metrics").ok()?);
         nodes.iter().map(read).collect()
+    }
+
+    /// The worst IOPS shortage among the local brokers.
+    pub(super) fn iops_shortage(&self) -> Option<IopsShortage> {
+        let Target::Own { nodes, .. } = self else { return None };
+        let read =
+            |node: &Node| IopsShortage::parse(&admin::get(node.broker.admin.as_deref()?, "/metrics").ok()?);
+        IopsShortage::worst(nodes.iter().filter_map(read))
     }
 
     /// The admin endpoint of each local broker.

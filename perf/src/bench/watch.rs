@@ -12,6 +12,7 @@ use super::stages::BrokerMetricsSnapshot;
 use super::target::Target;
 use crate::report::backlog::JournalBacklog;
 use crate::report::data::{DiskUse, Profile};
+use crate::report::iops::IopsShortage;
 use crate::report::json::RunReport;
 use crate::report::stages::BrokerStages;
 
@@ -25,6 +26,7 @@ pub(super) struct LocalObserver {
     pool_bytes: Option<u64>,
     stages: Option<BrokerStages>,
     backlog: Option<JournalBacklog>,
+    iops_shortage: Option<IopsShortage>,
     disk: Option<DiskUse>,
     profile: Option<Profile>,
     interference: Option<CpuInterference>,
@@ -95,6 +97,7 @@ impl LocalObserver {
         if let Some((stages, events)) = self.stages.as_mut().zip(samplers.events) {
             stages.marks = events.finish();
         }
+        self.iops_shortage = target.iops_shortage();
         // Stop the profiler last, because that is slow.
         self.profile = samplers.profiler.and_then(RunningProfiler::finish);
     }
@@ -105,6 +108,7 @@ impl LocalObserver {
         report.broker.pool_bytes = self.pool_bytes;
         report.broker.stages.clone_from(&self.stages);
         report.broker.backlog = self.backlog;
+        report.broker.iops_shortage = self.iops_shortage;
         report.disk.clone_from(&self.disk);
         report.profile.clone_from(&self.profile);
         report.validity.steal_share = self.interference.map(|shares| shares.steal);

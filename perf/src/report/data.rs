@@ -13,6 +13,7 @@ use super::backlog::JournalBacklog;
 use super::container::BrokerContainer;
 pub use super::disk::DiskUse;
 pub use super::floors::{Floor, FloorGroup, FloorRatio, FloorUnit, Floors, FloorsSource};
+use super::iops::IopsShortage;
 pub use super::profile::Profile;
 use super::stages::BrokerStages;
 use super::units;
@@ -359,6 +360,8 @@ pub struct BrokerFacts {
     pub stages: Option<BrokerStages>,
     /// The journal backlog, summed over the brokers that reported one.
     pub backlog: Option<JournalBacklog>,
+    /// Set if a known IOPS limit is too low for the number of shards.
+    pub iops_shortage: Option<IopsShortage>,
     /// The Ringlog brokers that have cgroup limits, by node ID.
     #[serde(default)]
     pub containers: Vec<BrokerContainer>,
@@ -397,6 +400,7 @@ impl BrokerFacts {
             ready_ms: None,
             stages: None,
             backlog: None,
+            iops_shortage: None,
             containers: Vec::new(),
         }
     }

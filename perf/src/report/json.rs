@@ -24,6 +24,7 @@ use super::events::TimelineEvent;
 use super::faults::Faults;
 use super::generator::GeneratorFacts;
 use super::groups::ConsumerGroups;
+use super::iops::IopsShortage;
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::RemoteCluster;
 use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
@@ -184,7 +185,8 @@ impl RunReport {
                 .to_string()
         });
         let backlog = self.broker.backlog.into_iter().flat_map(JournalBacklog::caveats);
-        backlog.chain(BrokerContainer::caveat(&self.broker.containers)).chain(clock).chain(omb).collect()
+        let disk = backlog.chain(self.broker.iops_shortage.map(IopsShortage::advice));
+        disk.chain(BrokerContainer::caveat(&self.broker.containers)).chain(clock).chain(omb).collect()
     }
 }
 

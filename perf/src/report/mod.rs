@@ -28,6 +28,7 @@ pub mod groups;
 pub mod hlog;
 pub mod identity;
 pub mod index;
+pub mod iops;
 pub mod json;
 pub mod live;
 pub mod machine;

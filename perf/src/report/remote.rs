@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::backlog::JournalBacklog;
 use super::data::{Acks, DiskUse, DurabilityMode, MachineFingerprint};
 use super::disk::per_s;
+use super::iops::IopsShortage;
 use super::stages::BrokerStages;
 use super::units;
 
@@ -61,6 +62,8 @@ pub struct RemoteBroker {
     pub stages: Option<BrokerStages>,
     /// The broker's journal backlog.
     pub backlog: Option<JournalBacklog>,
+    /// Set if a known IOPS limit is too low for the number of shards.
+    pub iops_shortage: Option<IopsShortage>,
     /// The activity of the disk that holds the broker's data directory.
     pub disk: Option<DiskUse>,
     /// A note on broker information that could not be obtained.

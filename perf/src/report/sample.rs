@@ -164,6 +164,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             ready_ms: Some(38.2),
             stages: Some(stages()),
             backlog: Some(JournalBacklog { start_bytes: 0, end_bytes: 0, limit_reached: false }),
+            iops_shortage: None,
             containers: Vec::new(),
         },
         throughput: rates(records),

@@ -13,6 +13,7 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 use perf::report::data::{BrokerFacts, Interval, LatencySet, Origin, Setting, Verdict, latency_histogram};
+use perf::report::iops::IopsShortage;
 use perf::report::json::{Check, RunReport};
 use perf::report::{Run, page, sample_distributed, summary};
 use serde_json::Value;
@@ -143,6 +144,16 @@ fn the_second_read_pass_after_a_failover_is_explained() {
         run.document.check.found.read = passes * run.document.check.sent;
         assert_eq!(summary::summary(&run).contains("a second pass"), explained);
         assert_eq!(page::page(&run).contains("a second pass"), explained);
+    }
+}
+
+#[test]
+fn an_iops_limit_that_is_too_low_for_the_shards_comes_with_advice() {
+    let mut run = SAMPLE.clone();
+    run.document.broker.iops_shortage =
+        Some(IopsShortage { limit: 3_000, needed: 5_760, shards: 32, log_dirs: 1 });
+    for text in [summary::summary(&run), page::page(&run)] {
+        assert!(text.contains("server.shards=16"));
     }
 }
 

@@ -11,6 +11,7 @@ use crate::bench::BenchArgs;
 use crate::bench::attribution::StagePollers;
 use crate::report::backlog::JournalBacklog;
 use crate::report::data::{BrokerFacts, DurabilityMode};
+use crate::report::iops::IopsShortage;
 use crate::report::json::RunReport;
 
 /// How long the final report waits for readings that are still in flight.
@@ -102,6 +103,8 @@ impl RemoteObserver {
         }
         report.broker.backlog =
             JournalBacklog::total(cluster.brokers.iter().filter_map(|broker| broker.backlog));
+        report.broker.iops_shortage =
+            IopsShortage::worst(cluster.brokers.iter().filter_map(|broker| broker.iops_shortage));
         report.remote = Some(cluster);
     }
 }

@@ -9,6 +9,7 @@ use crate::admin::{self, AdminStatus, BrokerIdentity};
 use crate::bench::backlog::BacklogReading;
 use crate::bench::stages::BrokerMetricsSnapshot;
 use crate::exit::sentence;
+use crate::report::iops::IopsShortage;
 use crate::report::remote::RemoteBroker;
 
 /// Two readings of a broker's start time may differ by this much without a restart, because it is computed from the
@@ -28,6 +29,7 @@ struct Reading {
     rss_bytes: Option<f64>,
     metrics: BrokerMetricsSnapshot,
     backlog: Option<BacklogReading>,
+    iops_shortage: Option<IopsShortage>,
     /// The broker's `/host` response, or `None` if its version lacks that endpoint.
     host: Option<HostSnapshot>,
 }
@@ -82,6 +84,7 @@ impl BrokerSampler {
             rss_bytes: value("process_resident_memory_bytes"),
             metrics: BrokerMetricsSnapshot::parse(&get("/histograms")?, &page)?,
             backlog: BacklogReading::parse(&page),
+            iops_shortage: IopsShortage::parse(&page),
         })
     }
 
@@ -118,6 +121,7 @@ impl BrokerSampler {
         ensure!(!restarted, "the broker restarted");
         broker.stages = Some(now.metrics.since(&start.metrics)?);
         broker.backlog = now.backlog.zip(start.backlog).map(|(now, start)| now.since(start));
+        broker.iops_shortage = now.iops_shortage;
         broker.cpu_seconds = change(|r| r.cpu_seconds);
         broker.rss_bytes = now.rss_bytes.map(|bytes| bytes as u64);
         let [before, after] = [start, &now].map(|reading| reading.host.as_ref()?.disk.as_ref());
