@@ -250,6 +250,31 @@ impl<'w> ResponseWriter<'w> {
         self.nesting.partition(self.w);
     }
 
+    /// Writes a partition that has no records and no error, as most partitions of a full response do. This is a
+    /// faster form of [`Self::partition`]. `offsets` are the high watermark, last stable offset and log start offset.
+    pub fn idle_partition(&mut self, index: i32, offsets: [i64; 3], is_read_committed: bool) {
+        let [high_watermark, last_stable_offset, log_start_offset] = offsets;
+        if !self.shape.flexible {
+            return self.partition(&PartitionData {
+                partition_index: index,
+                high_watermark,
+                last_stable_offset,
+                log_start_offset,
+                aborted_transactions: is_read_committed.then(Vec::new),
+                ..PartitionData::default()
+            });
+        }
+        let mut bytes = [0; 37];
+        bytes[..4].copy_from_slice(&index.to_be_bytes());
+        bytes[6..14].copy_from_slice(&high_watermark.to_be_bytes());
+        bytes[14..22].copy_from_slice(&last_stable_offset.to_be_bytes());
+        bytes[22..30].copy_from_slice(&log_start_offset.to_be_bytes());
+        // Empty or null aborted transactions, no preferred replica, empty records and no tags.
+        bytes[30..].copy_from_slice(&[u8::from(is_read_committed), 0xff, 0xff, 0xff, 0xff, 1, 0]);
+        self.w.raw(&bytes);
+        self.nesting.partition(self.w);
+    }
+
     /// Ends the body.
     pub fn finish(self, end: &ResponseEnd<'_>) {
         self.nesting.end();
@@ -264,5 +289,37 @@ message! {
     tags {
         /// The addresses of the leaders named in the partitions' `current_leader` fields.
         0, 16.. => node_endpoints: Vec<NodeEndpoint<'a>>;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn encode(version: i16, write: impl Fn(&mut ResponseWriter<'_>)) -> Vec<u8> {
+        let mut writer = Writer::new();
+        let mut body = ResponseWriter::new(version, &ResponseStart::default(), 1, &mut writer);
+        body.topic("t", Uuid::nil(), 1);
+        write(&mut body);
+        body.finish(&ResponseEnd::default());
+        writer.into_head()
+    }
+
+    #[test]
+    fn an_idle_partition_has_the_general_encoding_in_every_version() {
+        for version in (0..100).filter(|version| ApiKey::Fetch.shape(*version).is_ok()) {
+            for is_read_committed in [false, true] {
+                let data = PartitionData {
+                    partition_index: 7,
+                    high_watermark: 900,
+                    last_stable_offset: 800,
+                    log_start_offset: 300,
+                    aborted_transactions: is_read_committed.then(Vec::new),
+                    ..PartitionData::default()
+                };
+                let idle = encode(version, |body| body.idle_partition(7, [900, 800, 300], is_read_committed));
+                assert_eq!(idle, encode(version, |body| body.partition(&data)), "version {version}");
+            }
+        }
     }
 }

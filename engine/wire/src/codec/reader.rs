@@ -168,7 +168,20 @@ impl<'a> Reader<'a> {
 
     /// Reads the tagged fields at the end of a flexible struct. `known` must read the value and return true for the
     /// tags that it recognizes. Other tags are skipped.
+    #[inline]
     pub fn tags(
+        &mut self,
+        known: impl FnMut(u32, &mut Reader<'a>) -> Result<bool, DecodeError>,
+    ) -> Result<(), DecodeError> {
+        // Nearly every struct has no tags, and a request can have thousands of structs.
+        if self.frame.get(self.at) == Some(&0) {
+            self.at += 1;
+            return Ok(());
+        }
+        self.tag_list(known)
+    }
+
+    fn tag_list(
         &mut self,
         mut known: impl FnMut(u32, &mut Reader<'a>) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
