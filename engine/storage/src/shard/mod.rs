@@ -72,6 +72,7 @@ pub use context::counters::{LogStats, ShardStats};
 pub use context::health::state::Health;
 pub use context::settings::{ADOPTED_BYTES_MIN, BACKLOG_FILES_MAX, ShardSettings};
 pub use context::shutdown_budget::ShutdownBudget;
+pub use context::table::observers::{CommittedBatches, LogObserver, LogSummary};
 pub use context::table::state::PartitionTable;
 pub use disk::files::state::SegmentFiles;
 pub use disk::recycler::state::FileRecycler;

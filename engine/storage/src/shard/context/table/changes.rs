@@ -10,7 +10,7 @@ impl<D: Disk> PartitionTable<D> {
     /// since the last call. `report` receives the high watermark, or `None` if the partition was removed.
     /// `Journal::durable_signal` is notified when there may be changes.
     pub fn take_changes(&self, mut report: impl FnMut(PartitionKey, Option<Offset>)) {
-        let mut table = self.state.borrow_mut();
+        let mut table = self.borrow_mut();
         let mut slots = std::mem::take(&mut table.changes.slots);
         for slot in slots.drain(..) {
             if let Some(partition) = table.partition(slot) {

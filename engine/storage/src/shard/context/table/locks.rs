@@ -42,7 +42,7 @@ impl<D: Disk> PartitionTable<D> {
         &self,
         key: PartitionKey,
     ) -> Option<MaintenanceGuard<'_>> {
-        let mut table = self.state.borrow_mut();
+        let mut table = self.borrow_mut();
         let slot = table.slot(key)?;
         let partition = table.partition(slot)?;
         if buggify(Site::Tended) {

@@ -7,12 +7,14 @@
 //! |---|---|
 //! | `state` | The `PartitionTable` type, its state and its invariants |
 //! | `changes` | Tracks which partitions have changed, so that delayed produce and fetch requests can be completed |
+//! | `observers` | Reports every change of a partition's readable range, so that fetches need not poll |
 //! | `locks` | The maintenance lock, which gives one task exclusive use of a partition's closed segments |
 //! | `producer_budget` | The counters behind a core's budget for producer state |
 //! | `producers` | Bounds the memory used for producer state |
 
 pub(in crate::shard) mod changes;
 pub(in crate::shard) mod locks;
+pub(in crate::shard) mod observers;
 pub(in crate::shard) mod producer_budget;
 pub(in crate::shard) mod producers;
 pub(in crate::shard) mod state;

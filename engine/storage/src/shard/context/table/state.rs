@@ -1,6 +1,6 @@
 //! The [`PartitionTable`] type, its state and its invariants.
 
-use std::cell::{Ref, RefCell, RefMut};
+use std::cell::{Ref, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -8,6 +8,7 @@ use base::io::{Disk, FileName};
 use base::{LeaderEpoch, PartitionKey};
 use rustc_hash::FxHashMap;
 
+use super::observers::{ObservedLogs, PartitionsMut};
 use super::producer_budget::{ProducerBudget, ProducerTally};
 use crate::journal::Lane;
 use crate::log::names::SegmentFile;
@@ -45,6 +46,7 @@ pub struct PartitionTable<D: Disk> {
 pub(crate) struct Partitions<D: Disk> {
     /// Partitions by slot. Slots are never reused, so a frame in flight cannot refer to the wrong partition.
     pub(super) partitions: Vec<Option<Box<Partition<D>>>>,
+    pub(super) observed: ObservedLogs,
     pub(super) by_key: FxHashMap<PartitionKey, u32>,
     /// Partitions that moved to another core. Their last state stays in this core's checkpoints until the new core's
     /// checkpoints include them.
@@ -122,8 +124,8 @@ impl<D: Disk> PartitionTable<D> {
     }
 
     /// Borrows the partitions mutably. The borrow must end before the next await.
-    pub(in crate::shard) fn borrow_mut(&self) -> RefMut<'_, Partitions<D>> {
-        self.state.borrow_mut()
+    pub(in crate::shard) fn borrow_mut(&self) -> PartitionsMut<'_, D> {
+        PartitionsMut(self.state.borrow_mut())
     }
 
     /// Asserts the invariants that hold at every await point.
@@ -135,6 +137,7 @@ impl<D: Disk> PartitionTable<D> {
     /// Asserts the invariants that this component maintains for a partition.
     pub(in crate::shard) fn check_partition(&self, partition: &Partition<D>) {
         partition.check();
+        self.state.borrow().check_observed(partition);
         assert!(
             self.state.borrow().had_unhealthy_partitions || !partition.is_unhealthy(),
             "{} is unhealthy, but the shard-wide flag is not set",
@@ -147,6 +150,7 @@ impl<D: Disk> Partitions<D> {
     fn new() -> Self {
         Partitions {
             partitions: Vec::new(),
+            observed: ObservedLogs::default(),
             by_key: FxHashMap::default(),
             moved_away: BTreeMap::new(),
             shared: SharedSettings::default(),
@@ -212,6 +216,7 @@ impl<D: Disk> Partitions<D> {
     }
 
     pub(in crate::shard) fn partition(&mut self, slot: u32) -> Option<&mut Partition<D>> {
+        self.observed.touch(slot);
         self.partitions.get_mut(slot as usize)?.as_deref_mut()
     }
 
@@ -253,6 +258,7 @@ impl<D: Disk> Partitions<D> {
     }
 
     pub(in crate::shard) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Partition<D>> {
+        self.observed.touch_all();
         self.partitions.iter_mut().filter_map(Option::as_deref_mut)
     }
 
@@ -268,6 +274,7 @@ impl<D: Disk> Partitions<D> {
     /// Removes a partition. Its slot stays locked until the tasks that hold its locks release them.
     pub(in crate::shard) fn remove(&mut self, key: PartitionKey) -> Option<(u32, Box<Partition<D>>)> {
         let slot = self.by_key.remove(&key)?;
+        self.observed.touch(slot);
         let partition =
             self.partitions[slot as usize].take().expect("by_key contains only hosted partitions");
         self.removed_locks.retain(|(_, locks)| locks.is_any_held());
