@@ -7,6 +7,7 @@
 //! | [`bucket`] | the object store of tiered storage |
 //! | [`client_link`] | a slow link that client connections share |
 //! | [`share_session`] | the client side of a share session |
+//! | [`tail_consumer`] | a consumer that follows the ends of several logs |
 //! | [`quorum`] | simulation of the metadata quorum alone |
 //! | [`crowd`] | one real broker among many stubs, for scale measurements |
 //! | [`run`] | seeded workloads, crashes and invariant checks |
@@ -20,5 +21,6 @@ pub mod node;
 pub mod quorum;
 pub mod run;
 pub mod share_session;
+pub mod tail_consumer;
 
 pub use node::SimNode;

@@ -12,7 +12,7 @@ use base::Instant;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-use super::session::{PartitionFetchParams, PartitionFetchStatus, Session, TopicRef};
+use super::session::{PartitionFetchParams, Session, TopicRef};
 
 /// The eviction threshold of fetch sessions. Any new session can evict a session that has been idle for this long. A
 /// session that was created less than this long ago is never evicted.
@@ -112,32 +112,15 @@ impl SessionCache {
         self.evicted
     }
 
-    /// Opens a session from a full fetch, given each partition's request and response state in order. Returns the
-    /// session ID, or 0 if the cache has no capacity and the fetch stays sessionless.
+    /// Opens a session by taking `listed`, the state after a full fetch. Returns the session ID, or 0 if the cache has
+    /// no capacity and the fetch stays sessionless.
     ///
     /// `fresh` generates unpredictable IDs. The session gets the first ID that is positive and unused.
-    pub fn open<'t>(
-        &mut self,
-        now: Instant,
-        by_id: bool,
-        partitions: impl Iterator<Item = (TopicRef<'t>, PartitionFetchParams, PartitionFetchStatus)>,
-        mut fresh: impl FnMut() -> i32,
-    ) -> i32 {
-        if self.limits.slots == 0 {
+    pub fn open(&mut self, now: Instant, listed: &mut Session, mut fresh: impl FnMut() -> i32) -> i32 {
+        if self.limits.slots == 0 || listed.is_empty() || !self.make_room(now, listed) {
             return 0;
         }
-        let mut session = Session::new(by_id);
-        for (topic, asked, outcome) in partitions {
-            let slot = session.ask(topic, asked);
-            session.tell(slot, &outcome);
-            if session.bytes() > self.limits.bytes_max {
-                return 0;
-            }
-        }
-        session.answered();
-        if session.is_empty() || !self.make_room(now, &session) {
-            return 0;
-        }
+        let session = std::mem::take(listed);
         let id = loop {
             let id = fresh();
             if id > 0 && !self.kept.contains_key(&id) {
@@ -169,6 +152,7 @@ impl SessionCache {
         if kept.session.is_by_id() != by_id {
             return Err(SessionError::Form { id });
         }
+        kept.session.wake_waiting_fetch();
         let before = kept.session.bytes();
         let room = self.limits.bytes_max.saturating_sub(self.bytes);
         for (topic, asked) in asked {
@@ -209,6 +193,14 @@ impl SessionCache {
     pub fn close(&mut self, id: i32) {
         if let Some(kept) = self.kept.remove(&id) {
             self.bytes -= kept.session.bytes();
+        }
+    }
+
+    /// Evicts the sessions that have been idle for longer than [`SESSION_EVICTION`].
+    pub fn evict_idle(&mut self, now: Instant) {
+        for (_, kept) in self.kept.extract_if(|_, kept| now.since(kept.used) > SESSION_EVICTION) {
+            self.bytes -= kept.session.bytes();
+            self.evicted += 1;
         }
     }
 

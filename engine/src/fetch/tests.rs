@@ -1,8 +1,10 @@
 //! Tests of fetch sessions, written as sequences of requests and expected responses.
 
+use std::iter::once;
+use std::rc::Rc;
 use std::time::Duration;
 
-use base::{Instant, TopicId};
+use base::{CoreId, Instant, TopicId};
 
 use super::*;
 
@@ -17,15 +19,37 @@ fn asked(partition: i32, offset: i64) -> PartitionFetchParams {
 }
 
 fn end(high_watermark: i64) -> PartitionFetchStatus {
-    PartitionFetchStatus { high_watermark, log_start: 0, bytes: 0, special: false }
+    PartitionFetchStatus { high_watermark, ..PartitionFetchStatus::default() }
 }
 
 fn records(high_watermark: i64) -> PartitionFetchStatus {
     PartitionFetchStatus { bytes: 100, ..end(high_watermark) }
 }
 
-const ERROR: PartitionFetchStatus =
-    PartitionFetchStatus { high_watermark: -1, log_start: -1, bytes: 0, special: true };
+const ERROR: PartitionFetchStatus = PartitionFetchStatus {
+    high_watermark: -1,
+    last_stable: -1,
+    log_start: -1,
+    bytes: 0,
+    special: true,
+    is_at_end: false,
+};
+
+/// Returns the state after a full fetch from empty logs.
+fn listed(topic: TopicRef<'_>, partitions: impl ExactSizeIterator<Item = PartitionFetchParams>) -> Session {
+    let mut session = Session::default();
+    session.list(matches!(topic, TopicRef::Id(_)), once((topic, partitions)));
+    for (slot, _) in active(&mut session, 0) {
+        session.tell(slot, &end(0));
+    }
+    session
+}
+
+/// Begins a fetch, and returns the partitions that it must check.
+fn active(session: &mut Session, view: u64) -> Vec<(u32, PartitionFetchParams)> {
+    session.begin_fetch(view);
+    session.active().iter().map(|&slot| (slot, session.partition(slot).0)).collect()
+}
 
 /// A session cache that assigns the IDs 1, 2, 3 and so on.
 struct World {
@@ -41,8 +65,8 @@ impl World {
     /// Opens a session for the first `partitions` partitions of topic `t`.
     fn open(&mut self, now: Instant, partitions: i32) -> i32 {
         let ids = &mut self.ids;
-        let asks = (0..partitions).map(|p| (TopicRef::Name("t"), asked(p, 0), end(0)));
-        self.cache.open(now, false, asks, || {
+        let mut session = listed(TopicRef::Name("t"), (0..partitions).map(|p| asked(p, 0)));
+        self.cache.open(now, &mut session, || {
             *ids += 1;
             *ids
         })
@@ -60,11 +84,12 @@ impl World {
         let t = TopicRef::Name("t");
         let asks = asks.iter().map(|a| (t, *a));
         let forgets = forgets.iter().map(|p| (t, *p));
-        let Some(session) = self.cache.go_on(at(epoch as u64), (id, epoch), false, asks, forgets)? else {
+        if self.cache.go_on(at(epoch as u64), (id, epoch), false, asks, forgets)?.is_none() {
             return Ok((Vec::new(), Vec::new()));
-        };
-        let wants: Vec<(u32, i32)> = session.partitions().map(|(slot, _, a)| (slot, a.partition)).collect();
+        }
         let session = self.cache.answering(id, epoch)?;
+        let wants: Vec<(u32, i32)> =
+            active(session, 0).iter().map(|(slot, a)| (*slot, a.partition)).collect();
         let told = wants.iter().filter(|(slot, p)| session.tell(*slot, &outcome(*p))).map(|(_, p)| *p);
         let told = told.collect();
         session.answered();
@@ -113,7 +138,7 @@ fn incremental_requests_add_update_and_remove_partitions() {
     assert_eq!(world.fetch(id, 2, &[asked(0, 0)], &[], |_| end(0)).unwrap(), (vec![1, 7, 0], vec![0]));
     assert_eq!(world.cache.bytes(), bytes, "it had three partitions for a moment before");
     let session = world.cache.answering(id, 2).unwrap();
-    assert_eq!(session.partitions().map(|(_, _, a)| a.offset).collect::<Vec<_>>(), [0, 3, 0]);
+    assert_eq!(active(session, 0).iter().map(|(_, a)| a.offset).collect::<Vec<_>>(), [0, 3, 0]);
     assert_eq!(world.fetch(id, 3, &[asked(5, 0)], &[0, 1, 7, 5], |_| end(0)), Ok((vec![], vec![])));
     assert_eq!((world.cache.len(), world.cache.bytes()), (0, 0), "an empty session is closed");
 }
@@ -214,8 +239,6 @@ fn cache_memory_is_bounded_for_any_request() {
     let endless = (0..).map(|p| (TopicRef::Name("t"), asked(p, 0))).inspect(|_| looked += 1);
     let grown = world.cache.go_on(at(3), (small, 2), false, endless, std::iter::empty()).err();
     assert_eq!(grown, Some(SessionError::NotFound { id: small }));
-    let endless = (0..).map(|p| (TopicRef::Name("t"), asked(p, 0), end(0)));
-    assert_eq!(world.cache.open(at(3), false, endless, || 1), 0);
     assert!(looked < 1000 && world.cache.is_empty());
     assert!(world.open(at(3), 10) > 0);
     let mut opened = 1;
@@ -227,8 +250,8 @@ fn cache_memory_is_bounded_for_any_request() {
     // The length of a topic name counts towards the limit.
     let mut world = World::new(limits);
     let name = "n".repeat(30_000);
-    let asks = [(TopicRef::Name(&name), asked(0, 0), end(0))].into_iter();
-    assert_eq!(world.cache.open(at(0), false, asks, || 1), 0);
+    let mut session = listed(TopicRef::Name(&name), once(asked(0, 0)));
+    assert_eq!(world.cache.open(at(0), &mut session, || 1), 0);
     // Removing partitions frees no memory, because the lists keep their capacity.
     let id = world.open(at(0), 50);
     let all: Vec<i32> = (1..50).collect();
@@ -242,11 +265,11 @@ fn cache_memory_is_bounded_for_any_request() {
 #[test]
 fn partition_listed_twice_is_stored_once() {
     let mut world = World::new(LIMITS);
-    let twice = [asked(0, 0), asked(1, 0), asked(0, 4)].map(|a| (TopicRef::Name("t"), a, records(9)));
-    let id = world.cache.open(at(0), false, twice.into_iter(), || 1);
-    assert_eq!(world.fetch(id, 1, &[], &[], |_| records(9)).unwrap().0, [0, 1]);
+    let twice = [asked(0, 0), asked(1, 0), asked(0, 4)];
+    let id = world.cache.open(at(0), &mut listed(TopicRef::Name("t"), twice.into_iter()), || 1);
+    assert_eq!(world.fetch(id, 1, &[], &[], |_| records(9)).unwrap().0, [1, 0]);
     let session = world.cache.answering(id, 1).unwrap();
-    assert_eq!(session.partitions().next().map(|(_, _, a)| a.offset), Some(4), "as it was named last");
+    assert_eq!(active(session, 0)[1].1.offset, 4, "as it was named last");
 }
 
 #[test]
@@ -256,12 +279,50 @@ fn opening_a_session_needs_a_free_slot_a_partition_and_an_unused_positive_id() {
     let mut world = World::new(LIMITS);
     assert_eq!(world.open(at(0), 0), 0, "nothing to remember");
     let mut ids = [0, -3, 4].into_iter();
-    let asks = || [(TopicRef::Id(TopicId::ZERO), asked(0, 0), end(0))].into_iter();
-    assert_eq!(world.cache.open(at(0), true, asks(), || ids.next().unwrap()), 4);
+    let asks = || listed(TopicRef::Id(TopicId::ZERO), once(asked(0, 0)));
+    assert_eq!(world.cache.open(at(0), &mut asks(), || ids.next().unwrap()), 4);
     let mut ids = [4, 5].into_iter();
     assert_eq!(
-        world.cache.open(at(0), true, asks(), || ids.next().unwrap()),
+        world.cache.open(at(0), &mut asks(), || ids.next().unwrap()),
         5,
         "an id in use is passed over"
     );
+}
+
+#[test]
+fn a_full_fetch_checks_only_partitions_whose_log_position_or_view_has_changed() {
+    let logs: [Rc<Watchers>; 4] = Default::default();
+    let mut session = Session::default();
+    let mut fetch = |view, rows: &[(i32, i64)]| {
+        session.list(false, once((TopicRef::Name("t"), rows.iter().map(|&(p, offset)| asked(p, offset)))));
+        let checked = active(&mut session, view);
+        for &(slot, asked) in &checked {
+            session.watch(slot, CoreId(0), Some(&logs[asked.partition as usize]));
+            session.tell(slot, &PartitionFetchStatus { is_at_end: true, ..end(asked.offset) });
+        }
+        session.answered();
+        let reported = session.rows().iter().map(|&slot| session.reported(slot));
+        assert_eq!(reported.map(|(p, offsets)| (p, offsets[0])).collect::<Vec<_>>(), rows);
+        checked.iter().map(|(_, asked)| asked.partition).collect::<Vec<_>>()
+    };
+    assert_eq!(fetch(1, &[(0, 5), (1, 6), (2, 7)]), [0, 1, 2]);
+    assert_eq!(fetch(1, &[(2, 7), (1, 6), (0, 5)]), [0; 0]);
+    logs[0].fire();
+    assert_eq!(fetch(1, &[(1, 6), (2, 8), (0, 5)]), [2, 0]);
+    logs[0].fire();
+    assert_eq!(fetch(1, &[(3, 0), (2, 8)]), [3]);
+    assert!(logs[1].is_empty(), "an omitted partition is not watched");
+    assert_eq!(fetch(2, &[(3, 0), (2, 8)]), [3, 2]);
+    drop(session);
+    assert!(logs.iter().all(|log| log.is_empty()));
+}
+
+#[test]
+fn only_idle_sessions_are_evicted_for_memory() {
+    let mut world = World::new(LIMITS);
+    let [old, new] = [0, 60].map(|now| world.open(at(now), 5));
+    let bytes = world.cache.bytes();
+    world.cache.evict_idle(at(150));
+    assert!(world.cache.answering(old, 0).is_err() && world.cache.answering(new, 0).is_ok());
+    assert_eq!(world.cache.bytes(), bytes / 2);
 }

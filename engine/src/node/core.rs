@@ -173,7 +173,7 @@ impl<R: Runtime> Core<R> {
         let fetch = FetchPlanner::new(
             &context,
             &shard,
-            &purgatory,
+            setup.memory.account(sizes.fetch_bytes),
             &replicas,
             &repair,
             &leases,
@@ -292,6 +292,7 @@ impl<R: Runtime> Core<R> {
     pub fn stop_waiting(&self) {
         self.context.begin_shutdown();
         self.purgatory.wake_all_fetches();
+        self.fetch.log_ends.fire_all();
         self.group_coordinators.stop_all();
         self.txn_coordinators.stop_all();
     }

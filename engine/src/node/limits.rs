@@ -35,7 +35,7 @@ pub const FETCH_REUSED_PARTITIONS_MAX: usize = 1024;
 
 /// The memory limit for one core's fetch sessions. At the limit, older sessions are evicted according to KIP-227, or
 /// the client fetches without a session.
-pub const FETCH_SESSION_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub const FETCH_SESSION_BYTES_MAX: usize = 24 * 1024 * 1024;
 
 /// The maximum bytes of produced batches that a core has forwarded to another core without an acknowledgement. At the
 /// limit, producer connections wait.
@@ -44,9 +44,6 @@ pub const CROSS_CORE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The most bytes of uncommitted records per coordinator. Above the limit, requests that would write more get
 /// COORDINATOR_NOT_AVAILABLE.
 pub const COORDINATOR_APPENDS_BYTES_MAX: usize = 16 * 1024 * 1024;
-
-/// The most partitions that a delayed fetch watches for appends. A larger fetch is polled at short intervals.
-pub const WATCHED_PARTITIONS_MAX: usize = 4096;
 
 /// The most topics created or deleted in one metadata change.
 pub const TOPICS_PER_REQUEST_MAX: usize = 1000;

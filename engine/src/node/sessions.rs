@@ -1,4 +1,4 @@
-//! Fetch session ids. A session lives on the core that opened it, and its id encodes that core.
+//! Fetch session ids and memory. A session lives on the core that opened it, and its id encodes that core.
 
 use std::rc::Rc;
 
@@ -20,12 +20,24 @@ impl<R: Runtime> Core<R> {
         random - random % cores + i32::from(self.id.0)
     }
 
+    /// The memory of this core's waiting fetches, and of the state that it keeps between fetches.
+    #[must_use]
+    pub fn fetch_state_bytes(&self) -> usize {
+        self.fetch.charged_bytes()
+    }
+
+    /// Updates the memory budget after sessions were opened or closed.
+    pub(super) fn charge_fetch_sessions(&self) {
+        self.fetch.sessions_charge.set(self.fetch_sessions.borrow().bytes());
+    }
+
     /// Closes a fetch session. A session on another core is closed asynchronously.
     pub fn close_fetch_session(self: &Rc<Self>, id: i32) {
         let Ok(number) = u32::try_from(id) else { return };
         let owner = CoreId((number % u32::from(self.node.cores)) as u16);
         if owner == self.id {
             self.fetch_sessions.borrow_mut().close(id);
+            self.charge_fetch_sessions();
         } else {
             self.context.mailbox.send(
                 owner,

@@ -29,7 +29,7 @@ fn used(report: &CoreReport) -> [u64; 9] {
         report.groups.used_bytes,
         report.transactions.used_bytes,
         report.shard.producer_bytes,
-        0,
+        report.fetch_bytes as u64,
         report.tiering.memory_bytes,
     ]
 }

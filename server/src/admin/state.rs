@@ -69,6 +69,8 @@ pub struct CoreReport {
     pub transactions: BudgetReport,
     /// Bytes of record data held by unsent responses.
     pub lease_bytes: usize,
+    /// Bytes of waiting fetches, and of the state that is kept between fetches.
+    pub fetch_bytes: usize,
     /// Bytes of zero-copy sends that the kernel has not released.
     pub zero_copy_pinned_bytes: usize,
     /// The number of disk operations in flight.
@@ -180,6 +182,7 @@ impl AdminState {
         report.receive_bytes = core.buffers.held();
         report.response_bytes = core.buffers.unsent() + core.copy_budget.held();
         report.lease_bytes = core.leases.held() + core.copy_budget.held();
+        report.fetch_bytes = core.fetch_state_bytes();
         report.zero_copy_pinned_bytes = runtime::executor::zero_copy_pinned_bytes();
         report.io_backend = Some(runtime::executor::ring_kind().name());
         report.disk_ops = runtime::ops_in_flight();

@@ -1,10 +1,18 @@
-//! The work per request must grow no faster than the number of shards that the request touches.
+//! The work per request must grow no faster than the number of shards that the request touches. The work for
+//! a fetch at the end of the log must depend only on the partitions that have changed.
 //!
 //! Run with `--nocapture` to print the counts. A wake-up is a transfer of messages between cores; timers and I/O are
 //! not counted. Copies are those to the heap, in addition to the copies into the journal, the segment and the socket.
 
 use std::array::from_fn;
 use std::time::Duration;
+
+use base::record::{BatchBuilder, Codec};
+use sim::SimNode;
+use sim::node::setup;
+use sim::tail_consumer::TailConsumer;
+use sim_machine::World;
+use wire::{List, Records, create_topics, produce};
 
 use crate::cluster::{BROKERS, SETTLED};
 use crate::shard_requests::{PAUSE, REPLICATED, SINGLE, ShardClient, batch};
@@ -59,8 +67,8 @@ fn assert_costs(shards: u16) {
         ("Produce, all shards", [2 * n, 2 * n, n, n * bytes], &|| client.produce(SINGLE, &all, None)),
         ("Fetch, one shard", [5, 5, 0, 0], &|| client.fetch(&all[..1], 1, 1, || ())),
         ("Fetch, all shards", [5 * n, 5 * n, 0, 0], &|| client.fetch(&all, 1, all.len(), || ())),
-        ("Long poll, one produce", [4 * n + 4, 4 * n + 4, 1, bytes], &|| long_poll(&all[..1])),
-        ("Long poll, a produce per shard", [12 * n, 12 * n, n, n * bytes], &|| long_poll(&all)),
+        ("Long poll, one produce", [3, 3, 1, 2 * bytes], &|| long_poll(&all[..1])),
+        ("Long poll, a produce per shard", [3 * n, 3 * n, n, 2 * n * bytes], &|| long_poll(&all)),
         ("ListOffsets", [2 * n, 2 * n, 0, 0], &|| client.list_offsets()),
         ("OffsetCommit", [2, 2, 3, 100 * n + 200], &|| client.commit_offsets(&all)),
         ("Transaction, one shard", [10, 10, 11, 2 * bytes], &|| client.transact(&all[..1])),
@@ -98,6 +106,78 @@ fn request_costs_are_bounded_with_4_shards() {
 #[test]
 fn request_costs_are_bounded_with_32_shards() {
     assert_costs(32);
+}
+
+/// Returns the cross-core messages and the partition checks for one record: a small and then a large one, each
+/// without and with a session. A consumer of two partitions per shard waits for the record, fetches without its
+/// partition, and then adds the partition again.
+fn tail_fetch_costs(shards: u16) -> Vec<[u64; 2]> {
+    let owner = World::new(1);
+    let world = owner.clone();
+    world.disable_invariant_checks();
+    owner.run_until(async move {
+        let node = SimNode::start(&world, setup(shards, &[])).await.expect("it starts");
+        let (mut producer, num_partitions) = (node.connect(1), 2 * i32::from(shards));
+        let topic = create_topics::Topic {
+            name: SINGLE,
+            num_partitions,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let create = create_topics::Request { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
+        producer.call(7, &create).await.expect("a response");
+        let catalog = node.cores[1].catalog();
+        let mut keys = catalog.image().topic(SINGLE).expect("it exists").keyed().map(|(key, _)| key);
+        let index = keys.find(|key| node.cores[1].shard.bounds(*key).is_ok()).expect("a partition").index;
+        let count = || {
+            let counters = node.cores.iter().map(|core| &core.counters);
+            counters
+                .fold([0; 2], |[a, b], c| [a + c.core_messages.get(), b + c.fetch_partitions_checked.get()])
+        };
+        let (mut costs, mut end) = (Vec::new(), 0);
+        for (wants_session, bytes) in [(false, 100), (true, 100), (false, 10_000), (true, 10_000)] {
+            let partitions = (0..num_partitions).map(|index| (SINGLE, index));
+            let mut consumer = TailConsumer::new(node.connect(2), wants_session, partitions);
+            consumer.partitions[index as usize].offset = end;
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.push(sim_machine::world::WALL_AT_START, None, Some(&vec![7; bytes]), &[]);
+            let batch = builder.finish();
+            let data = [produce::PartitionData { index, records: Records::copied(&batch) }];
+            let topics =
+                [produce::TopicData { name: SINGLE, partition_data: List::of(&data), ..Default::default() }];
+            let request = produce::Request {
+                acks: -1,
+                timeout_ms: 5_000,
+                topic_data: List::of(&topics),
+                ..Default::default()
+            };
+            let mut lowest = [u64::MAX; 2];
+            for _ in 0..REPETITIONS {
+                let before = count();
+                consumer.send(5_000);
+                world.sleep(PAUSE).await;
+                producer.call(12, &request).await.expect("a response");
+                assert_eq!(consumer.receive().await, Some(1));
+                for is_paused in [true, false] {
+                    consumer.partitions[index as usize].is_paused = is_paused;
+                    assert_eq!(consumer.fetch(5).await, Some(0));
+                }
+                lowest = from_fn(|at| lowest[at].min(count()[at] - before[at]));
+                end += 1;
+            }
+            assert_eq!(consumer.has_session(), wants_session);
+            costs.push(lowest);
+        }
+        costs
+    })
+}
+
+#[test]
+fn a_fetch_at_the_log_end_costs_the_same_with_4_16_and_64_shards() {
+    for shards in [4, 16, 64] {
+        // A small batch comes with its notification. A large one is then requested, lent and returned.
+        assert_eq!(tail_fetch_costs(shards), [[1, 2], [1, 2], [4, 2], [4, 2]], "{shards} shards");
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod backlog;
 mod contract;
 mod core_moves;
 mod crash;
+mod fetch_state;
 mod full_disk;
 mod fuzz;
 mod large_cluster;

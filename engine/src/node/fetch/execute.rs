@@ -1,14 +1,12 @@
-//! Executes a fetch: checks how much data its partitions have, waits for more, reserves memory and reads in rounds.
+//! Executes a fetch: decides whether it has enough data, reserves memory and reads in rounds.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 use base::CoreId;
 use base::io::Runtime;
 use futures_util::future::join_all;
 use smallvec::SmallVec;
-use storage::shard::{FetchError, PeekPosition};
+use storage::shard::FetchError;
 use wire::fetch::Request;
 
 use super::collect::FetchReadOptions;
@@ -20,15 +18,7 @@ use crate::node::connection::copy_budget::CopyDemand;
 use crate::node::connection::leases::{LeaseGuard, ResponseLeases};
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
-use crate::node::limits::{FETCH_MEMORY_WAIT_MAX, WATCHED_PARTITIONS_MAX};
-use crate::node::purgatory::fetch::DelayedFetch;
-use crate::node::remote_reads::read::TieredPeek;
-
-/// The upper limit on a request's `max_wait_ms`.
-const WAIT_MAX: Duration = Duration::from_secs(60);
-
-/// The polling interval of a delayed fetch that has too many partitions to register for notifications on all of them.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+use crate::node::limits::FETCH_MEMORY_WAIT_MAX;
 
 /// The largest response that is assembled synchronously, without yielding, in bytes.
 const FAST_PATH_BYTES_MAX: usize = 1024 * 1024;
@@ -55,7 +45,7 @@ impl<R: Runtime> FetchPlanner<R> {
     }
 
     /// Reads all partitions from this core's memory. Returns `None`, having read nothing, if the fetch needs the
-    /// asynchronous path.
+    /// asynchronous path. The targets must have been peeked at since the last await.
     pub(in crate::node) fn read_now(
         self: &Rc<Self>,
         request: &Request<'_>,
@@ -64,13 +54,13 @@ impl<R: Runtime> FetchPlanner<R> {
         out: &Outbox<RecordBytes<R>>,
     ) -> Option<LeaseGuard> {
         let targets = &mut scratch.targets;
-        if out.is_slow() || targets.iter().any(|t| t.core != self.context.id || t.error.is_some()) {
-            return None;
-        }
-        self.peek_local(targets);
-        let cold = |t: &FetchTarget| t.error.is_some() || (t.available > 0 && !t.is_hot);
+        let cold = |t: &FetchTarget| {
+            t.error.is_some()
+                || t.unpeeked.is_some()
+                || (t.available > 0 && !(t.is_hot && t.core == self.context.id))
+        };
         let available = bytes_available(targets);
-        if available < self.bytes_min(request).max(1) || targets.iter().any(cold) {
+        if out.is_slow() || available < self.bytes_min(request).max(1) || targets.iter().any(cold) {
             return None;
         }
         let response_limit = self.bytes_max(request);
@@ -100,44 +90,17 @@ impl<R: Runtime> FetchPlanner<R> {
         Some(self.leases.charge(bytes))
     }
 
-    /// Waits until enough data is available or `max_wait_ms` has elapsed. Returns whether the fetch had to wait.
-    pub(in crate::node) async fn wait_for_data(
-        self: &Rc<Self>,
+    /// Returns whether a fetch of `partitions` partitions, of which `targets` are the active ones, need not wait.
+    pub(in crate::node) fn is_ready(
+        &self,
         request: &Request<'_>,
-        targets: &mut [FetchTarget],
+        targets: &[FetchTarget],
+        partitions: usize,
     ) -> bool {
-        let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
-        let deadline = self.context.monotonic().after(wait);
-        let enough = self.bytes_min(request);
-        // Look up the partitions' offsets, unless the fast path has already done so because all partitions are on
-        // this core.
-        if targets.iter().any(|t| t.bounds.is_none()) {
-            self.peek(targets, |_| true).await;
-        }
-        let ready = |targets: &[FetchTarget]| {
-            let nothing_to_wait_for = targets.iter().all(|t| t.is_skipped);
-            nothing_to_wait_for
-                || targets.iter().any(FetchTarget::is_urgent)
-                || bytes_available(targets) >= enough
-        };
-        if wait.is_zero() || ready(targets) {
-            return false;
-        }
-        self.context.counters.fetch_parked.add(1);
-        let delayed = self.delay(targets);
-        let all_watched = targets.len() <= WATCHED_PARTITIONS_MAX;
-        let pause_max = if all_watched { WAIT_MAX } else { POLL_INTERVAL };
-        while !ready(targets) && !self.context.is_stopping() {
-            let remaining = deadline.since(self.context.monotonic());
-            if remaining.is_zero() {
-                break;
-            }
-            // Query only the cores that reported a change. Querying every core after each change would take a
-            // quadratic number of messages to reach `min_bytes`.
-            let changed = delayed.changed_cores(remaining.min(pause_max)).await;
-            self.peek(targets, |core| !all_watched || changed.is_empty() || changed.contains(&core)).await;
-        }
-        true
+        let nothing_to_wait_for = targets.len() == partitions && targets.iter().all(|t| t.is_skipped);
+        nothing_to_wait_for
+            || targets.iter().any(FetchTarget::is_urgent)
+            || bytes_available(targets) >= self.bytes_min(request)
     }
 
     /// Reads the available records, or none if no memory becomes available in time. Returns the response's charges
@@ -245,8 +208,18 @@ impl<R: Runtime> FetchPlanner<R> {
         options: FetchReadOptions,
         log: &mut LeaseGuard,
     ) -> Vec<(usize, Result<PartitionReadResult<R>, FetchError>)> {
-        let first_core = round.first().map(|&(index, _)| targets[index].core);
-        let entries_on = |owner: CoreId| round.iter().filter(move |(index, _)| targets[*index].core == owner);
+        let mut results = Vec::with_capacity(round.len());
+        let mut unread: SmallVec<[(usize, usize); 8]> = SmallVec::new();
+        for &(index, limit) in round {
+            match self.read_pushed(&targets[index], limit) {
+                Some(read) => results.push((index, Ok(read))),
+                None => unread.push((index, limit)),
+            }
+        }
+        let first = round.first().filter(|first| unread.first() == Some(*first));
+        let first_core = first.map(|&(index, _)| targets[index].core);
+        let entries_on =
+            |owner: CoreId| unread.iter().filter(move |(index, _)| targets[*index].core == owner);
         let requested = |owner| {
             entries_on(owner).map(|&(index, limit)| targets[index].read_request(limit)).collect::<Vec<_>>()
         };
@@ -254,13 +227,13 @@ impl<R: Runtime> FetchPlanner<R> {
             at_least_one: options.at_least_one && first_core == Some(owner),
             ..options
         };
-        let mut cores = self.other_cores(targets);
-        cores.push(self.context.id);
-        cores.retain(|owner| entries_on(*owner).next().is_some());
+        // This core comes last, so that the others work while it reads.
+        let mut cores: SmallVec<[CoreId; 8]> = unread.iter().map(|&(index, _)| targets[index].core).collect();
+        cores.sort_unstable_by_key(|&core| (core == self.context.id, core));
+        cores.dedup();
         let responses =
             join_all(cores.iter().map(|&owner| self.read_on_core(owner, requested(owner), options(owner))))
                 .await;
-        let mut results = Vec::with_capacity(round.len());
         for (owner, response) in cores.into_iter().zip(responses) {
             log.merge(response.lease);
             results.extend(entries_on(owner).map(|(index, _)| *index).zip(response.reads));
@@ -280,56 +253,11 @@ impl<R: Runtime> FetchPlanner<R> {
         log.cache_pins.clear();
     }
 
-    /// Returns the other cores that own partitions of this fetch, sorted and deduplicated.
-    fn other_cores(&self, targets: &[FetchTarget]) -> SmallVec<[CoreId; 4]> {
-        let mut cores: SmallVec<[CoreId; 4]> = SmallVec::new();
-        for target in targets.iter().filter(|t| t.error.is_none() && t.core != self.context.id) {
-            if let Err(at) = cores.binary_search(&target.core) {
-                cores.insert(at, target.core);
-            }
-        }
-        cores
-    }
-
-    /// Refreshes the offsets and available bytes of this core's partitions, without reading records.
-    fn peek_local(&self, targets: &mut [FetchTarget]) {
-        for target in targets.iter_mut().filter(|t| t.error.is_none() && t.core == self.context.id) {
-            target.apply_peek(self.peek_partition(target.position()));
-        }
-    }
-
-    fn peek_partition(&self, position: PeekPosition) -> Result<TieredPeek, FetchError> {
-        self.remote_reads.peek(position, |position| self.replicas.peek_for_consumer(position))
-    }
-
-    /// Refreshes the offsets and available bytes of the partitions on the selected cores, concurrently.
-    async fn peek(self: &Rc<Self>, targets: &mut [FetchTarget], is_selected: impl Fn(CoreId) -> bool) {
-        if is_selected(self.context.id) {
-            self.peek_local(targets);
-        }
-        let mut remote: BTreeMap<CoreId, Vec<(usize, PeekPosition)>> = BTreeMap::new();
-        for (index, target) in targets.iter().enumerate() {
-            if target.core != self.context.id && target.error.is_none() && is_selected(target.core) {
-                remote.entry(target.core).or_default().push((index, target.position()));
-            }
-        }
-        let peek = |planner: Rc<Self>, positions: Vec<(usize, PeekPosition)>| async move {
-            let peek = |(index, position)| (index, planner.peek_partition(position));
-            positions.into_iter().map(peek).collect::<Vec<_>>()
-        };
-        for (index, peeked) in self.context.call_each(self, remote, peek).await.into_iter().flatten() {
-            targets[index].apply_peek(peeked);
-        }
-    }
-
-    /// Registers a delayed fetch that watches the partitions on their owning cores.
-    fn delay(self: &Rc<Self>, targets: &[FetchTarget]) -> DelayedFetch<R> {
-        let mut delayed = self.purgatory.delay_fetch();
-        for owner in std::iter::once(self.context.id).chain(self.other_cores(targets)) {
-            let owned = targets.iter().filter(|t| t.error.is_none() && t.core == owner);
-            // A load from the bucket may have ended since the peek. The bounds would not reveal that.
-            delayed.watch(owner, owned.map(|t| (t.key, t.bounds.filter(|_| !t.is_loading))));
-        }
-        delayed
+    /// Returns the batches that the partition's core has sent with its update, if they fit into `limit`.
+    fn read_pushed(&self, target: &FetchTarget, limit: usize) -> Option<PartitionReadResult<R>> {
+        let records = target.pushed.upgrade().filter(|records| records.len() <= limit)?;
+        self.shard.table().count_read_of_copy(records.len());
+        let pieces = vec![RecordBytes::Copied(Rc::unwrap_or_clone(records))];
+        Some(PartitionReadResult { bounds: target.bounds?, pieces, aborted: Vec::new() })
     }
 }

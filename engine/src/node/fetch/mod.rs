@@ -8,12 +8,19 @@
 //! | `collect` | which batches are sent from the log's buffers and which are copied |
 //! | `target` | the state of one partition during a fetch |
 //! | `plan` | the read order and the byte budget |
-//! | `execute` | waiting for data and reading in rounds |
+//! | `log_ends`, `feed` | the ends of the logs that this core's consumers read; their updates from other cores |
+//! | `peek` | how much data a partition has |
+//! | `charge` | counting the state of fetches in the memory budget |
+//! | `execute` | deciding whether a fetch is ready, and reading in rounds |
 //! | `reserve` | reserving memory for a response, with a deadline |
 //! | `selective` | keeping, copying and lending the batches that a share fetch has acquired |
 
+pub(crate) mod charge;
 pub(crate) mod collect;
 mod execute;
+mod feed;
+pub(crate) mod log_ends;
+mod peek;
 pub(crate) mod plan;
 pub(crate) mod read;
 mod reserve;

@@ -1,9 +1,16 @@
 //! Chooses the order in which a fetch reads its partitions, and divides the response's byte budget among them.
 
+use std::rc::{Rc, Weak};
+
 use base::PartitionKey;
 use base::io::Runtime;
+use metadata::security::ClientIdentity;
+use storage::shard::Isolation;
 
+use super::charge::FetchCharge;
 use super::target::FetchTarget;
+use crate::fetch::Session;
+use crate::node::catalog::Catalog;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::limits::FETCH_REUSED_PARTITIONS_MAX;
 
@@ -23,8 +30,24 @@ pub(crate) enum FetchSessionMode {
     },
 }
 
-/// Buffers reused by successive fetches on one connection.
+/// The inputs of a partition's fetch result other than its log and its fetch parameters.
+pub(crate) struct FetchView {
+    pub(crate) id: u64,
+    /// The metadata, which includes the ACLs and the broker's settings.
+    pub(crate) catalog: Weak<Catalog>,
+    pub(crate) caller: Rc<ClientIdentity>,
+    pub(crate) supports_followers: bool,
+    pub(crate) rack: Option<String>,
+    pub(crate) isolation: Isolation,
+}
+
+/// The state and the buffers that successive fetches on one connection reuse.
 pub(crate) struct FetchScratch<R: Runtime> {
+    /// The partitions of the latest full fetch, unless it opened a session.
+    pub(crate) listed: Session,
+    pub(crate) view: Option<FetchView>,
+    pub(crate) charge: Option<FetchCharge>,
+    /// The active partitions of the current fetch.
     pub(crate) targets: Vec<FetchTarget>,
     /// The record bytes of all targets.
     pub(crate) pieces: Vec<RecordBytes<R>>,
@@ -35,6 +58,9 @@ pub(crate) struct FetchScratch<R: Runtime> {
 impl<R: Runtime> Default for FetchScratch<R> {
     fn default() -> Self {
         FetchScratch {
+            listed: Session::default(),
+            view: None,
+            charge: None,
             targets: Default::default(),
             pieces: Default::default(),
             previous_first: Default::default(),
@@ -49,6 +75,18 @@ impl<R: Runtime> FetchScratch<R> {
         self.pieces.clear();
         self.targets.shrink_to(FETCH_REUSED_PARTITIONS_MAX);
         self.pieces.shrink_to(FETCH_REUSED_PARTITIONS_MAX);
+    }
+
+    /// Frees everything but the position in the read order.
+    pub(crate) fn release(&mut self) {
+        *self = FetchScratch { previous_first: self.previous_first, ..FetchScratch::default() };
+    }
+
+    /// Returns the memory that this state can reach in a fetch of `partitions` partitions, which may all become active.
+    pub(crate) fn bytes_for(&self, partitions: usize) -> usize {
+        self.listed.bytes()
+            + partitions.max(self.targets.capacity()) * size_of::<FetchTarget>()
+            + partitions.max(self.pieces.capacity()) * size_of::<RecordBytes<R>>()
     }
 
     /// Drops the records that were read, so that the partitions can be read again.

@@ -1,28 +1,32 @@
 //! The state of the fetch planner.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use base::PartitionKey;
 use base::io::Runtime;
+use base::{BudgetAccount, PartitionKey};
 use slab::Slab;
 use storage::log::CorruptRange;
 use storage::shard::Shard;
 
+use super::charge::FetchCharge;
+use super::log_ends::LogEnds;
 use super::types::OpenLoan;
 use crate::node::connection::copy_budget::CopyBudget;
 use crate::node::connection::leases::LeaseBudget;
 use crate::node::context::CoreContext;
-use crate::node::purgatory::state::Purgatory;
 use crate::node::remote_reads::state::RemoteReads;
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
+use crate::node::sync::permits::Permits;
+
+/// The partitions that fetches outside the memory budget may have together. A wider fetch is served alone.
+const OVERDRAFT_PARTITIONS_MAX: usize = 4096;
 
 /// Plans the reads of a fetch within its byte budget, and executes them on the cores that host the partitions.
 pub(in crate::node) struct FetchPlanner<R: Runtime> {
     pub(super) context: Rc<CoreContext<R>>,
     pub(super) shard: Shard<R::Disk>,
-    pub(super) purgatory: Rc<Purgatory<R>>,
     pub(super) replicas: Rc<ReplicaManager<R>>,
     pub(super) repair: Rc<ReplicaRepair<R>>,
     pub(super) remote_reads: Rc<RemoteReads<R>>,
@@ -30,6 +34,14 @@ pub(in crate::node) struct FetchPlanner<R: Runtime> {
     pub(super) copy_budget: Rc<CopyBudget>,
     /// Fetched records whose buffers are lent to other cores.
     pub(super) loans: RefCell<Slab<OpenLoan<R>>>,
+    pub(in crate::node) log_ends: Rc<LogEnds<R>>,
+    /// The memory of waiting fetches and of the state that is kept between fetches.
+    memory: Rc<BudgetAccount>,
+    /// The charge for the core's fetch sessions.
+    pub(in crate::node) sessions_charge: FetchCharge,
+    /// Limits the partitions of the fetches that are being served outside the memory budget.
+    pub(in crate::node) overdraft: Rc<Permits>,
+    last_view_id: Cell<u64>,
 }
 
 impl<R: Runtime> FetchPlanner<R> {
@@ -37,24 +49,43 @@ impl<R: Runtime> FetchPlanner<R> {
     pub(in crate::node) fn new(
         context: &Rc<CoreContext<R>>,
         shard: &Shard<R::Disk>,
-        purgatory: &Rc<Purgatory<R>>,
+        memory: BudgetAccount,
         replicas: &Rc<ReplicaManager<R>>,
         repair: &Rc<ReplicaRepair<R>>,
         leases: &Rc<LeaseBudget>,
         copy_budget: &Rc<CopyBudget>,
         remote_reads: &Rc<RemoteReads<R>>,
     ) -> Rc<Self> {
+        let memory = Rc::new(memory);
         context.register(FetchPlanner {
             context: context.clone(),
             shard: shard.clone(),
-            purgatory: purgatory.clone(),
             replicas: replicas.clone(),
             repair: repair.clone(),
             remote_reads: remote_reads.clone(),
             leases: leases.clone(),
             copy_budget: copy_budget.clone(),
             loans: RefCell::default(),
+            log_ends: LogEnds::new(context, shard, FetchCharge::new(&memory)),
+            sessions_charge: FetchCharge::new(&memory),
+            memory,
+            overdraft: Permits::new(OVERDRAFT_PARTITIONS_MAX),
+            last_view_id: Cell::new(0),
         })
+    }
+
+    pub(in crate::node) fn new_charge(&self) -> FetchCharge {
+        FetchCharge::new(&self.memory)
+    }
+
+    pub(in crate::node) fn charged_bytes(&self) -> usize {
+        self.memory.used()
+    }
+
+    /// Returns an ID that no other view on this core has.
+    pub(in crate::node) fn new_view_id(&self) -> u64 {
+        self.last_view_id.update(|id| id + 1);
+        self.last_view_id.get()
     }
 
     /// Asserts the invariants.

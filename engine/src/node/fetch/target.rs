@@ -1,20 +1,23 @@
 //! The state of one partition during a fetch.
 
 use std::ops::Range;
+use std::rc::{Rc, Weak};
 
 use base::io::Runtime;
 use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
+use bytes::Bytes;
 use storage::log::EpochEnd;
 use storage::log::index::AbortedTxn;
 use storage::shard::{FetchError, Isolation, LogBounds, PeekPosition, PeekResult};
 use wire::{ErrorCode, LeaderIdAndEpoch};
 
+use super::log_ends::LogEnd;
 use super::types::{LocalMemoryRead, PartitionReadRequest, PartitionReadResult};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::errors;
 use crate::node::remote_reads::read::TieredPeek;
 
-/// One partition of a fetch: the requested position, the partition's state and the result of the read.
+/// One active partition of a fetch: the requested position, the partition's state and the result of the read.
 pub(crate) struct FetchTarget {
     pub(crate) core: CoreId,
     pub(crate) key: PartitionKey,
@@ -25,17 +28,21 @@ pub(crate) struct FetchTarget {
     pub(crate) isolation: Isolation,
     /// The partition's error. If it is set, no offsets or records are returned.
     pub(crate) error: Option<ErrorCode>,
-    /// Whether the partition is unknown, unauthorized or a duplicate. As in Kafka, such an error does not stop the
+    /// Whether the partition is unknown or unauthorized. As in Kafka, such an error does not stop the
     /// fetch from waiting for the other partitions.
     pub(crate) is_skipped: bool,
     /// The current leader, returned as a hint to a client with stale metadata.
     pub(crate) leader: LeaderIdAndEpoch,
     /// The bounds of the local log.
     pub(crate) bounds: Option<LogBounds>,
-    /// The log start offset of both tiers, if the topic is tiered.
+    /// The log start offset of both tiers, if it may differ from that of the local log.
     pub(crate) tiered_log_start: Option<Offset>,
-    /// Whether the records at the fetch offset were being loaded from the bucket when the fetch last checked.
-    pub(crate) is_loading: bool,
+    /// Set until the partition's core has been asked how much data it has.
+    pub(crate) unpeeked: Option<Rc<LogEnd>>,
+    /// Whether the fetch offset is at the end of the log, so that the result holds until the log changes.
+    pub(crate) is_at_end: bool,
+    /// The available batches, if their core has sent a copy.
+    pub(crate) pushed: Weak<Bytes>,
     /// The point at which the consumer's history diverges from this log. If it is set, no records are returned.
     pub(crate) diverging: Option<EpochEnd>,
     /// Whether this broker is a follower of the partition.
@@ -53,12 +60,13 @@ pub(crate) struct FetchTarget {
     pub(crate) bytes: usize,
     /// The aborted transactions that overlap the records, for `read_committed` consumers.
     pub(crate) aborted: Vec<AbortedTxn>,
-    /// The partition's slot in the fetch session. Set only for incremental fetches.
+    /// The partition's slot in the session.
     pub(crate) slot: u32,
-    /// The topic's index in the fetch session. Set only for incremental fetches.
+    /// The topic's index in the session.
     pub(crate) topic: u32,
-    /// Whether the response lists this partition. An incremental response omits unchanged partitions, and a full
-    /// response omits all but the last of any duplicates.
+    /// Partitions are served in ascending order of rank.
+    pub(crate) rank: u64,
+    /// Whether an incremental response lists this partition, because its result has changed.
     pub(crate) in_response: bool,
 }
 
@@ -70,7 +78,7 @@ impl FetchTarget {
 
     pub(super) fn apply_peek(&mut self, found: Result<TieredPeek, FetchError>) {
         if let Ok(found) = &found {
-            (self.tiered_log_start, self.is_loading) = (found.log_start, found.is_loading);
+            self.tiered_log_start = found.log_start;
         }
         match found.map(|found| found.result) {
             Ok(PeekResult { bounds, diverging: Some(_), .. }) if self.is_follower => {

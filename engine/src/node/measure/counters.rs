@@ -108,6 +108,8 @@ counters! {
     fetch_requests: "Fetch requests.",
     fetch_bytes: "Bytes of record batches returned in Fetch and ShareFetch responses.",
     fetch_parked: "Fetches that waited for more data.",
+    fetch_partitions_checked: "Partitions whose logs were checked for fetches. Idle partitions are not checked.",
+    fetch_over_budget: "Fetches that could not wait for changes because the memory for fetches was exhausted.",
     fetch_lease_waits: "Fetches that waited because unsent responses held all read memory.",
     share_fetch_requests: "ShareFetch requests.",
     share_acknowledge_requests: "ShareAcknowledge requests.",

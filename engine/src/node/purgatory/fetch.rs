@@ -1,7 +1,5 @@
-//! A fetch that waits for new records in partitions on any core.
-//!
-//! The fetch registers with each core once and unregisters when it ends, instead of after every wakeup. In between,
-//! those cores notify it of every change.
+//! A waiting fetch that any core can wake. Share fetches wait here, whereas a Fetch request watches its partitions
+//! through its session.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,20 +7,16 @@ use std::time::Duration;
 use base::io::Runtime;
 use base::{CoreId, PartitionKey};
 use smallvec::SmallVec;
-use storage::shard::LogBounds;
 
 use super::delayed::FetchId;
 use super::state::{FetchWaker, Purgatory};
-use crate::node::limits::WATCHED_PARTITIONS_MAX;
 use crate::node::mailbox::message::{CoreMessage, core_task};
 
-/// The registration of a waiting fetch. Dropping it unregisters the fetch from all cores.
+/// The registration of a waiting fetch. Dropping it unregisters the fetch.
 pub(crate) struct DelayedFetch<R: Runtime> {
     purgatory: Rc<Purgatory<R>>,
     sequence: u64,
     waker: Rc<FetchWaker>,
-    /// The cores with which the fetch is registered.
-    cores: SmallVec<[CoreId; 4]>,
 }
 
 impl<R: Runtime> DelayedFetch<R> {
@@ -39,34 +33,20 @@ impl<R: Runtime> DelayedFetch<R> {
         self.waker.changed_cores.take()
     }
 
-    /// Watches up to [`WATCHED_PARTITIONS_MAX`] partitions on core `at`. Each partition comes with the log offsets
-    /// that the fetch last saw, and the core reports a change at once if those offsets are outdated. Call this at
-    /// most once per core.
-    pub(crate) fn watch(
-        &mut self,
-        at: CoreId,
-        seen: impl Iterator<Item = (PartitionKey, Option<LogBounds>)>,
-    ) {
-        let id = self.id();
-        let seen: Vec<_> = seen.take(WATCHED_PARTITIONS_MAX).collect();
-        self.cores.push(at);
-        self.purgatory.run_at(at, move |purgatory| {
-            if seen.iter().any(|(key, bounds)| purgatory.shard.bounds(*key).ok() != *bounds) {
-                purgatory.wake_fetch(id);
-            }
-            let keys = seen.iter().map(|(key, _)| *key).collect();
-            purgatory.watchers.borrow_mut().delay_fetch(id, keys, |key| purgatory.high_watermark(key));
-        });
+    /// Watches a partition of this core. Call this at most once.
+    pub(crate) fn watch(&self, key: PartitionKey) {
+        let purgatory = &self.purgatory;
+        purgatory
+            .watchers
+            .borrow_mut()
+            .delay_fetch(self.id(), vec![key], |key| purgatory.high_watermark(key));
     }
 }
 
 impl<R: Runtime> Drop for DelayedFetch<R> {
     fn drop(&mut self) {
-        let id = self.id();
         self.purgatory.fetches.unregister(self.sequence);
-        for &at in &self.cores {
-            self.purgatory.run_at(at, move |purgatory| purgatory.watchers.borrow_mut().end_fetch(id));
-        }
+        self.purgatory.watchers.borrow_mut().end_fetch(self.id());
     }
 }
 
@@ -75,7 +55,7 @@ impl<R: Runtime> Purgatory<R> {
     #[must_use]
     pub(in crate::node) fn delay_fetch(self: &Rc<Self>) -> DelayedFetch<R> {
         let (sequence, waker) = self.fetches.register();
-        DelayedFetch { purgatory: self.clone(), sequence, waker, cores: SmallVec::new() }
+        DelayedFetch { purgatory: self.clone(), sequence, waker }
     }
 
     /// Runs `work` on core `at`: immediately if that is this core, otherwise by cross-core message. Messages are
@@ -101,6 +81,7 @@ impl<R: Runtime> Purgatory<R> {
     /// bucket.
     pub(in crate::node) fn wake_fetches_of(self: &Rc<Self>, key: PartitionKey) {
         self.watchers.borrow_mut().wake_fetches_of(key);
+        self.shard.table().wake_observers(key);
         self.wake_fetches();
     }
 

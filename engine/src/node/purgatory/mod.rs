@@ -1,5 +1,5 @@
-//! Delayed requests, as in Kafka's purgatory: produces wait for durability or replication, and fetches
-//! wait for records.
+//! Delayed requests, as in Kafka's purgatory: produces wait for durability or replication, and share
+//! fetches wait for records.
 //!
 //! | file | responsibility |
 //! |---|---|
@@ -7,7 +7,7 @@
 //! | `delayed` | which requests wait for each partition's high watermark, and which are ready |
 //! | `produce` | the state of a produce request that awaits acknowledgement |
 //! | `acknowledge` | completes produce requests after each commit |
-//! | `fetch` | registers a delayed fetch with the cores that host its partitions |
+//! | `fetch` | wakes share fetches, and fetches that have no watches of their own |
 
 mod acknowledge;
 pub(crate) mod delayed;

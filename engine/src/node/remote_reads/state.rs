@@ -73,6 +73,11 @@ impl<R: Runtime> RemoteReads<R> {
         }
     }
 
+    /// Returns the log start offset of both tiers for a partition on any core, or `None` if only that core can tell.
+    pub(in crate::node) fn known_log_start(&self, key: PartitionKey, local_start: Offset) -> Option<Offset> {
+        if self.is_tiered(key) { self.tiers(key, local_start).log_start() } else { Some(local_start) }
+    }
+
     /// Returns whether the metadata shows the partition's topic as tiered.
     pub(in crate::node) fn is_tiered(&self, key: PartitionKey) -> bool {
         self.context.catalog().image().remote().generation(key.topic).is_some()

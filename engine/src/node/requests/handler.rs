@@ -53,7 +53,6 @@ use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
-use crate::node::fetch::plan::FetchScratch;
 use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
 use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::measure::counters::CloseReason;
@@ -257,7 +256,7 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
             login: uses_sasl.then(|| Box::new(login.unwrap_or_default())),
             software,
             throttle: throttle::Throttle::default(),
-            fetch: FetchScratch::default(),
+            fetch: None,
             share: Default::default(),
         }
     }

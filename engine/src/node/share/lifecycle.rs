@@ -278,8 +278,8 @@ impl<R: Runtime> ShareLeader<R> {
     /// Wakes share fetches after appends, and expires record locks. An append wakes only this task, instead of every
     /// waiting fetch of the group.
     async fn maintain(&self, partition: &LoadedPartition) {
-        let mut log = self.purgatory.delay_fetch();
-        log.watch(self.context.id, std::iter::once((partition.key, None)));
+        let log = self.purgatory.delay_fetch();
+        log.watch(partition.key);
         while self.is_current(partition) {
             let now = self.context.monotonic();
             let (expired, next_expiry) = partition.expire_locks(now);

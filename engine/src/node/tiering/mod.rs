@@ -15,7 +15,7 @@
 //! | `janitor_state` | the state of the janitor, the one core in the cluster that deletes objects |
 //! | `claims` | the janitor's claims, which reveal copies of the cluster |
 //! | `sweep` | the janitor's deletion of released objects |
-//! | `job`, `permits` | the backoff of repeated work; fair limits on concurrent work |
+//! | `job` | the backoff of repeated work |
 //!
 //! No task exists while tiered storage is unused. Otherwise the tick inspects memory only, and spawns a task for each
 //! piece of work, so that a slow request delays nothing else. A shutdown does not wait for these tasks, which change
@@ -37,7 +37,6 @@ mod initial_gap;
 mod janitor_state;
 mod job;
 mod log_change;
-mod permits;
 mod retention;
 pub(crate) mod state;
 pub(crate) mod status;

@@ -16,12 +16,12 @@ use uuid::Uuid;
 use super::janitor_state::{ClaimState, SweepState};
 use super::job::RepeatedJob;
 use super::log_change::{LogChange, LogFence, is_registered};
-use super::permits::Permits;
 use super::status::UploadLag;
 use crate::node::context::CoreContext;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::quorum::error::ControlError;
 use crate::node::sync::local_lock::LocalLock;
+use crate::node::sync::permits::Permits;
 
 /// How many partitions delete local segments at a time. Each deletion syncs a directory.
 const LOCAL_RETENTION_TASKS: usize = 4;

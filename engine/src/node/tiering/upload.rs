@@ -19,8 +19,8 @@ use tiering::{BuiltObject, ObjectBuilder, RemoteAborted, RemoteError, Spine, nam
 use uuid::Uuid;
 
 use super::log_change::{LogChange, LogFence, UploadedObject};
-use super::permits::Permit;
 use super::state::{PartitionJobs, RemoteLogManager, VerifiedStore};
+use crate::node::sync::permits::Permit;
 
 /// The size of one read. Copying and checksumming it delays the core's other tasks by about 0.1 ms.
 const READ_BYTES: usize = 256 * 1024;

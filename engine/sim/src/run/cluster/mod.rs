@@ -22,6 +22,7 @@
 //! | `auditor` | the keyed topic's consumer |
 //! | `history` | the records that the keyed topic must serve after transactions and compaction |
 //! | `fetch` | a single Fetch request |
+//! | `freshness` | a long-lived consumer at the log ends, which must never get stale offsets |
 //! | `read_back` | the final read of every replica at both isolation levels |
 //! | `admin` | creates topics and deletes records |
 //! | `reassigner` | reassigns partitions |
@@ -46,6 +47,7 @@ mod committer;
 mod consumer;
 pub mod features;
 mod fetch;
+mod freshness;
 mod group_operations;
 mod history;
 mod invariants;

@@ -11,6 +11,7 @@ use super::brokers::Brokers;
 use super::committer::Committer;
 use super::consumer::consume;
 use super::features::Feature;
+use super::freshness::follow_log_ends;
 use super::group_operations::GroupOperations;
 use super::invariants::is_writable;
 use super::ledger::Partition;
@@ -158,6 +159,11 @@ impl Workload {
         }
         world.spawn(consume(brokers.clone(), self.plain.clone(), random.split()));
         self.auditor.iter().for_each(|auditor| auditor.start(brokers, random));
+        world.spawn(follow_log_ends(
+            brokers.clone(),
+            [self.plain.clone(), self.keyed.clone()],
+            random.split(),
+        ));
         self.share_group.iter().for_each(|group| group.start(brokers));
         self.streams_group.iter().for_each(|group| group.start(brokers));
         self.group_operations.iter().for_each(|operations| operations.start(brokers));

@@ -60,8 +60,8 @@ pub struct ConnectionState<R: Runtime> {
     pub(crate) software: Option<Arc<ClientSoftware>>,
     /// The client's quotas and throttle deadline.
     pub(crate) throttle: Throttle,
-    /// Buffers reused by successive fetches.
-    pub(crate) fetch: FetchScratch<R>,
+    /// The state that successive fetches reuse.
+    pub(crate) fetch: Option<Box<FetchScratch<R>>>,
     /// The share sessions that end with this connection.
     pub(crate) share: ShareConnectionGuard,
 }

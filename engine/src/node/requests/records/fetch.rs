@@ -8,25 +8,31 @@
 //! fetch never waits for memory that it holds itself. All partitions that fit are then read concurrently across
 //! cores.
 
+use std::time::Duration;
+
 use base::io::Runtime;
 use base::{CoreId, Instant};
 use metadata::security::Quota;
-use storage::shard::Isolation;
 use wire::fetch::Request;
 
-use super::fetch_reader::FetchReader;
-use super::{fetch_response, fetch_session};
+use super::fetch_resolve::FetchResolver;
+use super::{fetch_response, fetch_session, fetch_wait};
 use crate::node::connection::leases::ResponseLeases;
 use crate::node::fetch::plan::{FetchScratch, FetchSessionMode};
 use crate::node::measure::stages::Stage;
 use crate::node::requests::common::call::{ApiCall, RequestError};
+
+/// The longest wait of a fetch that has no memory to watch its partitions, and so does not notice new records.
+const UNWATCHED_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A decoded Fetch request that could not be served immediately from this core's memory.
 pub(crate) struct PendingFetch<'a, R: Runtime> {
     started: Instant,
     request: Request<'a>,
     mode: FetchSessionMode,
-    scratch: FetchScratch<R>,
+    scratch: Box<FetchScratch<R>>,
+    /// `None` if the memory budget did not admit the fetch.
+    resolver: Option<FetchResolver<'a, R>>,
 }
 
 /// The result of the synchronous fast path, [`serve_now`].
@@ -55,7 +61,7 @@ pub(crate) fn serve_now<'a, R: Runtime>(
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         return Err(RequestError::FromReplica);
     }
-    let mut scratch = std::mem::take(&mut call.session.fetch);
+    let mut scratch = call.session.fetch.take().unwrap_or_default();
     if let Some(rate) = call.session.throttle.rate(Quota::Fetch) {
         // Limit the response to the bytes that the fetch quota allows in one second, so that throttle times stay well
         // below client timeouts.
@@ -66,21 +72,34 @@ pub(crate) fn serve_now<'a, R: Runtime>(
             return Ok(FastPathOutcome::Responded);
         }
     }
-    let permit = call.permit();
-    let reader = FetchReader::new(core, call.session.listener, call.version(), &request, &permit);
-    let mode =
-        match fetch_session::begin(core, started, call.version(), reader, &request, &mut scratch.targets) {
-            Ok(mode) => mode,
-            Err(error) => {
-                count();
-                fetch_response::respond_session_error(call, scratch, &error);
-                return Ok(FastPathOutcome::Responded);
-            }
-        };
-    let isolation = Isolation::from_level(request.isolation_level);
-    scratch.targets.iter_mut().for_each(|target| target.isolation = isolation);
-    if let Some(owner) =
-        call.session.affinity.on_fetch(started, mode, scratch.targets.iter().map(|target| target.core))
+    let admission = fetch_session::begin(core, started, call.version(), &request, &mut scratch.listed)
+        .and_then(|mode| Ok((mode, fetch_session::admit(core, mode, &mut scratch)?)));
+    let mode = match admission {
+        Ok((mode, true)) => mode,
+        Ok((mode, false)) => {
+            count();
+            return Ok(FastPathOutcome::Pending(PendingFetch {
+                started,
+                request,
+                mode,
+                scratch,
+                resolver: None,
+            }));
+        }
+        Err(error) => {
+            count();
+            fetch_response::respond_session_error(call, scratch, &error);
+            return Ok(FastPathOutcome::Responded);
+        }
+    };
+    let resolver = FetchResolver::new(call, &request);
+    let FetchScratch { listed, view, targets, .. } = &mut *scratch;
+    fetch_session::with_session(core, mode, listed, |session| {
+        resolver.resolve_active(session, view, targets)
+    })
+    .expect("the session was looked up above");
+    if core.node.cores > 1
+        && let Some(owner) = call.session.affinity.on_fetch(started, mode, listed.cores())
     {
         return Ok(FastPathOutcome::MigrateTo(owner));
     }
@@ -91,24 +110,83 @@ pub(crate) fn serve_now<'a, R: Runtime>(
             fetch_response::respond(call, &request, mode, scratch, leases, (Stage::FetchReadHot, started));
             Ok(FastPathOutcome::Responded)
         }
-        None => Ok(FastPathOutcome::Pending(PendingFetch { started, request, mode, scratch })),
+        None => Ok(FastPathOutcome::Pending(PendingFetch {
+            started,
+            request,
+            mode,
+            scratch,
+            resolver: Some(resolver),
+        })),
     }
 }
 
 /// Completes a fetch once `min_bytes` are available or `max_wait_ms` has elapsed.
-pub(crate) async fn serve<R: Runtime>(
-    mut call: ApiCall<'_, R>,
-    pending: PendingFetch<'_, R>,
+pub(crate) async fn serve<'a, R: Runtime>(
+    mut call: ApiCall<'a, R>,
+    pending: PendingFetch<'a, R>,
 ) -> Result<(), RequestError> {
-    let PendingFetch { started, request, mode, mut scratch } = pending;
-    let core = call.core.clone();
-    let waited = core.fetch.wait_for_data(&request, &mut scratch.targets).await;
-    let ready = core.monotonic();
-    if waited {
+    let PendingFetch { started, request, mode, mut scratch, resolver } = pending;
+    let Some(resolver) = resolver else {
+        Box::pin(serve_unwatched(&mut call, &request, scratch, started)).await;
+        return Ok(());
+    };
+    match fetch_wait::wait_for_data(call.core, &resolver, &request, mode, &mut scratch).await {
+        Ok(waited) => read_and_respond(&mut call, &request, mode, scratch, waited.then_some(started)).await,
+        Err(error) => fetch_response::respond_session_error(&mut call, scratch, &error),
+    }
+    Ok(())
+}
+
+/// Serves a full fetch that the memory budget did not admit. Such fetches take turns, and keep no state while they wait
+/// or afterwards. A fetch without enough data sleeps once, because an immediate response would make its client spin.
+async fn serve_unwatched<'a, R: Runtime>(
+    call: &mut ApiCall<'a, R>,
+    request: &Request<'a>,
+    mut scratch: Box<FetchScratch<R>>,
+    started: Instant,
+) {
+    let (core, mut waiting_since) = (call.core, None);
+    let deadline = started.after(fetch_wait::wait_limit(request).min(UNWATCHED_WAIT_MAX));
+    let partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let _turn = loop {
+        let turn = core.fetch.overdraft.acquire(partitions).await;
+        let work = core.begin_work();
+        let FetchScratch { listed, view, targets, .. } = &mut *scratch;
+        fetch_session::list(call.version(), request, listed);
+        FetchResolver::new(call, request).resolve_active(listed, view, targets);
+        core.end_work(work).await;
+        core.fetch.peek_remote(targets).await;
+        let remaining = deadline.since(core.monotonic());
+        if remaining.is_zero()
+            || core.context.is_stopping()
+            || core.fetch.is_ready(request, targets, listed.len())
+        {
+            break turn;
+        }
+        scratch.release();
+        drop(turn);
+        waiting_since = Some(started);
+        // Sleep in the purgatory, so that a shutdown ends the wait.
+        core.purgatory.delay_fetch().changed_cores(remaining).await;
+    };
+    read_and_respond(call, request, FetchSessionMode::Sessionless, scratch, waiting_since).await;
+    if let Some(scratch) = &mut call.session.fetch {
+        scratch.release();
+    }
+}
+
+async fn read_and_respond<R: Runtime>(
+    call: &mut ApiCall<'_, R>,
+    request: &Request<'_>,
+    mode: FetchSessionMode,
+    mut scratch: Box<FetchScratch<R>>,
+    waiting_since: Option<Instant>,
+) {
+    let (core, ready) = (call.core, call.core.monotonic());
+    if let Some(started) = waiting_since {
         core.clocks.record(Stage::FetchWait, started, ready);
     }
-    let (leases, cold) = core.fetch.read(&request, mode, &mut scratch, call.out).await;
+    let (leases, cold) = core.fetch.read(request, mode, &mut scratch, call.out).await;
     let stage = if cold { Stage::FetchReadCold } else { Stage::FetchReadHot };
-    fetch_response::respond(&mut call, &request, mode, scratch, leases, (stage, ready));
-    Ok(())
+    fetch_response::respond(call, request, mode, scratch, leases, (stage, ready));
 }

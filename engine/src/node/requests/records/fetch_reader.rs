@@ -22,15 +22,14 @@ use crate::node::requests::common::permit::Permit;
 const VERSION_WITH_RACKS: i16 = 11;
 
 /// The consumer's properties that determine which topics it may read and which replicas may serve it.
-#[derive(Clone, Copy)]
 pub(crate) struct FetchReader<'a> {
     /// Whether the consumer supports fetching from followers.
     pub(crate) supports_followers: bool,
     /// The consumer's rack, if rack-aware selection is enabled and this broker is in a different rack.
-    rack: Option<&'a str>,
+    pub(crate) rack: Option<&'a str>,
     /// The name of the consumer's listener, which a preferred replica must also have.
     listener: &'a str,
-    permit: &'a Permit,
+    permit: Permit,
 }
 
 impl<'a> FetchReader<'a> {
@@ -39,7 +38,7 @@ impl<'a> FetchReader<'a> {
         listener: usize,
         version: i16,
         request: &Request<'a>,
-        permit: &'a Permit,
+        permit: Permit,
     ) -> FetchReader<'a> {
         let catalog = core.catalog();
         let settings = catalog.broker();

@@ -1,11 +1,11 @@
-//! Resolves and authorizes the partitions of a fetch.
+//! Resolves and authorizes the active partitions of a fetch, and watches them for changes.
 
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use base::io::Runtime;
 use base::{LeaderEpoch, Offset, PartitionKey, TopicId};
 use metadata::Image;
-use rustc_hash::FxHashSet;
+use metadata::security::ClientIdentity;
 use storage::shard::Isolation;
 use wire::fetch::{Partition, Request};
 use wire::{ErrorCode, LeaderIdAndEpoch};
@@ -14,9 +14,12 @@ use super::fetch_reader::FetchReader;
 use crate::fetch::{PartitionFetchParams, Session, TopicRef};
 use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::core::Core;
+use crate::node::fetch::plan::FetchView;
 use crate::node::fetch::target::FetchTarget;
+use crate::node::requests::common::call::ApiCall;
 
 /// Extracts the fetch parameters of one requested partition.
+#[inline]
 pub(crate) fn fetch_params(partition: &Partition) -> PartitionFetchParams {
     PartitionFetchParams {
         partition: partition.partition,
@@ -27,96 +30,113 @@ pub(crate) fn fetch_params(partition: &Partition) -> PartitionFetchParams {
     }
 }
 
-/// Up to this many partitions, duplicates are found by pairwise comparison, which avoids an allocation.
-const PAIRWISE_DEDUP_MAX: usize = 32;
+/// A topic's number in the session, its metadata, and whether the consumer may read it.
+type ResolvedTopic<'a> = (u32, Option<&'a Rc<TopicEntry>>, bool);
 
-/// Resolves the partitions of a full fetch, in request order. If a partition is repeated, its last entry wins.
-pub(crate) fn resolve<R: Runtime>(
-    core: &Core<R>,
-    catalog: &Catalog,
-    version: i16,
-    reader: FetchReader<'_>,
-    request: &Request<'_>,
-    out: &mut Vec<FetchTarget>,
-) {
-    out.clear();
-    let image = catalog.image();
-    for topic in &request.topics {
-        let by_id = version >= 13;
-        let entry =
-            if by_id { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.topic) };
-        // Skip authorization for an unknown topic ID, because there is no topic name to check.
-        let name = entry.map_or(topic.topic, |entry| &entry.topic.name);
-        let authorized = (by_id && entry.is_none()) || reader.may_read(name);
-        for partition in &topic.partitions {
-            let target = resolve_partition(
-                (core, image, reader),
-                entry.filter(|_| authorized),
-                by_id,
-                &fetch_params(&partition),
-            );
-            out.push(if authorized { target } else { target.unauthorized() });
-        }
-    }
-    skip_duplicates(out);
+/// Resolves the partitions of one fetch against the metadata at the time of its arrival.
+pub(super) struct FetchResolver<'a, R: Runtime> {
+    core: &'a Core<R>,
+    catalog: Rc<Catalog>,
+    caller: Rc<ClientIdentity>,
+    reader: FetchReader<'a>,
+    isolation: Isolation,
 }
 
-fn skip_duplicates(targets: &mut [FetchTarget]) {
-    let mut seen = FxHashSet::default();
-    let has_many = targets.len() > PAIRWISE_DEDUP_MAX;
-    for index in (0..targets.len()).rev() {
-        let (before, later) = targets.split_at_mut(index + 1);
-        let target = &mut before[index];
-        // All unknown topics share the zero ID, so equal keys do not imply duplicates.
-        let is_known = target.key.topic != TopicId::ZERO;
-        let is_repeated = match has_many {
-            true => !seen.insert(target.key),
-            false => later.iter().any(|other| other.key == target.key),
-        };
-        if is_known && is_repeated {
-            (target.in_response, target.is_skipped, target.error) =
-                (false, true, Some(ErrorCode::InvalidRequest));
+impl<'a, R: Runtime> FetchResolver<'a, R> {
+    pub(super) fn new(call: &ApiCall<'a, R>, request: &Request<'a>) -> Self {
+        let core = call.core;
+        FetchResolver {
+            core,
+            catalog: core.catalog(),
+            caller: call.session.caller.clone(),
+            reader: FetchReader::new(core, call.session.listener, call.version(), request, call.permit()),
+            isolation: Isolation::from_level(request.isolation_level),
         }
     }
-}
 
-/// Resolves the partitions of a fetch session, in session order.
-pub(crate) fn resolve_session<R: Runtime>(
-    core: &Core<R>,
-    catalog: &Catalog,
-    reader: FetchReader<'_>,
-    session: &Session,
-    out: &mut Vec<FetchTarget>,
-) {
-    out.clear();
-    let image = catalog.image();
-    // Partitions of one topic are usually adjacent, so reuse the previous lookup.
-    let mut last: Option<(TopicRef<'_>, Option<&Rc<TopicEntry>>, bool)> = None;
-    for (slot, topic, requested) in session.partitions() {
-        let (entry, authorized) = match last {
-            Some((before, entry, authorized)) if before == topic => (entry, authorized),
-            _ => match topic {
-                TopicRef::Name(name) => (catalog.topic(name), reader.may_read(name)),
-                TopicRef::Id(id) => {
-                    let entry = catalog.topic_by_id(id);
-                    (entry, entry.is_none_or(|entry| reader.may_read(&entry.topic.name)))
-                }
-            },
+    /// Updates the connection's view, and returns its ID.
+    fn view_id(&self, view: &mut Option<FetchView>) -> u64 {
+        let FetchResolver { core, catalog, caller, reader, isolation } = self;
+        view.take_if(|view| {
+            view.catalog.as_ptr() != Rc::as_ptr(catalog)
+                || !Rc::ptr_eq(&view.caller, caller)
+                || view.supports_followers != reader.supports_followers
+                || view.rack.as_deref() != reader.rack
+                || view.isolation != *isolation
+        });
+        let current = || FetchView {
+            id: core.fetch.new_view_id(),
+            catalog: Rc::downgrade(catalog),
+            caller: caller.clone(),
+            supports_followers: reader.supports_followers,
+            rack: reader.rack.map(str::to_owned),
+            isolation: *isolation,
         };
-        last = Some((topic, entry, authorized));
-        let target = resolve_partition(
-            (core, image, reader),
-            entry.filter(|_| authorized),
-            session.is_by_id(),
-            requested,
-        );
-        let target = if authorized { target } else { target.unauthorized() };
-        out.push(FetchTarget { slot, topic: session.topic_of(slot), ..target });
+        view.get_or_insert_with(current).id
+    }
+
+    /// Begins a fetch with one target for each partition that is not idle, in serving order.
+    pub(super) fn resolve_active(
+        &self,
+        session: &mut Session,
+        view: &mut Option<FetchView>,
+        targets: &mut Vec<FetchTarget>,
+    ) {
+        self.core.fetch.log_ends.apply_updates();
+        session.begin_fetch(self.view_id(view));
+        let mut topic = None;
+        targets.clear();
+        targets
+            .extend((0..session.active().len()).map(|position| self.target(session, position, &mut topic)));
+    }
+
+    /// Adds or replaces the targets of the partitions that have changed while the fetch was waiting.
+    pub(super) fn resolve_changed(&self, session: &mut Session, targets: &mut Vec<FetchTarget>) {
+        self.core.fetch.log_ends.apply_updates();
+        let mut topic = None;
+        while let Some(position) = session.next_fired() {
+            let target = self.target(session, position, &mut topic);
+            match targets.get_mut(position) {
+                Some(outdated) => *outdated = target,
+                None => targets.push(target),
+            }
+        }
+    }
+
+    fn target<'s>(
+        &'s self,
+        session: &mut Session,
+        position: usize,
+        last: &mut Option<ResolvedTopic<'s>>,
+    ) -> FetchTarget {
+        let slot = session.active()[position];
+        let (topic, (requested, rank)) = (session.topic_of(slot), session.partition(slot));
+        // Partitions of one topic are usually adjacent, so reuse the previous lookup.
+        last.take_if(|last| last.0 != topic);
+        let (_, entry, authorized) = *last.get_or_insert_with(|| match session.topic(topic) {
+            TopicRef::Name(name) => (topic, self.catalog.topic(name), self.reader.may_read(name)),
+            TopicRef::Id(id) => {
+                // Skip authorization for an unknown topic ID, because there is no topic name to check.
+                let entry = self.catalog.topic_by_id(id);
+                (topic, entry, entry.is_none_or(|entry| self.reader.may_read(&entry.topic.name)))
+            }
+        });
+        let scope = (self.core, self.catalog.image(), &self.reader);
+        let mut target =
+            resolve_partition(scope, entry.filter(|_| authorized), session.is_by_id(), &requested);
+        (target.slot, target.topic, target.rank, target.isolation) = (slot, topic, rank, self.isolation);
+        // Watch before peeking, so that no change falls between the two.
+        let end = target.error.is_none().then(|| self.core.fetch.log_ends.get(target.core, target.key));
+        session.watch(slot, target.core, end.as_ref().map(|end| &end.watchers));
+        if let Some(end) = end {
+            self.core.fetch.peek_now(&mut target, end);
+        }
+        if authorized { target } else { target.unauthorized() }
     }
 }
 
 fn resolve_partition<R: Runtime>(
-    (core, image, reader): (&Core<R>, &Image, FetchReader<'_>),
+    (core, image, reader): (&Core<R>, &Image, &FetchReader<'_>),
     entry: Option<&Rc<TopicEntry>>,
     by_id: bool,
     requested: &PartitionFetchParams,
@@ -133,7 +153,9 @@ fn resolve_partition<R: Runtime>(
         leader: LeaderIdAndEpoch::default(),
         bounds: None,
         tiered_log_start: None,
-        is_loading: false,
+        unpeeked: None,
+        is_at_end: false,
+        pushed: Weak::new(),
         diverging: None,
         is_follower: false,
         preferred_replica: None,
@@ -145,6 +167,7 @@ fn resolve_partition<R: Runtime>(
         aborted: Vec::new(),
         slot: 0,
         topic: 0,
+        rank: 0,
         in_response: true,
     };
     let Some(entry) = entry else {

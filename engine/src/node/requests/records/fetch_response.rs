@@ -30,7 +30,7 @@ pub(crate) fn respond<R: Runtime>(
     call: &mut ApiCall<'_, R>,
     request: &Request<'_>,
     mode: FetchSessionMode,
-    mut scratch: FetchScratch<R>,
+    mut scratch: Box<FetchScratch<R>>,
     leases: ResponseLeases,
     (read_stage, read_started): (Stage, Instant),
 ) {
@@ -38,22 +38,14 @@ pub(crate) fn respond<R: Runtime>(
     let core = call.core;
     core.clocks.record(read_stage, read_started, since);
     let version = call.version();
-    let session_result = match mode {
-        FetchSessionMode::Sessionless => Ok(0),
-        FetchSessionMode::NewSession => {
-            Ok(fetch_session::open(core, since, version, request, &scratch.targets))
-        }
-        FetchSessionMode::Incremental { id, epoch } => {
-            fetch_session::mark_changed(core, id, epoch, &mut scratch.targets).map(|()| id)
-        }
-    };
-    let session_id = match session_result {
-        Ok(id) => id,
+    let holder = match fetch_session::finish(core, since, mode, &mut scratch) {
+        Ok(holder) => holder,
         Err(error) => return respond_session_error(call, scratch, &error),
     };
+    let session_id = if let FetchSessionMode::Incremental { id, .. } = holder { id } else { 0 };
     translate_leader_ids(call, version, &mut scratch.targets);
-    let FetchScratch { targets, pieces, .. } = &scratch;
-    let format = ResponseFormat { version };
+    let FetchScratch { targets, pieces, listed, .. } = &mut *scratch;
+    let format = ResponseFormat { version, isolation: Isolation::from_level(request.isolation_level) };
     let end = ResponseEnd { node_endpoints: leader_endpoints(call, version, targets) };
     let mut writer: Writer = call.out.buffers().writer();
     let frame = writer.begin_frame();
@@ -62,16 +54,12 @@ pub(crate) fn respond<R: Runtime>(
     call.session.throttle.charge_and_throttle(core, Quota::Fetch, bytes as f64);
     let throttle_time_ms = call.session.throttle.throttle_time_ms(core);
     let start = ResponseStart { session_id, throttle_time_ms, ..ResponseStart::default() };
-    match mode {
-        FetchSessionMode::Incremental { id, epoch } => {
-            let mut sessions = core.fetch_sessions.borrow_mut();
-            let session = sessions.answering(id, epoch).expect("the session was looked up above");
-            encode_incremental(session, targets, format, &start, &end, &mut writer);
-        }
-        FetchSessionMode::Sessionless | FetchSessionMode::NewSession => {
-            encode_full(request, targets, format, &start, &end, &mut writer)
-        }
-    }
+    let encode =
+        if matches!(mode, FetchSessionMode::Incremental { .. }) { encode_incremental } else { encode_full };
+    fetch_session::with_session(core, holder, listed, |session| {
+        encode(session, targets, format, &start, &end, &mut writer)
+    })
+    .expect("the session was looked up above");
     writer.end_frame(frame);
     let reply = if writer.splices().is_empty() {
         Reply::new(writer)
@@ -95,6 +83,7 @@ pub(crate) fn respond<R: Runtime>(
 #[derive(Clone, Copy)]
 struct ResponseFormat {
     version: i16,
+    isolation: Isolation,
 }
 
 /// Returns whether this version supports leader hints (KIP-951).
@@ -139,7 +128,7 @@ pub(crate) fn endpoint(node: NodeAddress) -> NodeEndpoint<'static> {
 /// Responds with a fetch session error.
 pub(crate) fn respond_session_error<R: Runtime>(
     call: &mut ApiCall<'_, R>,
-    scratch: FetchScratch<R>,
+    scratch: Box<FetchScratch<R>>,
     error: &SessionError,
 ) {
     respond_empty(call, scratch, errors::from_session_error(error));
@@ -148,7 +137,7 @@ pub(crate) fn respond_session_error<R: Runtime>(
 /// Queues a response with no partitions and no session ID.
 pub(crate) fn respond_empty<R: Runtime>(
     call: &mut ApiCall<'_, R>,
-    scratch: FetchScratch<R>,
+    scratch: Box<FetchScratch<R>>,
     error_code: wire::ErrorCode,
 ) {
     let (version, arrived, since) = (call.version(), call.out.arrived(), call.core.monotonic());
@@ -168,37 +157,43 @@ pub(crate) fn respond_empty<R: Runtime>(
 }
 
 /// Returns the scratch buffers to the connection for its next fetch.
-fn recycle_scratch<R: Runtime>(call: &mut ApiCall<'_, R>, mut scratch: FetchScratch<R>) {
+fn recycle_scratch<R: Runtime>(call: &mut ApiCall<'_, R>, mut scratch: Box<FetchScratch<R>>) {
     scratch.clear();
-    call.session.fetch = scratch;
+    call.session.fetch = Some(scratch);
 }
 
-/// Encodes a full response, which lists each requested partition once.
+/// Encodes a full response, which lists each requested partition once. Idle partitions have no target.
 fn encode_full(
-    request: &Request<'_>,
+    session: &Session,
     targets: &[FetchTarget],
     format: ResponseFormat,
     start: &ResponseStart,
     end: &ResponseEnd<'_>,
     writer: &mut Writer,
 ) {
-    // `targets` is empty if the request closed its fetch session by removing the session's last partition. The
-    // response then lists no topics.
-    let topic_count = if targets.is_empty() { 0 } else { request.topics.len() };
-    let rows = || {
-        request.topics.iter().take(topic_count).scan(targets, |rest, topic| {
-            let (row, tail) = rest.split_at(topic.partitions.len());
-            *rest = tail;
-            Some((topic, row.iter().filter(|target| target.in_response)))
-        })
-    };
-    let rows = || rows().filter(|(_, row)| row.clone().next().is_some());
+    let rows = || session.rows().chunk_by(|a, b| session.topic_of(*a) == session.topic_of(*b));
     let mut body = ResponseWriter::new(format.version, start, rows().count(), writer);
-    for (topic, row) in rows() {
-        body.topic(topic.topic, topic.topic_id, row.clone().count());
-        row.for_each(|target| body.partition(&partition_data(target, format)));
+    let mut targets = targets.iter().peekable();
+    for row in rows() {
+        begin_topic(&mut body, session.topic(session.topic_of(row[0])), row.len());
+        for &slot in row {
+            if let Some(target) = targets.next_if(|target| target.slot == slot) {
+                body.partition(&partition_data(target, format));
+            } else {
+                let (index, offsets) = session.reported(slot);
+                body.idle_partition(index, offsets, format.isolation == Isolation::ReadCommitted);
+            }
+        }
     }
+    assert!(targets.next().is_none(), "the targets must be in request order");
     body.finish(end);
+}
+
+fn begin_topic(body: &mut ResponseWriter<'_>, topic: TopicRef<'_>, partitions: usize) {
+    match topic {
+        TopicRef::Name(name) => body.topic(name, Uuid::nil(), partitions),
+        TopicRef::Id(id) => body.topic("", id.0, partitions),
+    }
 }
 
 /// Encodes an incremental response, which lists only changed partitions, in session order. Adjacent partitions of the
@@ -223,10 +218,7 @@ fn encode_incremental(
     while let Some(first) = rest.peek() {
         let topic = first.topic;
         let row = rest.clone().take_while(|t| t.topic == topic).count();
-        match session.topic(topic) {
-            TopicRef::Name(name) => body.topic(name, Uuid::nil(), row),
-            TopicRef::Id(id) => body.topic("", id.0, row),
-        }
+        begin_topic(&mut body, session.topic(topic), row);
         rest.by_ref().take(row).for_each(|target| body.partition(&partition_data(target, format)));
     }
     body.finish(end);

@@ -7,7 +7,8 @@
 //! | `produce_hints` | leader hints for batches that were sent to the wrong broker |
 //! | `produce_oversized` | the response to a Produce request that is too large to receive |
 //! | `fetch`, `fetch_resolve`, `fetch_response` | the fetch path; resolving its partitions; response encoding |
-//! | `fetch_session` | fetch sessions |
+//! | `fetch_session` | fetch sessions, and the memory of a fetch |
+//! | `fetch_wait` | waiting for data |
 //! | `fetch_reader` | rack-aware replica selection |
 //! | `affinity` | migrating a consumer's connection to the core that owns its partitions |
 
@@ -18,6 +19,7 @@ pub(crate) mod fetch_reader;
 pub(crate) mod fetch_resolve;
 pub(crate) mod fetch_response;
 pub(crate) mod fetch_session;
+mod fetch_wait;
 pub(crate) mod list_offsets;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;

@@ -1,4 +1,4 @@
-//! A fair limit on concurrent work. It wakes only the next waiter, because thousands of partitions may be waiting.
+//! A fair limit on concurrent work. It wakes only the next waiter, because thousands of tasks may be waiting.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -8,7 +8,7 @@ use base::Signal;
 
 /// A number of units, such as bytes, that tasks acquire in arrival order.
 #[derive(Debug)]
-pub(super) struct Permits {
+pub(in crate::node) struct Permits {
     limit: usize,
     used: Cell<usize>,
     waiters: RefCell<VecDeque<Rc<Signal>>>,
@@ -16,7 +16,7 @@ pub(super) struct Permits {
 
 /// Holds units of [`Permits`] until it is dropped.
 #[must_use]
-pub(super) struct Permit {
+pub(in crate::node) struct Permit {
     permits: Rc<Permits>,
     units: usize,
 }
@@ -25,12 +25,12 @@ pub(super) struct Permit {
 struct QueuedTask<'a>(&'a Permits, Rc<Signal>);
 
 impl Permits {
-    pub(super) fn new(limit: usize) -> Rc<Permits> {
+    pub(in crate::node) fn new(limit: usize) -> Rc<Permits> {
         Rc::new(Permits { limit, used: Cell::new(0), waiters: RefCell::default() })
     }
 
     /// Waits for `units`. A request for more than the limit is granted when no other permit is held.
-    pub(super) async fn acquire(self: &Rc<Self>, units: usize) -> Permit {
+    pub(in crate::node) async fn acquire(self: &Rc<Self>, units: usize) -> Permit {
         let task = QueuedTask(self, Rc::default());
         self.waiters.borrow_mut().push_back(task.1.clone());
         loop {
@@ -44,7 +44,7 @@ impl Permits {
         }
     }
 
-    pub(super) fn used(&self) -> usize {
+    pub(in crate::node) fn used(&self) -> usize {
         self.used.get()
     }
 
@@ -58,7 +58,7 @@ impl Permits {
 
 impl Permit {
     /// Raises the permit to `units` without waiting, to account for memory that is already in use.
-    pub(super) fn grow_to(&mut self, units: usize) {
+    pub(in crate::node) fn grow_to(&mut self, units: usize) {
         let added = units.saturating_sub(self.units);
         self.permits.used.set(self.permits.used.get() + added);
         self.units += added;
