@@ -1,11 +1,12 @@
 //! Reads the limits, memory use and CPU throttling of this process's control groups.
 //!
 //! Every cgroup from the process's own up to the root of the visible hierarchy applies, so a limit is the lowest of them.
+//! Only v1 also reveals the memory limit of the cgroups above that root.
 //!
 //! | | Memory limit | CPU quota | Throttled time in `cpu.stat` |
 //! |---|---|---|---|
 //! | v1 | `memory.limit_in_bytes` | `cpu.cfs_quota_us`, `cpu.cfs_period_us` | `throttled_time`, in nanoseconds |
-//! | v2 | `memory.max` | `cpu.max` | `throttled_usec` |
+//! | v2 | `memory.max`, `memory.high` | `cpu.max` | `throttled_usec` |
 //!
 //! I/O limits are in `blkio.throttle.*_device` (v1) or `io.max` (v2), with one line per disk.
 
@@ -50,10 +51,8 @@ impl CgroupStats {
     }
 
     fn parse(mounts: &str, groups: &str, read: impl Fn(PathBuf) -> Option<String>) -> CgroupStats {
-        let memory_limits = directories(mounts, groups, "memory").into_iter().filter_map(|dir| {
-            let text = read(dir.join("memory.max")).or_else(|| read(dir.join("memory.limit_in_bytes")))?;
-            text.trim().parse::<u64>().ok().filter(|bytes| *bytes < UNLIMITED_BYTES_MIN)
-        });
+        let memory_dirs = directories(mounts, groups, "memory");
+        let memory_limits = memory_dirs.iter().filter_map(|dir| memory_limit(|name| read(dir.join(name))));
         let mut stats = CgroupStats { memory_limit_bytes: memory_limits.min(), ..CgroupStats::default() };
         for dir in directories(mounts, groups, "cpu") {
             let file = |name: &str| read(dir.join(name));
@@ -124,11 +123,31 @@ pub(crate) fn memory_samples() -> Vec<MemorySample> {
     directories(&MOUNTS, &memberships(), "memory").into_iter().filter_map(sample).collect()
 }
 
-/// Reads one cgroup's files. `memory.high` counts as a limit, because the kernel throttles a cgroup above it.
+/// Reads one cgroup's memory limit. `memory.high` counts, because the kernel throttles a cgroup above it.
+fn memory_limit(read: impl Fn(&str) -> Option<String>) -> Option<u64> {
+    let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
+    let limits = match number("memory.limit_in_bytes") {
+        None => [number("memory.max"), number("memory.high")],
+        own => [own, hidden_v1_limit(&read)],
+    };
+    limits.into_iter().flatten().min().filter(|bytes| *bytes < UNLIMITED_BYTES_MIN)
+}
+
+/// Returns the limit that a v1 cgroup inherits from ancestors that are not mounted. `memory.stat` is expensive, so it
+/// is not read if the parent is visible, or in the true root, which alone has a `release_agent`.
+fn hidden_v1_limit(read: impl Fn(&str) -> Option<String>) -> Option<u64> {
+    if read("../memory.limit_in_bytes").is_some() || read("release_agent").is_some() {
+        return None;
+    }
+    read("memory.stat")?
+        .lines()
+        .find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok())
+}
+
+/// Reads one cgroup's limit and usage. Under a hidden ancestor's limit, the usage of its other children is unknown.
 fn memory_sample(read: impl Fn(&str) -> Option<String>) -> Option<MemorySample> {
     let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
-    let limits = ["memory.max", "memory.high", "memory.limit_in_bytes"].into_iter().filter_map(number);
-    let total = limits.min().filter(|bytes| *bytes < UNLIMITED_BYTES_MIN)?;
+    let total = memory_limit(&read)?;
     // In v1, only the `total_` counters include the descendants.
     let (usage, cached, unwritten): (_, &[&str], _) = match number("memory.current") {
         Some(usage) => {
@@ -295,6 +314,23 @@ mod tests {
         ];
         assert_eq!(sample(&v2), expected);
         assert_eq!(sample(&v2[..3]), None);
+    }
+
+    #[test]
+    fn memory_high_and_a_hidden_v1_parent_are_limits() {
+        let v2 = [("/cg/a/b/memory.max", "8192"), ("/cg/a/memory.max", "max"), ("/cg/a/memory.high", "4096")];
+        let mounts = "29 22 0:26 / /cg rw - cgroup2 cgroup2 rw\n";
+        assert_eq!(stats(mounts, "0::/a/b\n", &v2).memory_limit_bytes, Some(4096));
+
+        let v1 = [
+            ("/cg/memory.limit_in_bytes", "9223372036854771712"),
+            ("/cg/memory.usage_in_bytes", "96"),
+            ("/cg/memory.stat", "rss 96\nhierarchical_memory_limit 4096\nhierarchical_memsw_limit 8192"),
+        ];
+        let mounts = "35 31 0:32 /task/1f /cg ro - cgroup cgroup rw,memory\n";
+        assert_eq!(stats(mounts, "4:memory:/task/1f\n", &v1).memory_limit_bytes, Some(4096));
+        let read = |name: &str| Some(v1.iter().find(|(path, _)| path.ends_with(name))?.1.to_owned());
+        assert_eq!(memory_sample(read), Some(MemorySample { total: 4096, available: 4000 }));
     }
 
     #[test]

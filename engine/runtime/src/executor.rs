@@ -13,7 +13,9 @@
 
 use std::future::Future;
 use std::io;
+use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -26,8 +28,11 @@ use glommio::{
 use rustix::process::Resource;
 use rustix::thread::{CpuSet, sched_setaffinity};
 
+use crate::glommio_region::Registration;
+pub use crate::locked_memory::RingPlan;
+use crate::locked_memory::{ENTRIES_MAX, check_spare_ring, glommio_depth, retry_while_short};
 use crate::memory::region_bytes;
-use crate::pool::{POOL_BYTES_MIN, Pool};
+use crate::pool::{Pool, rounded_pool_bytes};
 use crate::ring::{self, BLOCKING_THREADS, PinnedSends, Ring, Sleep};
 pub use crate::ring::{
     IoCounter, IoUringUnavailable, Readiness, RingKind, ZeroCopyMode, ZeroCopySender, probe_io_uring, spawn,
@@ -44,10 +49,6 @@ const PREEMPT_NEVER: Duration = Duration::from_secs(3600);
 /// The size of glommio's I/O memory when the core has its own io_uring. It is small, because glommio then does no
 /// reads or writes.
 const GUEST_MEMORY: usize = 64 * 1024;
-
-/// The depth of each glommio ring when glommio performs the I/O. glommio preempts its tasks when this many operations
-/// complete at once.
-const GLOMMIO_RING_DEPTH: usize = 1024;
 
 /// How long a stopping executor waits for in-flight disk operations.
 const DISK_WAIT: Duration = Duration::from_secs(2);
@@ -91,6 +92,10 @@ pub struct ExecutorSettings {
     pub zero_copy: ZeroCopyMode,
     /// The I/O backend. The default depends on what the kernel supports.
     pub ring: RingKind,
+    /// The size of the submission queue. See [`RingPlan`].
+    pub ring_entries: u32,
+    /// Whether to try to register the buffer pool with io_uring.
+    pub registers_pool: bool,
 }
 
 impl Default for ExecutorSettings {
@@ -102,6 +107,8 @@ impl Default for ExecutorSettings {
             busy_poll: Duration::ZERO,
             zero_copy: ZeroCopyMode::Auto,
             ring: RingKind::of_kernel(),
+            ring_entries: ENTRIES_MAX,
+            registers_pool: true,
         }
     }
 }
@@ -137,6 +144,18 @@ pub enum StartError {
     Other(String),
 }
 
+impl StartError {
+    /// Returns whether the cause is a lack of locked memory, so that smaller rings or epoll may work.
+    #[must_use]
+    pub fn is_memory_short(&self) -> bool {
+        match self {
+            StartError::MemlockTooLow { .. } => true,
+            StartError::IoUring(error) => error.is_memory_short(),
+            StartError::NoSuchCpu { .. } | StartError::Other(_) => false,
+        }
+    }
+}
+
 /// The effective configuration of a running executor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ExecutorInfo {
@@ -153,7 +172,7 @@ pub struct ExecutorInfo {
 /// A running executor.
 #[derive(Debug)]
 pub struct Executor<T> {
-    /// The thread returns `None` only if the executor failed to start, in which case no `Executor` is created.
+    /// The thread returns `None` only if the executor never received a main future.
     thread: JoinHandle<Option<T>>,
     started: ExecutorInfo,
 }
@@ -174,6 +193,55 @@ impl<T> Executor<T> {
     }
 }
 
+/// Creates an executor's main future on its thread. The future is boxed, because each move of a broker's large main
+/// future would take stack space.
+type MainFactory<T> = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = T>>> + Send>;
+
+/// An executor that has its thread, rings and buffer pool, and waits for its main future.
+#[derive(Debug)]
+pub struct IdleExecutor<T> {
+    executor: Executor<T>,
+    main: mpsc::Sender<MainFactory<T>>,
+}
+
+impl<T: 'static> IdleExecutor<T> {
+    /// Runs `main` on the executor.
+    pub fn run<F: Future<Output = T> + 'static>(
+        self,
+        main: impl FnOnce() -> F + Send + 'static,
+    ) -> Executor<T> {
+        let main: MainFactory<T> = Box::new(|| Box::pin(async move { with_watch(main()).await }));
+        self.main.send(main).expect("the thread waits for its main future");
+        self.executor
+    }
+
+    /// Ends the thread, and waits until it has closed its rings.
+    pub fn discard(self) {
+        drop(self.main);
+        let _ = self.executor.thread.join();
+    }
+}
+
+/// Prepares either all executors or none, so that the caller can try other settings before any of them has run.
+///
+/// # Errors
+/// The [`StartError`] of the first executor whose setup fails.
+pub fn prepare_all<T: Send + 'static>(
+    settings: impl IntoIterator<Item = ExecutorSettings>,
+) -> Result<Vec<IdleExecutor<T>>, StartError> {
+    let mut executors = Vec::new();
+    for settings in settings {
+        match prepare(settings) {
+            Ok(executor) => executors.push(executor),
+            Err(error) => {
+                executors.into_iter().for_each(IdleExecutor::discard);
+                return Err(error);
+            }
+        }
+    }
+    Ok(executors)
+}
+
 /// Starts an executor on a new thread, and runs `main` on it once setup has succeeded.
 ///
 /// # Errors
@@ -184,26 +252,37 @@ where
     F: Future<Output = T> + 'static,
     T: Send + 'static,
 {
+    Ok(prepare(settings)?.run(main))
+}
+
+fn prepare<T: Send + 'static>(settings: ExecutorSettings) -> Result<IdleExecutor<T>, StartError> {
+    if settings.ring != RingKind::Epoll {
+        check_glommio_requirements()?;
+    }
+    // Each attempt gets a new thread, because glommio's helper threads would inherit a failed attempt's pinning.
+    retry_while_short(|| spawn_thread(settings.clone()), StartError::is_memory_short)
+}
+
+fn spawn_thread<T: Send + 'static>(settings: ExecutorSettings) -> Result<IdleExecutor<T>, StartError> {
     let (report, reported) = mpsc::channel();
+    let (main, awaited_main) = mpsc::channel::<MainFactory<T>>();
     let thread = std::thread::Builder::new()
         .name(settings.name.clone())
         .spawn(move || {
             let prepared = prepare_thread(&settings);
             let _ = report.send(prepared.as_ref().map(|(.., info)| *info).map_err(Clone::clone));
             let (glommio, ring, _) = prepared.ok()?;
-            // Boxed, because each move of a broker's large main future would take stack space.
-            let main = Box::pin(async move { with_watch(main()).await });
-            let value = match &glommio {
-                Some(glommio) => glommio.run(ring::host(main)),
-                None => ring.block_on(main),
-            };
+            let value = awaited_main.recv().ok().map(|main| match &glommio {
+                Some(glommio) => glommio.run(ring::host(main())),
+                None => ring.block_on(main()),
+            });
             Pool::abandon();
             ring.end(DISK_WAIT);
-            Some(value)
+            value
         })
         .map_err(other)?;
     match reported.recv() {
-        Ok(Ok(started)) => Ok(Executor { thread, started }),
+        Ok(Ok(started)) => Ok(IdleExecutor { executor: Executor { thread, started }, main }),
         Ok(Err(error)) => Err(error),
         Err(mpsc::RecvError) => Err(StartError::Other("its thread panicked".to_owned())),
     }
@@ -214,16 +293,16 @@ where
 fn prepare_thread(
     settings: &ExecutorSettings,
 ) -> Result<(Option<LocalExecutor>, Rc<Ring>, ExecutorInfo), StartError> {
-    let pool_bytes = settings.pool_bytes.max(POOL_BYTES_MIN).next_multiple_of(base::io::IO_BYTES_MAX);
-    let open =
-        || Ring::open(settings.ring, settings.busy_poll, PinnedSends::new(settings.zero_copy, pool_bytes));
+    let pool_bytes = rounded_pool_bytes(settings.pool_bytes);
+    let pinned = PinnedSends::new(settings.zero_copy, pool_bytes);
+    let open = || Ring::open(settings.ring, settings.ring_entries, settings.busy_poll, pinned);
     let (glommio, ring) = if settings.ring == RingKind::Epoll {
         pin_thread(settings.cpu)?;
         (None, open().map_err(other)?)
     } else {
         (Some(start_glommio(settings, pool_bytes)?), open().map_err(io_uring_error)?)
     };
-    let registered = Pool::make(pool_bytes, &ring).map_err(other)?;
+    let registered = Pool::make(pool_bytes, &ring, settings.registers_pool).map_err(other)?;
     let info = ExecutorInfo { pool_bytes, registered, ring: ring.kind() };
     Ok((glommio, ring, info))
 }
@@ -239,20 +318,31 @@ fn pin_thread(cpu: Cpu) -> Result<(), StartError> {
 
 /// Creates glommio's executor, which pins this thread.
 fn start_glommio(settings: &ExecutorSettings, pool_bytes: usize) -> Result<LocalExecutor, StartError> {
-    check_glommio_requirements()?;
+    // glommio's first executor probes the kernel with a ring of its own, and panics if it cannot open that ring.
+    static HAS_PROBED: AtomicBool = AtomicBool::new(false);
+    if !HAS_PROBED.load(Ordering::Relaxed) {
+        check_spare_ring().map_err(io_uring_error)?;
+    }
     let placement = match settings.cpu {
         Cpu::Pinned(cpu) => Placement::Fixed(cpu),
         Cpu::Unbound => Placement::Unbound,
     };
-    let mut builder = LocalExecutorBuilder::new(placement)
+    let (io_memory, registration) = match settings.ring {
+        RingKind::Glommio if settings.registers_pool => (region_bytes(pool_bytes), Registration::Allowed),
+        RingKind::Glommio => (region_bytes(pool_bytes), Registration::Refused),
+        _ => (GUEST_MEMORY, Registration::Skipped),
+    };
+    registration.apply();
+    let executor = LocalExecutorBuilder::new(placement)
         .name(&settings.name)
-        .io_memory(GUEST_MEMORY)
+        .io_memory(io_memory)
+        .ring_depth(glommio_depth(settings.ring, settings.ring_entries) as usize)
         .preempt_timer(PREEMPT_NEVER)
-        .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS));
-    if settings.ring == RingKind::Glommio {
-        builder = builder.io_memory(region_bytes(pool_bytes)).ring_depth(GLOMMIO_RING_DEPTH);
-    }
-    builder.make().map_err(glommio_error)
+        .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS))
+        .make()
+        .map_err(glommio_error)?;
+    HAS_PROBED.store(true, Ordering::Relaxed);
+    Ok(executor)
 }
 
 /// Checks glommio's requirements in advance, because glommio panics or hangs if one is not met.
@@ -302,6 +392,30 @@ mod tests {
             let settings = ExecutorSettings { cpu: Cpu::Pinned(9999), ring, ..ExecutorSettings::default() };
             let error = start(settings, || async {}).err();
             assert_eq!(error, Some(StartError::NoSuchCpu { cpu: 9999 }));
+        }
+    }
+
+    #[test]
+    fn a_failed_executor_ends_those_prepared_before_it() {
+        for ring in RingKind::available() {
+            let settings = |cpu| ExecutorSettings { cpu, ring, pool_bytes: 0, ..ExecutorSettings::default() };
+            let error = prepare_all::<()>([Cpu::Unbound, Cpu::Pinned(9999)].map(settings)).err();
+            assert_eq!(error, Some(StartError::NoSuchCpu { cpu: 9999 }));
+        }
+    }
+
+    #[test]
+    fn no_backend_registers_a_pool_against_the_settings() {
+        for ring in RingKind::available() {
+            let settings = ExecutorSettings {
+                ring,
+                pool_bytes: 0,
+                registers_pool: false,
+                ..ExecutorSettings::default()
+            };
+            let executor = start(settings, || ring::blocking(|| 7)).unwrap();
+            assert!(!executor.started().registered, "{ring:?}");
+            assert_eq!(executor.join().unwrap(), 7);
         }
     }
 

@@ -25,6 +25,24 @@ pub(crate) struct GlommioRegion {
 
 thread_local! {
     static HERE: Cell<GlommioRegion> = Cell::default();
+    static REGISTRATION: Cell<Registration> = const { Cell::new(Registration::Allowed) };
+}
+
+/// What happens when glommio registers its region, which takes locked memory once for each of its rings.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Registration {
+    Allowed,
+    /// The call fails, so glommio uses unregistered buffers.
+    Refused,
+    /// The call succeeds without effect, which avoids glommio's warning. glommio must then not read or write files.
+    Skipped,
+}
+
+impl Registration {
+    /// Applies to the executors that this thread creates from now on.
+    pub(crate) fn apply(self) {
+        REGISTRATION.set(self);
+    }
 }
 
 impl GlommioRegion {
@@ -59,8 +77,16 @@ unsafe extern "C" fn __wrap___sys_io_uring_register(
         huge_pages::fill(start, bytes);
         HERE.set(GlommioRegion { start: start.addr().get(), bytes, registered: true });
     }
-    // SAFETY: the caller guarantees that the arguments are valid for this system call.
-    let result = unsafe { libc::syscall(libc::SYS_io_uring_register, ring, what, argument, count) };
+    let result = match region.map(|_| REGISTRATION.get()) {
+        Some(Registration::Skipped) => 0,
+        Some(Registration::Refused) => {
+            // SAFETY: `__errno_location` returns a valid pointer to this thread's `errno`.
+            unsafe { *libc::__errno_location() = libc::ENOMEM };
+            -1
+        }
+        // SAFETY: the caller guarantees that the arguments are valid for this system call.
+        _ => unsafe { libc::syscall(libc::SYS_io_uring_register, ring, what, argument, count) },
+    };
     if region.is_some() && result < 0 {
         HERE.set(GlommioRegion { registered: false, ..HERE.get() });
     }

@@ -5,6 +5,7 @@
 //! | [`executor`] | starts executors |
 //! | `ring` | each core's I/O backend and task scheduler |
 //! | `rlimit` | raises resource limits |
+//! | `locked_memory` | fits rings and registered buffers into the limit on locked memory |
 //! | [`huge_pages`] | huge pages for I/O buffers |
 //! | [`fairness`] | makes busy tasks yield, so that the ring is polled |
 //! | [`offload`] | background threads for work that would stall an executor |
@@ -67,6 +68,7 @@ mod faults;
 mod file;
 mod glommio_region;
 mod in_place;
+mod locked_memory;
 mod memory;
 mod past_errors;
 mod pool;

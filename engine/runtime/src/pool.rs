@@ -14,7 +14,12 @@ use crate::memory::{Memory, Region};
 use crate::ring::{Ring, RingKind};
 
 /// The minimum pool size, which fits a few maximum-size buffers.
-pub(crate) const POOL_BYTES_MIN: usize = 8 * IO_BYTES_MAX;
+const POOL_BYTES_MIN: usize = 8 * IO_BYTES_MAX;
+
+/// Returns the smallest valid pool size that holds `bytes`.
+pub(crate) fn rounded_pool_bytes(bytes: usize) -> usize {
+    bytes.max(POOL_BYTES_MIN).next_multiple_of(IO_BYTES_MAX)
+}
 
 thread_local! {
     static POOL: RefCell<Option<Rc<Pool>>> = const { RefCell::new(None) };
@@ -49,14 +54,14 @@ pub(crate) struct Pool {
 
 impl Pool {
     /// Creates this thread's pool. Returns whether its memory is registered with io_uring.
-    pub(crate) fn make(size: usize, ring: &Ring) -> std::io::Result<bool> {
+    pub(crate) fn make(size: usize, ring: &Ring, may_register: bool) -> std::io::Result<bool> {
         assert!(size.is_multiple_of(IO_BYTES_MAX) && size >= POOL_BYTES_MIN, "pool of {size} bytes");
         let (source, registered) = if ring.kind() == RingKind::Glommio {
             let region = GlommioRegion::here();
             (Source::Glommio(region), region.registered)
         } else {
             let region = Region::new(size)?;
-            let registered = ring.register(&region.pieces());
+            let registered = may_register && ring.register(&region.pieces());
             region.registered.set(registered);
             (Source::Own(region), registered)
         };

@@ -89,6 +89,8 @@ pub struct Config {
     pub tick: Duration,
     /// `disk.max_iops` and `disk.max_bytes_per_second`.
     pub disk_limit: RateLimit,
+    /// `memory.limit_bytes`, or `None` for `auto`.
+    pub memory_limit: Option<u64>,
     /// The total buffer pool size (`memory.pool_bytes`). 0 selects a default based on the core count.
     pub pool_bytes: usize,
     /// The maximum size of the record cache (`memory.cache_bytes`), or `None` for `auto`.
@@ -246,6 +248,7 @@ impl Config {
                 ops: number("disk.max_iops"),
                 bytes: number("disk.max_bytes_per_second"),
             },
+            memory_limit: text("memory.limit_bytes").parse().ok(),
             pool_bytes: at_least("memory.pool_bytes", 4 * MIB),
             cache_bytes: text("memory.cache_bytes").parse().ok(),
             receive_bytes: at_least("net.receive_bytes", MIB),

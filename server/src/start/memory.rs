@@ -1,10 +1,7 @@
-//! Detects the process's memory limit, and makes the record cache follow the available memory.
+//! Derives the memory plan, and makes the record cache follow the available memory.
 //!
-//! In a container, `/proc/meminfo` shows the host's memory, but the process is killed at its cgroup's limit. The
-//! limit is therefore the minimum of the machine's memory and the limits of the process's cgroup and its ancestors.
 //! [`engine::memory`] makes all decisions.
 
-use std::fs;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -13,28 +10,11 @@ use engine::memory::{CacheDemand, MemoryPlan, MemorySample, divide_cache, shared
 use runtime::CacheBudget;
 
 use super::error::StartError;
-use crate::cgroup::{self, CgroupStats};
+use super::memory_limits::MemoryLimits;
 use crate::config::Config;
 
 /// The interval between samples. The headroom must absorb what all processes allocate in about twice this time.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Returns the process's memory limit in bytes, or `None` if it cannot be determined.
-pub(super) fn limit() -> Option<u64> {
-    CgroupStats::read().memory_limit_bytes.into_iter().chain(host_sample().map(|host| host.total)).min()
-}
-
-fn host_sample() -> Option<MemorySample> {
-    let meminfo = fs::read_to_string("/proc/meminfo").ok()?;
-    let bytes = |name: &str| {
-        let kib = meminfo.lines().find_map(|line| line.strip_prefix(name))?.trim().strip_suffix("kB")?;
-        kib.trim().parse::<u64>().ok().map(|kib| kib * 1024)
-    };
-    Some(MemorySample {
-        total: bytes("MemTotal:")?,
-        available: bytes("MemAvailable:").or_else(|| bytes("MemFree:"))?,
-    })
-}
 
 /// Derives the memory plan, logs the settings that it reduces, and configures the allocator for it.
 ///
@@ -62,19 +42,12 @@ pub(super) struct PressureMonitor {
 
 impl PressureMonitor {
     /// Creates the budgets, and keeps their limits current.
-    pub(super) fn start(plan: &MemoryPlan) -> Result<PressureMonitor, StartError> {
+    pub(super) fn start(plan: &MemoryPlan, limits: MemoryLimits) -> Result<PressureMonitor, StartError> {
         let (cache, shared) = (Arc::new(CacheBudget::new(0, plan.shards as usize)), SharedBudget::default());
         let (_stop, stopped) = mpsc::channel();
         let monitor = PressureMonitor { cache: cache.clone(), shared: shared.clone(), _stop };
         let plan = plan.clone();
-        let update = move || {
-            update_limits(
-                &plan,
-                &cache,
-                &shared,
-                &[cgroup::memory_samples(), host_sample().into_iter().collect()].concat(),
-            )
-        };
+        let update = move || update_limits(&plan, &cache, &shared, &limits.samples());
         update();
         let watch = move || {
             while stopped.recv_timeout(SAMPLE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {

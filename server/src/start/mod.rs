@@ -11,10 +11,12 @@
 //! | `encryption` | Loads the TLS and token signing keys, and reloads them when they change |
 //! | `first_users` | SCRAM users that `ringlog cluster init` stores for the next startup |
 //! | `node_file` | `node.json` and the clean shutdown marker |
-//! | `memory` | Detects the memory limit and memory pressure |
+//! | `memory` | Derives the memory plan, and follows memory pressure |
+//! | `memory_limits` | Finds the limits on the process's memory |
+//! | `preflight` | Runs the resource calculations for `ringlog doctor` |
 //! | `object_store` | Starts the client for the bucket of tiered storage |
 //! | `shards` | Chooses the number of shards and their CPUs |
-//! | `io_backend` | Logs a fallback to a slower I/O backend |
+//! | `io_backend` | Prepares the executors, and falls back to a slower I/O backend |
 //! | `mailboxes` | The channels between cores |
 //! | `recover` | Rewrites the metadata of a stopped broker after its quorum is lost |
 //! | `salvage` | Rebuilds the log directories of a stopped broker that has lost files |
@@ -37,9 +39,11 @@ mod io_backend;
 mod log_dirs;
 mod mailboxes;
 mod memory;
+mod memory_limits;
 mod node_file;
 mod object_store;
 mod ports;
+mod preflight;
 mod recover;
 mod salvage;
 mod serve;
@@ -65,11 +69,14 @@ use log_dirs::LockedDirs;
 pub use log_dirs::StoredDirs;
 use mailboxes::Mailboxes;
 use memory::PressureMonitor;
+pub use memory_limits::MemoryLimit;
+use memory_limits::MemoryLimits;
 use metadata::config::{BrokerSettings, Listener};
 pub use object_store::{ephemeral_bucket_place, open_bucket};
 use ports::{BoundPorts, CoreSockets};
+pub use preflight::Preflight;
 pub use recover::PendingRecovery;
-use runtime::executor::{Cpu, Executor, ExecutorSettings};
+use runtime::executor::{Cpu, Executor, IdleExecutor};
 pub use salvage::{SalvageReport, salvage};
 use serve::{BootHandoff, BrokerContext, CoreParts};
 use stage::{Lifecycle, LifecycleStage};
@@ -186,13 +193,14 @@ fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningBroker, Star
 /// Starts a broker on the directories that are online.
 fn try_start(config: Config, dirs: &mut LockedDirs, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
     let data = dirs.online()[0].to_owned();
-    let memory_limit = memory::limit().unwrap_or(u64::MAX);
+    let limits = MemoryLimits::new(config.memory_limit);
+    let memory_limit = limits.lowest().bytes;
     let cpus = config.cores.executors();
     let shards = shards::count(&config, cpus.len(), memory_limit, &dirs.online(), dirs.is_metadata_only)?;
     let cpus: Vec<Cpu> = cpus.into_iter().cycle().take(shards.iter().sum()).collect();
     let cores = cpus.len();
     let memory = memory::plan(&config, cores, memory_limit)?;
-    let pressure = PressureMonitor::start(&memory)?;
+    let pressure = PressureMonitor::start(&memory, limits)?;
     let bucket = open_bucket(&config, cores)?.inspect(object_store::warn_if_ephemeral);
     let of_bucket = bucket.as_ref().map_or(0, |_| BucketClient::descriptors(cores));
     let descriptors = DescriptorBudget::of_process(cores, of_bucket)?;
@@ -379,16 +387,18 @@ fn start_cores(
             report: report.clone(),
         },
     );
+    let mut idle = io_backend::prepare(&shared.config, &shared.memory, cpus)?.into_iter();
+    let mut next_idle = || idle.next().expect("each core has an executor");
     let mut cores = Vec::with_capacity(cpus.len());
     let zero = parts.next().expect("a broker has at least one core");
     let result = (|| {
-        cores.push(launch(shared, 0, cpus[0], move || serve::first(zero, boot))?);
+        cores.push(next_idle().run(move || serve::first(zero, boot)));
         let Some(booted) = next(&booted, stop) else {
             return Err(next(&reports, stop).and_then(Result::err).unwrap_or_else(StartError::silent));
         };
         for (part, seed) in parts.by_ref().zip(booted.seeds) {
-            let (id, registration) = (usize::from(part.id.0), booted.registration.clone());
-            cores.push(launch(shared, id, cpus[id], move || serve::further(part, seed, registration))?);
+            let registration = booted.registration.clone();
+            cores.push(next_idle().run(move || serve::further(part, seed, registration)));
         }
         let every_core = || {
             (0..shared.setup.cores)
@@ -400,12 +410,13 @@ fn start_cores(
     })();
     if let Err(error) = result {
         shared.stages.set(LifecycleStage::Abort);
+        idle.for_each(IdleExecutor::discard);
         for core in cores {
             let _ = core.join();
         }
         return Err(error);
     }
-    io_backend::log(&shared.config, &cores);
+    io_backend::log(&shared.config, &shared.memory, &cores);
     tracing::info!("{}", shared.memory);
     Ok(cores)
 }
@@ -420,27 +431,6 @@ fn next<T>(from: &mpsc::Receiver<T>, stop: &AtomicBool) -> Option<T> {
             Err(_) => return None,
         }
     }
-}
-
-fn launch<G, F>(
-    shared: &BrokerContext,
-    id: usize,
-    cpu: Cpu,
-    main: G,
-) -> Result<Executor<Result<(), String>>, StartError>
-where
-    G: FnOnce() -> F + Send + 'static,
-    F: Future<Output = Result<(), String>> + 'static,
-{
-    let settings = ExecutorSettings {
-        name: format!("core-{id}"),
-        cpu,
-        pool_bytes: shared.memory.per_shard(shared.memory.pool),
-        ring: shared.config.ring,
-        busy_poll: shared.config.busy_poll,
-        zero_copy: shared.config.zero_copy,
-    };
-    Ok(runtime::executor::start(settings, main)?)
 }
 
 /// Signals within this interval of the first signal count as the same stop request. Duplicate signals come from

@@ -18,7 +18,7 @@ const TEMPORARY_DIRS: [&str; 2] = ["/tmp", "/var/tmp"];
 /// If the settings or the `AWS_*` variables are invalid.
 pub fn open_bucket(config: &Config, cores: usize) -> Result<Option<BucketClient>, StartError> {
     let broker = &config.broker;
-    if broker.tiering.url.is_none() || !broker.roles.is_broker() {
+    if !has_bucket(config) {
         return Ok(None);
     }
     let env: Vec<_> = std::env::vars_os()
@@ -34,6 +34,10 @@ pub fn open_bucket(config: &Config, cores: usize) -> Result<Option<BucketClient>
         ))),
         None => Ok(client),
     }
+}
+
+pub(super) fn has_bucket(config: &Config) -> bool {
+    config.broker.tiering.url.is_some() && config.broker.roles.is_broker()
 }
 
 /// Returns where a `file://` bucket is, such as `under /tmp` or `on tmpfs`, if the system deletes files there. The

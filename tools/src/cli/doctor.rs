@@ -1,5 +1,7 @@
 //! `ringlog doctor`, which checks this machine against the broker's requirements and suggests fixes.
 
+mod limits;
+
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -9,10 +11,8 @@ use clap::Args;
 use metadata::config::exposure::exposures;
 use perf::color::{VerdictStyle, paint};
 use perf::report::units;
-use runtime::executor::{IoUringUnavailable, RingKind, probe_io_uring};
 use runtime::file_system::{Mount, lacks_fallocate};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, open, statvfs, unlink};
-use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 use storage::shard::DISCREPANCY_REMEDY;
 
@@ -26,7 +26,7 @@ pub struct DoctorArgs {
     /// Data directories to check, comma-separated [default: those of --config, or the one that `ringlog bench` uses]
     #[arg(long, value_name = "DIR", value_delimiter = ',')]
     data: Vec<PathBuf>,
-    /// Broker configuration file whose ports and data directories to check
+    /// Broker configuration file whose resource needs, ports and data directories to check
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -65,15 +65,6 @@ struct Finding {
     fix: &'static str,
 }
 
-/// The locked memory that glommio's rings need per core, excluding buffers.
-const MEMLOCK_BYTES_MIN: u64 = 512 << 10;
-
-/// The locked memory needed to register buffers: the default pool plus some overhead.
-const MEMLOCK_BYTES_WANTED: u64 = 72 << 20;
-
-/// The recommended file descriptor limit for connections and segments.
-const NOFILE_WANTED: u64 = 65_536;
-
 /// The oldest kernel whose io_uring supports everything that the runtime uses.
 const KERNEL_MIN: (u32, u32) = (5, 8);
 
@@ -92,7 +83,7 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
     let config = server::Config::load(&sources)
         .or_else(|error| with_env.clone().map_err(|_| error))
         .map_err(server::StartError::from)?;
-    let mut findings = findings(args, &config);
+    let mut findings = findings(args, &config, with_env.as_ref().unwrap_or(&config));
     match &with_env {
         Err(error) if has_tiering_env => findings.push(Finding {
             condition: "bucket",
@@ -166,19 +157,22 @@ fn text(findings: &[Finding]) -> String {
     out
 }
 
-fn findings(args: &DoctorArgs, config: &server::Config) -> Vec<Finding> {
+/// Sizes the broker that `ringlog serve` would start with the same `--config` and `--data`.
+fn preflight(args: &DoctorArgs, config: &server::Config) -> Result<server::Preflight, server::StartError> {
+    let mut config = config.clone();
+    if !args.data.is_empty() {
+        config.broker.log_dirs = args.data.iter().map(|dir| dir.to_string_lossy().into_owned()).collect();
+    }
+    server::Preflight::run(&config)
+}
+
+/// Checks the machine. `with_env` also has the settings from the environment, which `ringlog serve` would apply.
+fn findings(args: &DoctorArgs, config: &server::Config, with_env: &server::Config) -> Vec<Finding> {
     let line = |path: &str| fs::read_to_string(path).unwrap_or_default().trim().to_string();
     let uname = rustix::system::uname();
     let mut all = vec![kernel(&uname.release().to_string_lossy())];
-    if config.is_ring_auto || config.ring != RingKind::Epoll {
-        all.push(io_uring(probe_io_uring().err(), config.is_ring_auto));
-    }
-    all.push(io_backend(config.ring));
-    if config.ring != RingKind::Epoll {
-        // Check the hard limit, because the broker raises its soft limits to the hard limits.
-        all.extend(memlock(getrlimit(Resource::Memlock).maximum));
-    }
-    all.push(nofile(getrlimit(Resource::Nofile).maximum));
+    let preflight = preflight(args, with_env);
+    all.extend(limits::findings(with_env, &preflight));
     for dir in directories(args, config) {
         // Do not require write access to the directories from `--config`, because they often belong to another user.
         all.extend(disk(&dir, args.config.is_none() || args.data.contains(&dir)));
@@ -315,61 +309,6 @@ fn kernel(release: &str) -> Finding {
     }
 }
 
-fn io_uring(error: Option<IoUringUnavailable>, may_fall_back: bool) -> Finding {
-    Finding {
-        condition: "io_uring",
-        required: "allowed".to_string(),
-        current: error.map_or("allowed".to_string(), |error| format!("refused (errno {})", error.errno)),
-        severity: if may_fall_back { Severity::Warning } else { Severity::Fatal },
-        passed: error.is_none(),
-        fix: error.map_or("", IoUringUnavailable::fix),
-    }
-}
-
-fn io_backend(ring: RingKind) -> Finding {
-    Finding {
-        condition: "I/O backend",
-        required: "io_uring or epoll".to_string(),
-        current: ring.name().to_string(),
-        severity: Severity::Note,
-        passed: true,
-        fix: "",
-    }
-}
-
-fn memlock(limit: Option<u64>) -> [Finding; 2] {
-    let current = limit.map_or("unlimited".to_string(), units::bytes);
-    let one = |condition, min: u64, severity, fix| Finding {
-        condition,
-        required: units::bytes(min),
-        current: current.clone(),
-        severity,
-        passed: limit.is_none_or(|bytes| bytes >= min),
-        fix,
-    };
-    [
-        one("memlock", MEMLOCK_BYTES_MIN, Severity::Fatal, "ulimit -l 8192 (systemd: LimitMEMLOCK=8M)"),
-        one(
-            "memlock for registered buffers",
-            MEMLOCK_BYTES_WANTED,
-            Severity::Note,
-            "ulimit -l unlimited (systemd: LimitMEMLOCK=infinity); optional, because the broker also \
-             runs with unregistered buffers",
-        ),
-    ]
-}
-
-fn nofile(limit: Option<u64>) -> Finding {
-    Finding {
-        condition: "open files",
-        required: NOFILE_WANTED.to_string(),
-        current: limit.map_or("unlimited".to_string(), |n| n.to_string()),
-        severity: Severity::Warning,
-        passed: limit.is_none_or(|n| n >= NOFILE_WANTED),
-        fix: "ulimit -n 65536 (systemd: LimitNOFILE=65536)",
-    }
-}
-
 fn disk(data: &Path, must_write: bool) -> Vec<Finding> {
     let dir = data.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
     let direct = probe_direct(dir);
@@ -467,23 +406,19 @@ fn clocksource(current: &str) -> Finding {
 
 #[cfg(test)]
 mod tests {
+    use super::limits::nofile;
     use super::*;
 
     #[test]
     fn checks_pass_and_fail_on_the_expected_inputs() {
         assert!(kernel("6.18.44-fc x86_64").passed && !kernel("5.4.0").passed && !kernel("").passed);
-        assert!(io_uring(None, true).passed && !io_uring(Some(IoUringUnavailable { errno: 1 }), true).passed);
-        assert!(memlock(None).iter().all(|f| f.passed));
-        let ordinary = memlock(Some(8 << 20));
-        assert!(ordinary[0].passed && !ordinary[1].passed && ordinary[1].severity == Severity::Note);
-        assert!(!memlock(Some(64 << 10))[0].passed);
-        assert!(nofile(Some(1 << 20)).passed && !nofile(Some(1_024)).passed);
+        assert!(nofile(Some(1 << 20), None).passed && !nofile(Some(1_024), None).passed);
         assert!(clocksource("tsc").passed && !clocksource("hpet").passed);
     }
 
     #[test]
     fn report_shows_fixes_only_for_failed_checks() {
-        let shown = text(&[nofile(Some(1_024)), kernel("6.1")]);
+        let shown = text(&[nofile(Some(1_024), None), kernel("6.1")]);
         assert!(shown.contains("NO") && shown.contains("open files: ulimit -n 65536"), "{shown}");
         assert!(!shown.contains("install a newer kernel"), "{shown}");
     }

@@ -24,6 +24,7 @@ mod log;
 mod lost_quorum;
 #[path = "../faults/process.rs"]
 mod process;
+mod process_limits;
 mod ringlog;
 mod seccomp;
 mod secured_brokers;

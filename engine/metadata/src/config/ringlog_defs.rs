@@ -20,6 +20,11 @@ fn refuse_no_size(value: &str) -> Option<&'static str> {
     (value != "auto" && value.parse::<u64>().is_err()).then_some("expected auto or a number of bytes")
 }
 
+fn refuse_tiny_memory(value: &str) -> Option<&'static str> {
+    let is_valid = value == "auto" || value.parse::<u64>().is_ok_and(|bytes| bytes >= 64 << 20);
+    (!is_valid).then_some("expected auto, or a number of bytes from 67108864 (64 MiB)")
+}
+
 fn refuse_short_secret(value: &str) -> Option<&'static str> {
     // An attacker who captures a handshake can brute-force the secret offline.
     (!value.is_empty() && value.len() < 16)
@@ -134,6 +139,15 @@ pub(super) const DEFS: &[Def] = &[
     )
     .fixed()
     .refuse(refuse_no_size),
+    Def::new(
+        "memory.limit_bytes",
+        Kind::Text,
+        Some("auto"),
+        "The memory that the broker may use, in bytes. Set it for a limit that the broker cannot see, such as that \
+         of a cgroup outside its container. A lower limit of the machine, a cgroup or a NUMA binding still applies.",
+    )
+    .fixed()
+    .refuse(refuse_tiny_memory),
     Def::new(
         "memory.page_cache_reads",
         Kind::Bool,
@@ -257,9 +271,9 @@ pub(super) const DEFS: &[Def] = &[
         Kind::Choice(&["auto", "io_uring", "plain", "glommio", "epoll"]),
         Some("auto"),
         "The I/O backend. `auto` uses io_uring, and falls back to `epoll` with a warning if the kernel \
-         denies or lacks it. `io_uring` refuses to start instead. Both use `plain` (io_uring without newer \
-         features) before Linux 5.19 and `glommio` (that library's rings) before 5.12. Force a fallback to \
-         work around a kernel bug or to compare performance.",
+         denies or lacks it, or if locked memory is too short. `io_uring` refuses to start instead. Both use \
+         `plain` (io_uring without newer features) before Linux 5.19 and `glommio` (that library's rings) before \
+         5.12. Force a fallback to work around a kernel bug or to compare performance.",
     )
     .fixed(),
     Def::new(

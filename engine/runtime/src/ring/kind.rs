@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use io_uring::{IoUring, Probe, opcode};
 use rustix::process::Resource;
 
+use crate::locked_memory::{is_shortage, retry_while_short};
 use crate::rlimit::{MEMLOCK_MIN, raise_limit};
 
 /// The I/O backend of a core. It performs disk I/O, and waits for sockets and timers.
@@ -58,6 +59,12 @@ pub struct IoUringUnavailable {
 }
 
 impl IoUringUnavailable {
+    /// Returns whether the cause is a lack of locked memory.
+    #[must_use]
+    pub fn is_memory_short(self) -> bool {
+        self.errno == libc::ENOMEM
+    }
+
     /// How to enable io_uring.
     #[must_use]
     pub fn fix(self) -> &'static str {
@@ -97,7 +104,7 @@ pub fn probe_io_uring() -> Result<RingKind, IoUringUnavailable> {
 fn probe() -> io::Result<RingKind> {
     // Raise the soft limit on locked memory first, so that a low soft limit does not cause a fallback to epoll.
     let memlock = raise_limit(Resource::Memlock);
-    let ring = IoUring::new(1)?;
+    let ring = retry_while_short(|| IoUring::new(1), is_shortage)?;
     ring.submit()?;
     let mut opcodes = Probe::new();
     ring.submitter().register_probe(&mut opcodes)?;

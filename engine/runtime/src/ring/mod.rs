@@ -57,6 +57,7 @@ pub use tasks::spawn;
 pub(crate) use tasks::{take_step, turn_is_over, visit};
 pub(crate) use timers::Sleep;
 use timers::Timers;
+pub(crate) use uring::COMPLETIONS_PER_ENTRY;
 use uring::{CompletionTarget, RingCompletion, Uring};
 pub(crate) use zero_copy::PinnedSends;
 pub use zero_copy::{ZeroCopyMode, ZeroCopySender, zero_copy_pinned_bytes};
@@ -117,6 +118,7 @@ impl Ring {
     /// Sets up the ring of this thread.
     pub(crate) fn open(
         kind: RingKind,
+        entries: u32,
         busy_poll: Duration,
         pinned: PinnedSends,
     ) -> std::io::Result<Rc<Ring>> {
@@ -125,8 +127,8 @@ impl Ring {
             _ => (eventfd(0, EventfdFlags::CLOEXEC)?, None),
         };
         let driver = match kind {
-            RingKind::Own => Driver::Uring(Box::new(Uring::open()?.into())),
-            RingKind::Plain => Driver::Uring(Box::new(Uring::open_plain()?.into())),
+            RingKind::Own => Driver::Uring(Box::new(Uring::open(entries)?.into())),
+            RingKind::Plain => Driver::Uring(Box::new(Uring::open_plain(entries)?.into())),
             RingKind::Glommio => Driver::Glommio,
             RingKind::Epoll => Driver::Epoll(Box::new(Epoll::open(wake_writer.as_fd())?.into())),
         };

@@ -9,12 +9,10 @@ use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 
 use super::counters::IoCounter;
+use crate::locked_memory::is_shortage;
 
-/// The size of the submission queue.
-const ENTRIES: u32 = 1024;
-
-/// The size of the completion queue. The kernel buffers any overflow.
-const COMPLETIONS: u32 = 8 * ENTRIES;
+/// The size of the completion queue, relative to the submission queue. The kernel buffers any overflow.
+pub(crate) const COMPLETIONS_PER_ENTRY: u32 = 8;
 
 /// The recipient of a completion, encoded in the entry's `user_data`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,18 +96,24 @@ impl Uring {
     /// From Linux 6.1, the kernel defers completion work until the thread polls (`DEFER_TASKRUN`). From 5.19, the
     /// kernel at least does not interrupt the thread for that work (`COOP_TASKRUN`). Older kernels get a ring without
     /// these optional features.
-    pub(super) fn open() -> io::Result<Uring> {
-        let told = || IoUring::builder().setup_cqsize(COMPLETIONS).setup_taskrun_flag().clone();
-        let ring = told().setup_single_issuer().setup_defer_taskrun().build(ENTRIES);
-        match ring.or_else(|_| told().setup_coop_taskrun().build(ENTRIES)) {
-            Ok(ring) => Ok(Uring::new(ring, false)),
-            Err(_) => Uring::open_plain(),
+    pub(super) fn open(entries: u32) -> io::Result<Uring> {
+        let mut builder = IoUring::builder();
+        builder.setup_cqsize(COMPLETIONS_PER_ENTRY * entries).setup_taskrun_flag();
+        for builder in
+            [builder.clone().setup_single_issuer().setup_defer_taskrun(), builder.setup_coop_taskrun()]
+        {
+            match builder.build(entries) {
+                // A passing shortage of locked memory must not be mistaken for a missing feature.
+                Err(error) if !is_shortage(&error) => {}
+                ring => return Ok(Uring::new(ring?, false)),
+            }
         }
+        Uring::open_plain(entries)
     }
 
     /// Creates a ring that uses only the features of Linux 5.8.
-    pub(super) fn open_plain() -> io::Result<Uring> {
-        Ok(Uring::new(IoUring::builder().setup_cqsize(COMPLETIONS).build(ENTRIES)?, true))
+    pub(super) fn open_plain(entries: u32) -> io::Result<Uring> {
+        Ok(Uring::new(IoUring::builder().setup_cqsize(COMPLETIONS_PER_ENTRY * entries).build(entries)?, true))
     }
 
     fn new(ring: IoUring, is_plain: bool) -> Uring {
@@ -197,11 +201,15 @@ impl Uring {
         done.append(&mut self.completed);
     }
 
-    fn submit_and_collect(&mut self, wait: Option<Duration>) {
+    fn submit_and_collect(&mut self, mut wait: Option<Duration>) {
         loop {
             self.fill();
+            if self.ring.submission().is_full() {
+                // A plain ring has no entry left for its timeout, and a later round must not sleep on the completions
+                // that this one collects.
+                wait = None;
+            }
             let result = match wait {
-                _ if !self.queue.is_empty() => self.ring.submit(),
                 None if self.can_skip_enter() => Ok(0),
                 None => self.ring.submit(),
                 Some(limit) => self.wait(limit),
@@ -252,5 +260,50 @@ impl Uring {
 impl std::fmt::Debug for Uring {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Uring").field("queue", &self.queue.len()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use rustix::event::{EventfdFlags, eventfd};
+
+    use super::*;
+    use crate::locked_memory::ENTRIES_MIN;
+
+    /// Queues `ready` operations that complete at once and then `pending` ones that never do. Fails unless the ring
+    /// returns all of the former.
+    fn assert_returns(ready: u32, pending: u32, wait: Duration) {
+        if IoUring::new(1).is_err() {
+            assert!(std::env::var_os("TEST_REQUIRE_IO_URING").is_none(), "io_uring is unavailable");
+            return;
+        }
+        for open in [Uring::open, Uring::open_plain] {
+            let (sender, returned) = mpsc::channel();
+            std::thread::spawn(move || {
+                let (mut ring, mut done) = (open(ENTRIES_MIN).unwrap(), Vec::new());
+                let silent = eventfd(0, EventfdFlags::CLOEXEC).unwrap();
+                let poll = opcode::PollAdd::new(Fd(silent.as_raw_fd()), libc::POLLIN as u32).build();
+                for index in 0..ready + pending {
+                    let entry = if index < ready { opcode::Nop::new().build() } else { poll.clone() };
+                    // SAFETY: the entries have no pointers.
+                    unsafe { ring.ask(entry, CompletionTarget::Op(0)) };
+                }
+                ring.enter(Some(wait), &mut done);
+                sender.send(done.iter().filter(|done| done.who == CompletionTarget::Op(0)).count())
+            });
+            assert_eq!(returned.recv_timeout(Duration::from_secs(30)), Ok(ready as usize));
+        }
+    }
+
+    #[test]
+    fn a_full_submission_queue_does_not_lose_the_timeout() {
+        assert_returns(0, ENTRIES_MIN, Duration::from_millis(1));
+    }
+
+    #[test]
+    fn a_submission_in_several_rounds_does_not_sleep_on_its_completions() {
+        assert_returns(20 * ENTRIES_MIN, 1, Duration::MAX);
     }
 }

@@ -164,6 +164,13 @@ impl LockedDirs {
     }
 }
 
+/// Returns the directories that [`LockedDirs::lock`] would try to lock, starting with the metadata directory, and
+/// whether that one hosts no replicas.
+pub(in crate::start) fn planned(config: &Config) -> Result<(Vec<PathBuf>, bool), StartError> {
+    let (metadata, others, is_metadata_only) = select(config)?;
+    Ok((std::iter::once(metadata).chain(others.into_iter().map(|dir| dir.path)).collect(), is_metadata_only))
+}
+
 /// Returns the metadata directory, the other directories, and whether the metadata directory is separate from
 /// `log.dirs`.
 fn select(config: &Config) -> Result<(PathBuf, Vec<SurveyedDir>, bool), StartError> {

@@ -20,5 +20,5 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
-pub(super) use locked::LockedDirs;
+pub(super) use locked::{LockedDirs, planned};
 pub use stored::StoredDirs;

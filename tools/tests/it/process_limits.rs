@@ -1,0 +1,81 @@
+//! Tests that `serve` adapts to the limits of its process, and that `doctor` predicts what it does.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::harness::{can_check_io_uring, directory};
+use crate::process::{Process, serve};
+use crate::serve::is_refused;
+
+/// Returns the commands `serve` and `doctor`, with the same space-separated settings and `ulimit` options.
+fn commands(dir: &Path, ulimit: &str, settings: &str) -> [Command; 2] {
+    let (data, file) = (dir.join("data"), dir.join("server.properties"));
+    std::fs::write(&file, format!("{settings} journal.first_file_bytes=1048576").replace(' ', "\n")).unwrap();
+    let doctor = ["doctor", "--json", "--data", data.to_str().unwrap()].map(str::to_owned).to_vec();
+    [serve(&data, "0", &[]), doctor].map(|args| {
+        let mut command = Command::new("sh");
+        command.args([
+            "-c",
+            &format!("ulimit {ulimit} && exec \"$0\" \"$@\""),
+            env!("CARGO_BIN_EXE_ringlog"),
+        ]);
+        command.args(args).arg("--config").arg(&file);
+        command
+    })
+}
+
+/// Checks the exit code of `doctor`, and returns the current value of one condition.
+#[track_caller]
+fn current(doctor: &mut Command, exit_code: i32, condition: &str) -> String {
+    let output = doctor.output().unwrap();
+    assert_eq!(output.status.code(), Some(exit_code), "{output:?}");
+    let json: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let row = json["findings"].as_array().unwrap().iter().find(|row| row["condition"] == condition);
+    row.unwrap()["current"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn doctor_fails_with_the_error_that_stops_serve() {
+    for (condition, settings) in [
+        ("open files", "server.shards=15 memory.pool_bytes=67108864"),
+        ("memory limit", "server.shards=5 memory.limit_bytes=67108864"),
+        ("memory limit", "server.shards=1 memory.limit_bytes=67108864 memory.pool_bytes=50000000"),
+    ] {
+        let dir = directory();
+        let [mut serve, mut doctor] =
+            commands(dir.path(), "-n 256", &format!("{settings} socket.request.max.bytes=2000000"));
+        let error = current(&mut doctor, 3, condition);
+        assert!(!dir.path().join("data").exists());
+        is_refused(&serve.output().unwrap(), &error);
+    }
+}
+
+#[test]
+fn a_configured_memory_limit_sizes_the_plan() {
+    let dir = directory();
+    let [mut serve, mut doctor] =
+        commands(dir.path(), "-n 256", "server.shards=2 memory.limit_bytes=134217728");
+    let limit = current(&mut doctor, 0, "memory limit");
+    assert!(limit.starts_with("128") && limit.ends_with("(memory.limit_bytes)"), "{limit}");
+    let broker = Process::run(&mut serve).expect("it starts");
+    assert!(broker.said().contains("a limit of 128 MiB"), "{}", broker.said());
+    broker.stop();
+
+    let [mut serve, _] = commands(dir.path(), "-n 256", "memory.limit_bytes=512");
+    assert_eq!(serve.output().unwrap().status.code(), Some(2));
+}
+
+#[test]
+fn the_fallback_for_lack_of_locked_memory_names_the_amount() {
+    let dir = directory();
+    let [mut serve, mut doctor] =
+        commands(dir.path(), "-l 256", "server.shards=16 memory.pool_bytes=33554432");
+    assert_eq!(current(&mut doctor, 0, "I/O backend"), "epoll");
+    let broker = Process::run(&mut serve).expect("it starts");
+    if can_check_io_uring("the memlock warning") {
+        assert!(broker.said().contains("needs 640 KiB of locked memory for 16 shards"), "{}", broker.said());
+    }
+    broker.stop();
+}
