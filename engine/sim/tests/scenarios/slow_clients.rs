@@ -167,7 +167,7 @@ fn slow_consumers_are_served_and_do_not_delay_a_fast_one() {
         broker.fill("slow", batches, batch_bytes);
         broker.fill("fast", 30, 10_000);
         if from_disk {
-            let Broker { world, node } = broker;
+            let Broker { world, node, .. } = broker;
             world.run_until(async move { node.stop().await.expect("a sound disk") });
             world.crash();
             broker = Broker::start(world);
