@@ -16,12 +16,22 @@ use crate::report::stages::{BrokerStages, CoreBusy, StageTime};
 pub(super) struct BrokerMetricsSnapshot {
     /// Histograms merged over all cores, keyed by `API.STAGE` or by a plain name.
     histograms: BTreeMap<String, Histogram<u64>>,
-    /// CPU time and wall-clock time of each core, in seconds.
-    cores: BTreeMap<u16, (f64, f64)>,
+    cores: BTreeMap<u16, CoreReading>,
     /// The `API.STAGE` keys, in the order in which a request passes through the stages.
     order: Vec<String>,
     /// Total size of all cores' buffer pools, in bytes.
     pub(super) pool_bytes: u64,
+}
+
+/// The counters and gauges of one core.
+#[derive(Debug, Default, Clone, Copy)]
+struct CoreReading {
+    busy_s: f64,
+    clock_s: f64,
+    leaders: Option<u64>,
+    replicas: Option<u64>,
+    connections: Option<u64>,
+    appended_bytes: Option<u64>,
 }
 
 /// Takes a snapshot from the admin endpoint at `address`.
@@ -35,10 +45,16 @@ pub(super) fn look(address: &str) -> anyhow::Result<BrokerMetricsSnapshot> {
 impl BrokerMetricsSnapshot {
     /// Parses the bodies of `/histograms` and `/metrics`.
     pub(super) fn parse(histograms: &str, metrics: &str) -> anyhow::Result<Self> {
-        let mut snapshot = Self::default();
+        let mut snapshot = Self::without_histograms(metrics);
         snapshot.take_histograms(histograms.as_bytes())?;
-        snapshot.take_metrics(metrics);
         Ok(snapshot)
+    }
+
+    /// Parses the body of `/metrics`.
+    pub(super) fn without_histograms(metrics: &str) -> Self {
+        let mut snapshot = Self::default();
+        snapshot.take_metrics(metrics);
+        snapshot
     }
 
     /// Merges in the histograms of an HdrHistogram interval log, whose tags are `CORE.API.STAGE` or `CORE.NAME`.
@@ -61,8 +77,14 @@ impl BrokerMetricsSnapshot {
             let of = |name| admin::label(labels, name);
             let core = of("core").and_then(|core| core.parse().ok()).unwrap_or(0);
             match name {
-                "ringlog_core_busy_seconds_total" => self.cores.entry(core).or_default().0 = value,
-                "ringlog_core_clock_seconds_total" => self.cores.entry(core).or_default().1 = value,
+                "ringlog_core_busy_seconds_total" => self.cores.entry(core).or_default().busy_s = value,
+                "ringlog_core_clock_seconds_total" => self.cores.entry(core).or_default().clock_s = value,
+                "ringlog_leader_count" => self.cores.entry(core).or_default().leaders = Some(value as u64),
+                "ringlog_partitions" => self.cores.entry(core).or_default().replicas = Some(value as u64),
+                "ringlog_connections" => self.cores.entry(core).or_default().connections = Some(value as u64),
+                "ringlog_log_bytes_in_total" => {
+                    self.cores.entry(core).or_default().appended_bytes = Some(value as u64)
+                }
                 "ringlog_pool_bytes" => self.pool_bytes += value as u64,
                 // The metrics page lists the stages in the order in which a request passes through them.
                 "ringlog_request_seconds_count" => {
@@ -78,12 +100,23 @@ impl BrokerMetricsSnapshot {
     pub(super) fn since(&self, start: &BrokerMetricsSnapshot) -> anyhow::Result<BrokerStages> {
         let mut window_s: f64 = 0.0;
         let mut cores = Vec::new();
-        for (&core, &(busy, clock)) in &self.cores {
-            let (busy_before, clock_before) = start.cores.get(&core).copied().unwrap_or_default();
-            let passed = clock - clock_before;
+        for (&core, now) in &self.cores {
+            let before = start.cores.get(&core).copied().unwrap_or_default();
+            let passed = now.clock_s - before.clock_s;
             window_s = window_s.max(passed);
-            let busy_share = if passed > 0.0 { (busy - busy_before) / passed } else { 0.0 };
-            cores.push(CoreBusy { core, busy_share });
+            let busy_share = if passed > 0.0 { (now.busy_s - before.busy_s) / passed } else { 0.0 };
+            cores.push(CoreBusy {
+                core,
+                busy_share,
+                leaders: now.leaders,
+                replicas: now.replicas,
+                // Clients may already have disconnected when the last snapshot is taken.
+                connections: before.connections,
+                appended_bytes: now
+                    .appended_bytes
+                    .zip(before.appended_bytes)
+                    .and_then(|(now, before)| now.checked_sub(before)),
+            });
         }
         let mut stages = BrokerStages {
             window_s,
@@ -133,11 +166,24 @@ mod tests {
     }
 
     #[test]
+    fn core_load_combines_gauges_with_the_change_in_counters() {
+        let snapshot = |value: u64| {
+            let names = ["leader_count", "partitions", "connections", "log_bytes_in_total"];
+            looked(&[], &names.map(|name| format!("ringlog_{name}{{core=\"1\"}} {value}\n")).concat())
+        };
+        let core = snapshot(7).since(&snapshot(2)).expect("a later snapshot").cores[0];
+        assert_eq!(
+            [core.leaders, core.replicas, core.connections, core.appended_bytes],
+            [7, 7, 2, 5].map(Some)
+        );
+    }
+
+    #[test]
     fn stage_results_are_the_difference_between_two_snapshots() {
         let start = looked(&[900_000], PAGE);
         let end = looked(&[900_000, 200_000, 300_000], &PAGE.replace("2.5", "3.5").replace(" 10", " 14"));
         let stages = end.since(&start).expect("a later look");
-        assert_eq!(stages.cores, [CoreBusy { core: 1, busy_share: 0.25 }]);
+        assert_eq!(stages.cores, [CoreBusy { core: 1, busy_share: 0.25, ..CoreBusy::default() }]);
         assert_eq!((stages.window_s, stages.time_us.len()), (4.0, 1));
         let flush = &stages.time_us[0];
         assert_eq!((flush.api.as_str(), flush.stage.as_str(), flush.figures.count), ("produce", "flush", 2));

@@ -219,6 +219,17 @@ impl Target {
         stages::look(admin).inspect_err(|e| eprintln!("ringlog: {}", sentence(e))).ok()
     }
 
+    /// The process ID and metrics of each broker of a local cluster, without histograms; `None` for one that does not
+    /// respond. Empty for a single broker.
+    pub(super) fn cluster_metrics(&self) -> Vec<Option<(u32, BrokerMetricsSnapshot)>> {
+        let (Target::Own { nodes, .. }, None) = (self, self.alone()) else { return Vec::new() };
+        let read = |node: &Node| {
+            let page = admin::get(node.broker.admin.as_deref()?, "/metrics").ok()?;
+            Some((node.broker.pid(), BrokerMetricsSnapshot::without_histograms(&page)))
+        };
+        nodes.iter().map(read).collect()
+    }
+
     /// The journal backlog of each local broker; `None` for one that does not respond.
     pub(super) fn backlogs(&self) -> Vec<Option<BacklogReading>> {
         let Target::Own { nodes, .. } = self else { return Vec::new() };

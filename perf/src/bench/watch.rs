@@ -14,7 +14,7 @@ use crate::report::backlog::JournalBacklog;
 use crate::report::data::{DiskUse, Profile};
 use crate::report::iops::IopsShortage;
 use crate::report::json::RunReport;
-use crate::report::stages::BrokerStages;
+use crate::report::stages::{BrokerStages, NodeCores};
 
 /// The observations of local broker processes so far.
 #[derive(Debug, Default)]
@@ -25,6 +25,7 @@ pub(super) struct LocalObserver {
     rss_bytes_max: Option<u64>,
     pool_bytes: Option<u64>,
     stages: Option<BrokerStages>,
+    nodes: Vec<NodeCores>,
     backlog: Option<JournalBacklog>,
     iops_shortage: Option<IopsShortage>,
     disk: Option<DiskUse>,
@@ -37,6 +38,7 @@ struct WindowSamplers {
     cpu_seconds_at_start: Option<f64>,
     disk: Option<DiskSampler>,
     metrics_at_start: Option<BrokerMetricsSnapshot>,
+    cluster_at_start: Vec<Option<(u32, BrokerMetricsSnapshot)>>,
     backlogs_at_start: Vec<Option<BacklogReading>>,
     events: Option<BrokerEventSampler>,
     host_at_start: Option<CpuSnapshot>,
@@ -58,6 +60,7 @@ impl LocalObserver {
             // cover the whole window.
             disk: MonitoredDisk::below(data, pids.clone()).and_then(|device| device.watch(length)),
             metrics_at_start: target.metrics(),
+            cluster_at_start: target.cluster_metrics(),
             backlogs_at_start: target.backlogs(),
             events: target.sample_events(),
             host_at_start: CpuSnapshot::now(),
@@ -98,6 +101,13 @@ impl LocalObserver {
             stages.marks = events.finish();
         }
         self.iops_shortage = target.iops_shortage();
+        let readings = (1..).zip(samplers.cluster_at_start.into_iter().zip(target.cluster_metrics()));
+        let nodes = readings.filter_map(|(id, (start, end))| {
+            // The counters of a restarted broker do not cover the measurement.
+            let ((_, start), (_, end)) = start.zip(end).filter(|(start, end)| start.0 == end.0)?;
+            Some(NodeCores { id, cores: end.since(&start).ok()?.cores })
+        });
+        self.nodes = nodes.collect();
         // Stop the profiler last, because that is slow.
         self.profile = samplers.profiler.and_then(RunningProfiler::finish);
     }
@@ -107,6 +117,7 @@ impl LocalObserver {
         report.broker.rss_bytes_max = self.rss_bytes_max;
         report.broker.pool_bytes = self.pool_bytes;
         report.broker.stages.clone_from(&self.stages);
+        report.broker.nodes.clone_from(&self.nodes);
         report.broker.backlog = self.backlog;
         report.broker.iops_shortage = self.iops_shortage;
         report.disk.clone_from(&self.disk);

@@ -15,7 +15,7 @@ pub use super::disk::DiskUse;
 pub use super::floors::{Floor, FloorGroup, FloorRatio, FloorUnit, Floors, FloorsSource};
 use super::iops::IopsShortage;
 pub use super::profile::Profile;
-use super::stages::BrokerStages;
+use super::stages::{BrokerStages, NodeCores};
 use super::units;
 
 /// Schema version of `report.json`. It is incremented when a key is removed or changes its meaning.
@@ -358,6 +358,9 @@ pub struct BrokerFacts {
     pub ready_ms: Option<f64>,
     /// The broker's internal stage timings during the measurement. `None` unless its admin endpoint is known.
     pub stages: Option<BrokerStages>,
+    /// The load per core of each broker, if the benchmark started several.
+    #[serde(default)]
+    pub nodes: Vec<NodeCores>,
     /// The journal backlog, summed over the brokers that reported one.
     pub backlog: Option<JournalBacklog>,
     /// Set if a known IOPS limit is too low for the number of shards.
@@ -399,6 +402,7 @@ impl BrokerFacts {
             io_backend: None,
             ready_ms: None,
             stages: None,
+            nodes: Vec::new(),
             backlog: None,
             iops_shortage: None,
             containers: Vec::new(),

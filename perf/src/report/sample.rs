@@ -20,7 +20,7 @@ use super::disk::{DiskInterval, DiskUse, DiskWork};
 use super::floors::rounded;
 use super::json::{Check, Percentiles, Produce, Rates, RunReport, Transactions, Validity};
 use super::profile::{HotFunction, Profile};
-use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, StageTime};
+use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, NodeCores, StageTime};
 use super::{Run, calendar, data};
 
 /// Duration of the synthetic run in seconds.
@@ -89,7 +89,14 @@ fn stages() -> BrokerStages {
         ],
         flush_bytes: Some(spread(8_192.0, 120_000)),
         acks_per_flush: Some(spread(5.0, 120_000)),
-        cores: vec![CoreBusy { core: 0, busy_share: 0.34 }],
+        cores: vec![CoreBusy {
+            core: 0,
+            busy_share: 0.34,
+            leaders: Some(6),
+            replicas: Some(6),
+            connections: Some(4),
+            appended_bytes: Some(600 << 20),
+        }],
         marks: marks(),
     }
 }
@@ -163,6 +170,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             io_backend: Some("io_uring".to_string()),
             ready_ms: Some(38.2),
             stages: Some(stages()),
+            nodes: vec![NodeCores { id: 2, cores: stages().cores }],
             backlog: Some(JournalBacklog { start_bytes: 0, end_bytes: 0, limit_reached: false }),
             iops_shortage: None,
             containers: Vec::new(),

@@ -4,6 +4,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use super::json::Percentiles;
+use super::units;
 
 /// Stage latencies, flush sizes and CPU use per core, computed from snapshots of the broker's admin endpoint at the
 /// start and end of the measurement.
@@ -82,13 +83,48 @@ pub struct StageTime {
     pub figures: Percentiles,
 }
 
-/// The CPU utilization of one core.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+/// The load on one core. The optional figures are `None` if the broker or the report does not have them.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct CoreBusy {
     /// The core's index, from 0.
     pub core: u16,
     /// The core thread's CPU time as a fraction (0 to 1) of the elapsed time.
     pub busy_share: f64,
+    /// The partitions that the core led at the end of the measurement.
+    pub leaders: Option<u64>,
+    /// The replicas that the core hosted at the end of the measurement, including its leaders.
+    pub replicas: Option<u64>,
+    /// The client connections that the core served at the start of the measurement.
+    pub connections: Option<u64>,
+    /// The bytes that the core appended to its logs during the measurement, including replication.
+    pub appended_bytes: Option<u64>,
+}
+
+/// The cores of one broker of a local cluster.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct NodeCores {
+    /// The broker's node ID.
+    pub id: i32,
+    /// The load on each core.
+    pub cores: Vec<CoreBusy>,
+}
+
+/// Describes how evenly a broker's cores were loaded. Returns `None` unless it has several.
+pub(super) fn core_balance(cores: &[CoreBusy]) -> Option<String> {
+    let busiest = cores.iter().map(|core| core.busy_share).reduce(f64::max).filter(|_| cores.len() > 1)?;
+    let mean = cores.iter().map(|core| core.busy_share).sum::<f64>() / cores.len() as f64;
+    let range = |name: &str, count: fn(&CoreBusy) -> Option<u64>| {
+        let (min, max) = (cores.iter().filter_map(count).min()?, cores.iter().filter_map(count).max()?);
+        Some(if min == max { format!("{name} {min}") } else { format!("{name} {min}–{max}") })
+    };
+    let ratio = if mean > 0.0 { format!(" ({:.2}× the mean)", busiest / mean) } else { String::new() };
+    let parts = [
+        Some(format!("CPU up to {}{ratio}", units::percent(busiest))),
+        range("leaders", |core| core.leaders),
+        range("replicas", |core| core.replicas),
+        range("connections", |core| core.connections),
+    ];
+    Some(parts.into_iter().flatten().collect::<Vec<_>>().join(" · "))
 }
 
 impl StageTime {
@@ -96,5 +132,20 @@ impl StageTime {
     pub fn of(api: &str, stage: &str, nanos: &Histogram<u64>) -> Option<StageTime> {
         let figures = Percentiles::of(Some(nanos))?;
         Some(StageTime { api: api.to_string(), stage: stage.to_string(), figures })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_balance_is_described_with_the_figures_that_a_report_has() {
+        let cpu_only = r#"[{"core": 0, "busy_share": 0.6}, {"core": 1, "busy_share": 0.2}]"#;
+        let mut cores: Vec<CoreBusy> = serde_json::from_str(cpu_only).unwrap();
+        assert!(core_balance(&cores).unwrap().ends_with("(1.50× the mean)"));
+        (cores[0].leaders, cores[1].leaders) = (Some(6), Some(0));
+        assert!(core_balance(&cores).unwrap().ends_with(" · leaders 0–6"));
+        assert_eq!(core_balance(&cores[..1]), None);
     }
 }

@@ -14,6 +14,7 @@ use super::groups::{ConsumerGroups, share_sentence};
 use super::json::{Percentiles, RunReport, Transactions};
 use super::quantile::{STANDARD_PERCENTILES, reportable_percentile_ns};
 use super::remote::{RemoteBroker, RemoteCluster};
+use super::stages::core_balance;
 use super::{terminal, units, validity};
 
 /// The maximum number of brokers and of events that the summary lists. The HTML page lists more.
@@ -34,6 +35,7 @@ pub fn summary(run: &Run) -> String {
     verdict(&mut out, document);
     generator(&mut out, document);
     remote(&mut out, document);
+    cores(&mut out, document);
     document.broker.containers.iter().for_each(|container| line(&mut out, &container.sentence()));
     document.attribution.iter().flat_map(Attribution::sentences).for_each(|peak| line(&mut out, &peak));
     sentences(document).iter().for_each(|sentence| line(&mut out, sentence));
@@ -97,6 +99,18 @@ fn remote(out: &mut String, document: &RunReport) {
     let Some(cluster) = &document.remote else { return };
     line(out, &format!("cluster: {}", cluster.sentence()));
     cluster.brokers.iter().filter_map(RemoteBroker::sentence).for_each(|sentence| line(out, &sentence));
+}
+
+fn cores(out: &mut String, document: &RunReport) {
+    if let Some(balance) = document.broker.stages.as_ref().and_then(|stages| core_balance(&stages.cores)) {
+        line(out, &format!("per core: {balance}"));
+    }
+    let local = document.broker.nodes.iter().map(|node| (node.id, &node.cores));
+    let remote = document.remote.iter().flat_map(|cluster| &cluster.brokers);
+    let remote = remote.filter_map(|broker| Some((broker.id, &broker.stages.as_ref()?.cores)));
+    for (id, balance) in local.chain(remote).filter_map(|(id, cores)| Some((id, core_balance(cores)?))) {
+        line(out, &format!("broker {id} per core: {balance}"));
+    }
 }
 
 fn table(out: &mut String, latency: &LatencySet) {

@@ -93,6 +93,7 @@ fn page_values_match_report_json() {
         "broker.stages.time_us.0.p99",
         "broker.stages.flush_bytes.p50",
         "broker.stages.cores.0.busy_share",
+        "broker.nodes.0.cores.0.leaders",
     ] {
         assert!(keys.contains(key), "{key} is not on the page");
     }
@@ -381,6 +382,7 @@ fn sections_without_data_are_omitted() {
     assert!(sections.iter().all(|section| page.contains(&format!("<h2>{section}</h2>"))));
     (run.document.floors, run.document.warm_up, run.document.broker.stages) = (None, None, None);
     run.document.share_of_floor.clear();
+    run.document.broker.nodes.clear();
     let page = written(&run).2;
     assert!(sections.iter().all(|section| !page.contains(&format!("<h2>{section}</h2>"))));
 }

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::html::{escaped, figure};
 use super::spread::{Spread, latency, spreads};
 use crate::report::json::{Percentiles, RunReport};
-use crate::report::stages::{BrokerStages, StageTime};
+use crate::report::stages::{BrokerStages, CoreBusy, StageTime, core_balance};
 use crate::report::units;
 
 /// Maximum number of stages to show.
@@ -13,10 +13,16 @@ const STAGES_SHOWN_MAX: usize = 40;
 /// Maximum number of cores to show.
 const CORES_SHOWN_MAX: usize = 128;
 
-/// Renders the stage and CPU sections. Empty if the broker's stage timings are unavailable.
+/// Renders the stage and CPU sections. Empty if the metrics of the local brokers are unavailable.
 pub(super) fn stages(document: &RunReport) -> String {
-    let Some(stages) = &document.broker.stages else { return String::new() };
-    [("Stages in the broker", times("broker", stages)), ("CPU per core", cores("broker", stages))]
+    let single = document.broker.stages.as_ref();
+    let mut load = single.map(|stages| core_table("broker.stages", &stages.cores)).unwrap_or_default();
+    for (index, node) in document.broker.nodes.iter().enumerate() {
+        let table = core_table(&format!("broker.nodes.{index}"), &node.cores);
+        let _ = write!(load, "<h3>Broker {}</h3>\n{table}", node.id);
+    }
+    let times = single.map(|stages| times("broker", stages)).unwrap_or_default();
+    [("Stages in the broker", times), ("CPU per core", with_core_legend(load))]
         .into_iter()
         .filter(|(_, body)| !body.is_empty())
         .map(|(title, body)| format!("<section>\n<h2>{title}</h2>\n{body}</section>\n"))
@@ -108,28 +114,62 @@ fn flushes(broker: &str, stages: &BrokerStages) -> String {
 
 /// The per-core CPU utilization of the broker whose key in `report.json` is `broker`.
 pub(super) fn cores(broker: &str, stages: &BrokerStages) -> String {
-    if stages.cores.is_empty() {
-        return String::new();
-    }
-    let mut rows = String::new();
-    for (index, core) in stages.cores.iter().enumerate().take(CORES_SHOWN_MAX) {
-        let percent = core.busy_share * 100.0;
-        let _ = writeln!(
-            rows,
-            "<tr><td>Core {}</td><td class=\"share\"><div class=\"meter\"><i style=\"width:{:.1}%\"></i></div></td>\
-             <td class=\"num\">{}</td></tr>",
-            core.core,
-            percent.clamp(0.0, 100.0),
-            figure(
-                &format!("{broker}.stages.cores.{index}.busy_share"),
-                core.busy_share,
-                &format!("{percent:.1} %")
-            )
-        );
+    with_core_legend(core_table(&format!("{broker}.stages"), &stages.cores))
+}
+
+fn with_core_legend(tables: String) -> String {
+    if tables.is_empty() {
+        return tables;
     }
     format!(
-        "<p class=\"lead\">CPU utilisation of each broker core's \
-         thread. For the remaining time, the thread was waiting for the disk or for requests.</p>\n<div \
-         class=\"card\"><table class=\"cores\">\n<tbody>\n{rows}</tbody>\n</table></div>\n"
+        "<p class=\"lead\">CPU utilisation of each broker core's thread. For the remaining time, the thread was \
+         waiting for the disk or for requests.</p>\n{tables}"
     )
+}
+
+/// A column's heading, key in `report.json`, value and format.
+type CoreColumn = (&'static str, &'static str, fn(&CoreBusy) -> Option<u64>, fn(u64) -> String);
+
+const CORE_COLUMNS: [CoreColumn; 4] = [
+    ("leaders", "leaders", |core| core.leaders, units::grouped),
+    ("replicas", "replicas", |core| core.replicas, units::grouped),
+    ("connections", "connections", |core| core.connections, units::grouped),
+    ("appended", "appended_bytes", |core| core.appended_bytes, units::bytes),
+];
+
+/// Renders the `cores` of the object whose key in `report.json` is `parent`.
+fn core_table(parent: &str, cores: &[CoreBusy]) -> String {
+    if cores.is_empty() {
+        return String::new();
+    }
+    let columns: Vec<_> = CORE_COLUMNS
+        .into_iter()
+        .filter(|(_, _, value, _)| cores.iter().any(|core| value(core).is_some()))
+        .collect();
+    let mut out = core_balance(cores)
+        .map(|text| format!("<p class=\"lead\">Per core: {text}</p>\n"))
+        .unwrap_or_default();
+    out.push_str("<div class=\"card\"><table class=\"cores\">\n<thead><tr><th>core</th>");
+    out.push_str("<th class=\"share\"></th><th class=\"num\">CPU</th>");
+    for (heading, ..) in &columns {
+        let _ = write!(out, "<th class=\"num\">{heading}</th>");
+    }
+    out.push_str("</tr></thead>\n<tbody>\n");
+    for (index, core) in cores.iter().enumerate().take(CORES_SHOWN_MAX) {
+        let (percent, key) = (core.busy_share * 100.0, |name| format!("{parent}.cores.{index}.{name}"));
+        let _ = write!(
+            out,
+            "<tr><td>{}</td><td class=\"share\"><div class=\"meter\"><i style=\"width:{:.1}%\"></i></div></td>\
+             <td class=\"num\">{}</td>",
+            core.core,
+            percent.clamp(0.0, 100.0),
+            figure(&key("busy_share"), core.busy_share, &format!("{percent:.1} %"))
+        );
+        for &(_, name, value, format) in &columns {
+            let cell = value(core).map(|value| figure(&key(name), value, &format(value)));
+            let _ = write!(out, "<td class=\"num\">{}</td>", cell.unwrap_or_default());
+        }
+        out.push_str("</tr>\n");
+    }
+    out + "</tbody>\n</table></div>\n"
 }
